@@ -44,19 +44,19 @@ def run_apart(pytester: pytest.Pytester) -> Callable[..., pytest.RunResult]:
     """
 
     def run(*arguments: str) -> pytest.RunResult:
-        told = pytester.path / "told.json"
+        result_file = pytester.path / "result.json"
 
-        def tell() -> int:
+        def run_and_save() -> int:
             pytester.syspathinsert()
             result = pytester.runpytest_inprocess(*arguments)
-            told.write_text(json.dumps([int(result.ret), result.outlines, result.errlines, result.duration]))
+            result_file.write_text(json.dumps([int(result.ret), result.outlines, result.errlines, result.duration]))
             return 0
 
-        done = forked.run_forked(tell)
+        done = forked.run_forked(run_and_save)
         # pytest shows it if the test fails.
         sys.stdout.write(done.stdout)
         sys.stderr.write(done.stderr)
         assert done.returncode == 0, done.stderr
-        return pytest.RunResult(*json.loads(told.read_text()))
+        return pytest.RunResult(*json.loads(result_file.read_text()))
 
     return run

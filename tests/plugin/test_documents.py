@@ -91,9 +91,9 @@ def test_the_python_examples_agree_with_the_types_of_the_plugin(tmp_path: Path) 
         files.append(str(file))
     command = [sys.executable, "-m", "mypy", "--config-file", str(CHECKOUT / "pyproject.toml")]
     result = subprocess.run([*command, *files], capture_output=True, text=True, timeout=300, check=False, cwd=CHECKOUT)
-    told = [line for line in result.stdout.splitlines() if ": error: " in line]
-    assert len(told) == 1, result.stdout + result.stderr
-    assert 'Unexpected keyword argument "keep_alife"' in told[0]
+    errors = [line for line in result.stdout.splitlines() if ": error: " in line]
+    assert len(errors) == 1, result.stdout + result.stderr
+    assert 'Unexpected keyword argument "keep_alife"' in errors[0]
     assert 'Revealed type is "int"' in result.stdout.replace("builtins.", ""), result.stdout
 
 
@@ -202,7 +202,7 @@ def test_a_command_is_taken(
     }:
         return  # somebody else's
     else:
-        pytest.fail(f"{example.name} tells to type {program}, and no test knows how to check that")
+        pytest.fail(f"{example.name} runs {program}, and no test knows how to check that")
     ended = subprocess.run(call, cwd=CHECKOUT, capture_output=True, text=True, timeout=120, check=False)
     assert ended.returncode == 0, ended.stdout + ended.stderr
 

@@ -111,20 +111,20 @@ def test_only_so_many_are_archived(project: pytest.Pytester) -> None:
     assert "test_breaks[10]: 10 failures are archived already" in unwrapped(result)
 
 
-@pytest.mark.parametrize(("answer", "shown"), [("NotYet('2 of 3 run')", False), ("1 / 0", True)])
+@pytest.mark.parametrize(("expression", "shown"), [("NotYet('2 of 3 run')", False), ("1 / 0", True)])
 def test_what_a_cluster_says_is_shown_without_the_plugin_s_own_lines(
-    pytester: pytest.Pytester, answer: str, shown: bool
+    pytester: pytest.Pytester, expression: str, shown: bool
 ) -> None:
     pytester.makepyfile(
         f"""
         from pytest_swarm.runtime.waiting import NotYet, wait_until
 
         def test_waits():
-            wait_until(lambda: {answer}, what="the service", timeout=0)
+            wait_until(lambda: {expression}, what="the service", timeout=0)
         """
     )
 
     output = pytester.runpytest_inprocess().stdout.str()
 
-    assert f"lambda: {answer}" in output
+    assert f"lambda: {expression}" in output
     assert ("waiting.py" in output) is shown

@@ -24,8 +24,8 @@ FAKE_CLUSTER = """
 
 
     def note(line):
-        with open("deeds.txt", "a") as deeds:
-            deeds.write(line + "\\n")
+        with open("actions.txt", "a") as actions:
+            actions.write(line + "\\n")
 
 
     class Service:
@@ -99,8 +99,8 @@ class Project:
         return self._pytester.runpytest_inprocess(*arguments)
 
     @property
-    def deeds(self) -> list[str]:
-        return (self._pytester.path / "deeds.txt").read_text().splitlines()
+    def actions(self) -> list[str]:
+        return (self._pytester.path / "actions.txt").read_text().splitlines()
 
 
 @pytest.fixture
@@ -118,7 +118,7 @@ def test_the_cluster_of_a_good_session_is_removed(project: Project, keep: str) -
     result.assert_outcomes(passed=2)
     result.stdout.no_fnmatch_line(KEPT)
     # What the last test has deployed goes with the cluster.
-    assert project.deeds == [*FIRST_IS_GONE, "stopped watching second", "closed n1", "removed cluster"]
+    assert project.actions == [*FIRST_IS_GONE, "stopped watching second", "closed n1", "removed cluster"]
 
 
 def test_the_steps_of_a_cluster_are_among_the_durations(project: Project) -> None:
@@ -131,7 +131,7 @@ def test_the_steps_of_a_cluster_are_among_the_durations(project: Project) -> Non
 def test_the_cluster_is_removed_after_a_failure_unless_told_otherwise(project: Project) -> None:
     project.run(first=False).assert_outcomes(passed=1, failed=1)
 
-    assert project.deeds[-1] == "removed cluster"
+    assert project.actions[-1] == "removed cluster"
 
 
 def test_the_cluster_is_kept_when_any_test_failed(project: Project) -> None:
@@ -147,13 +147,13 @@ def test_the_cluster_is_kept_when_any_test_failed(project: Project) -> None:
         ]
     )
     # The second test had to have the cluster to itself.
-    assert project.deeds == [*FIRST_IS_GONE, "stopped watching second", "closed n1"]
+    assert project.actions == [*FIRST_IS_GONE, "stopped watching second", "closed n1"]
 
 
 def test_the_cluster_is_kept_as_the_failure_that_ended_the_session_left_it(project: Project) -> None:
     project.run("--swarm-keep=on-failure", "-x", first=False).assert_outcomes(failed=1)
 
-    assert project.deeds == ["stopped watching first", "closed n1"]
+    assert project.actions == ["stopped watching first", "closed n1"]
 
 
 def test_the_cluster_of_a_good_session_is_kept_on_demand(project: Project) -> None:
@@ -161,7 +161,7 @@ def test_the_cluster_of_a_good_session_is_kept_on_demand(project: Project) -> No
 
     result.assert_outcomes(passed=2)
     result.stdout.fnmatch_lines([KEPT])
-    assert "removed cluster" not in project.deeds
+    assert "removed cluster" not in project.actions
 
 
 def test_a_boot_that_fails_keeps_nothing(
@@ -185,4 +185,4 @@ def test_a_boot_that_fails_keeps_nothing(
     result = run_apart("-p", "plugin_that_breaks_the_boot", "--swarm-keep=always")
 
     result.assert_outcomes(errors=2)
-    assert set(project.deeds) == {"removed cluster"}
+    assert set(project.actions) == {"removed cluster"}

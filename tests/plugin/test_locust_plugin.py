@@ -13,10 +13,10 @@ READS_THE_OPTION = """
         print("host is", request.config.getoption("--host"))
 """
 
-whoever_is_first = pytest.mark.parametrize("first", ["locust", "swarm_rollout"])
+in_either_load_order = pytest.mark.parametrize("first", ["locust", "swarm_rollout"])
 
 
-@whoever_is_first
+@in_either_load_order
 def test_a_project_has_an_option_host_of_its_own(pytester: pytest.Pytester, run_apart: RunApart, first: str) -> None:
     pytester.makeconftest("def pytest_addoption(parser):\n    parser.addoption('--host', default='mine')")
     pytester.makepyfile(READS_THE_OPTION)
@@ -25,7 +25,7 @@ def test_a_project_has_an_option_host_of_its_own(pytester: pytest.Pytester, run_
     run_apart("-p", first, "-s", "--host=theirs").stdout.fnmatch_lines(["*host is theirs"])
 
 
-@whoever_is_first
+@in_either_load_order
 def test_without_one_locust_s_works(pytester: pytest.Pytester, run_apart: RunApart, first: str) -> None:
     pytester.makepyfile(READS_THE_OPTION)
 

@@ -137,8 +137,8 @@ def test_a_swarm_that_the_environment_names_is_said(
 
     result = project.runpytest_inprocess(*arguments)
 
-    said = f"swarm: the existing swarm at {NO_DOCKER}; without faults; set by SWARM_HOST (environment)"
-    assert result.stdout.lines.count(said) == 1
+    message = f"swarm: the existing swarm at {NO_DOCKER}; without faults; set by SWARM_HOST (environment)"
+    assert result.stdout.lines.count(message) == 1
 
 
 @pytest.mark.skipif(pytest.version_tuple < (9, 2), reason="older versions take only texts for texts")
@@ -235,8 +235,10 @@ def test_each_test_runs_on_every_engine_and_each_engine_has_its_turn(pytester: p
     result = pytester.runpytest_inprocess("-s", "-q", "--swarm-engine=orchestrator,docker")
 
     result.assert_outcomes(passed=7)
-    told = [line.strip(".") for line in result.stdout.lines if " on " in line or line.strip(".").startswith(("b", "r"))]
-    assert [line for line in told if line] == [
+    printed = [
+        line.strip(".") for line in result.stdout.lines if " on " in line or line.strip(".").startswith(("b", "r"))
+    ]
+    assert [line for line in printed if line] == [
         "booted orchestrator",
         "update stop-first on orchestrator",
         "update start-first on orchestrator",

@@ -1,4 +1,4 @@
-"""Docker, Podman and full disks in a pytest of its own: each is one sentence, wherever it strikes."""
+"""Docker, Podman and full disks in a pytest of its own: each is one message, wherever it strikes."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def full_disk(tmp_path: Path) -> Iterator[Path]:
 
 @pytest.mark.parametrize("fixture", ["swarm_host", "swarm", "fresh_swarm"])
 @pytest.mark.parametrize(
-    ("version", "answer", "sentence"),
+    ("version", "response", "message"),
     [
         (
             PODMAN,
@@ -52,15 +52,15 @@ def full_disk(tmp_path: Path) -> Iterator[Path]:
     ids=["podman", "full", "gone"],
 )
 def test_an_engine_in_trouble_fails_the_test_with_one_sentence(
-    pytester: pytest.Pytester, engine: FakeEngine, fixture: str, version: Any, answer: Any, sentence: str
+    pytester: pytest.Pytester, engine: FakeEngine, fixture: str, version: Any, response: Any, message: str
 ) -> None:
-    engine.answers = {"GET /version": version, ".*": answer}
+    engine.responses = {"GET /version": version, ".*": response}
     pytester.makepyfile(f"def test_it({fixture}): pass")
 
     result = pytester.runpytest_inprocess("--swarm-nodes=1")
 
     result.assert_outcomes(errors=1)
-    result.stdout.fnmatch_lines(["*ERROR at setup of test_it*", sentence, "=* summary*"], consecutive=True)
+    result.stdout.fnmatch_lines(["*ERROR at setup of test_it*", message, "=* summary*"], consecutive=True)
 
 
 def test_a_test_that_met_a_full_disk_names_its_line(pytester: pytest.Pytester) -> None:
@@ -110,9 +110,9 @@ def test_an_engine_that_is_gone_after_the_test_is_one_sentence(pytester: pytest.
     result = pytester.runpytest_inprocess()
 
     result.assert_outcomes(passed=2, errors=2)
-    sentence = "the connection to the Docker Engine broke: Connection aborted; check that it is running *"
+    message = "the connection to the Docker Engine broke: Connection aborted; check that it is running *"
     for test in ("test_it", "test_last"):
-        result.stdout.fnmatch_lines([f"*ERROR at teardown of {test} *", sentence], consecutive=True)
+        result.stdout.fnmatch_lines([f"*ERROR at teardown of {test} *", message], consecutive=True)
 
 
 def test_a_report_that_finds_no_room_fails_the_session(pytester: pytest.Pytester, full_disk: Path) -> None:
@@ -137,7 +137,7 @@ def test_a_cache_without_room_is_named(
     pytester: pytest.Pytester, engine: FakeEngine, full_disk: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(full_disk))
-    engine.answers |= {
+    engine.responses |= {
         "GET /info": {"Swarm": {"LocalNodeState": "inactive"}},
         "POST /containers/create": (404, {"message": "No such image"}),
     }

@@ -31,18 +31,18 @@ class _Handler(http.server.BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     server: FakeEngine
 
-    def answer(self) -> None:
+    def respond(self) -> None:
         sent = self.rfile.read(int(self.headers.get("Content-Length") or 0))
         request = f"{self.command} {re.sub(r'^/v[0-9.]+', '', self.path).partition('?')[0]}"
         self.server.requests.append(request)
-        answers = (answer for pattern, answer in self.server.answers.items() if re.fullmatch(pattern, request))
-        answer = next(answers, (404, {"message": "page not found"}))
-        if callable(answer):
-            answer = answer(sent)
-        if answer is None:
+        matches = (response for pattern, response in self.server.responses.items() if re.fullmatch(pattern, request))
+        response = next(matches, (404, {"message": "page not found"}))
+        if callable(response):
+            response = response(sent)
+        if response is None:
             self.close_connection = True
             return
-        status, content = answer if isinstance(answer, tuple) else (200, answer)
+        status, content = response if isinstance(response, tuple) else (200, response)
         body = json.dumps(content).encode()
         self.send_response(status)
         self.send_header("Content-Type", "application/json")
@@ -50,7 +50,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(body)
 
-    do_GET = do_POST = do_PUT = do_DELETE = do_HEAD = answer
+    do_GET = do_POST = do_PUT = do_DELETE = do_HEAD = respond
 
     def address_string(self) -> str:
         return "unix"
@@ -67,9 +67,9 @@ class FakeEngine(socketserver.ThreadingUnixStreamServer):
 
     daemon_threads = True
 
-    def __init__(self, path: Path, answers: Mapping[str, Any]) -> None:
+    def __init__(self, path: Path, responses: Mapping[str, Any]) -> None:
         super().__init__(str(path), _Handler)
-        self.answers = dict(answers)
+        self.responses = dict(responses)
         self.requests: list[str] = []
 
     @property

@@ -29,7 +29,7 @@ _HEAD = b"HTTP/1.1 200 OK\r\nX-Version: 7\r\n"
 _STATUS_LINE = b"HTTP/1."
 _NOT_HTTP = b"SSH-2.0-server\r\n"
 
-ANSWERS = {
+RESPONSES = {
     "ok": _OK,
     "newer": _NEWER,
     "held": _HELD,
@@ -114,11 +114,11 @@ class ScriptedServer:
                 if action == "twice":
                     self._note("finished", identity, task="web.2.def")
                 is_last = action not in _FINISHED or request.get("connection") == "close"
-                answer = ANSWERS[action]
+                response = RESPONSES[action]
                 if is_last and action in _FINISHED:
                     # Unsaid, a client with a pool would keep the connection and lose the race with its end.
-                    answer = answer.replace(b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n", 1)
-                connection.sendall(answer)
+                    response = response.replace(b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n", 1)
+                connection.sendall(response)
                 if action == "hang":
                     return
                 if action.startswith("reset"):

@@ -31,9 +31,9 @@ def test_the_ledger_finds_exactly_what_was_planted(
 ) -> None:
     ledger, sent_once = measure(tmp_path, requests, rate, keep_alive=keep_alive)
 
-    answered = requests - sum(CLASSES.values())
+    successful = requests - sum(CLASSES.values())
     found = {name: count for name, count in ledger.counts.items() if count}
-    assert found == {**CLASSES, "answered": answered}
+    assert found == {**CLASSES, "answered": successful}
     assert sent_once
     if not keep_alive:
         assert ledger.kinds == KINDS_ON_FRESH_CONNECTIONS

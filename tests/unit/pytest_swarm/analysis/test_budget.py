@@ -15,7 +15,7 @@ from tests.unit.pytest_swarm.books import finished, record
 STEADY = split_into_phases(0.0, 10.0, [])
 
 
-def books(*fates: str, seconds: float = 1.0) -> Ledger:
+def ledger_of(*fates: str, seconds: float = 1.0) -> Ledger:
     """A request a second, each with its fate; the service logs those it answered."""
     records = [record(n, fate, at=float(n), seconds=seconds) for n, fate in enumerate(fates)]
     log = [finished(n) for n, fate in enumerate(fates) if fate == "answered"]
@@ -87,7 +87,7 @@ def test_a_marker_s_value_of_the_wrong_kind(words: dict[str, Any]) -> None:
     ],
 )
 def test_a_limit_that_is_passed_is_reported_with_what_was_seen(text: str, complaint: str) -> None:
-    ledger = books("answered", "reset", "refused", "answered", "answered")
+    ledger = ledger_of("answered", "reset", "refused", "answered", "answered")
     key = text.partition("=")[0]
     seen = {"lost": "2", "ratio": "0.4", "refused": "1", "seconds_with_loss": "2", "longest_gap": "3"}.get(key, "1")
 
@@ -96,21 +96,23 @@ def test_a_limit_that_is_passed_is_reported_with_what_was_seen(text: str, compla
 
 
 def test_a_ratio_is_reported_in_few_digits_and_never_too_small() -> None:
-    ledger = books(*["answered"] * 6, "reset")
+    ledger = ledger_of(*["answered"] * 6, "reset")
 
     assert broken("ratio=0.01", ledger) == ["ratio: allowed 0.01, seen 0.143"]
 
 
 @pytest.mark.parametrize("name", LOST_CLASSES)
 def test_every_class_of_loss_has_a_limit_of_its_own(name: str) -> None:
-    assert broken(f"{name}=0", books("answered", name)) == [f"{name.replace('-', '_')}: allowed 0, seen 1"]
-    assert broken(f"{name}=1", books("answered", name)) == []
+    assert broken(f"{name}=0", ledger_of("answered", name)) == [f"{name.replace('-', '_')}: allowed 0, seen 1"]
+    assert broken(f"{name}=1", ledger_of("answered", name)) == []
 
 
 def test_every_key_is_documented() -> None:
     page = (Path(__file__).parents[4] / "docs/ci.md").read_text()
 
-    assert [key for key in figures_of(books("answered")) if not key.startswith("p") and f"`{key}`" not in page] == []
+    assert [
+        key for key in figures_of(ledger_of("answered")) if not key.startswith("p") and f"`{key}`" not in page
+    ] == []
 
 
 def test_losses_of_the_same_second_count_once() -> None:
@@ -131,8 +133,8 @@ def test_what_a_run_cannot_show_is_no_pass() -> None:
     assert broken("duplicates=0", unlogged) == [
         "duplicates: allowed 0, not measured: the service does not log its requests"
     ]
-    assert broken("p99=2s", books("reset")) == ["p99: allowed 2 s, not measured: no request succeeded"]
-    assert broken("ratio=1", books("unsent")) == ["ratio: allowed 1, not measured: nothing was sent"]
+    assert broken("p99=2s", ledger_of("reset")) == ["p99: allowed 2 s, not measured: no request succeeded"]
+    assert broken("ratio=1", ledger_of("unsent")) == ["ratio: allowed 1, not measured: nothing was sent"]
 
 
 def test_one_budget_goes_over_another_key_by_key() -> None:
@@ -140,12 +142,12 @@ def test_one_budget_goes_over_another_key_by_key() -> None:
 
 
 def test_a_hair_over_a_limit_is_shown_as_over_it() -> None:
-    assert broken("p99=2s", books("answered", seconds=2.0004)) == ["p99: allowed 2 s, seen 2.0004 s"]
+    assert broken("p99=2s", ledger_of("answered", seconds=2.0004)) == ["p99: allowed 2 s, seen 2.0004 s"]
 
 
 def test_the_report_of_a_breach_is_one_message() -> None:
-    ledger = books("reset")
+    ledger = ledger_of("reset")
 
-    assert breach_report(Budget.parse("lost=0,reset=0").judge(ledger), "the story") == (
-        "the loss budget is broken: lost: allowed 0, seen 1; reset: allowed 0, seen 1\nthe story"
+    assert breach_report(Budget.parse("lost=0,reset=0").judge(ledger), "the details") == (
+        "the loss budget is broken: lost: allowed 0, seen 1; reset: allowed 0, seen 1\nthe details"
     )

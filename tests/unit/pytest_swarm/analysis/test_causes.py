@@ -44,8 +44,8 @@ def test_the_end_of_a_task_is_no_cause_for_what_went_to_another() -> None:
 
     def cause(task: str) -> Cause:
         led_to = {records[0].request_id: TaskPlace(f"web.1.{task}", "n1", "shop:1", frozenset(), 0.0)}
-        books = balance(records, [], split_into_phases(0.0, 50.0, [UPDATE]), 1, led_to)
-        return find_causes(books, lives, TWO)[0].cause
+        ledger = balance(records, [], split_into_phases(0.0, 50.0, [UPDATE]), 1, led_to)
+        return find_causes(ledger, lives, TWO)[0].cause
 
     assert cause("old") is Cause.STOPPED_BUSY
     assert cause("other") is Cause.UNEXPLAINED
@@ -71,9 +71,9 @@ def test_a_connection_timeout_at_a_task_in_service_is_a_full_backlog(task: str, 
     lives.append(dataclasses.replace(OTHER, task="other"))
     loss = dataclasses.replace(record(1, "timed-out", at=at, seconds=5.0), stage="connect")
     led_to = {loss.request_id: TaskPlace(f"web.1.{task}", "n1", "shop:1", frozenset(), 0.0)} if task else {}
-    books = balance([loss], [], split_into_phases(0.0, 50.0, [UPDATE]), 1, led_to)
+    ledger = balance([loss], [], split_into_phases(0.0, 50.0, [UPDATE]), 1, led_to)
 
-    (finding,) = find_causes(books, lives, TWO)
+    (finding,) = find_causes(ledger, lives, TWO)
 
     assert (finding.cause is Cause.BACKLOG_FULL) == is_backlog
     assert ("listen backlog" in finding.advice) == is_backlog
@@ -85,9 +85,9 @@ def test_the_log_shows_which_task_had_the_request_though_managers_learn_late_of_
     new = TaskLifetime(1, 24.0, math.inf, task="new")
     events = [received(1, task="web.1.old"), finished(1, task="web.1.old"), received(2, task="web.1.old")]
     records = [record(1, at=0.0), lost("closed-early", 24.8)]
-    books = balance(records, events, split_into_phases(0.0, 50.0, [UPDATE]), 2)
+    ledger = balance(records, events, split_into_phases(0.0, 50.0, [UPDATE]), 2)
 
-    assert [finding.cause for finding in find_causes(books, (old, new), TWO)] == [Cause.STOPPED_BUSY]
+    assert [finding.cause for finding in find_causes(ledger, (old, new), TWO)] == [Cause.STOPPED_BUSY]
 
 
 @pytest.mark.parametrize(("was_received", "cause"), [(True, Cause.STOPPED_BUSY), (False, Cause.CLOSED_IDLE)])
@@ -95,9 +95,9 @@ def test_what_was_sent_as_its_connection_closed_was_never_received(was_received:
     """By the service's log: a stopped service has closed a connection that was idle."""
     records = [record(1, at=0.0), dataclasses.replace(lost("closed-early", 24.8), reused=True)]
     events = [received(1), *([received(2)] if was_received else []), finished(1)]
-    books = balance(records, events, split_into_phases(0.0, 50.0, [UPDATE]), 2)
+    ledger = balance(records, events, split_into_phases(0.0, 50.0, [UPDATE]), 2)
 
-    assert [finding.cause for finding in find_causes(books, (OLD, NEW, OTHER), TWO)] == [cause]
+    assert [finding.cause for finding in find_causes(ledger, (OLD, NEW, OTHER), TWO)] == [cause]
 
 
 @pytest.mark.parametrize("seed", range(5))
@@ -114,15 +114,15 @@ def test_what_a_stopped_task_had_in_flight_ends_with_it_and_what_a_new_one_holds
             for number, (at, ended) in enumerate(moments)
         ]
         records = [*losses, record(len(losses), at=50.0)]
-        books = balance(records, [], split_into_phases(0.0, 51.0, [UPDATE]), len(records))
-        findings = find_causes(books, lives, dataclasses.replace(TWO, replicas=3, is_proxied=True))
+        ledger = balance(records, [], split_into_phases(0.0, 51.0, [UPDATE]), len(records))
+        findings = find_causes(ledger, lives, dataclasses.replace(TWO, replicas=3, is_proxied=True))
         return sum(each.count for each in findings if each.cause is Cause.STOPPED_BUSY) / len(losses)
 
-    in_hand = [(end - chance.uniform(0.5, 3), end) for end in ends for _ in range(50)]
-    asked = [end + 0.5 + chance.uniform(0, 3) for end in ends for _ in range(50)]
+    in_flight = [(end - chance.uniform(0.5, 3), end) for end in ends for _ in range(50)]
+    sent = [end + 0.5 + chance.uniform(0, 3) for end in ends for _ in range(50)]
 
-    assert share_of_stopped(in_hand) == 1
-    assert share_of_stopped([(at, at + chance.uniform(0, 3)) for at in asked]) < 0.15
+    assert share_of_stopped(in_flight) == 1
+    assert share_of_stopped([(at, at + chance.uniform(0, 3)) for at in sent]) < 0.15
 
 
 @pytest.mark.parametrize(("task", "cause"), [("old", Cause.STOPPED_BUSY), ("new", Cause.PROXY)])
@@ -131,9 +131,9 @@ def test_a_proxy_may_wait_in_vain_for_a_stopped_task_that_had_the_request(task: 
     lives = [dataclasses.replace(OLD, task="old"), dataclasses.replace(NEW, task="new"), OTHER]
     records = [record(1, at=0.0), record(2, "timed-out", at=24.0, seconds=10.0), record(3, at=50.0)]
     events = [received(1), finished(1), received(2, task=f"web.1.{task}")]
-    books = balance(records, events, split_into_phases(0.0, 51.0, [UPDATE]), 3)
+    ledger = balance(records, events, split_into_phases(0.0, 51.0, [UPDATE]), 3)
 
-    findings = find_causes(books, lives, dataclasses.replace(TWO, is_proxied=True))
+    findings = find_causes(ledger, lives, dataclasses.replace(TWO, is_proxied=True))
 
     assert [finding.cause for finding in findings] == [cause]
 
@@ -145,9 +145,9 @@ def test_what_is_seen_late_may_have_happened_earlier() -> None:
         return Transition(time, task, 1, "n1", state, state, unseen)
 
     old = [seen(0.0, "old", "running"), seen(28.0, "old", "shutdown", unseen=3.2)]
-    books = balance([lost("closed-early", 24.5)], [], split_into_phases(0.0, 50.0, [UPDATE]), 1)
+    ledger = balance([lost("closed-early", 24.5)], [], split_into_phases(0.0, 50.0, [UPDATE]), 1)
 
-    (finding,) = find_causes(books, lifetimes_of([*old, seen(28.0, "new", "running", unseen=3.2)]), TWO)
+    (finding,) = find_causes(ledger, lifetimes_of([*old, seen(28.0, "new", "running", unseen=3.2)]), TWO)
 
     assert finding.cause is Cause.STOPPED_BUSY
 
@@ -249,16 +249,16 @@ def test_a_cause_is_found_by_what_happened_to_the_tasks(
 
 
 @pytest.mark.parametrize(
-    ("last_answer", "has_stale_upstreams", "causes"),
+    ("last_response", "has_stale_upstreams", "causes"),
     [
         (46.9, False, [Cause.PROXY]),
         (56.0, True, [Cause.PROXY]),
         (56.0, False, [Cause.NOT_LISTENING, Cause.PROXY]),
     ],
-    ids=["nobody answers any more", "others answer for the old task again", "new tasks answer"],
+    ids=["no task responds any more", "others respond for the old task again", "new tasks respond"],
 )
 def test_a_proxy_that_has_given_up_is_no_sign_that_new_tasks_do_not_listen(
-    last_answer: float, has_stale_upstreams: bool, causes: list[Cause]
+    last_response: float, has_stale_upstreams: bool, causes: list[Cause]
 ) -> None:
     """Others answered for the old task, until it waited in vain; then it said at once that it has no task."""
     behind = dataclasses.replace(TWO, is_proxied=True, has_stale_upstreams=has_stale_upstreams)
@@ -267,10 +267,10 @@ def test_a_proxy_that_has_given_up_is_no_sign_that_new_tasks_do_not_listen(
         dataclasses.replace(lost("http-error", 47.0 + number, status=502), request_id=f"late-{number}")
         for number in range(9)
     ]
-    records = [record(1, at=30.0), waited, *at_once, record(3, at=last_answer, seconds=0.1)]
-    books = balance(records, [], split_into_phases(0.0, 57.0, [UPDATE]), len(records))
+    records = [record(1, at=30.0), waited, *at_once, record(3, at=last_response, seconds=0.1)]
+    ledger = balance(records, [], split_into_phases(0.0, 57.0, [UPDATE]), len(records))
 
-    assert [finding.cause for finding in find_causes(books, (OLD, NEW, OTHER), behind)] == causes
+    assert [finding.cause for finding in find_causes(ledger, (OLD, NEW, OTHER), behind)] == causes
 
 
 @pytest.mark.parametrize(
@@ -281,9 +281,9 @@ def test_a_proxy_that_has_given_up_is_no_sign_that_new_tasks_do_not_listen(
 def test_a_service_whose_address_stays_is_not_looked_up_too_rarely(proxy: Proxy, is_dnsrr: bool, cause: Cause) -> None:
     facts = dataclasses.replace(TWO, has_healthcheck=True, is_proxied=True, proxy=proxy, is_dnsrr=is_dnsrr)
     refused = dataclasses.replace(record(2, "http-error", at=27.0, seconds=0.01), status=502)
-    books = balance([record(1), refused, record(3, at=59.0)], [], split_into_phases(0.0, 61.0, [UPDATE]), 3)
+    ledger = balance([record(1), refused, record(3, at=59.0)], [], split_into_phases(0.0, 61.0, [UPDATE]), 3)
 
-    assert [finding.cause for finding in find_causes(books, (OLD, NEW, OTHER), facts)] == [cause]
+    assert [finding.cause for finding in find_causes(ledger, (OLD, NEW, OTHER), facts)] == [cause]
 
 
 def test_a_version_that_breaks_the_other_is_named_with_its_first_failure() -> None:
@@ -299,18 +299,22 @@ def test_a_version_that_breaks_the_other_is_named_with_its_first_failure() -> No
         at = number / 2
         life = next(each for each in lives[number % 2 :: 2] if each.started <= at + 1 <= each.finished + 1)
         is_bad = life.task == "old2" and at > 26
-        answer = record(number, "http-error" if is_bad else "answered", at=at, seconds=0.1)
+        response = record(number, "http-error" if is_bad else "answered", at=at, seconds=0.1)
         shape = Shape(first_words="no such column: name") if is_bad else None
         records.append(
             dataclasses.replace(
-                answer, stage="done", status=500 if is_bad else 200, detail="status 500" if is_bad else "", shape=shape
+                response,
+                stage="done",
+                status=500 if is_bad else 200,
+                detail="status 500" if is_bad else "",
+                shape=shape,
             )
         )
-        led_to[answer.request_id] = TaskPlace(f"web.{life.slot}.{life.task}", "n1", "", frozenset(), 0.0)
+        led_to[response.request_id] = TaskPlace(f"web.{life.slot}.{life.task}", "n1", "", frozenset(), 0.0)
     update = dataclasses.replace(UPDATE, images=("shop:1", "shop:2"))
-    books = balance(records, [], split_into_phases(0.0, 60.0, [update]), 120, led_to)
+    ledger = balance(records, [], split_into_phases(0.0, 60.0, [update]), 120, led_to)
 
-    (finding,) = find_causes(books, lives, TWO)
+    (finding,) = find_causes(ledger, lives, TWO)
 
     assert finding.cause is Cause.OLD_VERSION_BROKEN
     assert finding.first == (

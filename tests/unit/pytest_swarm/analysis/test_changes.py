@@ -19,7 +19,7 @@ ACCOUNT = Shape(media_type="application/json", keys=("id", "owner", "owner.name"
 LOGIN = Shape(media_type="text/html", location="/login")
 
 
-def answers(shapes: Iterable[Shape], since: float = 0.0, status: int = 200, size: int = 500) -> list[ClientRecord]:
+def responses(shapes: Iterable[Shape], since: float = 0.0, status: int = 200, size: int = 500) -> list[ClientRecord]:
     """Twenty answers a second from a moment on."""
     return [
         ClientRecord(
@@ -37,7 +37,7 @@ def answers(shapes: Iterable[Shape], since: float = 0.0, status: int = 200, size
     ]
 
 
-def told(records: Sequence[ClientRecord]) -> tuple[list[str], list[str]]:
+def reported(records: Sequence[ClientRecord]) -> tuple[list[str], list[str]]:
     """The lines about changes, and the kinds of losses."""
     judged, changes = compare(records, BEGAN, ENDED)
     return list(map(str, changes)), sorted({each.error or "" for each in judged if each.request_class == HTTP_ERROR})
@@ -54,21 +54,21 @@ def told(records: Sequence[ClientRecord]) -> tuple[list[str], list[str]]:
     ids=["a name less", "another type", "another title", "another place"],
 )
 def test_what_is_different_since_the_change_is_reported_once(before: Shape, after: Shape, line: str) -> None:
-    records = [*answers([before] * 100), *answers([before] * 40, 10.0), *answers([after] * 160, 12.0)]
+    records = [*responses([before] * 100), *responses([before] * 40, 10.0), *responses([after] * 160, 12.0)]
 
-    ((told_line,), losses) = told(records)
+    ((reported_line,), losses) = reported(records)
 
-    assert told_line.startswith(f"/ {line}")
-    assert told_line.endswith(", persistently: 160 responses")
+    assert reported_line.startswith(f"/ {line}")
+    assert reported_line.endswith(", persistently: 160 responses")
     assert losses == []
 
 
 def test_a_size_counts_when_it_is_three_times_as_large() -> None:
-    records = [*answers([PAGE] * 100), *answers([PAGE] * 100, 12.0, size=1400)]
-    assert told(records) == ([], [])
+    records = [*responses([PAGE] * 100), *responses([PAGE] * 100, 12.0, size=1400)]
+    assert reported(records) == ([], [])
 
-    records = [*answers([PAGE] * 100), *answers([PAGE] * 100, 12.0, size=2000)]
-    assert told(records) == (["/ is more than 3 times as large as before, persistently: 100 responses"], [])
+    records = [*responses([PAGE] * 100), *responses([PAGE] * 100, 12.0, size=2000)]
+    assert reported(records) == (["/ is more than 3 times as large as before, persistently: 100 responses"], [])
 
 
 @pytest.mark.parametrize(
@@ -80,18 +80,18 @@ def test_a_size_counts_when_it_is_three_times_as_large() -> None:
     ],
 )
 def test_responses_that_users_have_to_wait_for_are_a_change(before: float, after: float, line: str) -> None:
-    records = [*answers([PAGE] * 100), *answers([PAGE] * 20, 12.0), *answers([PAGE] * 100, 15.0)]
+    records = [*responses([PAGE] * 100), *responses([PAGE] * 20, 12.0), *responses([PAGE] * 100, 15.0)]
     for record in records:
         record.finished_monotonic = after if record.scheduled >= ENDED else before
 
-    assert told(records) == ([line] if line else [], [])
+    assert reported(records) == ([line] if line else [], [])
 
 
 def test_what_was_different_only_for_a_while_is_not_persistent() -> None:
     other = dataclasses.replace(PAGE, title="Market")
-    records = [*answers([PAGE] * 100), *answers([other] * 40, 11.0), *answers([PAGE] * 100, 15.0)]
+    records = [*responses([PAGE] * 100), *responses([other] * 40, 11.0), *responses([PAGE] * 100, 15.0)]
 
-    assert told(records) == (['/ has the title "Market" instead of "Shop": 40 responses'], [])
+    assert reported(records) == (['/ has the title "Market" instead of "Shop": 40 responses'], [])
 
 
 @pytest.mark.parametrize(
@@ -105,9 +105,9 @@ def test_what_was_different_only_for_a_while_is_not_persistent() -> None:
     ],
 )
 def test_a_sign_out_and_an_error_page_are_losses_whatever_their_status(shape: Shape, status: int, error: str) -> None:
-    records = [*answers([PAGE] * 100), *answers([shape] * 100, 12.0, status)]
+    records = [*responses([PAGE] * 100), *responses([shape] * 100, 12.0, status)]
 
-    assert told(records) == ([], [error])
+    assert reported(records) == ([], [error])
 
 
 @pytest.mark.parametrize(
@@ -124,9 +124,9 @@ def test_a_sign_out_and_an_error_page_are_losses_whatever_their_status(shape: Sh
     ids=lambda shape: shape.title or shape.location,
 )
 def test_a_page_that_stands_in_for_the_service_s_own_is_a_loss(instead: Shape) -> None:
-    records = [*answers([PAGE] * 100), *answers([instead] * 40, 11.0), *answers([PAGE] * 100, 15.0)]
+    records = [*responses([PAGE] * 100), *responses([instead] * 40, 11.0), *responses([PAGE] * 100, 15.0)]
 
-    assert told(records) == ([], ["error-page"])
+    assert reported(records) == ([], ["error-page"])
 
 
 @pytest.mark.parametrize(
@@ -141,15 +141,15 @@ def test_data_that_the_new_version_does_not_find_are_no_lost_fields(
 ) -> None:
     full, empty = (dataclasses.replace(ACCOUNT, keys=each) for each in (keys, left))
 
-    assert told([*answers([full] * 100), *answers([empty] * 100, 12.0)]) == ([f"/ {line}"], [])
-    assert told([*answers([full, empty] * 50), *answers([empty] * 100, 12.0)]) == ([], [])
+    assert reported([*responses([full] * 100), *responses([empty] * 100, 12.0)]) == ([f"/ {line}"], [])
+    assert reported([*responses([full, empty] * 50), *responses([empty] * 100, 12.0)]) == ([], [])
 
 
 def test_json_that_reports_it_failed_is_a_loss_where_it_did_not_before() -> None:
     failed = dataclasses.replace(ACCOUNT, failure='"success": false')
 
-    assert told([*answers([ACCOUNT] * 100), *answers([failed] * 100, 12.0)]) == ([], ["error-page"])
-    assert told([*answers([ACCOUNT, failed] * 50), *answers([failed] * 100, 12.0)]) == ([], [])
+    assert reported([*responses([ACCOUNT] * 100), *responses([failed] * 100, 12.0)]) == ([], ["error-page"])
+    assert reported([*responses([ACCOUNT, failed] * 50), *responses([failed] * 100, 12.0)]) == ([], [])
 
 
 def test_a_value_of_another_type_is_a_change() -> None:
@@ -157,20 +157,20 @@ def test_a_value_of_another_type_is_a_change() -> None:
     number, text, either = (dataclasses.replace(ACCOUNT, types=types) for types in ("nos", "sos", "-os"))
 
     line = '/ has a string instead of a number in "id", persistently: 100 responses'
-    assert told([*answers([number] * 100), *answers([text] * 100, 12.0)]) == ([line], [])
+    assert reported([*responses([number] * 100), *responses([text] * 100, 12.0)]) == ([line], [])
     for before in ([number, text] * 50, [either] * 100, [ACCOUNT] * 100):
-        assert told([*answers(before), *answers([text] * 100, 12.0)]) == ([], [])
+        assert reported([*responses(before), *responses([text] * 100, 12.0)]) == ([], [])
 
 
 def test_a_page_instead_of_json_is_a_loss() -> None:
-    assert told([*answers([ACCOUNT] * 100), *answers([PAGE] * 100, 12.0)]) == ([], ["error-page"])
+    assert reported([*responses([ACCOUNT] * 100), *responses([PAGE] * 100, 12.0)]) == ([], ["error-page"])
 
 
 def test_a_blank_page_is_a_loss_where_there_was_none() -> None:
-    blank = answers([Shape(media_type="text/html")] * 40, 11.0, size=0)
+    blank = responses([Shape(media_type="text/html")] * 40, 11.0, size=0)
 
-    assert told([*answers([PAGE] * 100), *blank]) == ([], ["error-page"])
-    assert told([*answers([PAGE] * 100, size=0), *blank])[1] == []
+    assert reported([*responses([PAGE] * 100), *blank]) == ([], ["error-page"])
+    assert reported([*responses([PAGE] * 100, size=0), *blank])[1] == []
 
 
 @pytest.mark.parametrize(
@@ -187,7 +187,7 @@ def test_an_error_in_json_is_a_loss_if_data_is_missing(
 ) -> None:
     old, new = (dataclasses.replace(ACCOUNT, keys=keys) for keys in (before, after))
 
-    assert told([*answers([old] * 100), *answers([new] * 100, 12.0)]) == ([], expected)
+    assert reported([*responses([old] * 100), *responses([new] * 100, 12.0)]) == ([], expected)
 
 
 @pytest.mark.parametrize(
@@ -201,7 +201,7 @@ def test_an_error_in_json_is_a_loss_if_data_is_missing(
     ids=["a number", "the service's own word", "a proxy's cookie", "signed out already"],
 )
 def test_a_new_version_is_no_loss_because_it_looks_like_one(before: Shape, after: Shape, status: int) -> None:
-    assert told([*answers([before] * 100), *answers([after] * 100, 12.0, status)])[1] == []
+    assert reported([*responses([before] * 100), *responses([after] * 100, 12.0, status)])[1] == []
 
 
 def test_what_varies_by_itself_is_no_change() -> None:
@@ -211,15 +211,15 @@ def test_what_varies_by_itself_is_no_change() -> None:
         Shape("text/html", title=f"{next(numbers)} in stock", replaced_cookies=("csrf",), keys=("id", f"k{each}"))
         for each in range(300)
     ]
-    records = [*answers(busy[:100]), *answers(busy[100:], 10.0)]
+    records = [*responses(busy[:100]), *responses(busy[100:], 10.0)]
     for rare in (records[140], records[222], records[290]):
         rare.shape, rare.status = LOGIN, 302
 
-    assert told(records) == ([], [])
+    assert reported(records) == ([], [])
 
 
 def test_nothing_is_new_where_nothing_is_known() -> None:
-    assert told(answers([LOGIN] * 100, 12.0, 302)) == ([], [])
+    assert reported(responses([LOGIN] * 100, 12.0, 302)) == ([], [])
 
 
 @pytest.mark.parametrize(
@@ -238,7 +238,10 @@ def test_nothing_is_new_where_nothing_is_known() -> None:
 def test_other_data_and_another_server_are_no_change(before: object, after: object) -> None:
     old, new = (each if isinstance(each, Shape) else Shape("application/json", keys=each) for each in (before, after))  # type: ignore[arg-type]
 
-    assert told([*answers([old] * 100), *answers([new] * 100, 12.0, size=5000 if old.keys else 500)]) == ([], [])
+    assert reported([*responses([old] * 100), *responses([new] * 100, 12.0, size=5000 if old.keys else 500)]) == (
+        [],
+        [],
+    )
 
 
 @pytest.mark.parametrize(
@@ -257,7 +260,7 @@ def test_other_data_and_another_server_are_no_change(before: object, after: obje
     ids=["a corner for the login", "a form's key", "an experiment", "a number", "a word", "a part of a word"],
 )
 def test_what_is_no_sign_out_and_no_error_is_a_change_at_most(shape: Shape, line: str | None) -> None:
-    lines, losses = told([*answers([PAGE] * 100), *answers([shape] * 100, 12.0)])
+    lines, losses = reported([*responses([PAGE] * 100), *responses([shape] * 100, 12.0)])
 
     assert losses == []
     assert lines[0].startswith(line or "/ has the title")
@@ -270,26 +273,26 @@ def test_a_session_that_is_renewed_with_each_response_shows_nothing_before_there
         dataclasses.replace(PAGE, replaced_cookies=("session",)),
     )
 
-    assert told([*answers([new] * 20), *answers([renewed] * 100, 12.0)]) == ([], [])
+    assert reported([*responses([new] * 20), *responses([renewed] * 100, 12.0)]) == ([], [])
 
 
 def test_a_login_is_seen_where_redirects_vary_and_paths_have_ids() -> None:
     """An own Locust file asks for each order once. Each answer leads to a place of its own, and then to the login."""
     places = [Shape("text/html", location=f"/done/{'abcdefgh'[number % 8]}") for number in range(20)]
-    records = [*answers(places, status=302), *answers([LOGIN] * 40, 12.0, 302)]
+    records = [*responses(places, status=302), *responses([LOGIN] * 40, 12.0, 302)]
     for number, record in enumerate(records):
         record.path = f"/orders/{number}"
 
-    assert told(records) == ([], ["signed-out"])
+    assert reported(records) == ([], ["signed-out"])
 
 
 def test_what_many_paths_have_in_common_is_reported_once() -> None:
     records = []
     for name in "abcde":
-        asked = [*answers([ACCOUNT] * 50), *answers([dataclasses.replace(ACCOUNT, keys=("id",))] * 50, 12.0)]
-        records += [dataclasses.replace(each, path=f"/{name}", request_id=each.request_id + name) for each in asked]
+        of_path = [*responses([ACCOUNT] * 50), *responses([dataclasses.replace(ACCOUNT, keys=("id",))] * 50, 12.0)]
+        records += [dataclasses.replace(each, path=f"/{name}", request_id=each.request_id + name) for each in of_path]
 
-    assert told(records) == (['/a (and 4 more) lacks "owner" in its JSON, persistently: 250 responses'], [])
+    assert reported(records) == (['/a (and 4 more) lacks "owner" in its JSON, persistently: 250 responses'], [])
 
 
 def test_a_rare_variant_is_not_new_because_it_was_not_there_before() -> None:
@@ -298,13 +301,13 @@ def test_a_rare_variant_is_not_new_because_it_was_not_there_before() -> None:
     other = dataclasses.replace(PAGE, title="Shop for you")
     for _ in range(100):
         shapes = [other if chance.random() < 0.05 else PAGE for _ in range(360)]
-        assert told([*answers(shapes[:60]), *answers(shapes[60:], 10.0)])[0] == []
+        assert reported([*responses(shapes[:60]), *responses(shapes[60:], 10.0)])[0] == []
 
 
 def test_responses_that_all_differ_are_compared_in_seconds() -> None:
     shapes = [Shape("text/html", title=f"Article {'x' * (each % 300)}{each}") for each in range(10_000)]
     other = [dataclasses.replace(each, location=f"/{'y' * (number % 300)}") for number, each in enumerate(shapes)]
-    records = [*answers(shapes), *answers(other, 5000.0)]
+    records = [*responses(shapes), *responses(other, 5000.0)]
     began = time.process_time()
 
     compare(records, 4000.0, 5000.0)
@@ -317,7 +320,7 @@ def test_a_lost_field_is_lost_persistently_though_users_are_signed_out_meanwhile
     less = dataclasses.replace(account, keys=("id",))
     out = dataclasses.replace(less, replaced_cookies=("session",))
 
-    lines, losses = told([*answers([account] * 100), *answers([less, out] * 100, 12.0)])
+    lines, losses = reported([*responses([account] * 100), *responses([less, out] * 100, 12.0)])
 
     assert lines == ['/ lacks "owner" in its JSON, persistently: 100 responses']
     assert losses == ["signed-out"]

@@ -64,7 +64,7 @@ def test_a_port_on_the_node_leads_to_the_task_there() -> None:
     found = trace(records, [], [OLD, NEW, elsewhere], NODES, is_on_node=True)
 
     assert [found[each.request_id] for each in records] == [OLD, NEW, elsewhere]
-    assert not trace([record(1, at=11.5)], [], [OLD, NEW], NODES, is_on_node=True), "nobody had the port"
+    assert not trace([record(1, at=11.5)], [], [OLD, NEW], NODES, is_on_node=True), "no task had the port"
 
 
 def test_a_version_is_the_image_where_no_response_names_one() -> None:

@@ -64,8 +64,8 @@ def test_requests_in_flight_at_the_end() -> None:
 
 
 def test_requests_that_were_never_sent() -> None:
-    (said,) = _violations([*GOOD, record(4, "unsent", at=9.0)])
-    assert said == "1 of 4 requests were never sent (first: unsent): use a lower rate="
+    (message,) = _violations([*GOOD, record(4, "unsent", at=9.0)])
+    assert message == "1 of 4 requests were never sent (first: unsent): use a lower rate="
 
 
 def test_too_few_requests() -> None:
@@ -252,13 +252,13 @@ def test_errors_that_a_locust_file_calls_good_are_told_of() -> None:
     records = [dataclasses.replace(each, status=status) for each, status in zip(GOOD, (200, 404, 503), strict=True)]
     ledger = balance(records, [], PHASES, len(records))
 
-    def told(*clients: str) -> bool:
-        sentences = noted(ledger, expectations(0, 2, 0, CLEAN, clients=clients))
-        return "the locustfile counts 1 responses with a 5xx status as successful" in sentences
+    def is_reported(*clients: str) -> bool:
+        messages = noted(ledger, expectations(0, 2, 0, CLEAN, clients=clients))
+        return "the locustfile counts 1 responses with a 5xx status as successful" in messages
 
-    assert told("HttpUser")
-    # Without one, the test itself has said which are good.
-    assert not told()
+    assert is_reported("HttpUser")
+    # Without one, the test itself has message which are good.
+    assert not is_reported()
 
 
 def release(migration_seconds: float, *, lost: range = range(0), gap: range = range(0)) -> Ledger:

@@ -124,20 +124,20 @@ def test_the_longest_gap_counts_from_the_first_request_to_the_end() -> None:
 def test_a_gap_counts_that_came_before_the_first_operation() -> None:
     """A test may have killed a node itself, and called the plugin later."""
     records = [record(1, at=0.0), record(2, at=9.0), record(3, at=10.0), record(4, at=12.0)]
-    books = balance(records, [], split_into_phases(0.0, 13.0, [Operation("scale", 10.5, 11.0)]), 4)
+    ledger = balance(records, [], split_into_phases(0.0, 13.0, [Operation("scale", 10.5, 11.0)]), 4)
 
-    assert books.longest_gap == 9.0
-    assert Budget.parse("longest_gap=5s").judge(books)[0].is_kept is False
-    assert dataclasses.replace(books, untouched_until=10.5).longest_gap == 2.0
+    assert ledger.longest_gap == 9.0
+    assert Budget.parse("longest_gap=5s").judge(ledger)[0].is_kept is False
+    assert dataclasses.replace(ledger, untouched_until=10.5).longest_gap == 2.0
 
 
 def test_a_request_that_hangs_on_after_the_last_response_is_no_gap() -> None:
     """When nothing more is sent, nobody is left who could get an answer."""
-    answered = [record(number, at=float(number), seconds=0.5) for number in range(1, 5)]
+    successful = [record(number, at=float(number), seconds=0.5) for number in range(1, 5)]
 
-    assert balance([*answered, record(5, "timed-out", at=2.0, seconds=10.0)], [], STEADY, 5).longest_gap == 1.0
-    assert balance([*answered, record(5, "timed-out", at=5.0, seconds=10.0)], [], STEADY, 5).longest_gap == 10.5
-    assert balance([*answered, record(5, at=3.0, seconds=10.0)], [], STEADY, 5).longest_gap == 1.0
+    assert balance([*successful, record(5, "timed-out", at=2.0, seconds=10.0)], [], STEADY, 5).longest_gap == 1.0
+    assert balance([*successful, record(5, "timed-out", at=5.0, seconds=10.0)], [], STEADY, 5).longest_gap == 10.5
+    assert balance([*successful, record(5, at=3.0, seconds=10.0)], [], STEADY, 5).longest_gap == 1.0
 
 
 def test_percentiles_are_those_of_answered_requests() -> None:

@@ -44,8 +44,8 @@ def test_its_part_in_a_loss_is_reported_in_seconds_with_its_own_lines() -> None:
     )
 
     def advice(facts: ServiceFacts) -> tuple[str, str]:
-        books = balance(losses, [], split_into_phases(0.0, 50.0, [update]), 2)
-        (finding,) = find_causes(books, lives, facts)
+        ledger = balance(losses, [], split_into_phases(0.0, 50.0, [update]), 2)
+        (finding,) = find_causes(ledger, lives, facts)
         assert finding.cause is Cause.PROXY
         return finding.advice, finding.lines
 

@@ -31,17 +31,17 @@ UNREACHED = "no request reached api; use path=, or url= if the proxy routes by h
 
 
 def found(
-    way: Route,
+    route: Route,
     operation: Operation = UPDATE,
     records: Sequence[ClientRecord] = NAMELESS,
     log: Sequence[ServerEvent] = (),
 ) -> list[str]:
     ledger = balance(records, log, split_into_phases(0.0, 12.0, [operation]), len(records))
-    return [str(each) for each in route_findings(ledger, [operation], way) if each.severity == "unproven"]
+    return [str(each) for each in route_findings(ledger, [operation], route) if each.severity == "unproven"]
 
 
-def caveat_of(ledger: Ledger, way: Route) -> str:
-    return "".join(str(each) for each in route_findings(ledger, [], way) if each.severity == "caveat")
+def caveat_of(ledger: Ledger, route: Route) -> str:
+    return "".join(str(each) for each in route_findings(ledger, [], route) if each.severity == "caveat")
 
 
 def test_an_update_that_replaced_no_task_proves_nothing() -> None:
@@ -51,7 +51,7 @@ def test_an_update_that_replaced_no_task_proves_nothing() -> None:
 
 
 @pytest.mark.parametrize(
-    ("way", "expected"),
+    ("route", "expected"),
     [
         (Route("api", proxy="edge", arrivals=TOO_FEW), [UNREACHED]),
         (
@@ -62,10 +62,10 @@ def test_an_update_that_replaced_no_task_proves_nothing() -> None:
         (Route("api", proxy="edge"), []),
         (Route("api", arrivals=TOO_FEW), []),
     ],
-    ids=["a proxy answers itself", "so it does to a Locust file", "it asks", "nobody knows", "there is no proxy"],
+    ids=["the proxy responds itself", "the same for a Locust file", "the proxy forwards", "unknown", "no proxy"],
 )
-def test_a_service_that_nobody_asked_proves_nothing(way: Route, expected: list[str]) -> None:
-    assert found(way) == expected
+def test_a_service_that_nobody_asked_proves_nothing(route: Route, expected: list[str]) -> None:
+    assert found(route) == expected
 
 
 @pytest.mark.parametrize(
@@ -97,35 +97,35 @@ def test_what_nothing_tells_is_not_known() -> None:
 
 
 @pytest.mark.parametrize(
-    ("has_stale_upstreams", "gap", "doubt"),
+    ("has_stale_upstreams", "gap", "caveat"),
     [
         (True, "the proxy still sends requests to stopped tasks of api", ""),
         (None, "", "it is unknown whether edge still sends requests to stopped tasks of api"),
         (False, "", ""),
     ],
 )
-def test_what_a_proxy_would_lose_later_is_no_zero(has_stale_upstreams: bool | None, gap: str, doubt: str) -> None:
+def test_what_a_proxy_would_lose_later_is_no_zero(has_stale_upstreams: bool | None, gap: str, caveat: str) -> None:
     """What it has lost already says enough."""
-    way = Route("api", proxy="edge", arrivals=ENOUGH, has_stale_upstreams=has_stale_upstreams)
+    route = Route("api", proxy="edge", arrivals=ENOUGH, has_stale_upstreams=has_stale_upstreams)
     ledger = balance(NAMELESS, [], split_into_phases(0.0, 12.0, [UPDATE]), len(NAMELESS))
     records = [*NAMELESS, record(11, "reset", at=4.0)]
     with_loss = balance(records, [], split_into_phases(0.0, 12.0, [UPDATE]), len(records))
 
-    assert "; ".join(found(way)).startswith(gap)
-    assert bool(found(way)) is bool(gap)
-    assert caveat_of(ledger, way) == doubt
-    assert found(way, records=records) == []
-    assert caveat_of(with_loss, way) == ""
+    assert "; ".join(found(route)).startswith(gap)
+    assert bool(found(route)) is bool(gap)
+    assert caveat_of(ledger, route) == caveat
+    assert found(route, records=records) == []
+    assert caveat_of(with_loss, route) == ""
 
 
 def test_losses_that_only_this_kernel_makes_prove_nothing() -> None:
-    way = Route("api", proxy="edge", lacks_virtual_ip=True)
+    route = Route("api", proxy="edge", lacks_virtual_ip=True)
     records = [*NAMELESS, record(11, "reset", at=4.0)]
 
-    (sentence,) = found(way, records=records)
+    (message,) = found(route, records=records)
 
-    assert sentence.startswith("this kernel has no IPVS, so api has no virtual IP here")
-    assert found(way) == []
+    assert message.startswith("this kernel has no IPVS, so api has no virtual IP here")
+    assert found(route) == []
 
 
 def test_every_report_says_that_a_run_is_unproven() -> None:
@@ -162,12 +162,12 @@ def test_packets_from_outside_are_counted() -> None:
 def test_what_comes_in_is_counted_while_the_load_ends(address: str, listens: bool) -> None:
     packets = iter([10, 17])
     task = {"ID": "a", "DesiredState": "running", "Status": {"State": "running", "ContainerStatus": {"PID": 7}}}
-    asked: list[list[str]] = []
+    commands: list[list[str]] = []
 
     def read_command(command: list[str]) -> str:
         if command[1].endswith("tcp"):
             return f"0: {address}:1F90 00000000:0000 0A"
-        asked.append(command)
+        commands.append(command)
         return NET_DEV.format(bytes=0, packets=next(packets))
 
     cluster: Any = SimpleNamespace(network="net", node_of=lambda task: SimpleNamespace(read_command=read_command))
@@ -180,7 +180,7 @@ def test_what_comes_in_is_counted_while_the_load_ends(address: str, listens: boo
     assert arrivals == Arrivals(1, 7, listens)
     # A worker receives many packets, but they are the replies to its polling.
     assert arrivals.are_too_few is not listens
-    assert asked == [["cat", "/proc/7/net/dev"]] * 2
+    assert commands == [["cat", "/proc/7/net/dev"]] * 2
 
 
 def test_on_somebody_s_swarm_nothing_is_counted() -> None:

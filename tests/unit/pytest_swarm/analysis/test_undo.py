@@ -155,7 +155,7 @@ def test_a_run_is_over_when_all_that_was_due_until_then_has_ended() -> None:
     assert have_ended([each for each in records if each.scheduled != 19.5], 19.0)
 
 
-def said(fates: dict[float, str], **changes: object) -> list[str]:
+def report_lines(fates: dict[float, str], **changes: object) -> list[str]:
     records = ten_a_second(25, fates)
     verdicts = broken_now(Budget.parse("lost=0"), records, Operation("update", BEGAN, 12.5), Instant(12.5))
     undone = dataclasses.replace(Undo("./back.sh", verdicts[:1], 12.5, 12.6, 13.6), **changes)
@@ -168,7 +168,7 @@ def said(fates: dict[float, str], **changes: object) -> list[str]:
 
 def test_users_felt_it_from_the_first_loss_to_the_first_good_answer() -> None:
     lost = {n / 10: REFUSED for n in range(120, 135)}
-    assert said(lost) == [
+    assert report_lines(lost) == [
         "the budget broke 2.5 s after the command began (lost: allowed 0, seen 15); `./back.sh` ran for 1.0 s",
         "the service recovered 1.0 s after the budget broke; users were affected for 1.5 s, "
         "with 10 requests lost per second",
@@ -176,7 +176,7 @@ def test_users_felt_it_from_the_first_loss_to_the_first_good_answer() -> None:
 
 
 def test_an_undo_that_came_late_or_did_not_help_is_said_to() -> None:
-    assert said({12.0: REFUSED})[1].startswith("the service recovered before the budget broke; ")
-    lines = said({n / 10: REFUSED for n in range(120, 250)}, failure="failed with status 3")
+    assert report_lines({12.0: REFUSED})[1].startswith("the service recovered before the budget broke; ")
+    lines = report_lines({n / 10: REFUSED for n in range(120, 250)}, failure="failed with status 3")
     assert lines[0].endswith("; `./back.sh` failed with status 3 after 1.0 s")
     assert lines[1] == "the service has not recovered: 114 of 114 requests were lost after the undo"

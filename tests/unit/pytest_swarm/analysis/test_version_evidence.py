@@ -13,15 +13,15 @@ from swarm_loadgen.record import ANSWERED, ClientRecord
 BEGAN = 5.0
 
 
-def answers(version: Callable[[float], str], rate: int = 40, seconds: int = 11) -> list[ClientRecord]:
+def responses(version: Callable[[float], str], rate: int = 40, seconds: int = 11) -> list[ClientRecord]:
     """Answers whose header X-Version and whose text say something at each moment."""
     found = []
     for number in range(rate * seconds):
         due = number / rate
-        said = version(due)
+        value = version(due)
         found.append(
             ClientRecord(
-                f"w-{number}", "", due, due, request_class=ANSWERED, finished=due, version=said, imprint=f"0.{said}.."
+                f"w-{number}", "", due, due, request_class=ANSWERED, finished=due, version=value, imprint=f"0.{value}.."
             )
         )
     return found
@@ -33,7 +33,7 @@ def new_after(moment: float) -> Callable[[float], str]:
 
 @pytest.mark.parametrize("rate", [1, 2, 20, 250])
 def test_a_new_version_is_seen_at_any_rate(rate: int) -> None:
-    records = answers(new_after(6.5), rate)
+    records = responses(new_after(6.5), rate)
     seen = ResponseHistory(records, BEGAN)
     assert seen.have_changed()
     assert seen.has_new_body()
@@ -42,7 +42,7 @@ def test_a_new_version_is_seen_at_any_rate(rate: int) -> None:
 
 def test_so_is_one_of_three_servers_until_the_others_follow() -> None:
     turns = iter(range(10_000))
-    records = answers(lambda due: "2" if next(turns) % 3 == 0 and due > 6 else "1")
+    records = responses(lambda due: "2" if next(turns) % 3 == 0 and due > 6 else "1")
     seen = ResponseHistory(records, BEGAN)
     assert seen.have_changed()
     assert seen.are_mixed(5.1)
@@ -64,30 +64,30 @@ def test_so_is_one_of_three_servers_until_the_others_follow() -> None:
 )
 def test_what_varies_by_itself_is_no_change(vary: Callable[[random.Random, float], str], seed: int) -> None:
     chance = random.Random(seed)
-    assert not ResponseHistory(answers(lambda due: vary(chance, due)), BEGAN).have_changed()
+    assert not ResponseHistory(responses(lambda due: vary(chance, due)), BEGAN).have_changed()
 
 
 @pytest.mark.parametrize("count", [1, 2, 3, 5])
 def test_a_few_responses_of_a_slow_service_are_evidence(count: int) -> None:
-    before, since = answers(lambda due: "1", 1, count), answers(lambda due: "2", 1, 5 + count)[5:]
+    before, since = responses(lambda due: "1", 1, count), responses(lambda due: "2", 1, 5 + count)[5:]
 
     assert ResponseHistory([*before, *since], BEGAN).have_changed()
 
 
 def test_an_early_outlier_does_not_hide_a_late_change() -> None:
-    records = answers(lambda due: "2" if due == 6 or due > 59.5 else "1", seconds=60)
+    records = responses(lambda due: "2" if due == 6 or due > 59.5 else "1", seconds=60)
 
     assert ResponseHistory(records, BEGAN).have_changed()
 
 
 def test_values_that_keep_appearing_once_are_no_change_in_a_long_run() -> None:
     chance = random.Random(1)
-    records = answers(lambda due: str(due) if chance.random() < 0.01 else "usual", 250, 60)
+    records = responses(lambda due: str(due) if chance.random() < 0.01 else "usual", 250, 60)
 
     assert not ResponseHistory(records, BEGAN).have_changed()
 
 
-def kept(ends: Callable[[int, float, int], bool]) -> list[ClientRecord]:
+def keep_alive_records(ends: Callable[[int, float, int], bool]) -> list[ClientRecord]:
     """Four clients take turns; `ends` says when the server closes the connection of one, by its age and requests."""
     opened = [0.2 * client for client in range(4)]
     serial, served, found = [1] * 4, [0] * 4, []
@@ -115,7 +115,7 @@ def kept(ends: Callable[[int, float, int], bool]) -> list[ClientRecord]:
 def test_a_server_is_new_if_all_clients_lost_their_connections_to_the_old_one(
     ends: Callable[[int, float, int], bool],
 ) -> None:
-    assert have_all_reconnected(kept(ends), BEGAN)
+    assert have_all_reconnected(keep_alive_records(ends), BEGAN)
 
 
 @pytest.mark.parametrize(
@@ -131,7 +131,7 @@ def test_a_server_is_new_if_all_clients_lost_their_connections_to_the_old_one(
     ids=["kept", "hundred-requests", "old", "short-lived", "one-of-them", "never-kept"],
 )
 def test_connections_that_end_by_themselves_are_no_evidence(ends: Callable[[int, float, int], bool]) -> None:
-    assert not have_all_reconnected(kept(ends), BEGAN)
+    assert not have_all_reconnected(keep_alive_records(ends), BEGAN)
 
 
 def on_routes(count: int, version: Callable[[int, bool], str], body: Callable[[int, bool], str]) -> ResponseHistory:

@@ -38,7 +38,7 @@ class Rollout:
     new: tuple[TaskLifetime, ...]
 
     @classmethod
-    def by_chance(cls, chance: random.Random, begun: float = BEGAN, names: str = "ab") -> Rollout:
+    def generate(cls, chance: random.Random, begun: float = BEGAN, names: str = "ab") -> Rollout:
         old, new, moment = [], [], begun
         start_first = chance.random() < 0.5
         for slot in range(3):
@@ -134,14 +134,14 @@ def causes_of(
 ) -> Counter[Cause | None]:
     """Update three tasks with this trouble, and count what the bad answers are put down to."""
     chance = random.Random(seed)
-    rollout = Rollout.by_chance(chance)
+    rollout = Rollout.generate(chance)
     update = Operation("update", BEGAN, rollout.ended, images=("shop:1", "shop:2"))
-    answers = Answers(chance, is_known, says, error, path)
-    return answers.causes([*rollout.old, *rollout.new], [update], lambda *asked: trouble(rollout, *asked))
+    responses = Responses(chance, is_known, says, error, path)
+    return responses.causes([*rollout.old, *rollout.new], [update], lambda *arguments: trouble(rollout, *arguments))
 
 
 @dataclasses.dataclass(frozen=True)
-class Answers:
+class Responses:
     """Twenty a second, until five seconds after the last operation."""
 
     chance: random.Random
@@ -226,12 +226,12 @@ def test_a_file_of_the_page_from_before_is_no_error_of_the_new_version() -> None
 
 
 @pytest.mark.parametrize("is_known", [True, False], ids=["tasks known", "behind a proxy"])
-@pytest.mark.parametrize("last", ["shop:1", "shop:3"], ids=["rolled back", "mended"])
+@pytest.mark.parametrize("last", ["shop:1", "shop:3"], ids=["rolled back", "fixed"])
 def test_a_broken_version_is_blamed_until_the_next_change_has_replaced_it(last: str, is_known: bool) -> None:
     for seed in range(TIMES):
         chance = random.Random(seed)
-        first = Rollout.by_chance(chance)
-        second = Rollout.by_chance(chance, begun=first.ended + 4, names="bc")
+        first = Rollout.generate(chance)
+        second = Rollout.generate(chance, begun=first.ended + 4, names="bc")
         broken_ones = [
             dataclasses.replace(began, finished=ended.finished, stop_requested=ended.stop_requested)
             for began, ended in zip(first.new, second.old, strict=True)
@@ -242,7 +242,7 @@ def test_a_broken_version_is_blamed_until_the_next_change_has_replaced_it(last: 
         ]
         lives = [*first.old, *broken_ones, *second.new]
 
-        found = Answers(chance, is_known).causes(lives, operations, lambda life, *_, bad=broken_ones: life in bad)
+        found = Responses(chance, is_known).causes(lives, operations, lambda life, *_, bad=broken_ones: life in bad)
 
         assert set(found) == {Cause.NEW_VERSION_BROKEN}, f"seed {seed}"
 
@@ -257,7 +257,9 @@ def test_an_update_that_was_paused_blames_no_old_task_for_the_new_one(is_known: 
     right = {Cause.NEW_VERSION_BROKEN} if is_known else {Cause.NEW_VERSION_BROKEN, Cause.UNEXPLAINED}
 
     for seed in range(TIMES):
-        found = Answers(random.Random(seed), is_known).causes([*old, new], [update], lambda life, *_: life.task == "b0")
+        found = Responses(random.Random(seed), is_known).causes(
+            [*old, new], [update], lambda life, *_: life.task == "b0"
+        )
         assert set(found) <= right, f"seed {seed}"
 
 
@@ -301,17 +303,17 @@ def test_failures_are_tied_to_a_migration_only_if_they_began_with_it(
     trouble: Trouble, cause: Cause | None, is_known: bool
 ) -> None:
     chance = random.Random(1)
-    rollout = Rollout.by_chance(chance, begun=7.0)
+    rollout = Rollout.generate(chance, begun=7.0)
     operations = [MIGRATION, Operation("update", 7.0, rollout.ended, images=("shop:1", "shop:2"))]
-    answers = Answers(chance, is_known)
+    responses = Responses(chance, is_known)
 
-    assert set(answers.causes([*rollout.old, *rollout.new], operations, lambda *at: trouble(rollout, *at))) == {cause}
+    assert set(responses.causes([*rollout.old, *rollout.new], operations, lambda *at: trouble(rollout, *at))) == {cause}
 
 
 def test_the_old_version_fails_after_the_migration_and_again_after_the_rollback() -> None:
     chance = random.Random(1)
-    update = Rollout.by_chance(chance, begun=7.0)
-    back = Rollout.by_chance(chance, begun=update.ended + 3, names="bc")
+    update = Rollout.generate(chance, begun=7.0)
+    back = Rollout.generate(chance, begun=update.ended + 3, names="bc")
     new = [
         dataclasses.replace(life, finished=end.finished, stop_requested=end.stop_requested)
         for life, end in zip(update.new, back.old, strict=True)
@@ -321,7 +323,7 @@ def test_the_old_version_fails_after_the_migration_and_again_after_the_rollback(
         Operation("update", 7.0, update.ended, images=("shop:1", "shop:2")),
         Operation("rollback", update.ended + 3, back.ended, images=("shop:2", "shop:1")),
     ]
-    causes = Answers(chance, True).causes(
+    causes = Responses(chance, True).causes(
         [*update.old, *new, *back.new], operations, lambda life, moment, _: life.task[0] != "b" and moment > 3.0
     )
 
@@ -332,6 +334,6 @@ def test_a_migration_that_fails_halfway_can_break_the_old_version() -> None:
     operations = [Operation("failed migration", 2.0, 4.0, has_failed=True)]
     lives = [TaskLifetime(1, -60.0, math.inf, task="a1")]
 
-    causes = Answers(random.Random(1), False).causes(lives, operations, lambda _, moment, __: moment > 3.0)
+    causes = Responses(random.Random(1), False).causes(lives, operations, lambda _, moment, __: moment > 3.0)
 
     assert set(causes) == {Cause.OLD_VERSION_MIGRATED}

@@ -16,7 +16,7 @@ from hyperframe.frame import GoAwayFrame
 
 from tests.unit.pytest_swarm.scripted_server import on_a_thread
 
-_ANSWER_SECONDS = 0.25
+_RESPONSE_SECONDS = 0.25
 _Headers = dict[str, str]
 
 
@@ -52,12 +52,12 @@ class Http2Server:
     def _serve(self, connection: socket.socket, number: int) -> None:
         h2 = H2Connection(H2Configuration(client_side=False, header_encoding="utf-8"))
         h2.initiate_connection()
-        in_hand: dict[int, tuple[float, str]] = {}
+        in_flight: dict[int, tuple[float, str]] = {}
         is_ending = False
         # The first request is no HTTP/2.
         with connection, contextlib.suppress(OSError, ProtocolError):
             connection.sendall(h2.data_to_send())
-            while not (is_ending and not in_hand):
+            while not (is_ending and not in_flight):
                 if select.select([connection], [], [], 0.005)[0]:
                     data = connection.recv(65536)
                     if not data:
@@ -66,17 +66,17 @@ class Http2Server:
                         if isinstance(event, RequestReceived):
                             identity = dict(event.headers)["x-request-id"]
                             self.seen[number].append(identity)
-                            in_hand[event.stream_id] = time.monotonic() + _ANSWER_SECONDS, identity
+                            in_flight[event.stream_id] = time.monotonic() + _RESPONSE_SECONDS, identity
                         elif isinstance(event, DataReceived):
                             self.bodies.add(event.data)
-                if self._end.get(number) == "cut" and len(in_hand) > 1:
-                    self.cut_off |= {identity for _, identity in in_hand.values()}
+                if self._end.get(number) == "cut" and len(in_flight) > 1:
+                    self.cut_off |= {identity for _, identity in in_flight.values()}
                     return
-                if self._end.get(number) == "goodbye" and in_hand and not is_ending:
+                if self._end.get(number) == "goodbye" and in_flight and not is_ending:
                     is_ending = True
-                    connection.sendall(GoAwayFrame(0, last_stream_id=max(in_hand)).serialize())
-                for stream in [each for each, (due, _) in in_hand.items() if time.monotonic() >= due]:
-                    del in_hand[stream]
+                    connection.sendall(GoAwayFrame(0, last_stream_id=max(in_flight)).serialize())
+                for stream in [each for each, (due, _) in in_flight.items() if time.monotonic() >= due]:
+                    del in_flight[stream]
                     h2.send_headers(stream, [*self._headers, ("x-version", "2" if self._end else "1")])
                     h2.send_data(stream, b"ok", end_stream=not self._trailers)
                     if self._trailers:

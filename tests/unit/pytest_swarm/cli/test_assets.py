@@ -14,7 +14,7 @@ import pytest
 
 from pytest_swarm.cli.main import main
 from tests.printed import unwrapped
-from tests.unit.pytest_swarm.cli.visited_server import Answer, visited_server
+from tests.unit.pytest_swarm.cli.visited_server import Reply, visited_server
 
 PAGE = """<script src="/app.{version}.js?key=secret"></script>
 <link rel="stylesheet" href="/site.css"><img src="/gone.png">
@@ -34,8 +34,8 @@ class Shop:
         self._forgets = forgets
         self.turned_away: Counter[str] = Counter()
 
-    def __call__(self, asked: str) -> Answer:
-        path, _, _ = asked.partition("?")
+    def __call__(self, target: str) -> Reply:
+        path, _, _ = target.partition("?")
         version = 2 if Path("begun").exists() else 1
         page = (200, "text/html; charset=utf-8", PAGE.format(version=version))
         if path == "/":
@@ -53,12 +53,12 @@ class Shop:
 
 
 def watch(
-    script: Callable[[str], Answer], *options: str, wait: str = "sleep 1.5"
+    script: Callable[[str], Reply], *options: str, wait: str = "sleep 1.5"
 ) -> tuple[int, dict[str, Any], Counter[str]]:
     with visited_server(script) as server:
-        said = ["--after", "1s", "--rate", "20", "--assets", *options]
+        arguments = ["--after", "1s", "--rate", "20", "--assets", *options]
         url = f"http://127.0.0.1:{server.port}/"
-        status = main(["watch", url, *said, "--", "sh", "-c", f"touch begun; {wait}"])
+        status = main(["watch", url, *arguments, "--", "sh", "-c", f"touch begun; {wait}"])
     (run,) = json.loads(Path("swarm-report/summary.json").read_text())["runs"]
     return status, run, server.seen
 
@@ -79,12 +79,12 @@ def test_a_script_that_the_old_version_lacks_is_a_loss_of_its_own_kind(capfd: py
     records = next(Path("swarm-report").rglob("requests.jsonl")).read_text()
     assert len(set(re.findall(r'"/app\.[12]\.js\?[0-9a-f]{8}"', records))) == 2
     assert "secret" not in records
-    output, said = capfd.readouterr()
+    output, stderr = capfd.readouterr()
     assert ", missing 3 times\n" in output
-    assert f"warning: {note}\n" in said
+    assert f"warning: {note}\n" in stderr
     # No request for the page itself was lost.
     assert "clients with" not in output
-    assert "; the page's assets; no other host is contacted\n" in said
+    assert "; the page's assets; no other host is contacted\n" in stderr
 
 
 def test_a_tab_that_was_left_open_lacks_the_old_script_for_good(capfd: pytest.CaptureFixture[str]) -> None:
@@ -109,7 +109,7 @@ def test_assets_of_a_compressed_page_that_are_always_there_are_no_loss() -> None
 
 
 def test_pages_that_cannot_be_read_are_refused(capfd: pytest.CaptureFixture[str]) -> None:
-    said = ["--assets", "-H", "accept-encoding: gzip, zstd;q=0.5"]
+    arguments = ["--assets", "-H", "accept-encoding: gzip, zstd;q=0.5"]
 
-    assert main(["watch", "http://127.0.0.1:1/", *said, "--", "true"]) != 0
+    assert main(["watch", "http://127.0.0.1:1/", *arguments, "--", "true"]) != 0
     assert "--assets cannot read pages in zstd: remove it from Accept-Encoding\n" in capfd.readouterr().err

@@ -34,7 +34,7 @@ def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Manager
     monkeypatch.setattr(service_target, "AFTER_SECONDS", 1.0)
     with function_server(respond) as port, engine_at(tmp_path / "manager.sock") as engine:
         manager.spec["EndpointSpec"]["Ports"][0]["PublishedPort"] = port
-        engine.answers |= manager.answers()
+        engine.responses |= manager.responses()
         manager.url = engine.url
         yield manager
 

@@ -109,9 +109,9 @@ def test_images_and_cache_go_and_their_size_is_printed(
 
     assert engine.removed == ["swarm-rollout-node:free", "images"]
     assert names(cache) == ["build.lock", "environment-1", "swarm-0badcafe"]
-    told = capsys.readouterr().out.splitlines()
-    assert told[1] == "image swarm-rollout-node:free: 467.0 MB"
-    assert told[-1] == "500.3 MB of images and cache were removed"
+    printed = capsys.readouterr().out.splitlines()
+    assert printed[1] == "image swarm-rollout-node:free: 467.0 MB"
+    assert printed[-1] == "500.3 MB of images and cache were removed"
 
 
 def test_a_named_run_is_all_that_is_removed(engine: Engine, cache: Path) -> None:

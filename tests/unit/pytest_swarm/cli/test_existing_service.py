@@ -50,7 +50,7 @@ class Manager:
     def images(self) -> list[str]:
         return [each["TaskTemplate"]["ContainerSpec"]["Image"] for each in self.changes]
 
-    def answers(self) -> dict[str, Any]:
+    def responses(self) -> dict[str, Any]:
         node = {"ID": "n1", "Description": {"Hostname": "n1"}, "Status": {"State": "ready", "Addr": "127.0.0.1"}}
         return {
             "GET /nodes": [node],
@@ -101,7 +101,7 @@ def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Manager
     monkeypatch.setattr(release_change, "AFTER_SECONDS", 0)
     manager = Manager()
     with engine_at(tmp_path / "manager.sock") as engine:
-        engine.answers |= manager.answers()
+        engine.responses |= manager.responses()
         manager.url = engine.url
         yield manager
 

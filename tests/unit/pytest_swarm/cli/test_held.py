@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from pytest_swarm.cli.main import main
 from tests.printed import unwrapped
-from tests.unit.pytest_swarm.cli.visited_server import Answer, VisitedServer, visited_server
+from tests.unit.pytest_swarm.cli.visited_server import Reply, VisitedServer, visited_server
 
 
 @pytest.fixture
@@ -43,11 +43,11 @@ def certificate(tmp_path: Path) -> Path:
 
 def watch(port: int, *options: str, path: str = "/cable?token=secret", scheme: str = "http") -> int:
     """Watch a command that lasts for a second and makes the file `begun` first."""
-    said = ["--after", "1s", "--rate", "20", "--websocket", path, *options]
-    return main(["watch", f"{scheme}://127.0.0.1:{port}/", *said, "--", "sh", "-c", "touch begun; sleep 1"])
+    arguments = ["--after", "1s", "--rate", "20", "--websocket", path, *options]
+    return main(["watch", f"{scheme}://127.0.0.1:{port}/", *arguments, "--", "sh", "-c", "touch begun; sleep 1"])
 
 
-def respond(path: str) -> Answer:
+def respond(path: str) -> Reply:
     return (101, "", "") if path.startswith("/cable") else (200, "text/plain", f"version {1 + Path('begun').exists()}")
 
 
@@ -87,10 +87,10 @@ def test_each_cut_is_counted_once(capfd: pytest.CaptureFixture[str]) -> None:
         cutting.join(10)
 
     for handshake in server.handshakes:
-        said = dict(handshake)
-        assert len(said) == len(handshake)
-        assert said.items() >= {("origin", "https://shop.example"), ("x-shop", "7"), ("sec-websocket-version", "13")}
-        assert "me=1" in said["cookie"]
+        headers = dict(handshake)
+        assert len(headers) == len(handshake)
+        assert headers.items() >= {("origin", "https://shop.example"), ("x-shop", "7"), ("sec-websocket-version", "13")}
+        assert "me=1" in headers["cookie"]
 
     run = the_run()
     held = run["websockets"]
@@ -100,13 +100,13 @@ def test_each_cut_is_counted_once(capfd: pytest.CaptureFixture[str]) -> None:
     assert 0 < held["longest_gap_seconds"] < 0.9 + run["longest_gap_seconds"]
     assert server.seen["/cable?token=secret"] == 17
     assert status == 1
-    output, said = capfd.readouterr()
+    output, stderr = capfd.readouterr()
     assert "7 of 10 WebSockets were cut: 4 closed-1001, 1 dropped, 2 reset; longest disconnection: " in unwrapped(
         output
     )
     assert "limit websockets_cut: allowed 6, seen 7 " in unwrapped(output)
-    assert "; 10 WebSockets to /cable; no other host is contacted\n" in said
-    assert "secret" not in output + said
+    assert "; 10 WebSockets to /cable; no other host is contacted\n" in stderr
+    assert "secret" not in output + stderr
     assert "7 of 10 cut: 4 closed-1001, 1 dropped, 2 reset" in Path("swarm-report/report.html").read_text()
 
 
@@ -122,7 +122,7 @@ def test_websockets_that_stay_open_are_no_loss(certificate: Path, capfd: pytest.
     assert "\nall 10 WebSockets stayed open" in capfd.readouterr().out
 
 
-class Impatient:
+class IdleCloser:
     """Ends each WebSocket on which no text has come for a while, as GraphQL's servers do; `texts` has what came."""
 
     def __init__(self, server: VisitedServer) -> None:
@@ -158,7 +158,7 @@ class Impatient:
 
 
 def test_what_a_server_always_does_is_not_the_update_s_fault(capfd: pytest.CaptureFixture[str]) -> None:
-    with visited_server(respond) as server, contextlib.closing(Impatient(server)):
+    with visited_server(respond) as server, contextlib.closing(IdleCloser(server)):
         status = watch(server.port, "--loss-budget", "lost=0,websockets_cut=0")
 
     assert "\nall 10 WebSockets stayed open" in capfd.readouterr().out
@@ -170,16 +170,16 @@ def test_what_a_server_always_does_is_not_the_update_s_fault(capfd: pytest.Captu
 
 
 def test_a_server_gets_the_message_that_it_waits_for(capfd: pytest.CaptureFixture[str]) -> None:
-    with visited_server(respond) as server, contextlib.closing(Impatient(server)) as impatient:
+    with visited_server(respond) as server, contextlib.closing(IdleCloser(server)) as closer:
         options = ("--loss-budget", "lost=0,websockets_cut=0", "--websocket-message", "-- secret")
         status = watch(server.port, *options)
 
-    assert impatient.texts == [b"-- secret"] * 10
-    output, said = capfd.readouterr()
+    assert closer.texts == [b"-- secret"] * 10
+    output, stderr = capfd.readouterr()
     assert "\nall 10 WebSockets stayed open" in output
     assert not [each for each in the_run()["conclusion"]["facts"] if "close" in each]
     assert status == 0
-    assert "secret" not in output + said
+    assert "secret" not in output + stderr
     assert not [path for path in Path("swarm-report").rglob("*") if path.is_file() and "secret" in path.read_text()]
 
 

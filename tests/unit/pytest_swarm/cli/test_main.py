@@ -91,13 +91,13 @@ def test_more_managers_than_nodes_are_refused(
 
 def test_a_missing_engine_is_one_line(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     def refuse() -> None:
-        raise DockerUnavailable("no Docker Engine answers here")
+        raise DockerUnavailable("no Docker Engine responds here")
 
     monkeypatch.setattr(entry_point, "connect_host", refuse)
 
     assert main.main(["cluster", "ls"]) == 1
 
-    assert capsys.readouterr().err == "no Docker Engine answers here\n"
+    assert capsys.readouterr().err == "no Docker Engine responds here\n"
 
 
 @pytest.mark.parametrize(

@@ -12,14 +12,14 @@ import pytest
 
 from pytest_swarm.cli.main import main
 from tests.printed import unwrapped
-from tests.unit.pytest_swarm.cli.visited_server import Answer, visited_server
+from tests.unit.pytest_swarm.cli.visited_server import Reply, visited_server
 
 KEY = "OpenSesameQuietly"
 JAVASCRIPT = (200, "text/javascript", "x")
 
 
 def watch(
-    script: Callable[[str], Answer], *options: str, after: str = "1s", deploy: str = "touch new"
+    script: Callable[[str], Reply], *options: str, after: str = "1s", deploy: str = "touch new"
 ) -> tuple[int, dict[str, Any], Counter[str]]:
     with visited_server(script) as server:
         url = f"http://127.0.0.1:{server.port}/"
@@ -29,7 +29,7 @@ def watch(
 
 
 def test_assets_that_browsers_reject_since_the_deploy_are_lost(capfd: pytest.CaptureFixture[str]) -> None:
-    def script(path: str) -> Answer:
+    def script(path: str) -> Reply:
         is_new = Path("new").exists()
         if path == "/app.mjs":
             Path("again" if Path("once").exists() else "once").touch()
@@ -63,7 +63,7 @@ def test_assets_that_browsers_reject_since_the_deploy_are_lost(capfd: pytest.Cap
 
 @pytest.mark.soak
 def test_all_assets_of_a_long_page_take_turns(capfd: pytest.CaptureFixture[str]) -> None:
-    def script(path: str) -> Answer:
+    def script(path: str) -> Reply:
         if path == "/":
             return (
                 200,

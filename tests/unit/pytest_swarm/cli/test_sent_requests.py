@@ -144,7 +144,7 @@ def test_what_cannot_be_sent_is_refused_in_one_line(
     assert message in line
 
 
-def lines_for(is_kept: Callable[[int], bool], is_lost: Callable[[int], bool]) -> list[str]:
+def lines_for(is_keep_alive: Callable[[int], bool], is_lost: Callable[[int], bool]) -> list[str]:
     sent = [
         ClientRecord(
             f"r-{number:04d}",
@@ -152,7 +152,7 @@ def lines_for(is_kept: Callable[[int], bool], is_lost: Callable[[int], bool]) ->
             number / 40,
             number / 40,
             request_class="timed-out" if is_lost(number) else "answered",
-            keeps=is_kept(number),
+            keeps=is_keep_alive(number),
         )
         for number in range(600)
     ]

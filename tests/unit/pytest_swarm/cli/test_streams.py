@@ -71,8 +71,8 @@ class EventServer:
         connection.close()
 
 
-def event_server(*said: str) -> contextlib.AbstractContextManager[EventServer]:
-    return on_a_thread(EventServer(*said))
+def event_server(*arguments: str) -> contextlib.AbstractContextManager[EventServer]:
+    return on_a_thread(EventServer(*arguments))
 
 
 def watch(port: int, *options: str) -> int:
@@ -99,14 +99,14 @@ def test_each_stream_that_is_cut_is_counted_once(capfd: pytest.CaptureFixture[st
     assert (held["clients"], held["clients_cut"], held["away"]) == (10, 4, 0)
     assert status == 1
     assert server.most_open < 30
-    output, said = capfd.readouterr()
+    output, stderr = capfd.readouterr()
     assert " 4 of 10 streams were cut: 1 dropped, 2 ended, 1 reset; longest disconnection: " in unwrapped(output)
     assert "limit streams_cut: allowed 3, seen 4 " in unwrapped(output)
     assert (
         "note: /events is an endless stream: 10 clients hold it, and 2 requests per second check that it opens\n"
-        in said
+        in stderr
     )
-    assert "secret" not in output + said
+    assert "secret" not in output + stderr
     assert "4 of 10 cut: 1 dropped, 2 ended, 1 reset" in Path("swarm-report/report.html").read_text()
 
 

@@ -13,7 +13,7 @@ import pytest
 
 from pytest_swarm.cli.main import main
 from tests.printed import unwrapped
-from tests.unit.pytest_swarm.cli.visited_server import Answer, visited_server
+from tests.unit.pytest_swarm.cli.visited_server import Reply, visited_server
 from tests.unit.pytest_swarm.scripted_server import scripted_server
 
 OK = (200, "text/plain", "ok")
@@ -30,8 +30,8 @@ def the_run() -> dict[str, Any]:
     return run
 
 
-def in_turn(*answers: Answer) -> Callable[[str], Answer]:
-    turns = itertools.cycle(answers)
+def in_turn(*replies: Reply) -> Callable[[str], Reply]:
+    turns = itertools.cycle(replies)
     return lambda _: next(turns)
 
 
@@ -48,7 +48,7 @@ def in_turn(*answers: Answer) -> Callable[[str], Answer]:
     ids=["limit", "perhaps-a-limit", "errors", "elsewhere", "itself", "on-and-on"],
 )
 def test_no_deploy_begins_that_would_prove_nothing(
-    capfd: pytest.CaptureFixture[str], script: Callable[[str], Answer], complaint: str
+    capfd: pytest.CaptureFixture[str], script: Callable[[str], Reply], complaint: str
 ) -> None:
     with visited_server(script) as server:
         assert watch(server.port, "touch", "updated") == 6
@@ -60,15 +60,15 @@ def test_no_deploy_begins_that_would_prove_nothing(
 
 
 def test_a_start_that_is_not_over_may_pass() -> None:
-    answers = itertools.chain([(500, "", "")] * 12, itertools.repeat(OK))
-    with visited_server(lambda _: (200, "", "new") if Path("new").exists() else next(answers)) as server:
+    replies = itertools.chain([(500, "", "")] * 12, itertools.repeat(OK))
+    with visited_server(lambda _: (200, "", "new") if Path("new").exists() else next(replies)) as server:
         assert watch(server.port, "touch", "new") == 0
 
     assert the_run()["lost"] == 0
 
 
 def test_a_redirect_within_the_origin_is_followed(capfd: pytest.CaptureFixture[str]) -> None:
-    def script(path: str) -> Answer:
+    def script(path: str) -> Reply:
         return (302, "", "/login?next=/") if path == "/" else (200, "", f"version {1 + Path('new').exists()}")
 
     with visited_server(script) as server:
@@ -114,7 +114,7 @@ def test_a_deploy_that_goes_on_after_the_run_proves_nothing(capfd: pytest.Captur
 
 
 def test_a_hang_is_reported_as_downtime_although_nothing_is_lost(capfd: pytest.CaptureFixture[str]) -> None:
-    def script(_: str) -> Answer:
+    def script(_: str) -> Reply:
         while Path("hung").exists():
             time.sleep(0.01)
         return OK
@@ -129,7 +129,7 @@ def test_a_hang_is_reported_as_downtime_although_nothing_is_lost(capfd: pytest.C
 
 
 def test_a_service_that_stays_down_is_reported(capfd: pytest.CaptureFixture[str]) -> None:
-    def script(_: str) -> Answer:
+    def script(_: str) -> Reply:
         if Path("gone").exists():
             server.close()
         return OK

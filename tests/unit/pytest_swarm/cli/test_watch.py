@@ -74,13 +74,13 @@ def test_a_service_that_loses_nothing(tmp_path: Path, capfd: pytest.CaptureFixtu
         again = watch(server.port, *compared, *private, path="/?token=secret", command=["rm", "new"])
 
     run = the_run()
-    output, said = capfd.readouterr()
+    output, stderr = capfd.readouterr()
     assert (status, again, run["lost"], run["valid"]) == (0, 0, 0, True)
     assert output.startswith("-- -x deployed\n")
-    assert "GET http://127.0.0.1:" in said
+    assert "GET http://127.0.0.1:" in stderr
     assert "would have been detected with 95% probability " in unwrapped(output)
     assert "compared with baseline main:" in output
-    assert "secret" not in output + said
+    assert "secret" not in output + stderr
     reports = [path for path in Path().rglob("*") if path.is_file()]
     assert {"requests.jsonl", "locust.html", "locust_stats.csv", "summary.json"} <= {path.name for path in reports}
     assert [path for path in reports if "secret" in path.read_text()] == []
@@ -104,8 +104,8 @@ def test_refused_requests_are_counted_exactly(tmp_path: Path, capfd: pytest.Capt
     expected = rf"`sh` in [0-9.]+ s .*1\. The deploy command failed with status 3 .* {run['lost']} of \d+ lost so far"
     assert re.search(expected, unwrapped(capfd.readouterr().out))
     lost = {entry["request_id"] for entry in run["losses"]}
-    assert run["lost"] == run["sent"] - len(server.answered) > 0
-    assert not lost & server.answered
+    assert run["lost"] == run["sent"] - len(server.served) > 0
+    assert not lost & server.served
     assert {name for name, count in run["classes"].items() if count} <= {"answered", "refused", "reset"}
 
 
@@ -114,7 +114,7 @@ class Restarting:
 
     def __init__(self, has_begun: Path, times: int, away: float) -> None:
         self._has_begun = has_begun
-        self.answered: set[str] = set()
+        self.served: set[str] = set()
         self._listener = socket.create_server(("127.0.0.1", 0), backlog=512)
         self.port: int = self._listener.getsockname()[1]
         self._is_closed = False
@@ -131,14 +131,14 @@ class Restarting:
                 time.sleep(away)
                 self._listener = socket.create_server(("127.0.0.1", self.port), backlog=512)
             if select.select([self._listener], [], [], 0.005)[0]:
-                self._answer(self._listener.accept()[0])
+                self._respond(self._listener.accept()[0])
 
     def close(self) -> None:
         self._is_closed = True
         self._thread.join(10)
         self._listener.close()
 
-    def _answer(self, connection: socket.socket) -> None:
+    def _respond(self, connection: socket.socket) -> None:
         with connection:
             request = b""
             while b"\r\n\r\n" not in request:
@@ -147,7 +147,7 @@ class Restarting:
                     return
                 request += received
             (identity,) = re.findall(rb"X-Request-Id: (\S+)", request)
-            self.answered.add(identity.decode())
+            self.served.add(identity.decode())
             connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nok")
 
 

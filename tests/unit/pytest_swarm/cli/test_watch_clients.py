@@ -40,9 +40,9 @@ class Closing:
 
 def watch(closing: Closing, *options: str) -> tuple[int, dict[str, Any], Counter[str]]:
     with scripted_server(closing) as server:
-        said = ["--after", "1s", "--rate", "40", *options]
+        arguments = ["--after", "1s", "--rate", "40", *options]
         url = f"http://127.0.0.1:{server.port}/"
-        status = main(["watch", url, *said, "--", "sh", "-c", "touch begun; sleep 1"])
+        status = main(["watch", url, *arguments, "--", "sh", "-c", "touch begun; sleep 1"])
     (run,) = json.loads(Path("swarm-report/summary.json").read_text())["runs"]
     return status, run, server.seen
 

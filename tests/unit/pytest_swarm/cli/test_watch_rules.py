@@ -215,8 +215,8 @@ def test_a_new_server_with_the_old_version_is_not_called_an_update() -> None:
 
 def test_a_request_that_was_open_when_the_command_began_was_lost_to_it() -> None:
     waited = [record(9.0, 1.3, fate=REFUSED), record(10.5, fate=REFUSED)]
-    answered = [record(n / 10) for n in range(250) if n not in (90, 105)]
-    run = run_of(sorted([*answered, *waited], key=lambda each: each.scheduled))
+    successful = [record(n / 10) for n in range(250) if n not in (90, 105)]
+    run = run_of(sorted([*successful, *waited], key=lambda each: each.scheduled))
     assert losses_of(run) == ["2 times /: connection refused, from 0.0 s to 0.5 s"]
 
 

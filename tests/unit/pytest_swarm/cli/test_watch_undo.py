@@ -40,14 +40,14 @@ def test_a_bad_update_is_ended_and_undone(capfd: pytest.CaptureFixture[str]) -> 
     step = "sh -c 'echo $$ > step; touch bad; exec sleep 61'; touch next-step"
     status = watch("! grep -q sleep /proc/$(cat step)/cmdline && echo x >> ran && rm bad", step)
 
-    output, said = capfd.readouterr()
+    output, stderr = capfd.readouterr()
     assert status == 1
     assert Path("ran").read_text() == "x\n"
     assert not Path("next-step").exists()
     assert operations() == ["update", "undo"]
     assert re.search(r"/ `sh` in [0-9.]+ s, then undone .* [1-9]\d* of \d+ lost\b", unwrapped(output))
     assert re.search(r"\nthe service recovered [0-9.]+ s after the budget broke; users were affected for ", output)
-    assert "note: the budget broke (lost: allowed 0, seen " in said
+    assert "note: the budget broke (lost: allowed 0, seen " in stderr
 
 
 def test_an_update_that_fails_only_later_is_undone_too(capfd: pytest.CaptureFixture[str]) -> None:

@@ -19,14 +19,14 @@ from tests.unit.pytest_swarm.scripted_server import on_a_thread
 
 _KEY = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 _OPCODE_CLOSE = 0x88
-Answer = tuple[int, str, str]
+Reply = tuple[int, str, str]
 """Status, type and body; of a redirect, the body is where it leads."""
 
 
 class VisitedServer:
     """`seen` counts requests by path; `script` returns the response to each, 101 for a WebSocket."""
 
-    def __init__(self, script: Callable[[str], Answer], certificate: Path | None = None) -> None:
+    def __init__(self, script: Callable[[str], Reply], certificate: Path | None = None) -> None:
         self._context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER) if certificate else None
         if self._context is not None:
             self._context.load_cert_chain(str(certificate))
@@ -100,6 +100,6 @@ class VisitedServer:
 
 
 def visited_server(
-    script: Callable[[str], Answer], certificate: Path | None = None
+    script: Callable[[str], Reply], certificate: Path | None = None
 ) -> contextlib.AbstractContextManager[VisitedServer]:
     return on_a_thread(VisitedServer(script, certificate))

@@ -30,14 +30,14 @@ def test_a_node_that_has_ended_is_not_waited_for(tmp_path: Path) -> None:
 
 
 def test_the_first_node_founds_the_swarm_while_the_others_still_start() -> None:
-    answers: list[Future[float]] = [Future() for _ in range(4)]
+    starts: list[Future[float]] = [Future() for _ in range(4)]
     done: list[str] = []
 
     def node(name: str) -> Any:
         def init_swarm(**_: str) -> None:
             done.append(f"{name} founds")
-            for answer in reversed(answers[1:]):
-                answer.set_result(0.0)
+            for start in reversed(starts[1:]):
+                start.set_result(0.0)
 
         api = SimpleNamespace(
             init_swarm=init_swarm,
@@ -46,9 +46,9 @@ def test_the_first_node_founds_the_swarm_while_the_others_still_start() -> None:
         )
         return SimpleNamespace(name=name, address="10.0.0.1", client=SimpleNamespace(api=api))
 
-    answers[0].set_result(0.0)
+    starts[0].set_result(0.0)
     with ThreadPoolExecutor(4) as pool:
-        form_swarm([node(f"n{number}") for number in range(1, 5)], answers, 3, pool, Progress(None))
+        form_swarm([node(f"n{number}") for number in range(1, 5)], starts, 3, pool, Progress(None))
 
     assert done[0] == "n1 founds"
     assert [each for each in done[1:] if each.endswith("manager")] == ["n2 joins as manager", "n3 joins as manager"]

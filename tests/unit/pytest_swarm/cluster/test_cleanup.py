@@ -28,7 +28,7 @@ ELSEWHERE = dataclasses.replace(DEAD, run="0cafe000", boot_id="another machine")
 
 
 @pytest.fixture(autouse=True)
-def folders_of_its_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def isolated_folders(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """No test here sees, let alone removes, a folder of another run."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
@@ -135,8 +135,8 @@ def test_the_storage_of_a_node_goes_once_its_container_is_gone(
         assert len(engine.own_volumes) == left
 
     assert [each["Name"] for each in engine.own_volumes] == ["used", "images"]
-    said = "volume left of a node that is gone"
-    assert capsys.readouterr().out.splitlines() == [said, "nothing to clean up", said]
+    message = "volume left of a node that is gone"
+    assert capsys.readouterr().out.splitlines() == [message, "nothing to clean up", message]
 
 
 def test_the_folder_of_a_dead_run_is_found_without_other_resources(

@@ -49,9 +49,9 @@ def task(
     }
 
 
-def reason(answer: Done[None] | NotYet) -> str:
-    assert isinstance(answer, NotYet)
-    return answer.reason
+def reason(result: Done[None] | NotYet) -> str:
+    assert isinstance(result, NotYet)
+    return result.reason
 
 
 def test_nodes_are_ready() -> None:
@@ -233,6 +233,6 @@ def test_a_task_from_before_its_node_started_cannot_run(state: str, at: str, nod
     old = task("old", state, node_id=node_id)
     old["Status"]["Timestamp"] = at
 
-    answer = no_stale_tasks([old], "a", 100.0)
+    result = no_stale_tasks([old], "a", 100.0)
 
-    assert isinstance(answer, Done) is noticed
+    assert isinstance(result, Done) is noticed

@@ -132,11 +132,11 @@ def other_authorities(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(bundle))
 
 
-def answer_of(endpoint: Endpoint) -> dict[str, Any]:
+def version_response(endpoint: Endpoint) -> dict[str, Any]:
     client = open_client(endpoint)
     try:
-        answer: dict[str, Any] = client.version()
-        return answer
+        response: dict[str, Any] = client.version()
+        return response
     finally:
         client.close()
 
@@ -144,25 +144,25 @@ def answer_of(endpoint: Endpoint) -> dict[str, Any]:
 def test_tls_is_described_by_the_environment_as_for_docker(secure_url: str, certificates: Path) -> None:
     environment = {"DOCKER_TLS_VERIFY": "1", "DOCKER_CERT_PATH": str(certificates)}
 
-    assert answer_of(endpoint_of_host(secure_url, environment))["Path"] == "/v1.45/version"
+    assert version_response(endpoint_of_host(secure_url, environment))["Path"] == "/v1.45/version"
 
 
 def test_tls_is_described_by_a_context(secure_url: str, certificates: Path, tmp_path: Path) -> None:
     endpoint = endpoint_of_context("staging", context_with(tmp_path, secure_url, certificates))
 
-    assert answer_of(endpoint)["Path"] == "/v1.45/version"
+    assert version_response(endpoint)["Path"] == "/v1.45/version"
 
 
 @pytest.mark.filterwarnings("ignore::urllib3.exceptions.InsecureRequestWarning")
 def test_a_context_may_skip_the_verification(secure_url: str, certificates: Path, tmp_path: Path) -> None:
-    strangers = tmp_path / "strangers"
-    strangers.mkdir()
+    untrusted = tmp_path / "untrusted"
+    untrusted.mkdir()
     for file in ("cert.pem", "key.pem"):
-        (strangers / file).symlink_to(certificates / file)
+        (untrusted / file).symlink_to(certificates / file)
 
-    endpoint = endpoint_of_context("staging", context_with(tmp_path, secure_url, strangers, SkipTLSVerify=True))
+    endpoint = endpoint_of_context("staging", context_with(tmp_path, secure_url, untrusted, SkipTLSVerify=True))
 
-    assert answer_of(endpoint)["Path"] == "/v1.45/version"
+    assert version_response(endpoint)["Path"] == "/v1.45/version"
 
 
 def test_a_server_that_wants_tls_is_named_as_such(secure_url: str) -> None:
@@ -179,12 +179,12 @@ if "nobody" in sys.argv:
     sys.exit("nobody@staging: Permission denied (publickey).")
 engine = socket.create_connection(("127.0.0.1", {port}))
 
-def answer():
+def relay():
     while data := engine.recv(65536):
         os.write(1, data)
     os._exit(0)
 
-threading.Thread(target=answer, daemon=True).start()
+threading.Thread(target=relay, daemon=True).start()
 while data := os.read(0, 65536):
     engine.sendall(data)
 """

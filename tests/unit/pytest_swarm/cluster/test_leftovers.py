@@ -43,7 +43,7 @@ def test_all_that_a_stack_makes_is_marked() -> None:
     assert written["volumes"]["data"] is None
 
 
-class Things:
+class Resources:
     """What an engine has of one kind. The first removal is refused: the things are still in use."""
 
     def __init__(self, key: str, *names: str) -> None:
@@ -71,7 +71,7 @@ class Machine:
         self.root = root
         (root / "var/lib").mkdir(parents=True)
         self.containers = {"1": "gone", "2": "staying"}
-        self.volumes = Things("Name", "shop_data")
+        self.volumes = Resources("Name", "shop_data")
         api = SimpleNamespace(
             containers=lambda all, filters: [
                 {"Id": key, "Labels": {SERVICE_ID_LABEL: service}} for key, service in self.containers.items()
@@ -91,7 +91,11 @@ def test_the_next_stack_finds_a_cluster_without_the_last_one(tmp_path: Path) -> 
     folder = tmp_path / "cluster"
     folder.mkdir()
     machine: Any = Machine(tmp_path)
-    networks, secrets, configs = Things("Id", "shop_front"), Things("ID", "shop_key"), Things("ID", "shop_site")
+    networks, secrets, configs = (
+        Resources("Id", "shop_front"),
+        Resources("ID", "shop_key"),
+        Resources("ID", "shop_site"),
+    )
     node = {"Version": {"Index": 7}, "Spec": {"Role": "manager", "Labels": {"disk": "ssd", "new": "1", "theirs": "1"}}}
     updates: list[Any] = []
     api = SimpleNamespace(

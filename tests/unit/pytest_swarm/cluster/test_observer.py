@@ -18,16 +18,16 @@ TASK = {"ID": "a", "Slot": 1, "NodeID": "n1", "Status": {"State": "running"}, "D
 
 def test_the_tasks_of_a_removed_service_have_ended() -> None:
     has_looked_again = threading.Event()
-    answers = iter([[TASK], NotFound("no such service")])
+    responses = iter([[TASK], NotFound("no such service")])
 
     def list_tasks() -> list[dict[str, object]]:
-        answer = next(answers, None)
-        if answer is None:
+        response = next(responses, None)
+        if response is None:
             has_looked_again.set()
             return []
-        if isinstance(answer, Exception):
-            raise answer
-        return answer
+        if isinstance(response, Exception):
+            raise response
+        return response
 
     observer = TaskObserver(list_tasks)
     observer.start()
@@ -47,15 +47,15 @@ def test_the_tasks_of_a_removed_service_have_ended() -> None:
 def test_a_transition_records_the_time_since_the_last_poll() -> None:
     has_looked_again = threading.Event()
     ended = {**TASK, "Status": {"State": "shutdown"}}
-    answers = iter([[TASK], OSError("no leader"), OSError("no leader"), [ended]])
+    responses = iter([[TASK], OSError("no leader"), OSError("no leader"), [ended]])
 
     def list_tasks() -> list[dict[str, object]]:
-        answer = next(answers, None)
-        if isinstance(answer, Exception):
-            raise answer
-        if answer is None:
+        response = next(responses, None)
+        if isinstance(response, Exception):
+            raise response
+        if response is None:
             has_looked_again.set()
-        return answer or [ended]
+        return response or [ended]
 
     observer = TaskObserver(list_tasks)
     observer.start()

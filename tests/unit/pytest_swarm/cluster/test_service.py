@@ -59,10 +59,10 @@ class Manager:
         try:
             self._change()
         except APIError as error:
-            return answer(int(error.args[0]), {"message": error.explanation})
+            return make_response(int(error.args[0]), {"message": error.explanation})
         self.sent = json
         self.image = json["TaskTemplate"]["ContainerSpec"]["Image"]
-        return answer(200, {"Warnings": None})
+        return make_response(200, {"Warnings": None})
 
     def remove_service(self, identity: str) -> None:
         self._change()
@@ -73,7 +73,7 @@ class Manager:
         self.changes += 1
 
 
-def answer(status: int, body: dict[str, Any]) -> Response:
+def make_response(status: int, body: dict[str, Any]) -> Response:
     response = Response()
     response.status_code = status
     response.raw = io.BytesIO(json.dumps(body).encode())
@@ -160,9 +160,9 @@ class FourTasks(Manager):
         return {"ID": identity, "Version": {"Index": 7}, "Spec": self.sent}
 
     def post(self, *arguments: Any, **more: Any) -> Response:
-        answer = super().post(*arguments, **more)
+        response = super().post(*arguments, **more)
         self.specs.append(self.sent)
-        return answer
+        return response
 
     def tasks(self, filters: dict[str, str]) -> list[dict[str, Any]]:
         config = self.sent["UpdateConfig"]
@@ -249,28 +249,28 @@ def test_a_service_that_could_not_be_removed_is_not_forgotten() -> None:
 def test_waiting_does_not_slow_an_update_down(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each look at the tasks takes time from the managers, and what is asked for most is whether the update goes on."""
     monkeypatch.setattr("pytest_swarm.cluster.service._TASK_POLL_SECONDS", 60.0)
-    asked: list[str] = []
+    calls: list[str] = []
 
     class Updating(Manager):
         def inspect_service(self, identity: str) -> dict[str, Any]:
-            asked.append("service")
-            state = "updating" if asked.count("service") < 4 else "completed"
+            calls.append("service")
+            state = "updating" if calls.count("service") < 4 else "completed"
             return {**super().inspect_service(identity), "UpdateStatus": {"State": state}}
 
         def nodes(self) -> list[dict[str, Any]]:
-            asked.append("nodes")
+            calls.append("nodes")
             return []
 
         def tasks(self, filters: dict[str, str]) -> list[dict[str, Any]]:
-            asked.append("tasks")
+            calls.append("tasks")
             return []
 
     service = service_of(Updating())
-    asked.clear()
+    calls.clear()
 
     service.wait_converged(timeout=120)
 
-    assert asked == ["service", "tasks", "service", "service", "service", "tasks"]
+    assert calls == ["service", "tasks", "service", "service", "service", "tasks"]
 
 
 class Failing(Manager):

@@ -39,12 +39,12 @@ def folders(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
 
 
-def ask(engine: Engine, *more: Path) -> None:
+def check(engine: Engine, *more: Path) -> None:
     require_shared_files(cast(docker.DockerClient, engine), more)
 
 
 def test_an_engine_that_sees_all_folders_will_do(tmp_path: Path) -> None:
-    ask(Engine(tmp_path), tmp_path / "report")
+    check(Engine(tmp_path), tmp_path / "report")
 
     assert [path for path in tmp_path.rglob("*") if "swarm-" in path.name and path.is_dir()] == [
         tmp_path / "cache" / "pytest-swarm-rollout"
@@ -54,7 +54,7 @@ def test_an_engine_that_sees_all_folders_will_do(tmp_path: Path) -> None:
 @pytest.mark.parametrize(("missing", "seen"), [("tmp", ()), ("cache", ("tmp",)), ("report", ("tmp", "cache"))])
 def test_the_folder_that_it_does_not_see_is_named(tmp_path: Path, missing: str, seen: tuple[str, ...]) -> None:
     with pytest.raises(DockerUnavailable) as refused:
-        ask(Engine(*(tmp_path / name for name in seen)), tmp_path / "report")
+        check(Engine(*(tmp_path / name for name in seen)), tmp_path / "report")
 
     assert str(refused.value).startswith(f"the Docker Engine does not see the files in {tmp_path / missing}")
     assert "\n" not in str(refused.value)

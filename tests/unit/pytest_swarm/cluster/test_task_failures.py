@@ -86,8 +86,10 @@ def test_a_task_may_fail_for_want_of_a_service_that_has_just_begun() -> None:
 
 def test_a_task_that_ends_well_and_is_always_started_again_was_to_run_once() -> None:
     ends = [task(number, "complete") for number in (1, 8, 15)]
-    said = permanent_failure(service(Condition="any"), ends, all_tasks=lambda: [task(14, "running", of="db")])
-    assert said.startswith("slot 1 on n1 ended 3 times in the same way: exit code 0; if it should run only once, set ")
+    message = permanent_failure(service(Condition="any"), ends, all_tasks=lambda: [task(14, "running", of="db")])
+    assert message.startswith(
+        "slot 1 on n1 ended 3 times in the same way: exit code 0; if it should run only once, set "
+    )
     assert permanent_failure(service(Condition="on-failure"), ends) == ""
 
 

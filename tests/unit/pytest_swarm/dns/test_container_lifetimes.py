@@ -36,7 +36,7 @@ class Engine:
         self.present: dict[str, dict[str, Any]] = {}
         self.happened: list[dict[str, Any]] = []
         self.refusals: list[Exception] = []
-        self.asked: list[tuple[str, float]] = []
+        self.queries: list[tuple[str, float]] = []
         """The times from and to which events were asked for."""
         self.inspected: set[str] = set()
         self.name, self.is_killed, self.looked = "n1", False, 0
@@ -58,7 +58,7 @@ class Engine:
         assert url == "http://n1/v1.45/events"
         assert json.loads(params["filters"])["event"] == ["start", "die"]
         assert timeout > 0
-        self.asked.append((params["since"], float(params["until"])))
+        self.queries.append((params["since"], float(params["until"])))
         if self.refusals:
             raise self.refusals.pop()
         text = "".join(json.dumps(event) + "\n" for event in self.happened)
@@ -72,7 +72,7 @@ class Engine:
         self.inspected.add(name)
         return shown
 
-    def tell(self, action: str, name: str, at: float = 0.0) -> None:
+    def emit(self, action: str, name: str, at: float = 0.0) -> None:
         self.happened.append({"Action": action, "Actor": {"ID": name}, "timeNano": int(at * 1e9)})
 
 
@@ -104,18 +104,18 @@ def test_one_that_is_removed_meanwhile_is_remembered_with_its_end(engine: Engine
     engine.present = {"old": shown("old", "10.0.1.5")}
     lives = started(engine)
     engine.present.clear()
-    engine.tell("die", "old", at=1000.25)
+    engine.emit("die", "old", at=1000.25)
     assert lives.finish() == (Life("10.0.1.5", "web.1.old", parse_timestamp(BORN), 1000.25),)
 
 
 def test_one_that_only_lived_meanwhile_is_remembered(engine: Engine) -> None:
     lives = started(engine)
     engine.present = {"brief": shown("brief", "10.0.1.7")}
-    engine.tell("start", "brief")
+    engine.emit("start", "brief")
     wait_for(lambda: "brief" in engine.inspected, "the new container to be looked at")
     engine.present.clear()
-    engine.tell("die", "brief", at=1000.0)
-    engine.tell("start", "gone before anyone asked")
+    engine.emit("die", "brief", at=1000.0)
+    engine.emit("start", "gone before the inspection")
     assert lives.finish() == (Life("10.0.1.7", "web.1.brief", parse_timestamp(BORN), 1000.0),)
 
 
@@ -123,13 +123,13 @@ def test_an_error_misses_no_event(engine: Engine) -> None:
     engine.present = {"old": shown("old", "10.0.1.5")}
     engine.refusals = [APIError("no"), OSError("broken")]
     lives = started(engine)
-    engine.tell("die", "old", at=1000.25)
+    engine.emit("die", "old", at=1000.25)
     engine.present.clear()
-    wait_for(lambda: len(engine.asked) >= 4, "answers after the refusals")
+    wait_for(lambda: len(engine.queries) >= 4, "responses after the refusals")
     (life,) = lives.finish()
     assert life.stopped == 1000.25
-    assert len({since for since, _ in engine.asked}) == 1
-    assert engine.asked == sorted(engine.asked)
+    assert len({since for since, _ in engine.queries}) == 1
+    assert engine.queries == sorted(engine.queries)
 
 
 def test_the_end_of_a_watch_does_not_pass_over_an_error(engine: Engine) -> None:
@@ -154,7 +154,7 @@ def test_a_node_that_is_down_is_not_polled(engine: Engine) -> None:
     lives = started(engine)
     wait_for(lambda: engine.looked > 1, "a look at the node")
     lives.stop()
-    assert engine.asked == []
+    assert engine.queries == []
 
 
 def test_a_container_that_never_started_has_no_life(engine: Engine) -> None:

@@ -137,10 +137,10 @@ def test_the_probe_retries_a_truncated_response_over_tcp(monkeypatch: pytest.Mon
     many = [f"10.0.1.{number}" for number in range(2, 102)]
 
     def serve(datagrams: socket.socket, streams: socket.socket) -> None:
-        data, asker = datagrams.recvfrom(4096)
+        data, client = datagrams.recvfrom(4096)
         short = dns.message.make_response(dns.message.from_wire(data))
         short.flags |= dns.flags.TC
-        datagrams.sendto(short.to_wire(), asker)
+        datagrams.sendto(short.to_wire(), client)
         with streams.accept()[0] as stream:
             whole = dns.message.make_response(dns.message.from_wire(stream.recv(4096)[2:]))
             whole.answer.append(dns.rrset.from_text("tasks.web.", 1, "IN", "A", *many))

@@ -22,12 +22,12 @@ from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 class Container:
     """A node's container that keeps count of what is done to it; `refuses` lets the next commands fail."""
 
-    def __init__(self, name: str, deeds: list[str]) -> None:
+    def __init__(self, name: str, actions: list[str]) -> None:
         self.name = name
         self.refuses = ""
         self.process = 100
         self.has_clock = False
-        self._deeds = deeds
+        self._actions = actions
 
     def kill(self) -> None:
         self._do("killed")
@@ -66,22 +66,22 @@ class Container:
                 self._do(" ".join(command))
         return 0, b""
 
-    def _do(self, deed: str) -> None:
-        self._deeds.append(f"{self.name} {deed}")
-        if deed == self.refuses:
-            raise RuntimeError(f"{self.name} cannot be {deed}")
+    def _do(self, action: str) -> None:
+        self._actions.append(f"{self.name} {action}")
+        if action == self.refuses:
+            raise RuntimeError(f"{self.name} cannot be {action}")
 
 
 class FakeCluster(FaultMethods):
     """Four nodes, three of them managers; `waits` counts how often the whole was waited for."""
 
     def __init__(self) -> None:
-        self.deeds: list[str] = []
+        self.actions: list[str] = []
         self.operations: list[Operation] = []
         self.waits = 0
         self.managers = 3
         self.engine = SimpleNamespace(name="orchestrator", boot_command=(), state_directory="/state")
-        self.nodes = [_node(f"n{number}", self.deeds) for number in range(1, 5)]
+        self.nodes = [_node(f"n{number}", self.actions) for number in range(1, 5)]
         self.leader = self.nodes[1]
         self.api = SimpleNamespace(tasks=list)
         self.faults = Faults(self)  # type: ignore[arg-type]
@@ -106,8 +106,8 @@ class FakeNode(Node):
         return Done(None)
 
 
-def _node(name: str, deeds: list[str]) -> Node:
-    return FakeNode(name, Container(name, deeds), f"10.0.0.{name[1:]}", socket=None)  # type: ignore[arg-type]
+def _node(name: str, actions: list[str]) -> Node:
+    return FakeNode(name, Container(name, actions), f"10.0.0.{name[1:]}", socket=None)  # type: ignore[arg-type]
 
 
 @pytest.fixture
@@ -122,11 +122,11 @@ def faults(cluster: FakeCluster) -> Faults:
 
 def test_a_fault_lasts_as_long_as_its_block(cluster: FakeCluster) -> None:
     with cluster.kill("n2") as fault:
-        assert cluster.deeds == ["n2 killed"]
+        assert cluster.actions == ["n2 killed"]
         assert cluster.operations == [Operation("n2 killed", fault.started, math.inf, is_fault=True, killed=("n2",))]
         assert cluster.nodes[1].is_down
 
-    assert cluster.deeds[1] == "n2 started"
+    assert cluster.actions[1] == "n2 started"
     assert cluster.operations == [Operation("n2 killed", fault.started, fault.finished, is_fault=True, killed=("n2",))]
     assert not cluster.nodes[1].is_down
     assert cluster.waits == 1
@@ -136,7 +136,7 @@ def test_a_block_that_fails_heals_all_the_same(cluster: FakeCluster, faults: Fau
     with pytest.raises(AssertionError), cluster.isolate("n1"):
         raise AssertionError
 
-    assert sorted(cluster.deeds[-4:]) == ["n1 rejoined", "n2 rejoined", "n3 rejoined", "n4 rejoined"]
+    assert sorted(cluster.actions[-4:]) == ["n1 rejoined", "n2 rejoined", "n3 rejoined", "n4 rejoined"]
     assert faults.active == ()
 
 
@@ -150,7 +150,7 @@ def test_the_cluster_is_waited_for_once_all_is_healed(cluster: FakeCluster, faul
     faults.heal()
 
     assert cluster.waits == 1
-    assert cluster.deeds.count("n2 started") == 1
+    assert cluster.actions.count("n2 started") == 1
 
 
 def test_healing_goes_on_past_what_cannot_be_healed(cluster: FakeCluster, faults: Faults) -> None:
@@ -164,7 +164,7 @@ def test_healing_goes_on_past_what_cannot_be_healed(cluster: FakeCluster, faults
 
     assert [str(error) for error in caught.value.exceptions] == ["n4 cannot be started"]
     assert [fault.name for fault in faults.active] == ["n4 killed"]
-    assert "n2 resumed" in cluster.deeds
+    assert "n2 resumed" in cluster.actions
     broken.refuses = ""
     faults.heal()
     assert faults.active == ()
@@ -183,7 +183,7 @@ def test_a_node_whose_processes_are_just_starting_is_paused_a_moment_later(
 
     monkeypatch.setattr(container, "pause", pause_at_last)
     with cluster.pause("n2"):
-        assert cluster.deeds == ["n2 paused"]
+        assert cluster.actions == ["n2 paused"]
 
 
 def test_a_node_that_cannot_be_paused_is_not_down(
@@ -209,7 +209,7 @@ def test_a_fault_that_could_not_begin_is_none(cluster: FakeCluster, faults: Faul
         cluster.partition("n1", "n2")
 
     assert faults.active == ()
-    assert sorted(cluster.deeds[-2:]) == ["n1 rejoined", "n2 rejoined"]
+    assert sorted(cluster.actions[-2:]) == ["n1 rejoined", "n2 rejoined"]
 
 
 def test_a_fault_ends_at_its_limit(cluster: FakeCluster, faults: Faults) -> None:
@@ -219,28 +219,28 @@ def test_a_fault_ends_at_its_limit(cluster: FakeCluster, faults: Faults) -> None
         lambda: NotYet("in force") if fault.is_active else Done(None), what="the limit", timeout=5, interval=0.01
     )
 
-    assert "n3 resumed" in cluster.deeds
+    assert "n3 resumed" in cluster.actions
     assert faults.active == ()
 
 
 def test_a_node_gets_the_rules_it_missed_while_it_was_down(cluster: FakeCluster) -> None:
     killed = cluster.kill("n2")
     cluster.partition("n1", "n2")
-    assert cluster.deeds == ["n2 killed", "n1 cut"]
+    assert cluster.actions == ["n2 killed", "n1 cut"]
 
     killed.heal()
 
-    assert cluster.deeds[-2:] == ["n2 started", "n2 cut"]
+    assert cluster.actions[-2:] == ["n2 started", "n2 cut"]
 
 
 def test_two_cuts_of_a_node_end_each_by_itself(cluster: FakeCluster) -> None:
     first = cluster.partition("n1", "n2")
     cluster.partition("n1", "n3")
-    cluster.deeds.clear()
+    cluster.actions.clear()
 
     first.heal()
 
-    assert sorted(cluster.deeds) == ["n1 cut", "n2 rejoined"]
+    assert sorted(cluster.actions) == ["n1 cut", "n2 rejoined"]
 
 
 def test_a_restart_ends_the_kill_there_was(cluster: FakeCluster) -> None:
@@ -249,7 +249,7 @@ def test_a_restart_ends_the_kill_there_was(cluster: FakeCluster) -> None:
 
     cluster.restart("n1")
 
-    assert [deed for deed in cluster.deeds if deed.startswith("n1")] == [
+    assert [action for action in cluster.actions if action.startswith("n1")] == [
         "n1 killed", "n1 started", "n1 rejoined", "n1 killed", "n1 started", "n1 rejoined",
     ]  # fmt: skip
 
@@ -271,7 +271,7 @@ def test_managers_with_a_majority_are_preferred(cluster: FakeCluster, faults: Fa
 def test_a_killed_process_is_back_when_it_is_another_one(cluster: FakeCluster) -> None:
     container: Any = cluster.nodes[0].container
     with cluster.kill_engine("n1") as fault:
-        assert cluster.deeds == ["n1 process got -KILL"]
+        assert cluster.actions == ["n1 process got -KILL"]
         assert cluster.nodes[0].is_down
 
     assert container.process == 101
@@ -283,18 +283,18 @@ def test_a_node_without_its_engine_is_cut_off_and_rejoined(cluster: FakeCluster,
     """The network is healed first, while the engine is still away."""
     cluster.kill_engine("n1")
     cluster.isolate("n1")
-    assert "n1 cut" in cluster.deeds
+    assert "n1 cut" in cluster.actions
 
     faults.heal()
 
-    assert [deed for deed in cluster.deeds if deed.startswith("n1")][-1] == "n1 rejoined"
+    assert [action for action in cluster.actions if action.startswith("n1")][-1] == "n1 rejoined"
 
 
 def test_a_full_disk_is_emptied(cluster: FakeCluster) -> None:
     with cluster.fill_disk("n3"):
         assert not cluster.nodes[2].is_down
 
-    assert cluster.deeds == ["n3 mountpoint --quiet /state", "n3 /state filled", "n3 /state/filler removed"]
+    assert cluster.actions == ["n3 mountpoint --quiet /state", "n3 /state filled", "n3 /state/filler removed"]
 
 
 def test_a_daemon_is_started_again_before_its_clock_jumps_for_the_first_time(cluster: FakeCluster) -> None:
@@ -302,7 +302,7 @@ def test_a_daemon_is_started_again_before_its_clock_jumps_for_the_first_time(clu
         pass
     cluster.skew_clock("n1", -1.5)
 
-    assert cluster.deeds == [
+    assert cluster.actions == [
         "n1 clock +0.000000s",
         "n1 process got -TERM",
         "n1 clock +90.000000s",
@@ -319,7 +319,7 @@ def test_a_disk_is_emptied_once_its_node_is_back(cluster: FakeCluster, faults: F
 
     faults.heal()
 
-    assert cluster.deeds[-1] == "n1 /state/filler removed"
+    assert cluster.actions[-1] == "n1 /state/filler removed"
 
 
 def test_a_limit_that_passes_while_the_node_is_down_holds_once_it_is_back(
@@ -334,18 +334,18 @@ def test_a_limit_that_passes_while_the_node_is_down_holds_once_it_is_back(
     killed.end()
 
     wait_until(lambda: NotYet("in force") if disk.is_active else Done(None), what="the limit", timeout=5, interval=0.01)
-    assert cluster.deeds[-1] == "n1 /state/filler removed"
+    assert cluster.actions[-1] == "n1 /state/filler removed"
 
 
 def test_a_cut_is_there_before_a_node_that_starts_speaks(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(faults_module, "prepare_node", lambda node, _: cluster.deeds.append(f"{node.name} answers"))
+    monkeypatch.setattr(faults_module, "prepare_node", lambda node, _: cluster.actions.append(f"{node.name} responds"))
     killed = cluster.kill("n2")
     cluster.isolate("n2")
-    cluster.deeds.clear()
+    cluster.actions.clear()
 
     killed.heal()
 
-    assert cluster.deeds == ["n2 started", "n2 cut", "n2 answers"]
+    assert cluster.actions == ["n2 started", "n2 cut", "n2 responds"]
 
 
 def test_what_docker_has_not_got_is_refused(cluster: FakeCluster) -> None:
@@ -376,5 +376,5 @@ def test_what_makes_no_sense_is_refused(
     with pytest.raises(ValueError, match=reason):
         inflict(cluster)
 
-    assert cluster.deeds == ["n2 killed"]
+    assert cluster.actions == ["n2 killed"]
     assert len(faults.active) == 1

@@ -134,7 +134,7 @@ def test_a_context_of_another_machine_is_no_reason_to_do_without_an_engine_here(
 def test_podman_is_recognised(home: Path, api: str) -> None:
     """Versions 3 and 4 answer as an old and as a recent Docker."""
     with engine_at(home / "colima.sock", PODMAN | {"ApiVersion": api}):
-        said = refusal()
+        message = refusal()
 
-    assert said.startswith(f"unix://{home}/colima.sock is Podman 5.4.2, which cannot run cluster nodes: ")
-    assert "install Docker Engine" in said
+    assert message.startswith(f"unix://{home}/colima.sock is Podman 5.4.2, which cannot run cluster nodes: ")
+    assert "install Docker Engine" in message

@@ -152,20 +152,20 @@ def test_the_engine_is_of_no_use(monkeypatch: pytest.MonkeyPatch, version: dict[
 
 def test_a_node_of_a_cluster_hosts_no_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
     """The address that `cluster env` has put into the shell."""
-    asked: list[str | None] = []
+    addresses: list[str | None] = []
     engine = Engine()
 
     def from_env(**options: Any) -> Engine:
-        asked.append(options["environment"].get("DOCKER_HOST"))
+        addresses.append(options["environment"].get("DOCKER_HOST"))
         return engine
 
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tempfile.gettempdir()}/swarm-0badcafe-x/n1/docker.sock")
-    monkeypatch.setattr(engine_client, "_probe", asked.append)
+    monkeypatch.setattr(engine_client, "_probe", addresses.append)
     monkeypatch.setattr(docker, "from_env", from_env)
 
     connect_host()
 
-    assert asked == ["/var/run/docker.sock", "unix:///var/run/docker.sock"]
+    assert addresses == ["/var/run/docker.sock", "unix:///var/run/docker.sock"]
 
 
 @pytest.mark.parametrize("context", [None, "tcp://127.0.0.1:1"], ids=["a-node", "a-context"])

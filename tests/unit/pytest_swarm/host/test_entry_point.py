@@ -68,7 +68,7 @@ def test_an_engine_error_is_one_line(
     response: Any,
     reason: str,
 ) -> None:
-    engine.answers = {"GET /version": version, ".*": response}
+    engine.responses = {"GET /version": version, ".*": response}
 
     assert command() == 1
 

@@ -78,7 +78,7 @@ def test_a_long_message_keeps_its_end() -> None:
 
 def test_an_engine_that_breaks_off(tmp_path: Path) -> None:
     with engine_at(tmp_path / "docker.sock") as engine:
-        engine.answers["GET /info"] = None
+        engine.responses["GET /info"] = None
         client = docker.DockerClient(base_url=engine.url)
         with pytest.raises(requests.ConnectionError) as broken:
             client.info()

@@ -21,7 +21,7 @@ def api(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.Monk
     """A client of an engine that takes longer than the client's usual timeout for everything."""
     monkeypatch.setattr(FakeEngine, "handle_error", lambda *_: None)  # it writes to a client that has given up
     with engine_at(tmp_path / "engine.sock") as engine:
-        engine.answers[".*"] = lambda _: time.sleep(0.1) or {}
+        engine.responses[".*"] = lambda _: time.sleep(0.1) or {}
         monkeypatch.setenv("DOCKER_HOST", engine.url)
         is_host = request.param == "host"
         client = engine_client.connect_host() if is_host else engine_client.connect_node(tmp_path / "engine.sock")

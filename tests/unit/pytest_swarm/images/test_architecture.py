@@ -1,4 +1,4 @@
-"""An image for another processor is refused before anything boots, unless the kernel emulates that processor."""
+"""An image for another architecture is refused before anything boots, unless the kernel emulates that architecture."""
 
 from __future__ import annotations
 
@@ -57,8 +57,8 @@ def test_an_image_for_another_processor(
     )
 
 
-@pytest.mark.parametrize(("mode", "processor"), [("w", "arm64"), ("w:gz", "")])
-def test_a_saved_image_says_its_processor(tmp_path: Path, mode: Any, processor: str) -> None:
+@pytest.mark.parametrize(("mode", "architecture"), [("w", "arm64"), ("w:gz", "")])
+def test_a_saved_image_says_its_processor(tmp_path: Path, mode: Any, architecture: str) -> None:
     files = {
         "blobs/sha256/0123": {"architecture": "arm64", "os": "linux"},
         "manifest.json": [{"Config": "blobs/sha256/0123", "RepoTags": ["shop:1"], "Layers": []}],
@@ -67,4 +67,4 @@ def test_a_saved_image_says_its_processor(tmp_path: Path, mode: Any, processor: 
         for name, content in files.items():
             add_file(archive, name, json.dumps(content).encode())
 
-    assert module._architecture_of(Archive(tmp_path / "shop.tar", is_saved=True)) == processor
+    assert module._architecture_of(Archive(tmp_path / "shop.tar", is_saved=True)) == architecture

@@ -32,7 +32,7 @@ def test_the_capability_is_dropped_if_the_engine_allows(tmp_path: Path, response
         engine_at(tmp_path / "s") as engine,
         contextlib.closing(docker.DockerClient(engine.url, version="1.41")) as host,
     ):
-        engine.answers["POST /containers/create"] = create
+        engine.responses["POST /containers/create"] = create
         options = node_run_options(host)
 
     assert (options["cap_add"], options["cap_drop"]) == (["ALL"], dropped)

@@ -44,8 +44,8 @@ def test_every_dependency_is_locked_to_versions_it_allows(group: str) -> None:
 
 
 def test_a_failing_download_says_in_one_line_what_pip_said(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    answer = subprocess.CompletedProcess([], 1, b"", b"WARNING: first\nERROR: no matching distribution\n")
-    monkeypatch.setattr(container_packages.subprocess, "run", lambda *args, **kwargs: answer)
+    completed = subprocess.CompletedProcess([], 1, b"", b"WARNING: first\nERROR: no matching distribution\n")
+    monkeypatch.setattr(container_packages.subprocess, "run", lambda *args, **kwargs: completed)
 
     with pytest.raises(DownloadError, match=r"^pip could not fetch the packages: ERROR: no matching distribution$"):
         download(["aiohttp"], "amd64", tmp_path)

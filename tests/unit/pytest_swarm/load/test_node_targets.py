@@ -55,7 +55,7 @@ class Place:
         yield
         self.followers.remove(follower)
 
-    def tell(self, *tasks: dict[str, Any]) -> None:
+    def notify(self, *tasks: dict[str, Any]) -> None:
         for follower in self.followers:
             follower(tasks)
 
@@ -78,21 +78,21 @@ def test_on_host_ports_the_tasks_are_followed(tmp_path: Path) -> None:
     place = Place(task(1), task(2))
     targets = place.targets("all-nodes")
     targets.start(tmp_path)
-    asked = Targets(tmp_path / FILE_NAME)
-    assert [asked.next() for _ in range(3)] == [("10.0.0.1", 8080), ("10.0.0.2", 8080), ("10.0.0.1", 8080)]
+    rotation = Targets(tmp_path / FILE_NAME)
+    assert [rotation.next() for _ in range(3)] == [("10.0.0.1", 8080), ("10.0.0.2", 8080), ("10.0.0.1", 8080)]
 
     # One is about to be stopped, one is not running yet.
-    place.tell(task(1), task(2, desired="shutdown"), task(3, state="starting"))
-    assert {asked.next() for _ in range(4)} == {("10.0.0.1", 8080)}
+    place.notify(task(1), task(2, desired="shutdown"), task(3, state="starting"))
+    assert {rotation.next() for _ in range(4)} == {("10.0.0.1", 8080)}
 
-    place.tell(task(1), task(2, "shutdown", "shutdown"), task(3))
-    assert {asked.next() for _ in range(4)} == {("10.0.0.1", 8080), ("10.0.0.3", 8080)}
+    place.notify(task(1), task(2, "shutdown", "shutdown"), task(3))
+    assert {rotation.next() for _ in range(4)} == {("10.0.0.1", 8080), ("10.0.0.3", 8080)}
 
 
 def test_with_no_task_left_the_last_ones_are_asked_on(tmp_path: Path) -> None:
     place = Place(task(2))
     place.targets("all-nodes").start(tmp_path)
-    place.tell(task(2, "shutdown", "shutdown"))
+    place.notify(task(2, "shutdown", "shutdown"))
     assert (tmp_path / FILE_NAME).read_text() == "10.0.0.2:8080"
 
 
@@ -100,7 +100,7 @@ def test_of_nodes_that_were_named_no_others_are_asked(tmp_path: Path) -> None:
     place = Place(task(1), task(2))
     place.targets(("n1", "n3")).start(tmp_path)
     assert (tmp_path / FILE_NAME).read_text() == "10.0.0.1:8080"
-    place.tell(task(2), task(3))
+    place.notify(task(2), task(3))
     assert (tmp_path / FILE_NAME).read_text() == "10.0.0.3:8080"
 
 

@@ -93,10 +93,10 @@ def test_the_port_that_speaks_http_is_found() -> None:
     """The question is asked in a container that has nothing but Python."""
     with banner() as ssh, http.server.ThreadingHTTPServer(("127.0.0.1", 0), Page) as web:
         threading.Thread(target=web.serve_forever, args=(0.01,), daemon=True).start()
-        question = {"addresses": ["127.0.0.1"], "ports": [ssh, web.server_port], "path": "/shop", "seconds": 5}
+        query = {"addresses": ["127.0.0.1"], "ports": [ssh, web.server_port], "path": "/shop", "seconds": 5}
         source = prober.__file__
         printed = subprocess.run(
-            [sys.executable, "-S", source, json.dumps(question)], capture_output=True, check=True, timeout=60
+            [sys.executable, "-S", source, json.dumps(query)], capture_output=True, check=True, timeout=60
         ).stdout
         web.shutdown()
 
@@ -111,7 +111,7 @@ def test_the_port_that_speaks_http_is_found() -> None:
         (404, 0, ("http", 404)),
         (0, 200, ("https", 200)),
         (400, 404, ("https", 404)),
-        # Traefik answers both on any port, and has the site on one of them.
+        # Traefik responses both on any port, and has the site on one of them.
         (404, 200, ("https", 200)),
         (404, 404, ("http", 404)),
         (0, 0, ("", 0)),
@@ -127,7 +127,7 @@ def test_whether_a_port_expects_tls(
 
 
 @pytest.mark.parametrize(
-    ("answers", "scheme", "chosen"),
+    ("responses", "scheme", "chosen"),
     [
         ({2222: ("", 0), 8080: ("http", 200)}, None, (8080, "http")),
         # Portainer's: a tunnel, the page without TLS, and with it.
@@ -137,8 +137,8 @@ def test_whether_a_port_expects_tls(
         ({5432: ("", 0), 6379: ("", 0)}, None, (5432, "http")),
     ],
 )
-def test_the_port_with_the_best_response_is_chosen(answers: Any, scheme: str | None, chosen: tuple[int, str]) -> None:
-    assert choose(answers, scheme) == chosen
+def test_the_port_with_the_best_response_is_chosen(responses: Any, scheme: str | None, chosen: tuple[int, str]) -> None:
+    assert choose(responses, scheme) == chosen
 
 
 def discover(swarm: Any, entrance: Any, keywords: dict[str, Any], port: int | None, **options: bool) -> Any:
@@ -149,16 +149,16 @@ def discover(swarm: Any, entrance: Any, keywords: dict[str, Any], port: int | No
     return found.port, found.scheme, note
 
 
-def answering(monkeypatch: pytest.MonkeyPatch, answers: Any) -> Any:
+def swarm_responding(monkeypatch: pytest.MonkeyPatch, responses: Any) -> Any:
     """A swarm whose ports answer so."""
-    monkeypatch.setattr(prober, "probe", lambda ports, **_: {port: answers[port] for port in ports})
+    monkeypatch.setattr(prober, "probe", lambda ports, **_: {port: responses[port] for port in ports})
     return SimpleNamespace(nodes=[SimpleNamespace(address="127.0.0.1")], network=None)
 
 
 def test_the_scheme_of_the_chosen_port_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     edge: Any = SimpleNamespace(name="edge", published_ports=[80, 443])
     web: Any = SimpleNamespace(name="web", published_ports=[8443])
-    swarm = answering(monkeypatch, {80: ("", 0), 443: ("https", 200), 8443: ("https", 200)})
+    swarm = swarm_responding(monkeypatch, {80: ("", 0), 443: ("https", 200), 8443: ("https", 200)})
 
     assert discover(swarm, edge, {"path": "/cart"}, 443) == (443, "https", "")
     assert discover(swarm, web, {}, None) == (8443, "https", "")
@@ -172,7 +172,7 @@ def test_the_scheme_of_the_chosen_port_is_detected(monkeypatch: pytest.MonkeyPat
 
 def test_a_url_leads_to_its_port(monkeypatch: pytest.MonkeyPatch) -> None:
     edge: Any = SimpleNamespace(name="edge", published_ports=[8080, 443, 8443])
-    swarm = answering(monkeypatch, {8080: ("http", 404), 443: ("https", 404), 8443: ("https", 200)})
+    swarm = swarm_responding(monkeypatch, {8080: ("http", 404), 443: ("https", 404), 8443: ("https", 200)})
 
     def port(url: str, **words: str) -> Any:
         chosen, scheme, note = discover(swarm, edge, {"url": url, **words}, None)
@@ -192,14 +192,14 @@ def test_a_url_leads_to_its_port(monkeypatch: pytest.MonkeyPatch) -> None:
 class Proxy(http.server.BaseHTTPRequestHandler):
     """Finds the service behind it only after a while, and then only by its name; hints come before each answer."""
 
-    questions = 0
+    request_count = 0
 
     def do_GET(self) -> None:
-        type(self).questions += 1
+        type(self).request_count += 1
         self.send_response_only(103)
         self.send_header("Link", "</site.css>; rel=preload")
         self.end_headers()
-        is_found = self.questions > 3 and self.headers["Host"] == "shop.example"
+        is_found = self.request_count > 3 and self.headers["Host"] == "shop.example"
         self.send_response(200 if is_found else 404)
         self.end_headers()
 
@@ -208,7 +208,7 @@ class Proxy(http.server.BaseHTTPRequestHandler):
 
 
 @pytest.mark.parametrize(
-    ("words", "is_proxied", "questions"),
+    ("words", "is_proxied", "request_count"),
     [
         ({"headers": {"Host": "shop.example"}}, True, 4),
         ({"url": "http://shop.example/"}, False, 4),
@@ -218,10 +218,10 @@ class Proxy(http.server.BaseHTTPRequestHandler):
     ],
 )
 def test_requests_wait_until_a_proxy_has_found_the_service(
-    monkeypatch: pytest.MonkeyPatch, words: dict[str, Any], is_proxied: bool, questions: int
+    monkeypatch: pytest.MonkeyPatch, words: dict[str, Any], is_proxied: bool, request_count: int
 ) -> None:
     monkeypatch.setattr(prober, "_PAUSE_SECONDS", 0.01)
-    monkeypatch.setattr(Proxy, "questions", 0)
+    monkeypatch.setattr(Proxy, "request_count", 0)
     with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Proxy) as server:
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         edge: Any = SimpleNamespace(name="edge", published_ports=[server.server_port])
@@ -230,4 +230,4 @@ def test_requests_wait_until_a_proxy_has_found_the_service(
         server.shutdown()
 
     assert port == server.server_port
-    assert Proxy.questions == questions
+    assert Proxy.request_count == request_count

@@ -33,14 +33,14 @@ class Container:
 
     image = "node:1"
 
-    def __init__(self, deeds: list[str]) -> None:
+    def __init__(self, actions: list[str]) -> None:
         self.status = "running"
         self.fails = False
         self.output = b""
         self.exit_code = 0
         self.command: Sequence[str] = ()
         self.environment: Mapping[str, str] = {}
-        self._deeds = deeds
+        self._actions = actions
 
     def __getattr__(self, name: str) -> Any:
         if not name.startswith("with_"):
@@ -59,7 +59,7 @@ class Container:
         return SimpleNamespace(logs=lambda tail: self.output, attrs={"State": {"ExitCode": self.exit_code}})
 
     def start(self) -> None:
-        self._deeds.append("started the container")
+        self._actions.append("started the container")
         if self.fails:
             raise RuntimeError("no start today")
 
@@ -67,19 +67,19 @@ class Container:
         pass
 
     def stop(self) -> None:
-        self._deeds.append("stopped the container")
+        self._actions.append("stopped the container")
 
 
 class Logs:
     """A log collector that only writes down what is asked of it."""
 
-    def __init__(self, deeds: list[str]) -> None:
+    def __init__(self, actions: list[str]) -> None:
         self.fails = False
         self.problems = ()
-        self._deeds = deeds
+        self._actions = actions
 
     def start(self) -> None:
-        self._deeds.append("followed the logs")
+        self._actions.append("followed the logs")
 
     def output(self) -> dict[str, Any]:
         return {}
@@ -87,7 +87,7 @@ class Logs:
     raw_output = output
 
     def finish(self, awaited: Sequence[str] = ()) -> Sequence[Any]:
-        self._deeds.append("finished the logs")
+        self._actions.append("finished the logs")
         if self.fails:
             raise RuntimeError("no logs today")
         return []
@@ -98,14 +98,14 @@ class Target:
 
     address = "10.0.0.9:8080"
 
-    def __init__(self, deeds: list[str]) -> None:
-        self._deeds = deeds
+    def __init__(self, actions: list[str]) -> None:
+        self._actions = actions
 
     def start(self, files: Path, mount: str) -> None:
-        self._deeds.append("started the control target")
+        self._actions.append("started the control target")
 
     def stop(self) -> None:
-        self._deeds.append("stopped the control target")
+        self._actions.append("stopped the control target")
 
 
 class Stage:
@@ -118,10 +118,10 @@ class Stage:
         budget: Budget | None = None,
         settings: LoadSettings | None = None,
     ) -> None:
-        self.deeds: list[str] = []
+        self.actions: list[str] = []
         self.results = results
-        self.container = Container(self.deeds)
-        self.logs = Logs(self.deeds)
+        self.container = Container(self.actions)
+        self.logs = Logs(self.actions)
         owner = Owner("abc", process_id=1, start_ticks=1, boot_id="x")
         cluster: Any = SimpleNamespace(
             nodes=[SimpleNamespace(name="n1", is_down=False)],
@@ -154,7 +154,7 @@ class Stage:
         monkeypatch.setattr(pytest_swarm.measure.service_target, "LogCollector", lambda *args: self.logs)
         nothing: Any = SimpleNamespace(start=lambda: None, stop=lambda: None, tasks_of=lambda records: {})
         monkeypatch.setattr(pytest_swarm.measure.service_target, "ConnectionFollower", lambda *args: nothing)
-        monkeypatch.setattr(pytest_swarm.load.launcher, "ControlTarget", lambda *args: Target(self.deeds))
+        monkeypatch.setattr(pytest_swarm.load.launcher, "ControlTarget", lambda *args: Target(self.actions))
         config = MeasureConfig("test", results, budget or Budget())
         self.target = ServiceTarget(cluster, service, "load1", None)
         self.run = LoadRun(Measurement(self.target, settings or LoadSettings(requests=1), config))
@@ -173,8 +173,8 @@ class Stage:
             error="ECONNREFUSED",
         )
         (self.results / "requests.jsonl").write_text(json.dumps(dataclasses.asdict(record)) + "\n")
-        asked = dataclasses.replace(record, request_class=control)
-        (self.results / "control.jsonl").write_text(json.dumps(dataclasses.asdict(asked)) + "\n")
+        probe = dataclasses.replace(record, request_class=control)
+        (self.results / "control.jsonl").write_text(json.dumps(dataclasses.asdict(probe)) + "\n")
         account = {"requested": 1, "started": 1, "finished": 1, "in_flight": 0}
         (self.results / "end.json").write_text(json.dumps(account))
         self.container.status = "exited"

@@ -21,7 +21,7 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded
 from swarm_loadgen.record import ClientRecord
 from tests.unit.pytest_swarm.measure.stage import Stage, behind_a_proxy
 
-ANSWERED_LINE = json.dumps(vars(ClientRecord("load1-000001", "n1:8080", 0.0, 0.0, request_class="answered"))) + "\n"
+SUCCESS_LINE = json.dumps(vars(ClientRecord("load1-000001", "n1:8080", 0.0, 0.0, request_class="answered"))) + "\n"
 ENDED = ["finished the logs", "stopped the container", "stopped the control target"]
 """What has to be done at the end. The last two go on side by side, so either may come first."""
 
@@ -57,7 +57,7 @@ def test_no_two_loads_share_a_request_id(tmp_path: Path, monkeypatch: pytest.Mon
     for number in range(3):
         stage = Stage(tmp_path / str(number), monkeypatch)
         stage.results.mkdir()
-        (stage.results / "requests.jsonl").write_text(ANSWERED_LINE)
+        (stage.results / "requests.jsonl").write_text(SUCCESS_LINE)
         with contextlib.suppress(KeyError), stage.run:
             # It may have a query with a secret.
             assert list(stage.results.rglob(CONFIG_FILE)) == []
@@ -74,17 +74,17 @@ def test_a_load_that_cannot_start_leaves_nothing_running(stage: Stage) -> None:
         pytest.fail("there is no load")
 
     # These three go on side by side.
-    assert sorted(stage.deeds[:3]) == ["followed the logs", "started the container", "started the control target"]
-    assert sorted(stage.deeds[3:]) == ENDED
+    assert sorted(stage.actions[:3]) == ["followed the logs", "started the container", "started the control target"]
+    assert sorted(stage.actions[3:]) == ENDED
     assert [path for path in stage.results.rglob("*") if path.is_file()] == []
 
 
 @pytest.mark.parametrize(
-    ("fate", "status", "said"),
+    ("fate", "status", "message"),
     [("http-error", 307, "/ returns 307; use path="), ("refused", None, "connection refused by n1:8080; use port=")],
 )
 def test_a_load_that_gets_no_answer_stops_before_the_change(
-    stage: Stage, monkeypatch: pytest.MonkeyPatch, fate: str, status: int | None, said: str
+    stage: Stage, monkeypatch: pytest.MonkeyPatch, fate: str, status: int | None, message: str
 ) -> None:
     monkeypatch.setattr(pytest_swarm.load.generator, "warm_up_timeout", lambda lines, has_locustfile: 0.2)
     stage.end(fate, status=status)
@@ -93,8 +93,8 @@ def test_a_load_that_gets_no_answer_stops_before_the_change(
     with pytest.raises(InvalidRun) as failure, stage.run:
         pytest.fail("the change has begun")
 
-    assert str(failure.value).startswith(f"no request succeeded before the update: {said}")
-    assert sorted(stage.deeds[-3:]) == ENDED
+    assert str(failure.value).startswith(f"no request succeeded before the update: {message}")
+    assert sorted(stage.actions[-3:]) == ENDED
 
 
 @pytest.mark.parametrize("status", ["running", "exited"])
@@ -119,17 +119,17 @@ def test_a_load_that_never_warms_up_leaves_nothing_running(stage: Stage, monkeyp
     with pytest.raises(DeadlineExceeded, match="0 requests have ended"), stage.run:
         pytest.fail("there is no load")
 
-    assert sorted(stage.deeds[-3:]) == ENDED
+    assert sorted(stage.actions[-3:]) == ENDED
 
 
 def test_the_load_is_stopped_even_when_the_logs_fail(stage: Stage) -> None:
-    (stage.results / "requests.jsonl").write_text(ANSWERED_LINE)
+    (stage.results / "requests.jsonl").write_text(SUCCESS_LINE)
     stage.logs.fails = True
 
     with pytest.raises(RuntimeError, match="no logs today"), stage.run:
         raise ValueError("the test's own failure")
 
-    assert sorted(stage.deeds[-2:]) == ENDED[1:]
+    assert sorted(stage.actions[-2:]) == ENDED[1:]
 
 
 def test_nobody_waits_for_locust_s_own_reports(stage: Stage) -> None:
@@ -140,10 +140,10 @@ def test_nobody_waits_for_locust_s_own_reports(stage: Stage) -> None:
         pass
 
     assert stage.run.lost == 0
-    assert "stopped the container" not in stage.deeds
+    assert "stopped the container" not in stage.actions
     stage.container.status = "exited"
     stage.target.close()
-    assert "stopped the container" in stage.deeds
+    assert "stopped the container" in stage.actions
 
 
 @pytest.mark.parametrize(

@@ -20,11 +20,11 @@ from pytest_swarm.observers.proxy_traffic import (
 )
 
 
-def line(state: str, source: str, address: str, answered_by: str, port: int = 40000, seconds: int = 118) -> str:
+def line(state: str, source: str, address: str, reply_source: str, port: int = 40000, seconds: int = 118) -> str:
     """As `conntrack -L` prints it."""
     return (
         f"tcp      6 {seconds} {state} src={source} dst={address} sport={port} dport=8080 "
-        f"src={answered_by} dst={source} sport=8080 dport={port} [ASSURED] mark=1392508929 use=1"
+        f"src={reply_source} dst={source} sport=8080 dport={port} [ASSURED] mark=1392508929 use=1"
     )
 
 
@@ -78,9 +78,9 @@ def seen(moment: float, *connections: tuple[int, int], requests: int = 1000) -> 
         "it is closed",
         "it is used all the time",
         "it is used now and then",
-        "it waits for an answer",
+        "it waits for a response",
         "there is another one",
-        "nobody asked for much meanwhile",
+        "few requests were sent meanwhile",
         "one request is enough to show it",
     ],
 )
@@ -92,14 +92,18 @@ class Load:
     """A load behind a proxy, and the node that shows its connections."""
 
     def __init__(
-        self, monkeypatch: pytest.MonkeyPatch, rate: float, told: Callable[[float], str], seconds: float = math.inf
+        self,
+        monkeypatch: pytest.MonkeyPatch,
+        rate: float,
+        conntrack_output: Callable[[float], str],
+        seconds: float = math.inf,
     ) -> None:
         self.now = 0.0
         self.traffic: Any = SimpleNamespace(
             reader=SimpleNamespace(counts=lambda: Counter(answered=int(rate * min(self.now, seconds)))),
             has_ended=lambda: self.now >= seconds,
         )
-        node = SimpleNamespace(is_down=False, read_command=lambda command: told(self.now))
+        node = SimpleNamespace(is_down=False, read_command=lambda command: conntrack_output(self.now))
         self.cluster: Any = SimpleNamespace(network="own", nodes=[node], engine=SimpleNamespace(name="orchestrator"))
         self.service: Any = SimpleNamespace(tasks=lambda: [task("10.0.1.5", "shutdown")])
         clock = SimpleNamespace(monotonic=lambda: self.now, sleep=self._sleep)
@@ -115,11 +119,11 @@ class Load:
 def test_at_a_low_rate_a_moment_without_connections_proves_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     """The proxy needs its next connection only when the next request comes."""
 
-    def told(now: float) -> str:
+    def conntrack_output(now: float) -> str:
         left = 299 if now % 4 else 431999  # every other look meets a request that waits for its answer
         return line("ESTABLISHED", "10.0.1.2", "10.0.1.5", "10.0.1.8", seconds=left) if now else ""
 
-    load = Load(monkeypatch, 5.0, told)
+    load = Load(monkeypatch, 5.0, conntrack_output)
 
     assert load.wait() is True
     assert load.now >= STALE_TIMEOUT
@@ -149,10 +153,10 @@ def test_a_proxy_that_fails_all_requests_may_return_to_its_stale_upstreams(
 
 
 def test_a_node_that_tells_nothing_is_no_sign_that_nobody_sends(monkeypatch: pytest.MonkeyPatch) -> None:
-    def told(now: float) -> str:
+    def conntrack_output(now: float) -> str:
         raise RuntimeError("the node's shell is gone")
 
-    load = Load(monkeypatch, 20.0, told)
+    load = Load(monkeypatch, 20.0, conntrack_output)
 
     assert load.wait() is None
     load.cluster.engine.name = "docker"
@@ -169,7 +173,7 @@ def test_a_load_that_ends_by_itself_shows_what_it_can(
     load = Load(monkeypatch, 20.0, lambda now: used if is_used else "", seconds)
 
     assert load.wait() is expected
-    assert load.now <= min(seconds, STALE_TIMEOUT) + 1.0, "nobody waits for what it cannot show"
+    assert load.now <= min(seconds, STALE_TIMEOUT) + 1.0, "the wait ends when the load can show no more"
 
 
 @pytest.mark.parametrize(

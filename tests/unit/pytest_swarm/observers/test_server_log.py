@@ -138,16 +138,16 @@ def test_a_log_that_nobody_wants_keeps_nobody_waiting() -> None:
     collector = collector_of(engine)
     collector.start()
     container.write(line(1))
-    asked = threading.Event()
+    called = threading.Event()
     release = threading.Event()
 
     def hang(**_: object) -> list[dict[str, Any]]:
-        asked.set()
+        called.set()
         release.wait(10.0)
         return []
 
     engine.containers = hang  # type: ignore[method-assign]
-    assert asked.wait(5.0)
+    assert called.wait(5.0)
     began = time.monotonic()
     try:
         assert collector.finish(None) == []

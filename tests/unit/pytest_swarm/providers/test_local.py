@@ -15,13 +15,13 @@ from pytest_swarm.providers.local import Cluster
 class Service:
     """A service of a cluster that may refuse to go."""
 
-    def __init__(self, name: str, deeds: list[str], refuses: bool = False) -> None:
+    def __init__(self, name: str, actions: list[str], refuses: bool = False) -> None:
         self._name = name
-        self._deeds = deeds
+        self._actions = actions
         self._refuses = refuses
 
     def remove(self) -> None:
-        self._deeds.append(f"removed {self._name}")
+        self._actions.append(f"removed {self._name}")
         if self._refuses:
             raise RuntimeError(f"{self._name} does not go")
 
@@ -30,7 +30,7 @@ class Bench(Cluster):
     """A cluster of three nodes, of which n1 is active; `deeds` is what was done to it."""
 
     def __init__(self) -> None:
-        self.deeds: list[str] = []
+        self.actions: list[str] = []
         nodes = [_node("n1", "active"), _node("n2", "drain"), _node("n3", "pause")]
         client = SimpleNamespace(api=SimpleNamespace(nodes=lambda: nodes))
         plan: Any = SimpleNamespace(host=None, owner=None, directory=None, engine=None, image="node:1", managers=1)
@@ -40,12 +40,12 @@ class Bench(Cluster):
         super().__init__(plan, booted, SimpleNamespace())  # type: ignore[arg-type]
 
     def deploy_fake(self, name: str, *, refuses: bool = False) -> Any:
-        service: Any = Service(name, self.deeds, refuses)
+        service: Any = Service(name, self.actions, refuses)
         self._services.append(service)
         return service
 
     def activate(self, name: str, *, timeout: float = 0.0) -> None:
-        self.deeds.append(f"activated {name}")
+        self.actions.append(f"activated {name}")
         if name == "n2":
             raise RuntimeError("n2 stays away")
 
@@ -62,7 +62,7 @@ def test_everything_is_undone_even_when_parts_fail() -> None:
     with pytest.raises(ExceptionGroup) as caught:
         cluster.reset()
 
-    assert cluster.deeds == ["removed first", "removed second", "activated n2", "activated n3"]
+    assert cluster.actions == ["removed first", "removed second", "activated n2", "activated n3"]
     removal, activation = caught.value.exceptions
     assert str(removal) == "first does not go"
     assert isinstance(activation, ExceptionGroup)
@@ -71,21 +71,21 @@ def test_everything_is_undone_even_when_parts_fail() -> None:
 
 def test_a_daemon_that_has_crashed_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = Bench()
-    asked: list[str] = []
+    calls: list[str] = []
 
     def nodes() -> None:
-        asked.append("n1")
-        if len(asked) < 3:
+        calls.append("n1")
+        if len(calls) < 3:
             raise ConnectionRefusedError("the daemon starts again")
         raise APIError("this node is no manager")
 
     cluster.nodes[0].client.api.nodes = nodes
-    monkeypatch.setattr(cluster, "wait_for_leader", lambda timeout: asked.append("the leader"))
+    monkeypatch.setattr(cluster, "wait_for_leader", lambda timeout: calls.append("the leader"))
 
     cluster.wait_answering()
-    assert asked == ["n1", "n1", "n1", "the leader"]
+    assert calls == ["n1", "n1", "n1", "the leader"]
     cluster.wait_answering()
-    assert asked[4:] == ["n1"]
+    assert calls[4:] == ["n1"]
 
 
 def test_services_of_wider_fixtures_stay() -> None:
@@ -96,5 +96,5 @@ def test_services_of_wider_fixtures_stay() -> None:
     with pytest.raises(ExceptionGroup, match="could not be reset"):
         cluster.reset(keep={wide})
 
-    assert cluster.deeds[0] == "removed narrow"
-    assert "removed wide" not in cluster.deeds
+    assert cluster.actions[0] == "removed narrow"
+    assert "removed wide" not in cluster.actions

@@ -126,39 +126,39 @@ def test_an_image_is_loaded_again_when_its_content_has_changed(tmp_path: Path) -
 
 
 @pytest.mark.parametrize(
-    ("status", "deeds"),
+    ("status", "actions"),
     [
-        ("running", ["answers"]),
-        ("paused", ["unpaused", "answers"]),
-        ("exited", ["started", "answers"]),
+        ("running", ["responds"]),
+        ("paused", ["unpaused", "responds"]),
+        ("exited", ["started", "responds"]),
     ],
 )
 def test_a_node_that_a_killed_session_broke_is_recovered(
-    monkeypatch: pytest.MonkeyPatch, status: str, deeds: list[str]
+    monkeypatch: pytest.MonkeyPatch, status: str, actions: list[str]
 ) -> None:
-    said: list[str] = []
+    steps: list[str] = []
 
     def execute(command: list[str]) -> tuple[int, bytes]:
-        said.append(" ".join(command).replace("\n", "; "))
+        steps.append(" ".join(command).replace("\n", "; "))
         return 0, b""
 
     container = SimpleNamespace(
         name="n1",
         status="as it was when the cluster was found",
         reload=lambda: setattr(container, "status", status),
-        start=lambda: said.append("started"),
-        unpause=lambda: said.append("unpaused"),
+        start=lambda: steps.append("started"),
+        unpause=lambda: steps.append("unpaused"),
         exec_run=execute,
     )
-    monkeypatch.setattr(reuse, "prepare_node", lambda node, *_: said.append("answers"))
+    monkeypatch.setattr(reuse, "prepare_node", lambda node, *_: steps.append("responds"))
     engine: Any = SimpleNamespace(state_directory="/state")
 
     revive(Node("n1", container, "10.0.0.1", Path()), engine, threading.Event())
 
-    first, last = deeds[:-1], deeds[-1:]
-    *mended, clock = said[len(first) : len(said) - len(last)]
-    assert (said[: len(first)], said[len(said) - len(last) :]) == (first, last)
-    assert mended == [
+    first, last = actions[:-1], actions[-1:]
+    *repairs, clock = steps[len(first) : len(steps) - len(last)]
+    assert (steps[: len(first)], steps[len(steps) - len(last) :]) == (first, last)
+    assert repairs == [
         "nft table inet swarm_faults { }; delete table inet swarm_faults",
         "rm -f /state/filler",
         "test -e /var/lib/swarm-clock",
@@ -193,11 +193,11 @@ def test_ctrl_c_waits_for_no_node_that_starts_again(monkeypatch: pytest.MonkeyPa
 
     monkeypatch.setattr(reuse, "_nodes", lambda cluster: (Starting("n1"), Starting("n2")))
     monkeypatch.setattr(reuse, "undo_leftover_faults", lambda *_: None)
-    nobody: Any = None
-    plan = BootPlan(nobody, OWNER, tmp_path, "node:1", Orchestrator(), ["n1", "n2"], 1)
+    unused: Any = None
+    plan = BootPlan(unused, OWNER, tmp_path, "node:1", Orchestrator(), ["n1", "n2"], 1)
 
     with pytest.raises(KeyboardInterrupt):
-        attach(plan, nobody, Progress(None))
+        attach(plan, unused, Progress(None))
 
     assert given_up == ["n2"]
 

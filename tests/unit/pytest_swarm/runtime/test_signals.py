@@ -40,19 +40,19 @@ def test_another_handler_stays() -> None:
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_what_must_not_be_cut_short_ends_first(number: signal.Signals) -> None:
-    deeds: list[int] = []
+    actions: list[int] = []
 
     def remove_everything(interrupts: int) -> None:
         with defer_interrupts():
             for _ in range(interrupts):
                 signal.raise_signal(number)
-            deeds.append(interrupts)
+            actions.append(interrupts)
 
     for interrupts in (1, 2):
         with pytest.raises(KeyboardInterrupt):
             remove_everything(interrupts)
 
-    assert deeds == [1]
+    assert actions == [1]
     assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
 
 

@@ -22,9 +22,9 @@ class Clock:
 
 def test_returns_the_value_once_it_is_there() -> None:
     clock = Clock()
-    answers: Iterator[Done[str] | NotYet] = iter([NotYet("one"), NotYet("two"), Done("here")])
+    results: Iterator[Done[str] | NotYet] = iter([NotYet("one"), NotYet("two"), Done("here")])
 
-    value = wait_until(lambda: next(answers), what="it", timeout=10, interval=0.5, clock=clock, sleep=clock.sleep)
+    value = wait_until(lambda: next(results), what="it", timeout=10, interval=0.5, clock=clock, sleep=clock.sleep)
 
     assert (value, clock.now) == ("here", 1.0)
 

@@ -244,7 +244,7 @@ def test_a_stack_is_called_like_its_folder() -> None:
 
 
 @pytest.mark.parametrize(
-    ("said", "is_expected"),
+    ("service_keys", "is_expected"),
     [
         ({"command": ["--providers.docker=true"]}, True),
         ({"environment": {"TRAEFIK_PROVIDERS_DOCKER": "true"}}, True),
@@ -252,8 +252,8 @@ def test_a_stack_is_called_like_its_folder() -> None:
         ({"command": ["--providers.swarm=true"]}, False),
     ],
 )
-def test_a_traefik_with_the_docker_provider_gets_a_note(said: dict[str, Any], is_expected: bool) -> None:
-    found = plan({"services": {"edge": {"image": "traefik:3", **said}}})
+def test_a_traefik_with_the_docker_provider_gets_a_note(service_keys: dict[str, Any], is_expected: bool) -> None:
+    found = plan({"services": {"edge": {"image": "traefik:3", **service_keys}}})
 
     assert any("discovers containers, not swarm services" in note for note in found.notes) is is_expected
 

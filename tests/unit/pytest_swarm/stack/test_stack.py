@@ -103,7 +103,7 @@ def test_everything_that_is_missing_is_one_line(tmp_path: Path) -> None:
 
 def test_a_port_that_nobody_serves_is_told_once() -> None:
     def service(*tasks: tuple[str, str]) -> Any:
-        return SimpleNamespace(tasks=lambda: [{"Status": {"State": state, "Err": said}} for state, said in tasks])
+        return SimpleNamespace(tasks=lambda: [{"Status": {"State": state, "Err": error}} for state, error in tasks])
 
     dead = "nothing listens on published port 8443/tcp"
     stack = Stack("shop", {"web": service(("running", dead), ("running", dead), ("shutdown", "x")), "db": service()})

@@ -100,7 +100,7 @@ def read_all(connection: socket.socket) -> str:
     return b"".join(chunks).decode()
 
 
-def read_answer(connection: socket.socket) -> str:
+def read_response(connection: socket.socket) -> str:
     """One answer of a connection that stays open."""
     received = b""
     while True:
@@ -110,30 +110,30 @@ def read_answer(connection: socket.socket) -> str:
             return received.decode()
         chunk = connection.recv(65536)
         if not chunk:
-            raise ConnectionError("closed in the middle of an answer")
+            raise ConnectionError("closed in the middle of a response")
         received += chunk
 
 
 def test_responds_with_the_start_and_end_times(start: Start) -> None:
-    answer = start().request()
+    response = start().request()
     timestamp = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{9}Z"
-    head, _, body = answer.partition("\r\n\r\n")
+    head, _, body = response.partition("\r\n\r\n")
     assert head.startswith("HTTP/1.1 200 OK\r\n")
     assert re.fullmatch(f"{timestamp},{timestamp}", body)
-    received, answered = (datetime.fromisoformat(text[:26]) for text in body.split(","))
-    assert 0.2 <= (answered - received).total_seconds() < SECONDS
+    received, responded = (datetime.fromisoformat(text[:26]) for text in body.split(","))
+    assert 0.2 <= (responded - received).total_seconds() < SECONDS
 
 
 def test_headers_identify_the_task_and_the_request(start: Start) -> None:
-    answer = start(VERSION="2", TASK="web.1", NODE="n3").request(X_Request_Id="abc-7")
+    response = start(VERSION="2", TASK="web.1", NODE="n3").request(X_Request_Id="abc-7")
     for header in ("X-Version: 2", "X-Task: web.1", "X-Node: n3", "X-Request-Id: abc-7"):
-        assert f"\r\n{header}\r\n" in answer
+        assert f"\r\n{header}\r\n" in response
 
 
 def test_without_a_node_or_an_id_there_is_no_such_header(start: Start) -> None:
-    answer = start().request()
-    assert "X-Node" not in answer
-    assert "X-Request-Id" not in answer
+    response = start().request()
+    assert "X-Node" not in response
+    assert "X-Request-Id" not in response
 
 
 def test_logs_one_line_for_each_request_received_and_finished(start: Start) -> None:
@@ -167,9 +167,9 @@ def test_keeps_a_connection_for_several_requests(start: Start) -> None:
     with service.connect() as connection:
         for number in range(3):
             connection.sendall(request_bytes(X_Request_Id=str(number)))
-            answer = read_answer(connection)
-            assert f"X-Request-Id: {number}\r\n" in answer
-            assert "Connection: keep-alive\r\n" in answer
+            response = read_response(connection)
+            assert f"X-Request-Id: {number}\r\n" in response
+            assert "Connection: keep-alive\r\n" in response
     assert service.stop() == 0
     assert [line["id"] for line in service.logged() if line["event"] == "finished"] == ["0", "1", "2"]
 
@@ -178,8 +178,8 @@ def test_serves_pipelined_requests_in_order(start: Start) -> None:
     service = start(BLOCK_SECONDS="0")
     with service.connect() as connection:
         connection.sendall(request_bytes(X_Request_Id="1") + request_bytes(X_Request_Id="2", Connection="close"))
-        answers = read_all(connection)
-    assert re.findall(r"X-Request-Id: (\d)", answers) == ["1", "2"]
+        responses = read_all(connection)
+    assert re.findall(r"X-Request-Id: (\d)", responses) == ["1", "2"]
 
 
 def test_reads_the_body_of_a_post(start: Start) -> None:
@@ -187,7 +187,7 @@ def test_reads_the_body_of_a_post(start: Start) -> None:
     with service.connect() as connection:
         for number in range(2):  # a body left unread would be taken for the second request
             connection.sendall(request_bytes(method="POST", body="x" * 200_000, X_Request_Id=str(number)))
-            assert read_answer(connection).startswith("HTTP/1.1 200 ")
+            assert read_response(connection).startswith("HTTP/1.1 200 ")
 
 
 @pytest.mark.parametrize(
@@ -212,8 +212,8 @@ def test_holds_several_hundred_requests_at_once(start: Start) -> None:
     service = start(BLOCK_SECONDS="1")
     began = time.monotonic()
     with ThreadPoolExecutor(300) as clients:
-        answers = list(clients.map(lambda number: service.request(X_Request_Id=str(number)), range(300)))
-    assert all(answer.startswith("HTTP/1.1 200 ") for answer in answers)
+        responses = list(clients.map(lambda number: service.request(X_Request_Id=str(number)), range(300)))
+    assert all(response.startswith("HTTP/1.1 200 ") for response in responses)
     assert time.monotonic() - began < SECONDS
 
 
@@ -264,9 +264,9 @@ def test_graceful_stop_finishes_what_is_in_flight(start: Start) -> None:
         # Accepted before the stop, but its request comes only after it.
         unread.sendall(request_bytes(X_Request_Id="unread"))
         assert "X-Request-Id: in-flight\r\n" in read_all(in_flight)
-        answer = read_all(unread)
-        assert "X-Request-Id: unread\r\n" in answer
-        assert "Connection: close\r\n" in answer
+        response = read_all(unread)
+        assert "X-Request-Id: unread\r\n" in response
+        assert "Connection: close\r\n" in response
         with pytest.raises(ConnectionRefusedError):
             service.connect()
     assert service.process.wait(timeout=SECONDS) == 0
@@ -280,7 +280,7 @@ def test_graceful_stop_closes_an_idle_connection(start: Start) -> None:
     service = start(GRACEFUL="1", BLOCK_SECONDS="0")
     with service.connect() as connection:
         connection.sendall(request_bytes())
-        read_answer(connection)
+        read_response(connection)
         began = time.monotonic()
         assert service.stop() == 0
         assert time.monotonic() - began < 2 * blocking.IDLE_DRAIN_SECONDS
@@ -291,13 +291,13 @@ def test_graceful_stop_serves_a_request_in_transit_on_a_keep_alive_connection(st
     service = start(GRACEFUL="1", BLOCK_SECONDS="0")
     with service.connect() as connection:
         connection.sendall(request_bytes())
-        assert "Connection: keep-alive\r\n" in read_answer(connection)
+        assert "Connection: keep-alive\r\n" in read_response(connection)
         service.process.send_signal(signal.SIGTERM)
         wait_until(lambda: not listens(service.port))
         connection.sendall(request_bytes(X_Request_Id="late"))
-        answer = read_all(connection)
-    assert "X-Request-Id: late\r\n" in answer
-    assert "Connection: close\r\n" in answer
+        response = read_all(connection)
+    assert "X-Request-Id: late\r\n" in response
+    assert "Connection: close\r\n" in response
     assert service.process.wait(timeout=SECONDS) == 0
 
 

@@ -25,12 +25,12 @@ PAGE = """
 """
 
 
-def files_of(page: str, address: str) -> list[str]:
+def assets_of(page: str, address: str) -> list[str]:
     return [each.path for each in find_assets(page, address).assets]
 
 
 def test_only_files_of_the_same_origin_that_a_browser_loads() -> None:
-    assert files_of(PAGE, "https://shop.example/orders/") == [
+    assert assets_of(PAGE, "https://shop.example/orders/") == [
         "/site.css?v=2",
         "/orders/icon.png",
         "/orders/assets/app.3f2a.js",
@@ -39,8 +39,8 @@ def test_only_files_of_the_same_origin_that_a_browser_loads() -> None:
 
 
 def test_a_base_says_where_files_are() -> None:
-    assert files_of('<base href="/v2/"><img src=a.png>', "http://shop.example:8080/x") == ["/v2/a.png"]
-    assert files_of('<base href="https://cdn.example/"><img src=a.png>', "http://shop.example/") == []
+    assert assets_of('<base href="/v2/"><img src=a.png>', "http://shop.example:8080/x") == ["/v2/a.png"]
+    assert assets_of('<base href="https://cdn.example/"><img src=a.png>', "http://shop.example/") == []
 
 
 def test_a_long_page_is_not_a_load_test() -> None:

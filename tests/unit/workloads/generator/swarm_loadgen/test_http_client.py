@@ -160,12 +160,12 @@ def test_how_long_a_request_was_held_is_read_from_the_header(header: str, second
 
 def test_a_client_keeps_its_cookies_and_reports_replaced_ones() -> None:
     """A service that does not know a session any more begins another one."""
-    asked: list[bytes] = []
+    heads: list[bytes] = []
     given = iter([b"session=1; Path=/", b"theme=dark", b"session=2", b"theme=; Max-Age=0", b""])
 
     def serve(connection: socket.socket) -> None:
         for cookie in given:
-            asked.extend(read_until(connection, b"\r\n\r\n"))
+            heads.extend(read_until(connection, b"\r\n\r\n"))
             connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nSet-Cookie: " + cookie + b"\r\n\r\n")
 
     client = SingleShotClient("u", Settings(keep_alive=True, keeps_cookies=True))
@@ -173,7 +173,7 @@ def test_a_client_keeps_its_cookies_and_reports_replaced_ones() -> None:
         records = [client.send(f"r{number}", "127.0.0.1", port) for number in range(5)]
         client.close()
 
-    sent = [line for head in asked for line in head.split(b"\r\n") if line.startswith(b"Cookie")]
+    sent = [line for head in heads for line in head.split(b"\r\n") if line.startswith(b"Cookie")]
     assert sent == [
         b"Cookie: session=1",
         b"Cookie: session=1; theme=dark",

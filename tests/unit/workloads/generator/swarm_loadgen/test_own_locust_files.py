@@ -106,8 +106,8 @@ ECHOED = """
 from locust import FastHttpUser, HttpUser, constant, task
 
 def visit(user):
-    with user.client.post("/", json={"pin": "otter-swims"}, headers={"X-Key": "wombat"}, catch_response=True) as answer:
-        answer.failure("\\x1b[2Jbad key wombat for otter-swims")
+    with user.client.post("/", json={"pin": "otter-swims"}, headers={"X-Key": "wombat"}, catch_response=True) as reply:
+        reply.failure("\\x1b[2Jbad key wombat for otter-swims")
 
 class Plain(HttpUser):
     tasks, wait_time = [visit], constant(0.5)

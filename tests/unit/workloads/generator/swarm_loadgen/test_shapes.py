@@ -1,4 +1,4 @@
-"""What is read from an answer, so that clients' new answers can be compared with their old ones."""
+"""What is read from an document, so that clients' new answers can be compared with their old ones."""
 
 from __future__ import annotations
 
@@ -31,16 +31,16 @@ def test_a_page_that_php_gave_up_on_is_called_so() -> None:
 
 
 def test_the_names_in_json_are_read_without_their_values() -> None:
-    answer = {"items": [{"id": 1, "owner": {"name": "x"}}, {"id": 2, "sold": True}], "next": None}
+    document = {"items": [{"id": 1, "owner": {"name": "x"}}, {"id": 2, "sold": True}], "next": None}
 
-    shape = shape_of("application/hal+json", "", "", json.dumps(answer).encode())
+    shape = shape_of("application/hal+json", "", "", json.dumps(document).encode())
 
     assert shape.keys == ("items", "items[].id", "items[].owner", "items[].owner.name", "items[].sold", "next")
     assert shape.types == "lnos--"
 
 
 @pytest.mark.parametrize(
-    ("answer", "failure"),
+    ("document", "failure"),
     [
         ({"success": False, "reason": "x"}, '"success": false'),
         ({"status": "error"}, '"status": "error"'),
@@ -48,14 +48,14 @@ def test_the_names_in_json_are_read_without_their_values() -> None:
         ([False], ""),
     ],
 )
-def test_json_may_report_a_failure(answer: object, failure: str) -> None:
-    assert shape_of("application/json", "", "", json.dumps(answer).encode()).failure == failure
+def test_json_may_report_a_failure(document: object, failure: str) -> None:
+    assert shape_of("application/json", "", "", json.dumps(document).encode()).failure == failure
 
 
 def test_an_empty_value_may_be_of_any_type() -> None:
-    answer = [{"a": [], "b": None, "c": 1, "d": 0}, {"a": {"x": 1}, "b": "x", "c": "1", "d": 1.5}]
+    document = [{"a": [], "b": None, "c": 1, "d": 0}, {"a": {"x": 1}, "b": "x", "c": "1", "d": 1.5}]
 
-    shape = shape_of("application/json", "", "", json.dumps(answer).encode())
+    shape = shape_of("application/json", "", "", json.dumps(document).encode())
 
     assert dict(zip(shape.keys or (), shape.types, strict=True)) == {
         "[].a": "o",
@@ -98,7 +98,7 @@ def test_of_bad_json_only_the_error_is_quoted(body: object, words: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("answer", "keys"),
+    ("document", "keys"),
     [
         ({"ann@shop.example": 1, "2026-12-24": 2, "@type": 3, "_id": 4}, ("*", "@type", "_id")),
         ({name: {"age": 1} for name in ("ann", "bob", "cas", "dan")}, ("*", "*.age")),
@@ -106,8 +106,8 @@ def test_of_bad_json_only_the_error_is_quoted(body: object, words: str) -> None:
     ],
     ids=["no names", "a table", "no error"],
 )
-def test_names_that_are_data_are_not_kept(answer: object, keys: tuple[str, ...]) -> None:
-    assert shape_of("application/json", "", "", json.dumps(answer).encode()).keys == keys
+def test_names_that_are_data_are_not_kept(document: object, keys: tuple[str, ...]) -> None:
+    assert shape_of("application/json", "", "", json.dumps(document).encode()).keys == keys
 
 
 def test_a_redirect_is_recorded_without_its_query_and_its_ids() -> None:

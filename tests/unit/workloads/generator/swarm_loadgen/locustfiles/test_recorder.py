@@ -37,7 +37,7 @@ class Visitor({base}):
         with self.client.get("/", headers=headers, catch_response=True{options}) as response:
             {verdict}
 """
-REFUSES_REDIRECTS = "if response.status_code == 302: response.failure('not what was asked for')"
+REFUSES_REDIRECTS = "if response.status_code == 302: response.failure('unexpected redirect')"
 ACTIONS = ("ok", "held", "error", "redirect", "short-body", "close", "reset", "hang", "ok")
 USERS = 3
 
