@@ -60,7 +60,7 @@ def test_a_session_that_lost_more_than_the_baseline_fails(project: pytest.Pytest
     assert shown.ret == 0
 
 
-def test_tests_of_the_same_name_have_figures_of_their_own(project: pytest.Pytester) -> None:
+def test_tests_of_the_same_name_have_separate_metrics(project: pytest.Pytester) -> None:
     for folder, fate in (("orders", "answered"), ("payments", "answered")):
         (project.path / folder).mkdir()
         (project.path / folder / "test_rollout.py").write_text(f"def test_update(ran):\n    ran('{fate}')\n")
@@ -99,7 +99,7 @@ def test_a_gate_that_compares_nothing_fails(project: pytest.Pytester) -> None:
     assert collected.ret == 0
 
 
-def test_an_invalid_run_is_no_baseline(project: pytest.Pytester) -> None:
+def test_an_invalid_run_is_not_saved_as_a_baseline(project: pytest.Pytester) -> None:
     result = run(project, "ran('answered', violations=['too thin'])", "--swarm-save=main")
 
     result.stdout.fnmatch_lines(["not saved: there is no valid run to save as baseline main"])
@@ -127,7 +127,7 @@ def test_a_baseline_that_an_editor_has_saved_is_read(project: pytest.Pytester, e
     assert run(project, "ran('answered')", "--swarm-compare=main", "--swarm-compare-fail=lost:0").ret == 0
 
 
-def test_the_storage_can_be_elsewhere(project: pytest.Pytester) -> None:
+def test_the_storage_folder_is_configurable(project: pytest.Pytester) -> None:
     run(project, "ran('answered')", "--swarm-save=main", "--swarm-storage=else/where")
 
     ((run_name, figures),) = json.loads((project.path / "else/where/main.json").read_text())["runs"].items()

@@ -68,7 +68,7 @@ def names(values: list[Example]) -> list[str]:
     return [value.name for value in values]
 
 
-def test_no_example_is_in_a_language_that_nobody_checks() -> None:
+def test_every_example_is_in_a_checked_language() -> None:
     assert languages() <= CHECKED_LANGUAGES
 
 
@@ -113,7 +113,7 @@ def annotated(example: Example) -> str:
 
 
 @pytest.mark.parametrize("example", PYTHON, ids=names(PYTHON))
-def test_the_settings_of_its_loads_are_settings(example: Example) -> None:
+def test_the_load_keywords_of_an_example_are_valid(example: Example) -> None:
     """They are keywords that no type checker knows."""
     for node in ast.walk(ast.parse(example.source)):
         if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id == "load":
@@ -154,7 +154,7 @@ def status_of_help(main: Callable[[list[str]], int], arguments: list[str]) -> ob
 
 
 @pytest.mark.parametrize(("example", "command"), COMMANDS, ids=[f"{each.name}: {text}" for each, text in COMMANDS])
-def test_a_command_is_taken(
+def test_a_documented_command_is_accepted(
     example: Example, command: str, pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Run as far as that needs no Docker: pytest collects, and the commands parse their arguments."""
@@ -208,7 +208,7 @@ def test_a_command_is_taken(
 
 
 @pytest.mark.parametrize("example", examples("ini"), ids=names(examples("ini")))
-def test_an_ini_file_is_taken(example: Example, pytester: pytest.Pytester) -> None:
+def test_a_documented_ini_file_is_accepted(example: Example, pytester: pytest.Pytester) -> None:
     pytester.makeini(example.source)
     pytester.makepyfile("def test_one(): pass")
     assert pytester.runpytest_inprocess("--strict-config", "--collect-only").ret == 0
@@ -216,7 +216,7 @@ def test_an_ini_file_is_taken(example: Example, pytester: pytest.Pytester) -> No
 
 @pytest.mark.parametrize("example", examples("yaml"), ids=names(examples("yaml")))
 @pytest.mark.usefixtures("pytester")  # its folder gets the files that a command writes
-def test_a_workflow_gives_what_is_taken(example: Example) -> None:
+def test_a_workflow_passes_valid_inputs(example: Example) -> None:
     """It calls the gate in a job of its own, or the action as a step."""
     source = yaml.safe_load(example.source)
     if "script" in (job := next(iter(source.values())) if isinstance(source, dict) else {}):  # GitLab
@@ -312,7 +312,7 @@ def test_every_cause_of_a_loss_is_explained() -> None:
 
 
 @pytest.mark.parametrize("path", DOCUMENTS, ids=lambda path: path.stem)
-def test_every_link_leads_somewhere(path: Path) -> None:
+def test_no_link_is_broken(path: Path) -> None:
     links = [str(link.attrGet("href")) for link in inline(path, "link_open")]
     links += [str(image.attrGet("src")) for image in inline(path, "image")]
     for link in links:
@@ -325,7 +325,7 @@ def test_every_link_leads_somewhere(path: Path) -> None:
 
 
 @pytest.mark.parametrize("path", DOCUMENTS, ids=lambda path: path.stem)
-def test_every_python_name_in_a_sentence_exists(path: Path) -> None:
+def test_every_python_name_in_the_prose_exists(path: Path) -> None:
     """`swarm.x`, `run.x` and the like in inline code."""
     from pytest_swarm import LoadRun
     from pytest_swarm.analysis.ledger import Ledger

@@ -83,7 +83,7 @@ def test_a_failure_is_archived_once_and_shown(project: pytest.Pytester) -> None:
     assert [path.name for path in (project.path / ".swarm" / "failures").iterdir()] == ["test_breaks.tar.gz"]
 
 
-def test_an_archive_that_cannot_be_written_is_said(project: pytest.Pytester) -> None:
+def test_an_archive_that_cannot_be_written_is_reported(project: pytest.Pytester) -> None:
     project.makepyfile("def test_unwritable(swarm):\n    assert False")
 
     result = project.runpytest_inprocess("--swarm-report-dir=out")
@@ -92,7 +92,7 @@ def test_an_archive_that_cannot_be_written_is_said(project: pytest.Pytester) -> 
     assert re.search(r"failure not archived: \S*::test_unwritable: no space left on device", unwrapped(result))
 
 
-def test_only_so_many_are_archived(project: pytest.Pytester) -> None:
+def test_the_number_of_archives_is_limited(project: pytest.Pytester) -> None:
     project.makepyfile(
         """
         import pytest
@@ -112,7 +112,7 @@ def test_only_so_many_are_archived(project: pytest.Pytester) -> None:
 
 
 @pytest.mark.parametrize(("expression", "shown"), [("NotYet('2 of 3 run')", False), ("1 / 0", True)])
-def test_what_a_cluster_says_is_shown_without_the_plugin_s_own_lines(
+def test_a_cluster_error_is_shown_without_the_plugin_s_frames(
     pytester: pytest.Pytester, expression: str, shown: bool
 ) -> None:
     pytester.makepyfile(

@@ -112,7 +112,7 @@ def project(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch, tmp_path
 
 
 @pytest.mark.parametrize("keep", ["never", "on-failure"])
-def test_the_cluster_of_a_good_session_is_removed(project: Project, keep: str) -> None:
+def test_the_cluster_of_a_passing_session_is_removed(project: Project, keep: str) -> None:
     result = project.run(f"--swarm-keep={keep}")
 
     result.assert_outcomes(passed=2)
@@ -128,7 +128,7 @@ def test_the_steps_of_a_cluster_are_among_the_durations(project: Project) -> Non
     result.stdout.fnmatch_lines_random(["*s swarm    boot", "*s swarm    removing the cluster"])
 
 
-def test_the_cluster_is_removed_after_a_failure_unless_told_otherwise(project: Project) -> None:
+def test_the_cluster_is_removed_after_a_failure_by_default(project: Project) -> None:
     project.run(first=False).assert_outcomes(passed=1, failed=1)
 
     assert project.actions[-1] == "removed cluster"
@@ -150,13 +150,13 @@ def test_the_cluster_is_kept_when_any_test_failed(project: Project) -> None:
     assert project.actions == [*FIRST_IS_GONE, "stopped watching second", "closed n1"]
 
 
-def test_the_cluster_is_kept_as_the_failure_that_ended_the_session_left_it(project: Project) -> None:
+def test_the_cluster_is_kept_unchanged_after_the_failure_that_ended_the_session(project: Project) -> None:
     project.run("--swarm-keep=on-failure", "-x", first=False).assert_outcomes(failed=1)
 
     assert project.actions == ["stopped watching first", "closed n1"]
 
 
-def test_the_cluster_of_a_good_session_is_kept_on_demand(project: Project) -> None:
+def test_the_cluster_of_a_passing_session_is_kept_on_demand(project: Project) -> None:
     result = project.run("--swarm-keep=always")
 
     result.assert_outcomes(passed=2)

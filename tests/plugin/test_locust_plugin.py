@@ -17,7 +17,7 @@ in_either_load_order = pytest.mark.parametrize("first", ["locust", "swarm_rollou
 
 
 @in_either_load_order
-def test_a_project_has_an_option_host_of_its_own(pytester: pytest.Pytester, run_apart: RunApart, first: str) -> None:
+def test_a_project_can_define_its_own_host_option(pytester: pytest.Pytester, run_apart: RunApart, first: str) -> None:
     pytester.makeconftest("def pytest_addoption(parser):\n    parser.addoption('--host', default='mine')")
     pytester.makepyfile(READS_THE_OPTION)
 
@@ -26,13 +26,13 @@ def test_a_project_has_an_option_host_of_its_own(pytester: pytest.Pytester, run_
 
 
 @in_either_load_order
-def test_without_one_locust_s_works(pytester: pytest.Pytester, run_apart: RunApart, first: str) -> None:
+def test_locust_s_host_option_works_by_default(pytester: pytest.Pytester, run_apart: RunApart, first: str) -> None:
     pytester.makepyfile(READS_THE_OPTION)
 
     run_apart("-p", first, "-s", "-H", "shop").stdout.fnmatch_lines(["*host is shop"])
 
 
-def test_who_does_not_want_locust_s_plugin_does_not_get_it(run_apart: RunApart) -> None:
+def test_locust_s_plugin_can_be_disabled(run_apart: RunApart) -> None:
     result = run_apart("-p", "no:locust", "--host=shop")
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
@@ -50,7 +50,7 @@ def test_another_plugin_s_session_wins(pytester: pytest.Pytester) -> None:
     result.stdout.fnmatch_lines(["*session of the database FastHttpSession"])
 
 
-def test_without_another_one_locust_s_session_works(pytester: pytest.Pytester) -> None:
+def test_locust_s_session_works_by_default(pytester: pytest.Pytester) -> None:
     pytester.makepyfile("def test_it(session):\n    print('session', type(session).__name__)")
 
     pytester.runpytest_subprocess("-s").stdout.fnmatch_lines(["*session HttpSession"])

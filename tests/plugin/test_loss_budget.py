@@ -100,7 +100,7 @@ def test_a_marker_wins_for_the_keys_it_names(project: pytest.Pytester) -> None:
         ("", "the marker loss_budget of test_it: expected limits by name, such as lost=0, p99='2s'"),
     ],
 )
-def test_a_bad_word_in_a_marker_is_an_error_of_the_test(project: pytest.Pytester, words: str, message: str) -> None:
+def test_an_invalid_marker_keyword_is_a_test_error(project: pytest.Pytester, words: str, message: str) -> None:
     source = f"""
         import pytest
 
@@ -119,7 +119,7 @@ def test_a_bad_word_in_a_marker_is_an_error_of_the_test(project: pytest.Pytester
 
 
 @pytest.mark.parametrize("fixture", ["", "load"])
-def test_a_budget_that_no_load_was_held_against_is_not_green(project: pytest.Pytester, fixture: str) -> None:
+def test_a_budget_that_applied_to_no_load_does_not_pass(project: pytest.Pytester, fixture: str) -> None:
     source = f"""
         import pytest
 
@@ -140,7 +140,9 @@ def test_a_bad_option_is_one_line(project: pytest.Pytester) -> None:
     result.stderr.fnmatch_lines(["ERROR: --swarm-loss-budget is 'lost=0,p99=soon': p99 is 'soon': expected *"])
 
 
-def test_github_is_told_which_test_broke_its_budget(project: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_github_annotates_the_test_that_exceeded_its_budget(
+    project: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
+) -> None:
     source = """
         import pytest
 
@@ -157,7 +159,7 @@ def test_github_is_told_which_test_broke_its_budget(project: pytest.Pytester, mo
     result = run(project, source)
 
     result.assert_outcomes(failed=1)
-    file = f"{project.path.name}/test_github_is_told_which_test_broke_its_budget.py"
+    file = f"{project.path.name}/test_github_annotates_the_test_that_exceeded_its_budget.py"
     result.stdout.fnmatch_lines([f"::error file={file},line=4,title=loss budget broken::*"])
 
 
@@ -190,7 +192,7 @@ def test_reports_say_that_a_test_expects_its_exceeded_budget(
     assert (project.path / "report/report.html").read_text().count('<details class="run bad"') == 1
 
 
-def test_a_junit_file_has_the_figures_of_each_load(project: pytest.Pytester) -> None:
+def test_a_junit_file_has_the_metrics_of_each_load(project: pytest.Pytester) -> None:
     source = """
         def test_it(load):
             with load(None):

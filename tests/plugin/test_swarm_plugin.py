@@ -45,7 +45,7 @@ def test_a_cluster_test_is_skipped_with_the_reason(project: pytest.Pytester) -> 
     )
 
 
-def test_who_asks_for_nodes_gets_a_failure(project: pytest.Pytester) -> None:
+def test_an_explicit_node_count_fails_instead_of_skipping(project: pytest.Pytester) -> None:
     result = project.runpytest_inprocess("--swarm-nodes=4")
 
     result.assert_outcomes(errors=1)
@@ -93,9 +93,7 @@ def test_an_option_without_a_value_is_on(pytester: pytest.Pytester, arguments: l
     ("arguments", "option"),
     [(["--swarm-report-dir=taken/out"], "report-dir"), (["--swarm-save=main", "--swarm-storage=taken/out"], "storage")],
 )
-def test_a_folder_that_cannot_be_written_is_told_at_once(
-    project: pytest.Pytester, arguments: list[str], option: str
-) -> None:
+def test_an_unwritable_folder_is_reported_at_once(project: pytest.Pytester, arguments: list[str], option: str) -> None:
     project.path.joinpath("taken").touch()
 
     result = project.runpytest_inprocess(*arguments)
@@ -130,7 +128,7 @@ def test_the_environment_and_the_ini_file_work(project: pytest.Pytester, monkeyp
 
 
 @pytest.mark.parametrize("arguments", [[], ["-q"]])
-def test_a_swarm_that_the_environment_names_is_said(
+def test_a_swarm_from_the_environment_is_reported(
     project: pytest.Pytester, monkeypatch: pytest.MonkeyPatch, arguments: list[str]
 ) -> None:
     monkeypatch.setenv("SWARM_HOST", NO_DOCKER)
@@ -151,7 +149,7 @@ def test_a_number_in_toml_is_a_number(project: pytest.Pytester, nodes: str) -> N
     result.stdout.fnmatch_lines(["swarm: 5 nodes, 3 managers, *"])
 
 
-def test_repetitions_are_tests_of_their_own(project: pytest.Pytester) -> None:
+def test_repetitions_are_separate_tests(project: pytest.Pytester) -> None:
     result = project.runpytest_inprocess("--collect-only", "-q", "--swarm-repeat=3")
 
     result.stdout.fnmatch_lines(["*test_it[[]run1[]]", "*test_it[[]run2[]]", "*test_it[[]run3[]]"])
@@ -170,7 +168,7 @@ def test_nothing_heavy_is_imported(project: pytest.Pytester) -> None:
     project.runpytest_subprocess("--collect-only", "-s").stdout.fnmatch_lines(["imported: []"])
 
 
-def test_the_clean_up_says_when_there_is_no_engine(
+def test_the_cleanup_reports_a_missing_engine(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     from pytest_swarm.cluster.cleanup import main
@@ -181,7 +179,7 @@ def test_the_clean_up_says_when_there_is_no_engine(
     assert capsys.readouterr().err.startswith("pytest-swarm-cleanup: cannot connect to the Docker Engine at")
 
 
-def test_each_test_runs_on_every_engine_and_each_engine_has_its_turn(pytester: pytest.Pytester) -> None:
+def test_each_test_runs_on_every_engine_grouped_by_engine(pytester: pytest.Pytester) -> None:
     pytester.makeconftest(
         """
         import contextlib

@@ -51,7 +51,7 @@ def full_disk(tmp_path: Path) -> Iterator[Path]:
     ],
     ids=["podman", "full", "gone"],
 )
-def test_an_engine_in_trouble_fails_the_test_with_one_sentence(
+def test_an_engine_error_fails_the_test_with_one_message(
     pytester: pytest.Pytester, engine: FakeEngine, fixture: str, version: Any, response: Any, message: str
 ) -> None:
     engine.responses = {"GET /version": version, ".*": response}
@@ -63,7 +63,7 @@ def test_an_engine_in_trouble_fails_the_test_with_one_sentence(
     result.stdout.fnmatch_lines(["*ERROR at setup of test_it*", message, "=* summary*"], consecutive=True)
 
 
-def test_a_test_that_met_a_full_disk_names_its_line(pytester: pytest.Pytester) -> None:
+def test_a_test_that_hit_a_full_disk_names_its_line(pytester: pytest.Pytester) -> None:
     pytester.makeconftest(FAKE_CLUSTER)
     pytester.makepyfile(
         f"""
@@ -84,7 +84,7 @@ def test_a_test_that_met_a_full_disk_names_its_line(pytester: pytest.Pytester) -
     result.stdout.fnmatch_lines([">       raise APIError(*conflicts*"])
 
 
-def test_an_engine_that_is_gone_after_the_test_is_one_sentence(pytester: pytest.Pytester) -> None:
+def test_an_engine_that_is_gone_after_the_test_is_one_message(pytester: pytest.Pytester) -> None:
     """Both while the cluster is made ready for the next test and while it is removed."""
     pytester.makeconftest(FAKE_CLUSTER)
     pytester.makepyfile(
@@ -115,7 +115,7 @@ def test_an_engine_that_is_gone_after_the_test_is_one_sentence(pytester: pytest.
         result.stdout.fnmatch_lines([f"*ERROR at teardown of {test} *", message], consecutive=True)
 
 
-def test_a_report_that_finds_no_room_fails_the_session(pytester: pytest.Pytester, full_disk: Path) -> None:
+def test_a_report_on_a_full_disk_fails_the_session(pytester: pytest.Pytester, full_disk: Path) -> None:
     pytester.makeconftest(FAKE_CLUSTER)
     pytester.makepyfile("def test_it(swarm): pass")
 
@@ -133,7 +133,7 @@ def test_a_report_that_finds_no_room_fails_the_session(pytester: pytest.Pytester
     assert [path.name for path in full_disk.iterdir()] == ["filling"]
 
 
-def test_a_cache_without_room_is_named(
+def test_a_cache_on_a_full_disk_is_named(
     pytester: pytest.Pytester, engine: FakeEngine, full_disk: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(full_disk))

@@ -49,7 +49,7 @@ CONFTEST = """
 """
 
 
-def test_what_the_workers_had_is_in_one_report(
+def test_the_runs_of_all_workers_are_in_one_report(
     pytester: pytest.Pytester, run_apart: Callable[..., pytest.RunResult]
 ) -> None:
     pytester.makeconftest(CONFTEST)

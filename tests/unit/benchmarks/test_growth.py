@@ -26,18 +26,18 @@ def test_a_planted_leak_is_found_and_named() -> None:
     assert found.sentence == "open files of n1 grew from 46 to 73: by 3.3 for each hundred updates"
 
 
-def test_what_grows_in_the_warm_up_alone_has_not_grown() -> None:
+def test_growth_during_the_warm_up_is_ignored() -> None:
     assert not course(lambda at: min(at, 10 * MINUTE)).has_grown
 
 
-def test_what_rises_and_falls_has_not_grown() -> None:
+def test_a_sawtooth_is_not_growth() -> None:
     """As a journal does that is replaced by a snapshot every four minutes, whenever the run ends."""
     for seconds in range(HOUR - 4 * MINUTE, HOUR, 10):
         found = course(lambda at: 1000 + at % (4 * MINUTE), seconds=seconds)
         assert (found.settled, found.end, found.has_grown) == (1000, 1000, False)
 
 
-def test_a_leak_below_what_rises_and_falls_is_found() -> None:
+def test_a_leak_under_a_sawtooth_is_found() -> None:
     found = course(lambda at: 1000 + at % (4 * MINUTE) + at // 30)
 
     assert found.has_grown
@@ -45,7 +45,7 @@ def test_a_leak_below_what_rises_and_falls_is_found() -> None:
 
 
 @pytest.mark.parametrize(("end", "has_grown"), [(1002, False), (1003, True)])
-def test_some_leeway_is_allowed(end: int, has_grown: bool) -> None:
+def test_growth_within_the_tolerance_is_allowed(end: int, has_grown: bool) -> None:
     assert course(lambda at: end if at > HOUR / 2 else 1000).has_grown is has_grown
 
 
@@ -55,6 +55,6 @@ def test_a_short_run_is_compared_too() -> None:
     assert not course(lambda at: at % (5 * MINUTE), seconds=10 * MINUTE, warm_up=100).has_grown
 
 
-def test_a_run_without_a_second_look_says_so() -> None:
+def test_a_run_with_fewer_than_two_samples_is_an_error() -> None:
     with pytest.raises(ValueError, match="fewer than two samples follow the warm-up"):
         course(lambda at: at, seconds=MINUTE, warm_up=MINUTE)

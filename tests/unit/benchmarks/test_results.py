@@ -129,7 +129,7 @@ def test_a_scenario_is_a_line_with_both_engines() -> None:
     assert (scale_up["orchestrator: lost"], scale_up["docker: lost"]) == ("not run", "cannot")
 
 
-def test_an_invalid_run_is_marked_and_its_reason_told() -> None:
+def test_an_invalid_run_is_marked_with_its_reason() -> None:
     rows = [{**CELL, "valid": False, "note": "no request was sent\nthe story"}]
 
     assert matrix_table(rows)[0]["orchestrator: lost"] == "0 of 500 (invalid)"
@@ -164,7 +164,7 @@ def test_several_values_are_a_spread(values: list[float], text: str) -> None:
     assert spread(values, "{:g}") == text
 
 
-def test_the_results_keep_to_their_schema_and_the_text_leaves_no_row_out() -> None:
+def test_the_results_match_their_schema_and_the_text_omits_no_row() -> None:
     results = collected(ROWS, "make bench", 1_700_000_000.0)
 
     jsonschema.validate(results, json.loads(SCHEMA_FILE.read_text()))
@@ -188,7 +188,7 @@ def test_a_run_is_rendered(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -
     assert "Requests lost" in (tmp_path / "results.html").read_text()
 
 
-def test_what_a_run_has_not_measured_stays_on_the_page_where_it_was(tmp_path: Path) -> None:
+def test_results_that_a_run_did_not_measure_stay_in_place(tmp_path: Path) -> None:
     (tmp_path / "rows.jsonl").write_text("".join(json.dumps(row) + "\n" for row in ROWS if row["table"] == "costs"))
     page = tmp_path / "page.md"
     page.write_text(
@@ -208,7 +208,7 @@ def test_a_folder_without_a_run_is_one_line(tmp_path: Path, capsys: pytest.Captu
     assert capsys.readouterr().err.startswith(f"no results of a run in {tmp_path}: ")
 
 
-def test_a_way_to_a_port_is_a_line() -> None:
+def test_a_route_to_a_port_is_a_line() -> None:
     docker = {**PORT, "engine": "docker", "way": "host port", "rate": [800.0]}
 
     assert ports_table([*ROWS, docker]) == [
@@ -217,7 +217,7 @@ def test_a_way_to_a_port_is_a_line() -> None:
     ]
 
 
-def test_a_server_is_a_line_with_all_ways_to_it() -> None:
+def test_a_server_is_a_line_with_all_connection_modes() -> None:
     reused = {**SHARED, "way": "reuse=safe", "answered": 3009, "lost": 170}
 
     assert shared_table([*ROWS, reused, {**reused, "answered": 3001, "lost": 0}]) == [

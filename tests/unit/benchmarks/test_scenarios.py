@@ -32,13 +32,13 @@ def test_every_pair_of_values_occurs_in_the_full_form() -> None:
         assert seen >= set(itertools.product(ones, others)), (one, other)
 
 
-def test_names_tell_scenarios_apart() -> None:
+def test_scenario_names_are_unique() -> None:
     names = [scenario.name for scenario in full()]
     assert len(set(names)) == len(names)
     assert Scenario(order="start-first", replicas=1).name == "update, start-first, 1 replicas"
 
 
-def test_clients_that_keep_connections_are_waited_for_no_longer_than_a_request_takes() -> None:
+def test_keep_alive_scenarios_have_a_short_drain_timeout() -> None:
     keep_alive = Scenario(traffic=Traffic.KEEP_ALIVE, answers_after=0.1)
     assert keep_alive.drain_timeout == 4.0
     assert Scenario().drain_timeout is None

@@ -54,7 +54,7 @@ def test_a_folder_is_a_path() -> None:
     assert settle({"swarm_report_dir": "out"}).report_dir == Path("out")
 
 
-def test_faults_on_a_swarm_that_runs_are_allowed_by_a_word_that_means_yes() -> None:
+def test_faults_on_an_existing_swarm_are_allowed_by_a_truthy_value() -> None:
     key = "swarm_allow_faults"
     assert not settle().allow_faults
     assert settle({key: "true"}).allow_faults
@@ -62,7 +62,7 @@ def test_faults_on_a_swarm_that_runs_are_allowed_by_a_word_that_means_yes() -> N
     assert not settle({}, {"SWARM_ALLOW_FAULTS": "0"}, {key: "true"}).allow_faults
 
 
-def test_a_loss_budget_is_settled_as_a_whole() -> None:
+def test_a_loss_budget_is_resolved_as_a_whole() -> None:
     assert settle().loss_budget == Budget()
     assert settle({LOST: "lost=1"}, {"SWARM_LOSS_BUDGET": "p99=2s"}).loss_budget == Budget({"lost": 1})
     assert settle({}, {"SWARM_LOSS_BUDGET": "p99=2s"}, {LOST: "lost=0"}).loss_budget == Budget({"p99": 2.0})
@@ -103,7 +103,7 @@ def test_a_loss_budget_is_settled_as_a_whole() -> None:
         ),
     ],
 )
-def test_bad_input_names_the_option_and_the_remedy(
+def test_bad_input_names_the_option_and_the_fix(
     command_line: dict[str, str], environment: dict[str, str], message: str
 ) -> None:
     with pytest.raises(pytest.UsageError) as error:

@@ -12,7 +12,7 @@ def row(lost: int, gap: float = 0.5) -> Row:
     return Row(lost, 900, gap, 2.0, {"refused-no-listener": lost} if lost else {}, "2026-12-20", "Linux")
 
 
-def test_a_way_that_is_measured_again_replaces_only_its_own_rows(tmp_path: Path) -> None:
+def test_a_method_that_is_measured_again_replaces_only_its_own_rows(tmp_path: Path) -> None:
     write_rows(tmp_path, "nginx", [row(0)])
     write_rows(tmp_path, "recreate", [row(50)])
     write_rows(tmp_path, "recreate", [row(0), row(7), row(9, gap=1.5)])
@@ -32,7 +32,7 @@ def test_a_way_that_is_measured_again_replaces_only_its_own_rows(tmp_path: Path)
     assert "```sh\nVERSION=2 docker compose up -d web\n```" in page
 
 
-def test_each_way_says_how_it_deploys() -> None:
+def test_each_method_shows_how_it_deploys() -> None:
     assert {path.name for path in (FOLDER / "ways").iterdir()} == {way.folder for way in WAYS.values() if way.folder}
     assert all(way.command for way in WAYS.values())
     assert WAYS["haproxy-pause"].command.endswith("USR2 front\nsleep 3\ndocker compose stop blue")

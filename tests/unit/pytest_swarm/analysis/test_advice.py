@@ -47,7 +47,9 @@ def test_version_skew_quotes_a_response_but_not_every_quote_is_version_skew() ->
     ("grace", "slowest", "lines"),
     [(10.0, 5.2, "stop_grace_period: 11s"), (10.0, 4.0, ""), (60.0, 5.2, ""), (60.0, 40.0, "stop_grace_period: 80s")],
 )
-def test_more_time_is_advised_only_where_it_would_be_more(grace: float, slowest: float, lines: str) -> None:
+def test_a_longer_grace_period_is_advised_only_if_the_current_one_is_too_short(
+    grace: float, slowest: float, lines: str
+) -> None:
     advice, advised = advice_for_cause(Cause.STOPPED_BUSY, dataclasses.replace(FACTS, grace_seconds=grace), slowest)
 
     assert advised == lines
@@ -76,7 +78,7 @@ def test_more_time_is_advised_only_where_it_would_be_more(grace: float, slowest:
         ("gunicorn", "SIGTERM", None),
     ],
 )
-def test_a_server_gets_the_signal_at_which_it_finishes_its_requests(
+def test_a_server_is_advised_its_graceful_shutdown_signal(
     program: str, stop_signal: str, advised: dict[str, str] | None
 ) -> None:
     facts = dataclasses.replace(FACTS, server=server_named(program), stop_signal=stop_signal)
@@ -99,13 +101,13 @@ def test_php_fpm_needs_a_setting_beside_the_signal(stop_signal: str) -> None:
     assert "`process_control_timeout = 4s` under [global]" in advice
 
 
-def test_a_service_behind_a_shell_never_hears_of_its_end() -> None:
+def test_a_service_behind_a_shell_never_receives_sigterm() -> None:
     advice, _ = advice_for_cause(Cause.STOPPED_BUSY, dataclasses.replace(FACTS, is_behind_shell=True), 2.0)
 
     assert advice.startswith("A shell starts the service and does not forward SIGTERM: use `exec` there.")
 
 
-def test_a_healthcheck_belongs_to_start_first_where_nothing_waits_for_the_new_task() -> None:
+def test_start_first_is_advised_with_a_healthcheck_unless_readiness_is_already_awaited() -> None:
     _, lines = advice_for_cause(Cause.ONE_REPLICA, FACTS, 1.0)
     assert set(yaml.safe_load(lines)) == {"deploy", "healthcheck"}
 
@@ -115,7 +117,7 @@ def test_a_healthcheck_belongs_to_start_first_where_nothing_waits_for_the_new_ta
         assert advice == "Start the new task first:"
 
 
-def test_start_first_is_advised_with_what_it_takes() -> None:
+def test_start_first_is_advised_with_its_prerequisites() -> None:
     facts = dataclasses.replace(FACTS, awaits_listening=True)
 
     assert (

@@ -64,7 +64,7 @@ def test_a_bad_tolerance_is_named(text: str, message: str) -> None:
         ({"duplicates": 0}, "duplicates:0", ["test load1: duplicates was -, is 0"]),
     ],
 )
-def test_what_rises_by_more_than_it_may_is_a_regression(now: Figures, tolerances: str, regressions: list[str]) -> None:
+def test_a_rise_beyond_the_tolerance_is_a_regression(now: Figures, tolerances: str, regressions: list[str]) -> None:
     assert compared({**THEN, **now}, tolerances).regressions == regressions
 
 
@@ -84,7 +84,7 @@ def test_a_gate_that_compared_nothing_does_not_pass() -> None:
     assert (nothing.only_now, nothing.only_then) == (("test load1",), ("other load1",))
 
 
-def test_the_table_shows_the_usual_figures_and_the_classes_that_changed() -> None:
+def test_the_table_shows_the_default_metrics_and_the_classes_that_changed() -> None:
     now = {**THEN, "lost": 3, "reset": 1, "p99": 1.5}
     lines = "\n".join(comparison_lines(compared(now, "lost:0,p99:10%"), "main")).splitlines()
 
@@ -96,7 +96,7 @@ def test_the_table_shows_the_usual_figures_and_the_classes_that_changed() -> Non
     assert [row[2] for row in rows] == ["lost", "duplicates", "longest_gap", "p50", "p99", "update", "reset"]
 
 
-def test_the_figures_of_a_run() -> None:
+def test_the_metrics_of_a_run() -> None:
     update = Operation("update", 2.0, 8.5)
     ledger = balance([record(1), record(2, "reset")], [finished(1)], split_into_phases(0.0, 9.0, [update]), 2)
     figures = figures_of(ledger)
@@ -105,14 +105,14 @@ def test_the_figures_of_a_run() -> None:
     assert (figures["p50"], figures["slowest"], figures["ratio"]) == (1.0, 1.0, 0.5)
 
 
-def test_what_is_saved_can_be_loaded(tmp_path: Path) -> None:
+def test_a_saved_baseline_can_be_loaded(tmp_path: Path) -> None:
     path = baseline_store.save(tmp_path / "new", "main", "orchestrator", {"test load1": THEN})
 
     assert path == tmp_path / "new" / "main.json"
     assert baseline_store.load(tmp_path / "new", "main") == {"test load1": THEN}
 
 
-def test_a_baseline_that_is_not_there(tmp_path: Path) -> None:
+def test_a_missing_baseline(tmp_path: Path) -> None:
     baseline_store.save(tmp_path, "main", "orchestrator", {})
 
     with pytest.raises(BadBaseline, match=r"there is no .*/old.json; available: main; save one with --swarm-save=old"):
@@ -120,7 +120,7 @@ def test_a_baseline_that_is_not_there(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("content", ["", "[]", json.dumps({"format": 99, "runs": {}})])
-def test_a_file_that_is_no_baseline(tmp_path: Path, content: str) -> None:
+def test_a_file_that_is_not_a_baseline(tmp_path: Path, content: str) -> None:
     (tmp_path / "main.json").write_text(content)
 
     with pytest.raises(BadBaseline, match=r"main.json (cannot be read|is not a baseline that this version can read)"):
@@ -137,7 +137,7 @@ def test_a_short_name_of_an_old_baseline_is_the_only_test_of_that_name() -> None
     assert ambiguous == ()
 
 
-def test_a_gate_does_not_guess_whose_an_old_run_was() -> None:
+def test_a_gate_fails_on_an_ambiguous_name_in_an_old_baseline() -> None:
     tests = ["orders/test_rollout.py::test_update", "payments/test_rollout.py::test_update"]
 
     named, ambiguous = with_full_names({OLD_KEY: THEN}, tests)
@@ -150,7 +150,7 @@ def test_a_gate_does_not_guess_whose_an_old_run_was() -> None:
 
 
 @pytest.mark.parametrize("runs", ["[]", '{"a load1": 3}', '{"a load1": {"lost": "none"}}'])
-def test_what_holds_no_runs_is_no_baseline(tmp_path: Path, runs: str) -> None:
+def test_a_file_without_runs_is_not_a_baseline(tmp_path: Path, runs: str) -> None:
     (tmp_path / "main.json").write_text(f'{{"format": 2, "runs": {runs}}}')
 
     with pytest.raises(BadBaseline, match="is not a baseline that this version can read"):

@@ -35,7 +35,7 @@ def test_durations_are_docker_s_or_numbers_of_seconds(value: object, seconds: fl
 
 
 @pytest.mark.parametrize("value", ["", "soon", "2 parsecs", "-2s", -1, "inf", "nan", True, None])
-def test_what_is_no_duration(value: object) -> None:
+def test_an_invalid_duration(value: object) -> None:
     with pytest.raises(ValueError, match="not a duration"):
         parse_seconds(value)
 
@@ -63,13 +63,13 @@ def test_a_marker_and_an_option_are_equivalent() -> None:
         ("timed-out=0,timed_out=1", "timed_out is limited twice"),
     ],
 )
-def test_a_bad_word_is_named_with_the_remedy(text: str, message: str) -> None:
+def test_an_invalid_limit_is_named_with_the_fix(text: str, message: str) -> None:
     with pytest.raises(BadBudget, match=message):
         Budget.parse(text)
 
 
 @pytest.mark.parametrize("words", [{"lost": True}, {"lost": None}, {"ratio": None}, {"p99": [1]}])
-def test_a_marker_s_value_of_the_wrong_kind(words: dict[str, Any]) -> None:
+def test_a_marker_value_of_the_wrong_type(words: dict[str, Any]) -> None:
     with pytest.raises(BadBudget, match="expected"):
         Budget.of(words)
 
@@ -86,7 +86,7 @@ def test_a_marker_s_value_of_the_wrong_kind(words: dict[str, Any]) -> None:
         ("slowest=0.5", "slowest: allowed 0.5 s, seen 1 s"),
     ],
 )
-def test_a_limit_that_is_passed_is_reported_with_what_was_seen(text: str, complaint: str) -> None:
+def test_an_exceeded_limit_is_reported_with_the_observed_value(text: str, complaint: str) -> None:
     ledger = ledger_of("answered", "reset", "refused", "answered", "answered")
     key = text.partition("=")[0]
     seen = {"lost": "2", "ratio": "0.4", "refused": "1", "seconds_with_loss": "2", "longest_gap": "3"}.get(key, "1")
@@ -127,7 +127,7 @@ def test_duplicates_are_counted() -> None:
     assert broken("duplicates=0", balance([record(1)], events, STEADY, 1)) == ["duplicates: allowed 0, seen 1"]
 
 
-def test_what_a_run_cannot_show_is_no_pass() -> None:
+def test_a_limit_that_cannot_be_measured_does_not_pass() -> None:
     unlogged = balance([record(1)], [], STEADY, 1)
 
     assert broken("duplicates=0", unlogged) == [
@@ -137,11 +137,11 @@ def test_what_a_run_cannot_show_is_no_pass() -> None:
     assert broken("ratio=1", ledger_of("unsent")) == ["ratio: allowed 1, not measured: nothing was sent"]
 
 
-def test_one_budget_goes_over_another_key_by_key() -> None:
+def test_one_budget_overrides_another_key_by_key() -> None:
     assert Budget.parse("lost=3").over(Budget.parse("lost=0,p99=2s")) == Budget.parse("lost=3,p99=2s")
 
 
-def test_a_hair_over_a_limit_is_shown_as_over_it() -> None:
+def test_a_value_just_over_a_limit_is_not_rounded_down_to_it() -> None:
     assert broken("p99=2s", ledger_of("answered", seconds=2.0004)) == ["p99: allowed 2 s, seen 2.0004 s"]
 
 

@@ -37,7 +37,7 @@ def lost(fate: str, at: float, stage: str = "head", status: int | None = None) -
     return dataclasses.replace(record(2, fate, at=at, seconds=0.5), stage=stage, status=status)
 
 
-def test_the_end_of_a_task_is_no_cause_for_what_went_to_another() -> None:
+def test_a_stopped_task_does_not_explain_a_request_routed_to_another() -> None:
     """Where the nodes tell which task that was."""
     lives = [dataclasses.replace(OLD, task="old"), dataclasses.replace(OTHER, started=-60.0, task="other")]
     records = [lost("closed-early", 24.8)]
@@ -91,7 +91,7 @@ def test_the_log_shows_which_task_had_the_request_though_managers_learn_late_of_
 
 
 @pytest.mark.parametrize(("was_received", "cause"), [(True, Cause.STOPPED_BUSY), (False, Cause.CLOSED_IDLE)])
-def test_what_was_sent_as_its_connection_closed_was_never_received(was_received: bool, cause: Cause) -> None:
+def test_a_request_sent_as_its_connection_closed_was_never_received(was_received: bool, cause: Cause) -> None:
     """By the service's log: a stopped service has closed a connection that was idle."""
     records = [record(1, at=0.0), dataclasses.replace(lost("closed-early", 24.8), reused=True)]
     events = [received(1), *([received(2)] if was_received else []), finished(1)]
@@ -101,7 +101,7 @@ def test_what_was_sent_as_its_connection_closed_was_never_received(was_received:
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_what_a_stopped_task_had_in_flight_ends_with_it_and_what_a_new_one_holds_back_does_not(seed: int) -> None:
+def test_in_flight_requests_end_with_a_stopped_task_but_those_that_a_new_task_delays_do_not(seed: int) -> None:
     """Behind a proxy, three tasks are replaced one after another. Nothing tells which of them had a request."""
     chance = random.Random(seed)
     ends = [25.0, 27.5, 30.0]
@@ -126,7 +126,7 @@ def test_what_a_stopped_task_had_in_flight_ends_with_it_and_what_a_new_one_holds
 
 
 @pytest.mark.parametrize(("task", "cause"), [("old", Cause.STOPPED_BUSY), ("new", Cause.PROXY)])
-def test_a_proxy_may_wait_in_vain_for_a_stopped_task_that_had_the_request(task: str, cause: Cause) -> None:
+def test_a_proxy_may_time_out_on_a_stopped_task_that_had_the_request(task: str, cause: Cause) -> None:
     """Nobody told it of the end. The service's log shows which task had it."""
     lives = [dataclasses.replace(OLD, task="old"), dataclasses.replace(NEW, task="new"), OTHER]
     records = [record(1, at=0.0), record(2, "timed-out", at=24.0, seconds=10.0), record(3, at=50.0)]
@@ -138,7 +138,7 @@ def test_a_proxy_may_wait_in_vain_for_a_stopped_task_that_had_the_request(task: 
     assert [finding.cause for finding in findings] == [cause]
 
 
-def test_what_is_seen_late_may_have_happened_earlier() -> None:
+def test_a_transition_that_is_observed_late_may_have_happened_earlier() -> None:
     """On a machine that has too much to do, nobody looks for seconds: the old task ended at 25, with the request."""
 
     def seen(time: float, task: str, state: str, unseen: float = 0.2) -> Transition:
@@ -257,7 +257,7 @@ def test_a_cause_is_found_by_what_happened_to_the_tasks(
     ],
     ids=["no task responds any more", "others respond for the old task again", "new tasks respond"],
 )
-def test_a_proxy_that_has_given_up_is_no_sign_that_new_tasks_do_not_listen(
+def test_a_proxy_without_upstreams_is_no_sign_that_new_tasks_do_not_listen(
     last_response: float, has_stale_upstreams: bool, causes: list[Cause]
 ) -> None:
     """Others answered for the old task, until it waited in vain; then it said at once that it has no task."""
@@ -278,7 +278,7 @@ def test_a_proxy_that_has_given_up_is_no_sign_that_new_tasks_do_not_listen(
     [(NGINX, False, Cause.HEALTHY_TOO_EARLY), (NGINX, True, Cause.PROXY), (TRAEFIK, False, Cause.PROXY)],
     ids=["nginx and an address that stays", "nginx and names", "one that knows the tasks"],
 )
-def test_a_service_whose_address_stays_is_not_looked_up_too_rarely(proxy: Proxy, is_dnsrr: bool, cause: Cause) -> None:
+def test_a_service_with_a_stable_address_is_not_blamed_on_stale_dns(proxy: Proxy, is_dnsrr: bool, cause: Cause) -> None:
     facts = dataclasses.replace(TWO, has_healthcheck=True, is_proxied=True, proxy=proxy, is_dnsrr=is_dnsrr)
     refused = dataclasses.replace(record(2, "http-error", at=27.0, seconds=0.01), status=502)
     ledger = balance([record(1), refused, record(3, at=59.0)], [], split_into_phases(0.0, 61.0, [UPDATE]), 3)
@@ -353,7 +353,9 @@ def test_a_task_lives_from_its_first_running_to_its_end() -> None:
         ([("running", "running"), ("shutdown", "shutdown")], False),
     ],
 )
-def test_a_task_that_was_to_go_on_running_has_failed(states: list[tuple[str, str]], has_failed: bool) -> None:
+def test_a_task_that_ended_while_its_desired_state_was_running_has_failed(
+    states: list[tuple[str, str]], has_failed: bool
+) -> None:
     changes = [Transition(time, "a", 1, "n1", *each) for time, each in enumerate(states)]
 
     (life,) = lifetimes_of(changes)

@@ -53,7 +53,7 @@ def reported(records: Sequence[ClientRecord]) -> tuple[list[str], list[str]]:
     ],
     ids=["a name less", "another type", "another title", "another place"],
 )
-def test_what_is_different_since_the_change_is_reported_once(before: Shape, after: Shape, line: str) -> None:
+def test_a_difference_since_the_change_is_reported_once(before: Shape, after: Shape, line: str) -> None:
     records = [*responses([before] * 100), *responses([before] * 40, 10.0), *responses([after] * 160, 12.0)]
 
     ((reported_line,), losses) = reported(records)
@@ -79,7 +79,7 @@ def test_a_size_counts_when_it_is_three_times_as_large() -> None:
         (1, 2, ""),
     ],
 )
-def test_responses_that_users_have_to_wait_for_are_a_change(before: float, after: float, line: str) -> None:
+def test_slower_responses_are_a_change(before: float, after: float, line: str) -> None:
     records = [*responses([PAGE] * 100), *responses([PAGE] * 20, 12.0), *responses([PAGE] * 100, 15.0)]
     for record in records:
         record.finished_monotonic = after if record.scheduled >= ENDED else before
@@ -87,7 +87,7 @@ def test_responses_that_users_have_to_wait_for_are_a_change(before: float, after
     assert reported(records) == ([line] if line else [], [])
 
 
-def test_what_was_different_only_for_a_while_is_not_persistent() -> None:
+def test_a_temporary_difference_is_not_persistent() -> None:
     other = dataclasses.replace(PAGE, title="Market")
     records = [*responses([PAGE] * 100), *responses([other] * 40, 11.0), *responses([PAGE] * 100, 15.0)]
 
@@ -123,7 +123,7 @@ def test_a_sign_out_and_an_error_page_are_losses_whatever_their_status(shape: Sh
     ],
     ids=lambda shape: shape.title or shape.location,
 )
-def test_a_page_that_stands_in_for_the_service_s_own_is_a_loss(instead: Shape) -> None:
+def test_a_page_that_replaces_the_service_s_own_is_a_loss(instead: Shape) -> None:
     records = [*responses([PAGE] * 100), *responses([instead] * 40, 11.0), *responses([PAGE] * 100, 15.0)]
 
     assert reported(records) == ([], ["error-page"])
@@ -136,7 +136,7 @@ def test_a_page_that_stands_in_for_the_service_s_own_is_a_loss(instead: Shape) -
         (("[].id",), (), "has nothing in its JSON, persistently: 100 responses"),
     ],
 )
-def test_data_that_the_new_version_does_not_find_are_no_lost_fields(
+def test_empty_results_of_the_new_version_are_not_lost_fields(
     keys: tuple[str, ...], left: tuple[str, ...], line: str
 ) -> None:
     full, empty = (dataclasses.replace(ACCOUNT, keys=each) for each in (keys, left))
@@ -145,7 +145,7 @@ def test_data_that_the_new_version_does_not_find_are_no_lost_fields(
     assert reported([*responses([full, empty] * 50), *responses([empty] * 100, 12.0)]) == ([], [])
 
 
-def test_json_that_reports_it_failed_is_a_loss_where_it_did_not_before() -> None:
+def test_json_that_newly_reports_a_failure_is_a_loss() -> None:
     failed = dataclasses.replace(ACCOUNT, failure='"success": false')
 
     assert reported([*responses([ACCOUNT] * 100), *responses([failed] * 100, 12.0)]) == ([], ["error-page"])
@@ -200,11 +200,11 @@ def test_an_error_in_json_is_a_loss_if_data_is_missing(
     ],
     ids=["a number", "the service's own word", "a proxy's cookie", "signed out already"],
 )
-def test_a_new_version_is_no_loss_because_it_looks_like_one(before: Shape, after: Shape, status: int) -> None:
+def test_a_new_version_that_only_resembles_a_failure_is_no_loss(before: Shape, after: Shape, status: int) -> None:
     assert reported([*responses([before] * 100), *responses([after] * 100, 12.0, status)])[1] == []
 
 
-def test_what_varies_by_itself_is_no_change() -> None:
+def test_normal_variation_is_no_change() -> None:
     """Titles with a clock, cookies that are new in each answer, names that are data, and a rare redirect."""
     numbers = itertools.count()
     busy = [
@@ -218,7 +218,7 @@ def test_what_varies_by_itself_is_no_change() -> None:
     assert reported(records) == ([], [])
 
 
-def test_nothing_is_new_where_nothing_is_known() -> None:
+def test_nothing_is_a_change_without_a_baseline() -> None:
     assert reported(responses([LOGIN] * 100, 12.0, 302)) == ([], [])
 
 
@@ -259,14 +259,14 @@ def test_other_data_and_another_server_are_no_change(before: object, after: obje
     ],
     ids=["a corner for the login", "a form's key", "an experiment", "a number", "a word", "a part of a word"],
 )
-def test_what_is_no_sign_out_and_no_error_is_a_change_at_most(shape: Shape, line: str | None) -> None:
+def test_a_difference_other_than_a_sign_out_or_an_error_is_at_most_a_change(shape: Shape, line: str | None) -> None:
     lines, losses = reported([*responses([PAGE] * 100), *responses([shape] * 100, 12.0)])
 
     assert losses == []
     assert lines[0].startswith(line or "/ has the title")
 
 
-def test_a_session_that_is_renewed_with_each_response_shows_nothing_before_there_was_one() -> None:
+def test_a_session_that_is_renewed_with_each_response_is_no_change() -> None:
     """The first answers begin the sessions: they cannot replace any."""
     new, renewed = (
         dataclasses.replace(PAGE, had_cookies=False),
@@ -286,7 +286,7 @@ def test_a_login_is_seen_where_redirects_vary_and_paths_have_ids() -> None:
     assert reported(records) == ([], ["signed-out"])
 
 
-def test_what_many_paths_have_in_common_is_reported_once() -> None:
+def test_a_change_common_to_many_paths_is_reported_once() -> None:
     records = []
     for name in "abcde":
         of_path = [*responses([ACCOUNT] * 50), *responses([dataclasses.replace(ACCOUNT, keys=("id",))] * 50, 12.0)]
@@ -295,7 +295,7 @@ def test_what_many_paths_have_in_common_is_reported_once() -> None:
     assert reported(records) == (['/a (and 4 more) lacks "owner" in its JSON, persistently: 250 responses'], [])
 
 
-def test_a_rare_variant_is_not_new_because_it_was_not_there_before() -> None:
+def test_a_rare_variant_that_the_baseline_missed_is_no_change() -> None:
     """One answer in 20 has another title, to a hundred different questions."""
     chance = random.Random(1)
     other = dataclasses.replace(PAGE, title="Shop for you")

@@ -78,12 +78,12 @@ def test_one_version_only() -> None:
     ]
 
 
-def test_a_version_that_never_answered_because_all_was_lost_is_a_loss_not_a_gap() -> None:
+def test_a_version_whose_requests_were_all_lost_is_a_loss_not_a_gap() -> None:
     """As behind a proxy that goes on asking the old tasks."""
     assert _violations([record(1, at=0.0), record(2, at=3.0), record(3, "timed-out", at=9.0)]) == []
 
 
-def test_one_of_three_versions_that_never_answered() -> None:
+def test_one_of_three_versions_that_never_responded() -> None:
     assert _violations(GOOD, versions=3) == ["expected responses from 3 versions, saw: 1, 2"]
 
 
@@ -108,12 +108,12 @@ def test_no_request_after_the_update() -> None:
     assert _violations(GOOD[:2], minimum=2, versions=0) == [f"no request in phase 'after': {TOO_SHORT}"]
 
 
-def test_a_request_that_spans_the_update_meets_it() -> None:
+def test_a_request_that_spans_the_update_covers_it() -> None:
     records = [record(1, at=1.0, seconds=9.0), record(2, at=9.0, version="2")]
     assert _violations(records, minimum=2) == []
 
 
-def test_answered_requests_that_the_log_does_not_know() -> None:
+def test_successful_requests_that_are_missing_from_the_log() -> None:
     log = [received(1), finished(1), received(2)]
 
     assert _violations(GOOD, log) == ["2 of 3 successful requests are missing from the service's log"]
@@ -131,7 +131,7 @@ def test_a_log_that_could_not_be_read_at_all() -> None:
     ]
 
 
-def test_a_problem_that_left_no_gap_is_none() -> None:
+def test_a_log_problem_that_left_no_gap_is_ignored() -> None:
     assert _violations(GOOD, [finished(n) for n in (1, 2, 3)], problems=("the containers of n1: refused",)) == []
 
 
@@ -158,7 +158,7 @@ def test_a_service_may_keep_no_log_of_requests() -> None:
     assert _violations(GOOD, []) == []
 
 
-def test_a_short_overlap_of_operations_need_not_be_met() -> None:
+def test_a_short_overlap_of_operations_needs_no_request() -> None:
     fault = Operation("n1 killed", 7.9, 12.0, is_fault=True)
     ledger = balance(GOOD, (), split_into_phases(0.0, 12.0, [UPDATE, fault]), 3)
 
@@ -166,14 +166,14 @@ def test_a_short_overlap_of_operations_need_not_be_met() -> None:
     assert violated(ledger, expectations(3, 0, 0, CLEAN)) == []
 
 
-def test_a_fault_that_no_request_met() -> None:
+def test_a_fault_without_any_request() -> None:
     fault = Operation("n1 killed", 5.0, 6.0, is_fault=True)
     ledger = balance(GOOD, (), split_into_phases(0.0, 12.0, [fault]), 3)
 
     assert violated(ledger, expectations(3, 0, 0, CLEAN)) == [f"no request in phase 'n1 killed': {TOO_SHORT}"]
 
 
-def test_a_load_that_was_too_thin() -> None:
+def test_a_load_whose_rate_was_too_low() -> None:
     # Three requests within nine seconds.
     assert _violations(GOOD, rate=0.2) == []
     assert _violations(GOOD, rate=0.5) == ["only 0.222 requests per second were sent, at least 0.5 are needed"]
@@ -189,7 +189,7 @@ def test_requests_that_were_never_sent_add_nothing_to_the_rate() -> None:
     )
 
 
-def test_a_host_in_trouble() -> None:
+def test_an_overloaded_host() -> None:
     control = Control.of([record(1), record(2, "timed-out", seconds=5.0), record(3, "reset")])
 
     assert _violations(GOOD, control=control) == [
@@ -199,7 +199,7 @@ def test_a_host_in_trouble() -> None:
     assert str(control) == "control target: 1 of 3 requests succeeded, maximum latency 5.000 s"
 
 
-def test_a_control_target_that_was_never_asked() -> None:
+def test_a_control_target_that_was_never_probed() -> None:
     assert _violations(GOOD, control=Control.of([])) == ["the control target on the same network received no request"]
 
 
@@ -208,7 +208,7 @@ def _unproven(records: list[ClientRecord], log: Sequence[ServerEvent] = (), *, v
     return noted(ledger, expectations(0, versions, 0, CLEAN))
 
 
-def test_what_a_service_cannot_show_is_said() -> None:
+def test_the_blind_spots_of_a_service_are_reported() -> None:
     nameless = [record(n, version=None) for n in range(3)]
 
     assert _unproven(nameless) == [
@@ -219,7 +219,7 @@ def test_what_a_service_cannot_show_is_said() -> None:
     assert _unproven(GOOD, [finished(1)]) == []
 
 
-def test_what_the_client_of_somebody_else_s_locust_file_hides_is_said() -> None:
+def test_failures_that_a_locust_client_hides_are_reported() -> None:
     ledger = balance(GOOD, [], PHASES, len(GOOD))
     notes = list(blind_spots(ledger, expectations(0, True, 0, CLEAN, clients=("FastHttpUser", "HttpUser", "MqttUser"))))
 
@@ -248,7 +248,7 @@ def test_an_open_ended_load_that_misses_a_phase_needs_a_higher_rate() -> None:
     ]
 
 
-def test_errors_that_a_locust_file_calls_good_are_told_of() -> None:
+def test_errors_that_a_locust_file_counts_as_successes_are_reported() -> None:
     records = [dataclasses.replace(each, status=status) for each, status in zip(GOOD, (200, 404, 503), strict=True)]
     ledger = balance(records, [], PHASES, len(records))
 

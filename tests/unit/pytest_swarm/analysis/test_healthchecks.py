@@ -77,7 +77,7 @@ def test_a_check_passes_only_while_the_service_responds(index: int, secure: ssl.
         assert passes(check) is ("://" not in words)
 
 
-def test_no_check_leaves_the_address_to_the_program() -> None:
+def test_every_check_uses_the_ipv4_loopback_address() -> None:
     """For `localhost`, BusyBox's wget asks only `::1`, where a server on 0.0.0.0 does not listen."""
     for check in [
         *candidate_checks(80, "/"),
@@ -88,7 +88,7 @@ def test_no_check_leaves_the_address_to_the_program() -> None:
         assert "localhost" not in " ".join(check)
 
 
-def test_what_clients_request_comes_first() -> None:
+def test_the_path_that_clients_request_comes_first() -> None:
     first, *_ = candidate_checks(80, "/ready/~1?verbose")
 
     assert first == ("curl", "-f", "http://127.0.0.1:80/ready/~1")

@@ -15,14 +15,14 @@ def held(*lives: tuple[float, str], away: float = 0.1) -> WebSockets:
     return websockets_of([*events, WebSocketEvent(0, now, OPENED)], now + 1)
 
 
-def test_what_ends_at_the_same_age_in_the_same_way_as_before_is_usual() -> None:
+def test_a_disconnect_at_the_same_age_and_with_the_same_reason_as_before_is_periodic() -> None:
     found = held((3.0, "closed-4408"), (3.2, "closed-4408"), (1.0, "closed-4408"), (3.0, "closed-1001"))
     filtered = found.without_periodic(began=5.0)
     assert [round(cut.age, 3) for cut in filtered.by_itself] == [3.0, 3.2]
     assert [(round(cut.age, 3), cut.how) for cut in filtered.cuts] == [(1.0, "closed-4408"), (3.0, "closed-1001")]
 
 
-def test_two_updates_in_a_row_are_no_habit_of_the_server() -> None:
+def test_two_updates_in_a_row_are_not_periodic_disconnects() -> None:
     found = held((3.0, "closed-1001"), (3.0, "closed-1001"))
     assert found.without_periodic(began=2.0) == found
 

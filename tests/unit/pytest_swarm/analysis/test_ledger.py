@@ -107,7 +107,7 @@ def test_a_loss_names_its_phase_and_the_slot_being_replaced() -> None:
     assert "in phase update (while replacing slot 2)" in ledger.losses[0].story()
 
 
-def test_a_zero_is_printed_with_what_it_proves() -> None:
+def test_zero_losses_are_printed_with_what_they_prove() -> None:
     assert balance([record(1), record(2)], [], STEADY, 2).verdict() == ("0 of 2 lost while nothing was changed")
 
 
@@ -121,7 +121,7 @@ def test_the_longest_gap_counts_from_the_first_request_to_the_end() -> None:
     assert balance(records, [], STEADY, 4).longest_gap == 4.0
 
 
-def test_a_gap_counts_that_came_before_the_first_operation() -> None:
+def test_a_gap_before_the_first_operation_counts() -> None:
     """A test may have killed a node itself, and called the plugin later."""
     records = [record(1, at=0.0), record(2, at=9.0), record(3, at=10.0), record(4, at=12.0)]
     ledger = balance(records, [], split_into_phases(0.0, 13.0, [Operation("scale", 10.5, 11.0)]), 4)
@@ -140,7 +140,7 @@ def test_a_request_that_hangs_on_after_the_last_response_is_no_gap() -> None:
     assert balance([*successful, record(5, at=3.0, seconds=10.0)], [], STEADY, 5).longest_gap == 1.0
 
 
-def test_percentiles_are_those_of_answered_requests() -> None:
+def test_percentiles_are_those_of_successful_requests() -> None:
     records = [record(n, seconds=float(n)) for n in range(1, 101)] + [record(101, "timed-out", seconds=999.0)]
     ledger = balance(records, [], STEADY, 101)
 
@@ -148,7 +148,7 @@ def test_percentiles_are_those_of_answered_requests() -> None:
     assert _empty().percentile(50) is None
 
 
-def test_versions_are_those_that_answered() -> None:
+def test_versions_are_those_that_responded() -> None:
     records = [record(1, version="1"), record(2, version="2"), record(3, "reset")]
 
     assert balance(records, [], STEADY, 3).versions == {"1", "2"}
@@ -176,7 +176,7 @@ def test_each_task_is_counted_by_the_services_own_log() -> None:
     assert ledger.tasks == (TaskCounts("web.1.abc", "n1", "1", 2, 1), TaskCounts("web.2.def", "n1", "1", 1, 1))
 
 
-def test_entries_and_events_work_with_the_functions_of_dataclasses() -> None:
+def test_entries_and_events_support_replace_and_asdict() -> None:
     (entry,) = balance([record(1)], [received(1)], STEADY, 1).entries
     assert dataclasses.replace(entry, request_class="reset").is_lost
     assert dataclasses.asdict(entry)["received"][0]["task"] == "web.1.abc"

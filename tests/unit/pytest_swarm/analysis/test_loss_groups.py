@@ -22,7 +22,7 @@ def test_losses_of_many_orders_are_one_group() -> None:
     assert (group.what, group.count) == ("/orders/*: status 500", 3)
 
 
-def test_an_error_page_is_reported_with_how_it_was_known() -> None:
+def test_an_error_page_is_reported_with_its_evidence() -> None:
     page = dataclasses.replace(record(1, "http-error", at=1.0), status=200, error=ERROR_PAGE, detail='it shows "Gone"')
 
     (group,) = group_losses(balance([page], [], split_into_phases(0.0, 9.0, []), 1).losses)

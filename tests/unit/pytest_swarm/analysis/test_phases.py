@@ -21,7 +21,7 @@ def test_a_run_without_operations_is_steady() -> None:
     assert [phase.name for phase in split_into_phases(0.0, 5.0, [])] == ["steady"]
 
 
-def test_operations_cut_a_run() -> None:
+def test_operations_split_a_run() -> None:
     up, down = Operation("scale 3 to 6", 1.0, 2.0), Operation("scale 6 to 2", 3.0, 4.0)
     phases = split_into_phases(0.0, 5.0, [down, up])
 
@@ -34,7 +34,7 @@ def test_operations_cut_a_run() -> None:
     ]
 
 
-def test_a_moment_outside_the_run_belongs_to_its_edge() -> None:
+def test_a_moment_outside_the_run_belongs_to_the_nearest_phase() -> None:
     phases = split_into_phases(1.0, 5.0, [Operation("update", 2.0, 3.0)])
 
     assert [phase_at(phases, moment).name for moment in (0.0, 2.0, 3.0, 9.0)] == ["before", "update", "after", "after"]
@@ -105,7 +105,7 @@ def test_an_update_that_outlasts_the_run_leaves_an_empty_phase_after_it() -> Non
     ]
 
 
-def test_slots_are_named_while_a_fault_is_in_force_too() -> None:
+def test_slots_are_named_during_a_fault_too() -> None:
     update = Operation("update", 1.0, 9.0, (Replacement("slot 1", 2.0, 6.0),))
     phases = split_into_phases(0.0, 10.0, [update, _fault("n1 paused", 3.0)])
 

@@ -32,7 +32,7 @@ def test_a_proxy_is_recognised(image: str, banners: list[str], proxy: Proxy | No
     assert recognise(image, banners) is proxy
 
 
-def test_its_part_in_a_loss_is_reported_in_seconds_with_its_own_lines() -> None:
+def test_a_proxy_s_delay_is_reported_in_seconds_with_its_configuration() -> None:
     update = Operation("update", 20.0, 40.0)
     lives = [TaskLifetime(1, 0.0, 25.0, stop_requested=24.0), TaskLifetime(1, 26.0, 99.0), TaskLifetime(2, 0.0, 99.0)]
     losses = [
@@ -106,7 +106,7 @@ def test_traefik_keeps_a_service_that_has_the_newer_labels() -> None:
     assert "traefik.swarm.lbswarm" in lines
 
 
-def test_traefik_needs_an_address_of_the_service() -> None:
+def test_traefik_needs_a_virtual_ip() -> None:
     """With the label, `listServices` drops a service in the mode `dnsrr`."""
     _, lines = advice_for_cause(
         Cause.PROXY, ServiceFacts(2, "stop-first", has_healthcheck=True, proxy=TRAEFIK, is_dnsrr=True), 1.0

@@ -64,7 +64,7 @@ def test_an_update_that_replaced_no_task_proves_nothing() -> None:
     ],
     ids=["the proxy responds itself", "the same for a Locust file", "the proxy forwards", "unknown", "no proxy"],
 )
-def test_a_service_that_nobody_asked_proves_nothing(route: Route, expected: list[str]) -> None:
+def test_a_service_that_got_no_request_proves_nothing(route: Route, expected: list[str]) -> None:
     assert found(route) == expected
 
 
@@ -87,7 +87,7 @@ def test_a_service_that_was_reached_shows_it(records: Sequence[ClientRecord], lo
     assert found(Route("api", proxy="edge", arrivals=TOO_FEW), records=records, log=log) == []
 
 
-def test_what_nothing_tells_is_not_known() -> None:
+def test_reachability_is_unknown_without_evidence() -> None:
     ledger = balance(NAMELESS, [], split_into_phases(0.0, 12.0, [UPDATE]), len(NAMELESS))
 
     assert is_reached(ledger, Route("api", proxy="edge")) is None
@@ -104,7 +104,9 @@ def test_what_nothing_tells_is_not_known() -> None:
         (False, "", ""),
     ],
 )
-def test_what_a_proxy_would_lose_later_is_no_zero(has_stale_upstreams: bool | None, gap: str, caveat: str) -> None:
+def test_zero_losses_are_unproven_while_a_proxy_may_have_stale_upstreams(
+    has_stale_upstreams: bool | None, gap: str, caveat: str
+) -> None:
     """What it has lost already says enough."""
     route = Route("api", proxy="edge", arrivals=ENOUGH, has_stale_upstreams=has_stale_upstreams)
     ledger = balance(NAMELESS, [], split_into_phases(0.0, 12.0, [UPDATE]), len(NAMELESS))
@@ -118,7 +120,7 @@ def test_what_a_proxy_would_lose_later_is_no_zero(has_stale_upstreams: bool | No
     assert caveat_of(with_loss, route) == ""
 
 
-def test_losses_that_only_this_kernel_makes_prove_nothing() -> None:
+def test_losses_that_only_this_kernel_causes_prove_nothing() -> None:
     route = Route("api", proxy="edge", lacks_virtual_ip=True)
     records = [*NAMELESS, record(11, "reset", at=4.0)]
 
@@ -159,7 +161,7 @@ def test_packets_from_outside_are_counted() -> None:
 
 
 @pytest.mark.parametrize(("address", "listens"), [("00000000", True), ("0B00007F", False)])
-def test_what_comes_in_is_counted_while_the_load_ends(address: str, listens: bool) -> None:
+def test_incoming_packets_are_counted_while_the_load_ends(address: str, listens: bool) -> None:
     packets = iter([10, 17])
     task = {"ID": "a", "DesiredState": "running", "Status": {"State": "running", "ContainerStatus": {"PID": 7}}}
     commands: list[list[str]] = []
@@ -183,7 +185,7 @@ def test_what_comes_in_is_counted_while_the_load_ends(address: str, listens: boo
     assert commands == [["cat", "/proc/7/net/dev"]] * 2
 
 
-def test_on_somebody_s_swarm_nothing_is_counted() -> None:
+def test_on_an_existing_swarm_nothing_is_counted() -> None:
     cluster: Any = SimpleNamespace(network=None)
     counter = ArrivalCounter(cluster, cluster)
     counter.start()

@@ -57,19 +57,19 @@ def test_a_limit_is_broken_with_the_first_loss_beyond_it() -> None:
     assert broken("refused=0,http_error=1", ten_a_second(20, two)) == ["refused"]
 
 
-def test_what_was_lost_before_the_update_undoes_nothing() -> None:
+def test_losses_before_the_update_trigger_no_undo() -> None:
     assert broken("lost=0,ratio=0,seconds_with_loss=0", ten_a_second(20, {3.0: REFUSED, 9.9: REFUSED})) == []
     waited = record(201, 9.95, 0.2, REFUSED)
     assert broken("lost=0", [*ten_a_second(20), waited]) == ["lost"]
 
 
-def test_a_ratio_is_broken_only_if_what_follows_cannot_mend_it() -> None:
+def test_a_ratio_is_broken_only_if_later_requests_cannot_fix_it() -> None:
     records = ten_a_second(20, {12.0: REFUSED, 12.1: REFUSED, 12.2: REFUSED})
     assert broken("ratio=0.01", records) == ["ratio"]
     assert broken("ratio=0.01", records, to_come=100) == []
 
 
-def test_a_service_that_answers_nobody_has_a_gap_before_any_request_has_ended() -> None:
+def test_an_unresponsive_service_has_downtime_before_any_request_has_ended() -> None:
     records = ten_a_second(12)
     assert broken("longest_gap=2s", records, now=14.8) == []
     assert broken("longest_gap=2s", records, now=15.2) == ["longest_gap"]
@@ -97,7 +97,7 @@ def test_an_error_page_that_was_undone_stays_a_loss_when_it_returns_much_later()
     assert balance(records, [], split_into_phases(0, 300, [Operation("update", BEGAN, 295.0)]), 3000).lost == 5
 
 
-def test_what_only_the_end_can_show_waits_for_it() -> None:
+def test_limits_that_need_the_whole_run_wait_for_its_end() -> None:
     slow = [dataclasses.replace(each, finished_monotonic=each.finished + 5) for each in ten_a_second(20)]
     budget = Budget.parse("p99=1s,duplicates=0,lost=0")
     assert broken_now(budget, slow, Operation("update", BEGAN, 20.0), Instant(20.0)) == []
@@ -107,21 +107,21 @@ def test_what_only_the_end_can_show_waits_for_it() -> None:
 
 
 @pytest.mark.parametrize(("moment", "keys"), [(12.0, ["lost", "slowest"]), (2.0, [])])
-def test_in_the_end_every_limit_undoes_that_the_update_has_broken(moment: float, keys: list[str]) -> None:
+def test_at_the_end_every_limit_that_the_update_broke_triggers_the_undo(moment: float, keys: list[str]) -> None:
     records = [*ten_a_second(20, {moment: REFUSED}), record(201, moment, 2.0)]
     records[-1].finished_monotonic = moment + 2.0
     ledger = balance(records, [], split_into_phases(0, 20, [Operation("update", BEGAN, 15.0)]), len(records))
     assert [each.key for each in broken_in_the_end(Budget.parse("lost=0,slowest=1s"), ledger, BEGAN)] == keys
 
 
-def test_a_last_request_that_hangs_undoes_nothing_as_downtime() -> None:
+def test_a_last_request_that_hangs_is_no_downtime_and_triggers_no_undo() -> None:
     records = [*ten_a_second(20), record(201, 20.0, 4.0, TIMED_OUT)]
     ledger = balance(records, [], split_into_phases(0, 24, [Operation("update", BEGAN, 15.0)]), len(records))
     assert broken_in_the_end(Budget.parse("longest_gap=2s"), ledger, BEGAN) == []
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_whatever_is_undone_has_broken_its_budget_in_the_end_too(seed: int) -> None:
+def test_an_undone_run_also_breaks_its_budget_in_the_final_verdict(seed: int) -> None:
     chance = random.Random(seed)
     budget = Budget.parse(EVERYTHING)
     share = chance.choice([0.0, 0.01, 0.05, 0.5])
@@ -147,7 +147,7 @@ def test_whatever_is_undone_has_broken_its_budget_in_the_end_too(seed: int) -> N
         assert {each.key for each in seen} <= in_the_end, now
 
 
-def test_a_run_is_over_when_all_that_was_due_until_then_has_ended() -> None:
+def test_a_run_is_over_when_all_requests_due_by_then_have_ended() -> None:
     records = ten_a_second(20)
     assert have_ended(records, 19.0)
     assert not have_ended(records, 20.0)
@@ -166,7 +166,7 @@ def report_lines(fates: dict[float, str], **changes: object) -> list[str]:
     )
 
 
-def test_users_felt_it_from_the_first_loss_to_the_first_good_answer() -> None:
+def test_users_are_affected_from_the_first_loss_to_the_first_successful_response() -> None:
     lost = {n / 10: REFUSED for n in range(120, 135)}
     assert report_lines(lost) == [
         "the budget broke 2.5 s after the command began (lost: allowed 0, seen 15); `./back.sh` ran for 1.0 s",
@@ -175,7 +175,7 @@ def test_users_felt_it_from_the_first_loss_to_the_first_good_answer() -> None:
     ]
 
 
-def test_an_undo_that_came_late_or_did_not_help_is_said_to() -> None:
+def test_a_late_or_ineffective_undo_is_reported() -> None:
     assert report_lines({12.0: REFUSED})[1].startswith("the service recovered before the budget broke; ")
     lines = report_lines({n / 10: REFUSED for n in range(120, 250)}, failure="failed with status 3")
     assert lines[0].endswith("; `./back.sh` failed with status 3 after 1.0 s")

@@ -40,7 +40,7 @@ def test_a_new_version_is_seen_at_any_rate(rate: int) -> None:
     assert not seen.are_mixed(6.0)
 
 
-def test_so_is_one_of_three_servers_until_the_others_follow() -> None:
+def test_one_new_server_of_three_is_seen_as_mixed_versions() -> None:
     turns = iter(range(10_000))
     records = responses(lambda due: "2" if next(turns) % 3 == 0 and due > 6 else "1")
     seen = ResponseHistory(records, BEGAN)
@@ -62,7 +62,7 @@ def test_so_is_one_of_three_servers_until_the_others_follow() -> None:
     ],
     ids=["nothing", "tokens", "servers", "rare", "rare-and-unique", "clock", "news"],
 )
-def test_what_varies_by_itself_is_no_change(vary: Callable[[random.Random, float], str], seed: int) -> None:
+def test_normal_variation_is_no_change(vary: Callable[[random.Random, float], str], seed: int) -> None:
     chance = random.Random(seed)
     assert not ResponseHistory(responses(lambda due: vary(chance, due)), BEGAN).have_changed()
 

@@ -193,7 +193,7 @@ class Responses:
         (broken_before, None),
     ],
 )
-def test_what_versions_do_to_each_other_is_distinguished_from_what_looks_like_it(
+def test_version_skew_is_distinguished_from_similar_failures(
     trouble: Trouble, cause: Cause | None, is_known: bool
 ) -> None:
     # Behind a proxy, nothing may tell which of the two it was.
@@ -214,14 +214,14 @@ def test_versions_are_diagnosed_where_each_request_has_another_path(path: str) -
         assert set(causes_of(trouble, 0, is_known=True, path=path_of)) == {cause}
 
 
-def test_a_service_that_has_too_much_to_do_is_no_clash_of_versions() -> None:
+def test_an_overloaded_service_is_not_version_skew() -> None:
     says = "FATAL: sorry, too many clients already"
 
     for seed in range(TIMES):
         assert set(causes_of(exhausted, seed, is_known=False, says=says)) == {Cause.OVERLOADED}
 
 
-def test_a_file_of_the_page_from_before_is_no_error_of_the_new_version() -> None:
+def test_a_missing_old_asset_is_no_error_of_the_new_version() -> None:
     assert set(causes_of(broken, 0, is_known=True, error=MISSING_OLD_ASSET)) == {Cause.FILE_UNKNOWN}
 
 
@@ -263,7 +263,7 @@ def test_an_update_that_was_paused_blames_no_old_task_for_the_new_one(is_known: 
         assert set(found) <= right, f"seed {seed}"
 
 
-def test_a_session_that_goes_with_its_task_is_no_matter_of_versions() -> None:
+def test_a_session_that_is_lost_with_its_task_is_not_version_skew() -> None:
     record = ClientRecord("r1", "n1:80", 3.0, 3.0, stage="done", status=200, request_class=HTTP_ERROR, error=SIGNED_OUT)
     record.finished = 3.1
     facts = dataclasses.replace(FACTS, has_session=True)

@@ -87,7 +87,7 @@ def test_a_script_that_the_old_version_lacks_is_a_loss_of_its_own_kind(capfd: py
     assert "; the page's assets; no other host is contacted\n" in stderr
 
 
-def test_a_tab_that_was_left_open_lacks_the_old_script_for_good(capfd: pytest.CaptureFixture[str]) -> None:
+def test_a_tab_that_was_left_open_lacks_the_old_script_permanently(capfd: pytest.CaptureFixture[str]) -> None:
     shop = Shop(late=0, forgets=True)
     status, run, _ = watch(shop)
 

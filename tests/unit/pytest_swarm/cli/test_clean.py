@@ -25,12 +25,12 @@ PARTS = Image("sha256:parts", ("swarm-rollout-dependencies:1",), ("a", "b", "c")
 NODE = Image("sha256:node", ("swarm-rollout-node:1",), ("a", "b", "c", "d"), 464, is_ours=True)
 
 
-def test_each_image_gives_back_what_no_other_has() -> None:
+def test_each_image_frees_only_its_unshared_layers() -> None:
     assert removable([DEBIAN, BASE, PARTS, NODE]) == [(NODE, 4), (PARTS, 60), (BASE, 320)]
     assert removable([BASE, PARTS]) == [(PARTS, 60), (BASE, 400)]
 
 
-def test_what_a_used_image_is_built_on_stays() -> None:
+def test_the_base_of_a_used_image_stays() -> None:
     used = dataclasses.replace(PARTS, is_used=True)
 
     assert removable([DEBIAN, BASE, used, NODE]) == [(NODE, 4)]
@@ -102,7 +102,7 @@ def names(folder: Path) -> list[str]:
     return sorted(path.name for path in folder.iterdir())
 
 
-def test_images_and_cache_go_and_their_size_is_printed(
+def test_images_and_cache_are_removed_and_their_size_is_printed(
     engine: Engine, cache: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main.main(["clean"]) == 0
@@ -131,7 +131,7 @@ def test_a_dry_run_removes_nothing(engine: Engine, cache: Path, capsys: pytest.C
     assert capsys.readouterr().out.endswith("500.3 MB of images and cache would be removed\n")
 
 
-def test_while_a_run_goes_on_its_images_and_files_stay(
+def test_the_images_and_files_of_an_active_run_stay(
     engine: Engine, cache: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     alive = RunResources(Owner.current(), OwnerState.ALIVE)

@@ -157,7 +157,7 @@ class IdleCloser:
             self.texts.append(bytes(byte ^ frame[2 + n % 4] for n, byte in enumerate(frame[6:])))
 
 
-def test_what_a_server_always_does_is_not_the_update_s_fault(capfd: pytest.CaptureFixture[str]) -> None:
+def test_periodic_disconnects_are_not_blamed_on_the_update(capfd: pytest.CaptureFixture[str]) -> None:
     with visited_server(respond) as server, contextlib.closing(IdleCloser(server)):
         status = watch(server.port, "--loss-budget", "lost=0,websockets_cut=0")
 

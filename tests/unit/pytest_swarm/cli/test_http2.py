@@ -38,7 +38,7 @@ def watch(server: Http2Server, how: str, *options: str) -> int:
     return status
 
 
-def test_what_cuts_a_shared_connection_loses_what_is_on_it() -> None:
+def test_a_cut_of_a_shared_connection_loses_its_in_flight_requests() -> None:
     with http2_server({"content-type": "application/grpc"}, {"grpc-status": "0"}) as server:
         status = watch(server, "cut", *GRPC)
 

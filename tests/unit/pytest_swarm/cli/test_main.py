@@ -40,7 +40,7 @@ def test_a_wrong_argument_is_a_usage_error(words: str, complaint: str, capsys: p
     assert complaint in capsys.readouterr().err
 
 
-def test_a_check_does_not_wait_for_pytest() -> None:
+def test_a_check_does_not_import_pytest() -> None:
     """Its import takes as long as all others of the command together."""
     program = "import sys; from pytest_swarm.cli import check, main, watch; print('_pytest' in sys.modules)"
 
@@ -117,7 +117,7 @@ def test_a_missing_engine_is_one_line(monkeypatch: pytest.MonkeyPatch, capsys: p
     ],
 )
 @pytest.mark.parametrize("command_name", ["check", "advise"])
-def test_a_swarm_that_runs_needs_no_engine_here(
+def test_an_existing_swarm_needs_no_local_engine(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
     command_name: str,

@@ -11,7 +11,7 @@ def container(name: str, ports: str = "", networks: str = "bridge", labels: str 
     return {"ID": name, "Ports": ports, "Networks": networks, "Labels": labels}
 
 
-def test_those_behind_a_proxy_share_its_network() -> None:
+def test_containers_behind_a_proxy_share_its_network() -> None:
     containers = [
         container("proxy", "0.0.0.0:80->80/tcp, [::]:80->80/tcp", "bridge,web"),
         container("shop", "8080/tcp", "web"),

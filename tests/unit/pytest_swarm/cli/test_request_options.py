@@ -27,7 +27,7 @@ def test_no_option_gives_the_default_load() -> None:
     assert load() == parse_settings({"expect": "200-399"})
 
 
-def test_everything_in_one() -> None:
+def test_all_options_together() -> None:
     settings = load(
         *["--url", "https://shop.example/orders?new=1", "--header", "Accept: text/html", "-H", "X-Name:  Zoë "],
         *["--method", "PUT", "--data", '{"item": 7}', "--contains", "ordered", "-k", "--expect", "201"],
@@ -73,7 +73,7 @@ def test_data_is_read_as_curl_reads_it(tmp_path: Path) -> None:
         (["--url", "https://shop/", "--path", "/"], "remove path"),
     ],
 )
-def test_what_cannot_be_sent_is_reported_in_one_line(arguments: Any, message: str) -> None:
+def test_a_request_that_cannot_be_sent_is_reported_in_one_line(arguments: Any, message: str) -> None:
     with pytest.raises((CommandError, TypeError), match=message) as caught:
         load(*arguments)
 

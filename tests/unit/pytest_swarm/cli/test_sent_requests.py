@@ -131,7 +131,7 @@ def test_an_empty_file_is_posted() -> None:
         (["-H", "Content-Type: application/grpc"], "gRPC needs HTTP/2: install the extra http2"),
     ],
 )
-def test_what_cannot_be_sent_is_refused_in_one_line(
+def test_a_request_that_cannot_be_sent_is_refused_in_one_line(
     options: list[str], message: str, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
     find = importlib.util.find_spec

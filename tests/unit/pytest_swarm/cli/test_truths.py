@@ -47,7 +47,7 @@ def in_turn(*replies: Reply) -> Callable[[str], Reply]:
     ],
     ids=["limit", "perhaps-a-limit", "errors", "elsewhere", "itself", "on-and-on"],
 )
-def test_no_deploy_begins_that_would_prove_nothing(
+def test_no_deploy_starts_if_the_run_would_prove_nothing(
     capfd: pytest.CaptureFixture[str], script: Callable[[str], Reply], complaint: str
 ) -> None:
     with visited_server(script) as server:
@@ -59,7 +59,7 @@ def test_no_deploy_begins_that_would_prove_nothing(
     assert not Path("updated").exists()
 
 
-def test_a_start_that_is_not_over_may_pass() -> None:
+def test_errors_of_a_starting_service_are_tolerated() -> None:
     replies = itertools.chain([(500, "", "")] * 12, itertools.repeat(OK))
     with visited_server(lambda _: (200, "", "new") if Path("new").exists() else next(replies)) as server:
         assert watch(server.port, "touch", "new") == 0
@@ -95,14 +95,14 @@ def test_a_command_that_changes_nothing_proves_nothing(capfd: pytest.CaptureFixt
     assert [each for each in run["conclusion"]["warnings"] if "as long as before" not in each] == []
 
 
-def test_a_version_that_stays_is_named(capfd: pytest.CaptureFixture[str]) -> None:
+def test_an_unchanged_version_is_named(capfd: pytest.CaptureFixture[str]) -> None:
     with scripted_server(lambda _: "ok") as server:
         assert watch(server.port, "true") == 6
 
     assert "raise --after, such as to 60s; all responses name version 7. " in unwrapped(capfd.readouterr().out)
 
 
-def test_a_deploy_that_goes_on_after_the_run_proves_nothing(capfd: pytest.CaptureFixture[str]) -> None:
+def test_a_deploy_that_outlasts_the_run_proves_nothing(capfd: pytest.CaptureFixture[str]) -> None:
     old_and_new = in_turn((200, "", "version 1"), (200, "", "version 2"))
     with visited_server(lambda path: old_and_new(path) if Path("new").exists() else (200, "", "version 1")) as server:
         # Enough responses are sampled to see both.

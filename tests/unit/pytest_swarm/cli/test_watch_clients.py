@@ -51,7 +51,9 @@ def records() -> list[dict[str, Any]]:
     return [json.loads(line) for line in next(Path("swarm-report").rglob("requests.jsonl")).read_text().splitlines()]
 
 
-def test_a_request_that_meets_the_end_of_an_idle_connection_is_retried(capfd: pytest.CaptureFixture[str]) -> None:
+def test_a_request_that_races_with_the_close_of_an_idle_connection_is_retried(
+    capfd: pytest.CaptureFixture[str],
+) -> None:
     closing = Closing(times=5, after=0.0)
     status, run, seen = watch(closing)
 

@@ -90,7 +90,7 @@ def test_the_rate_follows_the_latency_within_bounds(seconds: float, rate: float)
     assert rate_for([record(n, seconds) for n in range(9)]) == pytest.approx(rate)
 
 
-def test_a_rate_that_an_address_or_this_machine_does_not_take_is_given_up() -> None:
+def test_a_rate_that_the_service_or_this_machine_cannot_sustain_is_lowered() -> None:
     slowly = [record(n / 20) for n in range(20)]
     assert settle_rate(250, slowly, [record(n / 250) for n in range(500)]) == (250, "")
     limited = [record(n / 250, fate=REFUSED if n % 5 == 0 else ANSWERED) for n in range(500)]
@@ -161,7 +161,7 @@ def test_higher_latency_alone_is_no_evidence_of_a_deploy() -> None:
     assert status_of(run) == 6
 
 
-def test_the_first_problems_are_what_went_wrong_with_the_undo() -> None:
+def test_undo_failures_are_the_first_problems() -> None:
     run = run_of(
         [record(n / 10) for n in range(250)],
         exit_status=3,
@@ -213,7 +213,7 @@ def test_a_new_server_with_the_old_version_is_not_called_an_update() -> None:
     assert conclusion_of(run).totals.startswith("0 of 250 lost. ")
 
 
-def test_a_request_that_was_open_when_the_command_began_was_lost_to_it() -> None:
+def test_a_request_in_flight_when_the_command_began_is_attributed_to_it() -> None:
     waited = [record(9.0, 1.3, fate=REFUSED), record(10.5, fate=REFUSED)]
     successful = [record(n / 10) for n in range(250) if n not in (90, 105)]
     run = run_of(sorted([*successful, *waited], key=lambda each: each.scheduled))
@@ -286,7 +286,7 @@ def test_versions_that_only_the_new_one_names_are_no_loss() -> None:
         ("KEY=opensesame", "the command"),
     ],
 )
-def test_a_command_is_shown_without_what_may_be_secret(command, name, monkeypatch) -> None:
+def test_a_command_is_shown_without_possible_secrets(command, name, monkeypatch) -> None:
     monkeypatch.setenv("DEPLOY_KEY", "opensesame")
     assert display_name(command.split()) == name
 
@@ -326,7 +326,7 @@ def test_an_invalid_setting_is_named_as_an_option(settings: dict[str, Any], mess
     assert message in message_of(caught.value, WATCH)
 
 
-def test_an_address_is_kept_as_long_as_the_name_has_it() -> None:
+def test_an_address_is_kept_while_dns_still_returns_it() -> None:
     assert choose_address(["10.0.0.2", "10.0.0.1"], "10.0.0.1") == "10.0.0.1"
     assert choose_address(["10.0.0.2"], "10.0.0.1") == "10.0.0.2"
     assert choose_address([], "10.0.0.1") == "10.0.0.1"

@@ -70,7 +70,7 @@ def test_a_good_update_stays(capfd: pytest.CaptureFixture[str]) -> None:
 
 
 @pytest.mark.parametrize(("budget", "command"), [("p50=0.000001", "true"), ("ratio=0.1", "sleep 0.3; touch bad")])
-def test_what_more_requests_may_fix_is_judged_when_the_time_is_over(budget: str, command: str) -> None:
+def test_a_limit_that_more_requests_may_fix_is_judged_at_the_end(budget: str, command: str) -> None:
     assert watch("touch undone", command, "--loss-budget", budget) == 1
     assert Path("undone").exists()
 
@@ -82,7 +82,7 @@ def test_the_wait_for_the_last_responses_is_no_gap() -> None:
     assert not Path("undone").exists()
 
 
-def test_an_undo_that_never_ends_is_ended(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]) -> None:
+def test_an_undo_that_hangs_is_terminated(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]) -> None:
     monkeypatch.setattr(undo_command, "TIMEOUT_SECONDS", 0.2)
     assert watch("sleep 620", "touch bad") == 1
     assert "; `sleep` timed out and was terminated after " in unwrapped(capfd.readouterr().out)
@@ -111,7 +111,7 @@ def test_an_undo_that_cannot_run_is_found_before_anything_is_updated(
 
 
 @pytest.mark.parametrize("undo", ["cd / && ls", "(exit 0)", "if true; then ls; fi", "A=1 ls", "$HOME/x", "! ls # it's"])
-def test_what_a_shell_can_read_is_taken(undo: str) -> None:
+def test_a_valid_shell_command_is_accepted(undo: str) -> None:
     undo_command.require_shell_command(undo)
 
 

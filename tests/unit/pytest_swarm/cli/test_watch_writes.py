@@ -45,7 +45,7 @@ def the_run() -> Any:
     return run
 
 
-def test_each_planted_fate_is_counted_once(capfd: pytest.CaptureFixture[str]) -> None:
+def test_each_planted_outcome_is_counted_once(capfd: pytest.CaptureFixture[str]) -> None:
     planted = iter(["drop", "drop", "vanish", "late", "twice", "store-and-fail", "store-and-close", "close", "outage"])
     fates: dict[str, str] = {}
     reads: Counter[str] = Counter()

@@ -29,7 +29,7 @@ def test_a_node_that_has_ended_is_not_waited_for(tmp_path: Path) -> None:
     assert str(failure.value) == "API of n1: the node's container has exited; the node's log ends: no cgroups"
 
 
-def test_the_first_node_founds_the_swarm_while_the_others_still_start() -> None:
+def test_the_first_node_initialises_the_swarm_while_the_others_still_start() -> None:
     starts: list[Future[float]] = [Future() for _ in range(4)]
     done: list[str] = []
 
@@ -93,7 +93,7 @@ def test_a_boot_that_fails_waits_for_no_other_node(monkeypatch: pytest.MonkeyPat
     assert events == ["n2 is given up", "n2 is closed", "n1 is closed"]
 
 
-def test_ctrl_c_comes_when_the_network_is_there_to_be_removed(tmp_path: Path) -> None:
+def test_ctrl_c_is_deferred_until_the_network_can_be_removed(tmp_path: Path) -> None:
     made: list[str] = []
 
     def create(name: str, **_: object) -> None:

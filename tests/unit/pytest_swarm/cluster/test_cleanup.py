@@ -89,7 +89,7 @@ def refusal(status: int, explanation: str) -> APIError:
     return APIError("error", response=cast(Any, SimpleNamespace(status_code=status)), explanation=explanation)
 
 
-def test_what_others_have_removed_is_no_error() -> None:
+def test_a_resource_that_is_already_removed_is_no_error() -> None:
     gone = NotFound("404 Client Error")
     engine = Engine(container=gone, network=gone, volume=gone)
 
@@ -98,7 +98,7 @@ def test_what_others_have_removed_is_no_error() -> None:
     assert removed == ["container swarm-n1", "network swarm", "volume v"]
 
 
-def test_a_removal_by_others_is_waited_for() -> None:
+def test_a_concurrent_removal_is_awaited() -> None:
     engine = Engine(container=refusal(409, "removal of container c is already in progress"))
 
     cleanup.remove_owned(cast(docker.DockerClient, engine), DEAD)
@@ -118,7 +118,7 @@ def test_a_refusal_is_one_line(monkeypatch: pytest.MonkeyPatch, capsys: pytest.C
     assert engine.closed
 
 
-def test_the_storage_of_a_node_goes_once_its_container_is_gone(
+def test_the_storage_of_a_node_is_removed_once_its_container_is_gone(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """`docker rm -f` leaves it, and its label names no owner."""
@@ -208,7 +208,7 @@ def test_the_run_of_another_machine_is_listed_and_kept_unless_named(
     assert standing.exists()
 
 
-def test_a_run_whose_folder_is_held_stays_though_it_is_named(
+def test_a_run_whose_folder_is_locked_stays_though_it_is_named(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(entry_point, "connect_host", lambda: Engine(is_empty=True))
@@ -221,7 +221,7 @@ def test_a_run_whose_folder_is_held_stays_though_it_is_named(
     assert capsys.readouterr().err.startswith("run 0cafe000 is kept: a session uses it")
 
 
-def test_a_run_holds_its_folder_while_it_lasts() -> None:
+def test_a_run_locks_its_folder_while_it_lasts() -> None:
     engine = cast(docker.DockerClient, Engine(is_empty=True))
 
     with cleanup.owned_resources(engine, lambda _: None, keep=lambda: True) as (owner, folder):  # type: ignore[arg-type]
@@ -257,7 +257,7 @@ def test_a_folder_that_cannot_be_removed_is_reported(
     )
 
 
-def test_a_draft_goes_with_what_is_left_in_it() -> None:
+def test_a_staging_folder_is_removed_with_its_contents() -> None:
     with staging_folder(Owner.current(), cache_directory()) as draft:
         (draft / "packages").mkdir()
         (draft / "packages" / "half").touch()

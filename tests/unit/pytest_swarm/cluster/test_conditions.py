@@ -67,7 +67,7 @@ def test_a_service_converges_when_all_tasks_run_the_new_image() -> None:
     assert service_converged(service(), tasks, "web:2") == Done(None)
 
 
-def test_what_is_to_stop_on_a_node_that_is_down_is_not_waited_for() -> None:
+def test_a_stopping_task_on_a_node_that_is_down_is_not_awaited() -> None:
     tasks = [task("a"), task("b"), task("old", "running", "shutdown", node_id="dead")]
     nodes = [{**node("n1"), "ID": "a"}, {**node("n2", "down"), "ID": "dead"}]
 
@@ -134,7 +134,7 @@ def one_shot(condition: str = "on-failure", replicas: int = 1) -> dict[str, Any]
     return made
 
 
-def test_a_task_that_may_end_and_ended_well_is_no_reason_to_wait() -> None:
+def test_a_completed_one_shot_task_is_not_awaited() -> None:
     done = task("a", "complete", "shutdown")
 
     assert service_converged(one_shot(), [done]) == Done(None)
@@ -152,9 +152,7 @@ def test_a_task_that_may_end_and_ended_well_is_no_reason_to_wait() -> None:
         pytest.param(one_shot(replicas=2), [task("a", "complete", "shutdown")], id="one of two ended"),
     ],
 )
-def test_what_is_to_run_or_has_not_ended_well_is_waited_for(
-    service: dict[str, Any], tasks: list[dict[str, Any]]
-) -> None:
+def test_a_long_running_or_failed_task_is_awaited(service: dict[str, Any], tasks: list[dict[str, Any]]) -> None:
     assert isinstance(service_converged(service, tasks), NotYet)
 
 
@@ -178,7 +176,7 @@ def test_docker_pauses_the_update_of_a_task_that_ends_soon() -> None:
         service_converged(made, [task("a", "failed", "shutdown")])
 
 
-def test_nothing_is_waited_for_where_nothing_is_to_run() -> None:
+def test_a_service_without_desired_tasks_is_not_awaited() -> None:
     assert service_converged(service(0), []) == Done(None)
     assert service_converged(one_shot(replicas=0), [task("a", "complete", "shutdown")]) == Done(None)
     job = service()
@@ -211,7 +209,7 @@ def test_a_job_has_converged_when_its_newest_run_has_completed(mode: dict[str, A
 
 
 @pytest.mark.parametrize("state", ["completed", "paused", "rollback_completed", "rollback_paused"])
-def test_how_an_earlier_update_ended_may_be_no_concern(state: str) -> None:
+def test_the_outcome_of_an_earlier_update_can_be_ignored(state: str) -> None:
     assert service_converged(service(1, state=state), [task("a")], ends=AT_REST) == Done(None)
 
 

@@ -141,13 +141,13 @@ def version_response(endpoint: Endpoint) -> dict[str, Any]:
         client.close()
 
 
-def test_tls_is_described_by_the_environment_as_for_docker(secure_url: str, certificates: Path) -> None:
+def test_tls_is_configured_by_the_environment_as_for_docker(secure_url: str, certificates: Path) -> None:
     environment = {"DOCKER_TLS_VERIFY": "1", "DOCKER_CERT_PATH": str(certificates)}
 
     assert version_response(endpoint_of_host(secure_url, environment))["Path"] == "/v1.45/version"
 
 
-def test_tls_is_described_by_a_context(secure_url: str, certificates: Path, tmp_path: Path) -> None:
+def test_tls_is_configured_by_a_context(secure_url: str, certificates: Path, tmp_path: Path) -> None:
     endpoint = endpoint_of_context("staging", context_with(tmp_path, secure_url, certificates))
 
     assert version_response(endpoint)["Path"] == "/v1.45/version"
@@ -165,7 +165,7 @@ def test_a_context_may_skip_the_verification(secure_url: str, certificates: Path
     assert version_response(endpoint)["Path"] == "/v1.45/version"
 
 
-def test_a_server_that_wants_tls_is_named_as_such(secure_url: str) -> None:
+def test_a_server_that_requires_tls_is_named_as_such(secure_url: str) -> None:
     with pytest.raises(NoSwarm, match="DOCKER_TLS_VERIFY=1") as refused:
         open_client(endpoint_of_host(secure_url, {}))
 
@@ -230,7 +230,7 @@ def test_a_host_keeps_its_capital_letters(url: str, host: str) -> None:
     assert ssh_command(url)[-2] == host
 
 
-def test_a_socket_of_the_other_machine_can_be_named() -> None:
+def test_a_remote_socket_can_be_named() -> None:
     assert ssh_command("ssh://staging/run/my docker.sock")[-2:] == [
         "staging",
         "docker --host=unix://'/run/my docker.sock' system dial-stdio",

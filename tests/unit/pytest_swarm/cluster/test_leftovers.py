@@ -16,7 +16,7 @@ from pytest_swarm.cluster.leftovers import STACK_LABELS, record_paths, record_st
 from pytest_swarm.host.engine_client import SERVICE_LABEL as SERVICE_ID_LABEL
 
 
-def test_all_that_a_stack_makes_is_marked() -> None:
+def test_all_resources_of_a_stack_are_labelled() -> None:
     written = {
         "services": {"web": {"image": "w:1", "deploy": {"labels": {"a": "b"}}}, "db": {"image": "d:1"}},
         "networks": {"front": {"labels": {"a": "b"}}, "traefik": {"external": True}},

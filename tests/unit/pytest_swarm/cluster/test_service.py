@@ -90,7 +90,7 @@ def service_of(manager: Manager, forgotten: list[Service] | None = None) -> Serv
 
 
 @pytest.mark.parametrize("error", [NO_LEADER, LATE, STALE, ConnectionRefusedError("the manager was killed")])
-def test_a_change_is_tried_again_while_it_may_pass(error: Exception) -> None:
+def test_a_change_is_retried_after_a_transient_error(error: Exception) -> None:
     manager = Manager(error, error)
 
     service_of(manager).scale(0)
@@ -98,7 +98,7 @@ def test_a_change_is_tried_again_while_it_may_pass(error: Exception) -> None:
     assert manager.changes == 1
 
 
-def test_a_change_that_is_refused_is_not_tried_again() -> None:
+def test_a_rejected_change_is_not_retried() -> None:
     manager = Manager(REFUSED)
 
     with pytest.raises(APIError, match="invalid mount config"):
@@ -137,7 +137,7 @@ def test_only_the_changes_of_a_check_are_reverted() -> None:
     assert reverted(changed, before, changed) == reverted(before, before, changed) == before
 
 
-def test_a_service_that_others_have_updated_stays_theirs() -> None:
+def test_a_service_that_others_have_updated_is_not_reverted() -> None:
     before = spec_of("web:1")
     manager = Manager()
     manager.image = "web:3"
@@ -197,7 +197,7 @@ def test_an_update_can_be_held_while_half_of_the_tasks_are_new() -> None:
     assert operation.seconds >= 0.3
 
 
-def test_a_single_task_has_no_half() -> None:
+def test_a_single_task_cannot_be_held_halfway() -> None:
     with pytest.raises(ValueError, match=r"^hold needs two tasks or more, and web has 0: add replicas$"):
         service_of(Manager()).update("web:2", hold=1)
 
@@ -210,7 +210,7 @@ def test_two_versions_must_respond_only_if_the_image_changed() -> None:
     assert not service.scale(0).images
 
 
-def test_an_update_that_fails_is_an_operation_all_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failed_update_is_still_recorded_as_an_operation(monkeypatch: pytest.MonkeyPatch) -> None:
     service = service_of(Manager())
 
     def fail(*_: object, **__: object) -> None:

@@ -12,7 +12,7 @@ from pytest_swarm.cluster.service_spec import (
 )
 
 
-def test_a_specification_is_what_the_api_wants() -> None:
+def test_a_specification_has_the_format_of_the_api() -> None:
     deployment = Deployment(
         image="web:1",
         name="web",
@@ -46,7 +46,7 @@ def test_a_specification_is_what_the_api_wants() -> None:
     assert spec["Labels"] == {"swarm.drain": "off"}
 
 
-def test_a_service_can_do_without_a_virtual_address() -> None:
+def test_a_service_can_have_no_virtual_ip() -> None:
     spec = service_spec(Deployment(image="web:1", name="web", endpoint_mode="dnsrr"))
 
     assert spec["EndpointSpec"] == {"Mode": "dnsrr", "Ports": []}

@@ -43,7 +43,7 @@ def check(engine: Engine, *more: Path) -> None:
     require_shared_files(cast(docker.DockerClient, engine), more)
 
 
-def test_an_engine_that_sees_all_folders_will_do(tmp_path: Path) -> None:
+def test_an_engine_that_sees_all_folders_is_accepted(tmp_path: Path) -> None:
     check(Engine(tmp_path), tmp_path / "report")
 
     assert [path for path in tmp_path.rglob("*") if "swarm-" in path.name and path.is_dir()] == [

@@ -41,17 +41,17 @@ CRASHES = [task(1), task(8), task(15), AGAIN]
 
 
 @pytest.mark.parametrize("error", [NEVER_STARTS, "No such image: web:2", "invalid mount config for type bind"])
-def test_what_no_repetition_starts_is_given_up_after_the_second_attempt(error: str) -> None:
+def test_an_unrecoverable_start_error_is_permanent_after_the_second_attempt(error: str) -> None:
     attempts = [task(1, "rejected", error), task(2, "rejected", error), AGAIN]
     assert permanent_failure(service(), attempts) == f"its tasks cannot start: {error}"
     assert permanent_failure(service(), attempts[1:]) == ""
 
 
-def test_a_task_that_fails_again_and_again_is_given_up() -> None:
+def test_a_crash_loop_is_a_permanent_failure() -> None:
     assert permanent_failure(service(), CRASHES) == f"slot 1 on n1 ended 3 times in the same way: {EXIT_1}"
 
 
-def test_tasks_that_were_killed_one_after_another_are_no_reason_to_give_up() -> None:
+def test_tasks_that_were_killed_one_after_another_are_no_permanent_failure() -> None:
     killed = [each["ID"] for each in CRASHES[:3]]
     assert permanent_failure(service(), CRASHES, earlier=killed) == ""
     assert permanent_failure(service(), [*CRASHES, task(31), task(32), task(33)], earlier=killed) != ""
@@ -68,11 +68,11 @@ def test_tasks_that_were_killed_one_after_another_are_no_reason_to_give_up() -> 
         pytest.param(service(2), [*CRASHES, task(20, "running", slot=2)], id="it runs elsewhere"),
     ],
 )
-def test_a_task_that_may_still_come_to_run_is_waited_for(service: dict[str, Any], tasks: list[dict[str, Any]]) -> None:
+def test_a_task_that_may_still_start_is_awaited(service: dict[str, Any], tasks: list[dict[str, Any]]) -> None:
     assert permanent_failure(service, tasks) == ""
 
 
-def test_a_task_may_fail_for_want_of_a_service_that_has_just_begun() -> None:
+def test_a_task_may_fail_while_another_service_has_just_started() -> None:
     """Most applications end when there is no database yet."""
     late = [task(70), task(77), task(84), AGAIN]
     fails_too = [task(80, of="worker"), task(83, "running", of="worker")]
@@ -84,7 +84,7 @@ def test_a_task_may_fail_for_want_of_a_service_that_has_just_begun() -> None:
     assert permanent_failure(service(), late, all_tasks=lambda: [task(3, "preparing", of="db")]) == ""
 
 
-def test_a_task_that_ends_well_and_is_always_started_again_was_to_run_once() -> None:
+def test_a_task_that_keeps_completing_and_restarting_is_reported_as_a_one_shot() -> None:
     ends = [task(number, "complete") for number in (1, 8, 15)]
     message = permanent_failure(service(Condition="any"), ends, all_tasks=lambda: [task(14, "running", of="db")])
     assert message.startswith(
@@ -94,13 +94,13 @@ def test_a_task_that_ends_well_and_is_always_started_again_was_to_run_once() -> 
 
 
 @pytest.mark.parametrize("policy", [{"Condition": "none"}, {"Condition": "on-failure", "MaxAttempts": 1}])
-def test_a_task_that_failed_and_gets_no_other_attempt_is_given_up_at_once(policy: dict[str, Any]) -> None:
+def test_a_failed_task_that_is_not_restarted_is_a_permanent_failure_at_once(policy: dict[str, Any]) -> None:
     assert permanent_failure(service(**policy), [task(1)]) == f"slot 1 on n1 is not started again: {EXIT_1}"
     assert permanent_failure(service(**policy), [task(1), AGAIN]) == ""
     assert permanent_failure(service(1, **policy), [task(1, slot=2), task(9, "running")]) == "", "it was scaled down"
     assert permanent_failure(service(2, **policy), [task(1, slot=2), task(9, "complete")]) != ""
 
 
-def test_while_an_update_goes_on_the_managers_decide_what_follows_from_a_failure() -> None:
+def test_during_an_update_the_managers_handle_task_failures() -> None:
     updating = {**service(Condition="none"), "UpdateStatus": {"State": "updating"}}
     assert permanent_failure(updating, [task(1)]) == ""

@@ -100,7 +100,7 @@ def test_existing_containers_come_from_the_listing(engine: Engine) -> None:
     }
 
 
-def test_one_that_is_removed_meanwhile_is_remembered_with_its_end(engine: Engine) -> None:
+def test_a_container_that_is_removed_meanwhile_is_recorded_with_its_end(engine: Engine) -> None:
     engine.present = {"old": shown("old", "10.0.1.5")}
     lives = started(engine)
     engine.present.clear()
@@ -108,7 +108,7 @@ def test_one_that_is_removed_meanwhile_is_remembered_with_its_end(engine: Engine
     assert lives.finish() == (Life("10.0.1.5", "web.1.old", parse_timestamp(BORN), 1000.25),)
 
 
-def test_one_that_only_lived_meanwhile_is_remembered(engine: Engine) -> None:
+def test_a_short_lived_container_is_recorded(engine: Engine) -> None:
     lives = started(engine)
     engine.present = {"brief": shown("brief", "10.0.1.7")}
     engine.emit("start", "brief")
@@ -132,7 +132,7 @@ def test_an_error_misses_no_event(engine: Engine) -> None:
     assert engine.queries == sorted(engine.queries)
 
 
-def test_the_end_of_a_watch_does_not_pass_over_an_error(engine: Engine) -> None:
+def test_finishing_a_watch_raises_an_engine_error(engine: Engine) -> None:
     lives = started(engine)
     lives.stop()
     engine.refusals = [OSError("broken")]
@@ -157,7 +157,7 @@ def test_a_node_that_is_down_is_not_polled(engine: Engine) -> None:
     assert engine.queries == []
 
 
-def test_a_container_that_never_started_has_no_life(engine: Engine) -> None:
+def test_a_container_that_never_started_has_no_lifetime(engine: Engine) -> None:
     engine.present = {"new": shown("new", "10.0.1.6")}
     engine.present["new"]["State"]["StartedAt"] = "0001-01-01T00:00:00Z"
     assert started(engine).finish() == ()

@@ -16,7 +16,7 @@ def sample(at: float, *addresses: str, code: int = 0, ttl: int = 1, watcher: str
     return Sample(watcher, at, at + 0.01, code, ttl, addresses)
 
 
-def test_right_responses_have_no_faults() -> None:
+def test_correct_responses_have_no_faults() -> None:
     ledger = check_responses([sample(80, OLD), sample(95, OLD, NEW), sample(98.9, NEW), sample(200, NEW)], LIVES)
     assert (ledger.samples, ledger.changes, ledger.faults) == (4, 2, ())
     assert (ledger.stale_seconds, ledger.wrong_answers) == (0.0, 0)
@@ -34,7 +34,7 @@ def test_overlapping_stale_responses_count_once_per_watcher() -> None:
     assert check_responses(samples, LIVES).stale_seconds == pytest.approx(1.51 + 1.01)
 
 
-def test_a_watchers_own_figures_are_beside_those_of_all() -> None:
+def test_metrics_are_reported_per_watcher_and_in_total() -> None:
     ledger = check_responses([sample(99.5, OLD), sample(80, OLD, watcher="n2")], LIVES)
     assert {name: own.stale_answers for name, own in ledger.by_watcher.items()} == {"n1": 1, "n2": 0}
     assert ledger.explain().splitlines()[1:3] == [
@@ -42,7 +42,7 @@ def test_a_watchers_own_figures_are_beside_those_of_all() -> None:
     ]
 
 
-def test_a_warning_is_from_the_last_response_that_named_a_container_to_its_end() -> None:
+def test_the_warning_time_lasts_from_the_last_response_with_a_container_to_its_exit() -> None:
     samples = [sample(80, OLD), sample(95, OLD), sample(99, NEW), sample(90, OLD, watcher="n2")]
     assert check_responses(samples, LIVES).shortest_warning == pytest.approx(4.99)
     late = check_responses([*samples, sample(100.2, OLD)], LIVES)
@@ -105,7 +105,7 @@ def test_a_response_without_a_task_that_was_named_before_and_after_is_incomplete
     assert ledger.incomplete_answers == 1
 
 
-def test_the_last_response_of_each_watcher_names_all_that_serves() -> None:
+def test_the_last_response_of_each_watcher_names_all_serving_tasks() -> None:
     serving = (Serving(NEW, "web.1.new", 90.0), Serving("10.0.1.7", "web.2.late", 199.5))
     samples = [sample(200, NEW), sample(200, OLD, watcher="n2")]
     ledger = check_responses(samples, (*LIVES, Life(OLD, "web.3.x", 101.0)), serving)
@@ -114,7 +114,7 @@ def test_the_last_response_of_each_watcher_names_all_that_serves() -> None:
     ]
 
 
-def test_what_the_probe_prints_is_read() -> None:
+def test_the_output_of_the_probe_is_parsed() -> None:
     text = "1.5 1.6 0 1 10.0.1.5,10.0.1.6\n2.5 2.6 3 0 \n3.5 3."
     assert read_samples("n1", text) == (Sample("n1", 1.5, 1.6, 0, 1, (OLD, NEW)), Sample("n1", 2.5, 2.6, 3, 0, ()))
 

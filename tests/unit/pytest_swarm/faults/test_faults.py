@@ -132,7 +132,7 @@ def test_a_fault_lasts_as_long_as_its_block(cluster: FakeCluster) -> None:
     assert cluster.waits == 1
 
 
-def test_a_block_that_fails_heals_all_the_same(cluster: FakeCluster, faults: Faults) -> None:
+def test_a_block_that_fails_still_heals(cluster: FakeCluster, faults: Faults) -> None:
     with pytest.raises(AssertionError), cluster.isolate("n1"):
         raise AssertionError
 
@@ -153,7 +153,7 @@ def test_the_cluster_is_waited_for_once_all_is_healed(cluster: FakeCluster, faul
     assert cluster.actions.count("n2 started") == 1
 
 
-def test_healing_goes_on_past_what_cannot_be_healed(cluster: FakeCluster, faults: Faults) -> None:
+def test_healing_continues_after_a_fault_that_cannot_be_healed(cluster: FakeCluster, faults: Faults) -> None:
     broken = cluster.nodes[3].container
     broken.refuses = "started"
     cluster.kill("n4")
@@ -202,7 +202,7 @@ def test_a_node_that_cannot_be_paused_is_not_down(
     assert not cluster.nodes[1].is_down
 
 
-def test_a_fault_that_could_not_begin_is_none(cluster: FakeCluster, faults: Faults) -> None:
+def test_a_fault_that_could_not_be_injected_is_not_active(cluster: FakeCluster, faults: Faults) -> None:
     cluster.nodes[0].container.refuses = "cut"
 
     with pytest.raises(RuntimeError, match="n1 cannot be cut"):
@@ -233,7 +233,7 @@ def test_a_node_gets_the_rules_it_missed_while_it_was_down(cluster: FakeCluster)
     assert cluster.actions[-2:] == ["n2 started", "n2 cut"]
 
 
-def test_two_cuts_of_a_node_end_each_by_itself(cluster: FakeCluster) -> None:
+def test_two_partitions_of_a_node_are_healed_independently(cluster: FakeCluster) -> None:
     first = cluster.partition("n1", "n2")
     cluster.partition("n1", "n3")
     cluster.actions.clear()
@@ -243,7 +243,7 @@ def test_two_cuts_of_a_node_end_each_by_itself(cluster: FakeCluster) -> None:
     assert sorted(cluster.actions) == ["n1 cut", "n2 rejoined"]
 
 
-def test_a_restart_ends_the_kill_there_was(cluster: FakeCluster) -> None:
+def test_a_restart_ends_an_active_kill(cluster: FakeCluster) -> None:
     killed = cluster.kill("n1")
     assert cluster.restart("n1") is killed
 
@@ -254,7 +254,7 @@ def test_a_restart_ends_the_kill_there_was(cluster: FakeCluster) -> None:
     ]  # fmt: skip
 
 
-def test_the_leader_is_the_one_that_leads_now(cluster: FakeCluster) -> None:
+def test_the_leader_is_the_current_one(cluster: FakeCluster) -> None:
     with cluster.kill_leader() as fault:
         assert fault.node is cluster.leader
 
@@ -268,7 +268,7 @@ def test_managers_with_a_majority_are_preferred(cluster: FakeCluster, faults: Fa
     assert [node.name for node in faults.usable_managers()] == ["n1", "n3"]
 
 
-def test_a_killed_process_is_back_when_it_is_another_one(cluster: FakeCluster) -> None:
+def test_a_killed_process_has_recovered_when_a_new_one_runs(cluster: FakeCluster) -> None:
     container: Any = cluster.nodes[0].container
     with cluster.kill_engine("n1") as fault:
         assert cluster.actions == ["n1 process got -KILL"]
@@ -337,7 +337,9 @@ def test_a_limit_that_passes_while_the_node_is_down_holds_once_it_is_back(
     assert cluster.actions[-1] == "n1 /state/filler removed"
 
 
-def test_a_cut_is_there_before_a_node_that_starts_speaks(cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_partition_applies_before_a_restarted_node_responds(
+    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.setattr(faults_module, "prepare_node", lambda node, _: cluster.actions.append(f"{node.name} responds"))
     killed = cluster.kill("n2")
     cluster.isolate("n2")
@@ -348,7 +350,7 @@ def test_a_cut_is_there_before_a_node_that_starts_speaks(cluster: FakeCluster, m
     assert cluster.actions == ["n2 started", "n2 cut", "n2 responds"]
 
 
-def test_what_docker_has_not_got_is_refused(cluster: FakeCluster) -> None:
+def test_faults_that_docker_does_not_support_are_refused(cluster: FakeCluster) -> None:
     cluster.engine.name = "docker"
 
     with pytest.raises(ValueError, match="use kill_engine"):
@@ -368,7 +370,7 @@ def test_what_docker_has_not_got_is_refused(cluster: FakeCluster) -> None:
         (lambda cluster: cluster.drop(0.00004, "n1"), "at least 0.0001 and at most 100"),
     ],
 )
-def test_what_makes_no_sense_is_refused(
+def test_invalid_faults_are_refused(
     cluster: FakeCluster, faults: Faults, inflict: Callable[[FakeCluster], object], reason: str
 ) -> None:
     cluster.kill("n2")

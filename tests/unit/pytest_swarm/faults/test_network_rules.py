@@ -15,26 +15,26 @@ def _rules(node: str, *cuts: Cut) -> list[str]:
     return [line for line in rule_set(node, cuts, ADDRESSES).splitlines() if line.startswith("ip ")]
 
 
-def test_a_partition_is_dropped_where_it_arrives() -> None:
+def test_a_partition_drops_packets_at_the_receiver() -> None:
     cuts = partition_cuts(["n1"], ["n2", "n3"], one_way=False)
 
     assert _rules("n1", *cuts) == ["ip saddr 10.0.0.3 drop", "ip saddr 10.0.0.4 drop"]
     assert _rules("n2", *cuts) == _rules("n3", *cuts) == ["ip saddr 10.0.0.2 drop"]
 
 
-def test_a_one_way_partition_lets_the_other_way_pass() -> None:
+def test_a_one_way_partition_lets_the_other_direction_pass() -> None:
     (cut,) = partition_cuts(["n1"], ["n2"], one_way=True)
 
     assert _rules("n2", cut) == ["ip saddr 10.0.0.2 drop"]
     assert rule_set("n1", [cut], ADDRESSES) == NO_TABLE
 
 
-def test_whom_no_cut_concerns_has_no_table() -> None:
+def test_an_unaffected_node_has_no_table() -> None:
     assert rule_set("n4", partition_cuts(["n1"], ["n2"], one_way=False), ADDRESSES) == NO_TABLE
     assert rule_set("n1", [], ADDRESSES) == NO_TABLE
 
 
-def test_packets_are_dropped_by_chance() -> None:
+def test_packets_are_dropped_at_random() -> None:
     cuts = drop_cuts(12.5, ["n1"], ["n2"])
 
     assert _rules("n1", *cuts) == ["ip saddr 10.0.0.3 numgen random mod 1000000 < 125000 drop"]
@@ -42,7 +42,7 @@ def test_packets_are_dropped_by_chance() -> None:
 
 
 @pytest.mark.parametrize(("a", "b", "reason"), [([], ["n1"], "needs a node"), (["n1"], ["n2", "n1"], "n1 cannot be")])
-def test_sides_that_make_no_sense_are_refused(a: list[str], b: list[str], reason: str) -> None:
+def test_invalid_sides_are_refused(a: list[str], b: list[str], reason: str) -> None:
     with pytest.raises(ValueError, match=reason):
         partition_cuts(a, b, one_way=False)
 
@@ -65,11 +65,11 @@ def test_a_bridge_reaches_both_sides_and_is_preferred() -> None:
     assert usable_managers(MANAGERS, [], cuts) == ["n2", "n1", "n3"]
 
 
-def test_what_is_down_is_not_used() -> None:
+def test_a_manager_that_is_down_is_not_used() -> None:
     assert usable_managers(MANAGERS, ["n1"], []) == ["n2", "n3"]
 
 
-def test_a_lossy_line_still_is_one() -> None:
+def test_a_lossy_link_counts_as_connected() -> None:
     assert usable_managers(MANAGERS, [], drop_cuts(30.0, ["n1"], ["n2", "n3"])) == MANAGERS
 
 

@@ -63,7 +63,7 @@ def test_the_order_is_that_of_the_docker_command(
     assert engine_environment()["DOCKER_HOST"] == address.url
 
 
-def test_rootless_docker_is_found_where_it_is_alone(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_rootless_docker_is_found_if_there_is_no_other_engine(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     use(home, "")
     monkeypatch.setattr(module, "_SOCKET", home / "none.sock")
     assert engine_address().url == f"unix://{home}/none.sock"
@@ -82,7 +82,7 @@ def test_rootless_docker_is_found_where_it_is_alone(home: Path, monkeypatch: pyt
         ("6.12.54-linuxkit", "6.12.30", False),
     ],
 )
-def test_the_engine_of_a_virtual_machine_is_of_another_machine(
+def test_the_engine_of_a_virtual_machine_counts_as_remote(
     home: Path, monkeypatch: pytest.MonkeyPatch, kernel: str, release: str, is_here: bool
 ) -> None:
     """As those of Docker Desktop and Colima are."""
@@ -121,9 +121,7 @@ def test_a_context_that_is_gone_is_named(home: Path) -> None:
     assert refusal() == ("docker has no context 'rootless': it has colima, staging; choose one with docker context use")
 
 
-def test_a_context_of_another_machine_is_no_reason_to_do_without_an_engine_here(
-    home: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_remote_context_falls_back_to_the_local_engine(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     use(home, "staging")
     monkeypatch.setattr(module, "_SOCKET", home / "none.sock")
 

@@ -62,7 +62,7 @@ def refusal() -> str:
     return message
 
 
-def test_an_engine_of_the_oldest_version_will_do(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_engine_of_the_oldest_version_is_accepted(monkeypatch: pytest.MonkeyPatch) -> None:
     engine = install(Engine(), monkeypatch)
 
     assert connect_host() is engine
@@ -108,7 +108,7 @@ def test_the_user_may_not_use_the_engine(monkeypatch: pytest.MonkeyPatch) -> Non
     )
 
 
-def test_what_listens_speaks_something_else(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_listener_speaks_another_protocol(monkeypatch: pytest.MonkeyPatch) -> None:
     def garble(**options: object) -> None:
         raise docker.errors.DockerException("Error while fetching\nserver API version: BadStatusLine('hello')")
 
@@ -118,7 +118,7 @@ def test_what_listens_speaks_something_else(monkeypatch: pytest.MonkeyPatch) -> 
     assert "check DOCKER_HOST and that the engine is running: Error while fetching server API version:" in refusal()
 
 
-def test_the_address_makes_no_sense(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_address_is_invalid(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKER_HOST", "nonsense")
 
     assert refusal().startswith("DOCKER_HOST is 'nonsense': ")
@@ -143,7 +143,7 @@ def test_no_cluster_boots_by_ssh(monkeypatch: pytest.MonkeyPatch) -> None:
         ({"Os": "windows"}, "Docker runs Windows containers here: switch it to Linux containers"),
     ],
 )
-def test_the_engine_is_of_no_use(monkeypatch: pytest.MonkeyPatch, version: dict[str, str], message: str) -> None:
+def test_the_engine_is_unsupported(monkeypatch: pytest.MonkeyPatch, version: dict[str, str], message: str) -> None:
     engine = install(Engine(**version), monkeypatch)
 
     assert refusal() == message

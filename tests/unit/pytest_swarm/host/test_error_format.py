@@ -48,14 +48,14 @@ CLOSED = 'Get "https://registry-1.docker.io/v2/": dial tcp: lookup registry-1.do
         (PermissionError(errno.EACCES, "Permission denied", "/x"), "/x: Permission denied"),
     ],
 )
-def test_what_can_be_expected(error: Exception, expected: str) -> None:
+def test_an_expected_error_is_one_line(error: Exception, expected: str) -> None:
     message = format_error(error)
 
     # A blank at the end: the advice goes on.
     assert message.startswith(expected) if expected.endswith(" ") else message == expected
 
 
-def test_a_fault_of_this_package_keeps_its_traceback() -> None:
+def test_a_bug_in_this_package_keeps_its_traceback() -> None:
     assert not format_error(KeyError("Spec"))
     assert not format_error(ExceptionGroup("two", [OSError(errno.ENOSPC, "No space left on device"), KeyError("Spec")]))
 
@@ -76,7 +76,7 @@ def test_a_long_message_keeps_its_end() -> None:
     assert message.endswith(f"{FULL}; {SPACE}")
 
 
-def test_an_engine_that_breaks_off(tmp_path: Path) -> None:
+def test_an_engine_that_drops_the_connection(tmp_path: Path) -> None:
     with engine_at(tmp_path / "docker.sock") as engine:
         engine.responses["GET /info"] = None
         client = docker.DockerClient(base_url=engine.url)

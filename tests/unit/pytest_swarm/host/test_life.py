@@ -45,7 +45,7 @@ HERE = ProcessView("boot", "4026531836")
         pytest.param(OLD, dataclasses.replace(HERE, all_started=frozenset({1})), OwnerState.DEAD, id="old label, gone"),
     ],
 )
-def test_only_what_is_proved_is_dead(owner: Owner, view: ProcessView, expected: OwnerState) -> None:
+def test_an_owner_is_dead_only_if_that_is_proved(owner: Owner, view: ProcessView, expected: OwnerState) -> None:
     assert infer_state(owner, view) is expected
 
 

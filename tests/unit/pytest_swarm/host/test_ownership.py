@@ -9,7 +9,7 @@ import pytest
 from pytest_swarm.host.ownership import Owner
 
 
-def test_an_owner_survives_its_label() -> None:
+def test_an_owner_round_trips_through_its_label() -> None:
     owner = Owner.current()
     assert Owner.parse(owner.label) == owner
     assert owner.process_id == os.getpid()

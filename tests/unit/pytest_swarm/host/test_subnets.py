@@ -9,14 +9,14 @@ import pytest
 from pytest_swarm.host.subnets import SUBNETS, dynamic_range, free_subnets, gateway_of, node_address, parse_routes
 
 
-def test_a_subnet_that_is_taken_is_passed_over() -> None:
+def test_a_subnet_that_is_taken_is_skipped() -> None:
     taken = [ipaddress.IPv4Network("198.18.4.0/22")]
     assert str(next(free_subnets(taken, 4))) == "198.18.8.0/24"
     assert str(next(free_subnets([], SUBNETS))) == "198.18.0.0/24"
     assert list(free_subnets([ipaddress.IPv4Network("198.18.0.0/15")], 0)) == []
 
 
-def test_a_node_has_an_address_that_nobody_else_is_given() -> None:
+def test_a_node_has_a_reserved_address() -> None:
     subnet = ipaddress.IPv4Network("198.18.8.0/24")
     fixed = [node_address(subnet, number) for number in (1, 2, 126)]
 

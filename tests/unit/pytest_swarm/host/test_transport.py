@@ -13,7 +13,7 @@ import requests
 from pytest_swarm.host.transport import ClosingAdapter
 
 
-def test_a_socket_that_nobody_listens_to_is_closed(tmp_path: Path) -> None:
+def test_a_socket_is_closed_after_a_refused_connection(tmp_path: Path) -> None:
     path = tmp_path / "dead.sock"
     with socket.socket(socket.AF_UNIX) as dead:
         dead.bind(str(path))

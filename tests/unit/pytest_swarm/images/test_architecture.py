@@ -34,7 +34,7 @@ REGISTERED = b"qemu-aarch64\nqemu-s390x\nregister\nstatus\n"
         ("amd64", "", None, False),
     ],
 )
-def test_an_image_for_another_processor(
+def test_an_image_for_another_architecture(
     monkeypatch: pytest.MonkeyPatch, own: str, wanted: str, emulators: bytes | None, is_refused: bool
 ) -> None:
     def output_of(*_: object, **__: object) -> bytes:
@@ -58,7 +58,7 @@ def test_an_image_for_another_processor(
 
 
 @pytest.mark.parametrize(("mode", "architecture"), [("w", "arm64"), ("w:gz", "")])
-def test_a_saved_image_says_its_processor(tmp_path: Path, mode: Any, architecture: str) -> None:
+def test_a_saved_image_names_its_architecture(tmp_path: Path, mode: Any, architecture: str) -> None:
     files = {
         "blobs/sha256/0123": {"architecture": "arm64", "os": "linux"},
         "manifest.json": [{"Config": "blobs/sha256/0123", "RepoTags": ["shop:1"], "Layers": []}],

@@ -102,7 +102,7 @@ def test_the_legacy_builder_gets_nothing_that_it_would_build_differently(
         "FROM a\nVOLUME /data\nUSER app\nFROM b\nRUN true\nUSER root\nWORKDIR /app",
     ],
 )
-def test_the_legacy_builder_gets_what_both_build_alike(engine: Any, tmp_path: Path, text: str) -> None:
+def test_the_legacy_builder_gets_what_both_builders_build_alike(engine: Any, tmp_path: Path, text: str) -> None:
     (tmp_path / "Dockerfile").write_text(text)
     messages: list[str] = []
 

@@ -38,7 +38,7 @@ def add_image(root: Path, name: str, diffs: list[str]) -> str:
     return f"sha256:{sha256(config)}"
 
 
-def test_an_engine_gets_the_images_asked_for_and_links_to_their_layers(tmp_path: Path) -> None:
+def test_an_engine_gets_the_requested_images_and_links_to_their_layers(tmp_path: Path) -> None:
     first, second = tmp_path / "first", tmp_path / "second"
     shop = add_image(first, "shop", ["sha256:a", "sha256:b"])
     other = add_image(first, "other", ["sha256:a", "sha256:c"])

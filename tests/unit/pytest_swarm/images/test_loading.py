@@ -42,7 +42,7 @@ def test_an_archive_of_two_images_is_refused(engine: Any, tmp_path: Path) -> Non
         load_archive(engine, "shop:1", Archive(tar(tmp_path / "two.tar"), is_saved=True))
 
 
-def test_what_the_engine_refuses_is_one_line(engine: Any, tmp_path: Path) -> None:
+def test_a_refusal_by_the_engine_is_one_line(engine: Any, tmp_path: Path) -> None:
     def refuse(*_: object, **__: object) -> None:
         raise APIError("400 Client Error", explanation="invalid tar\nheader")
 

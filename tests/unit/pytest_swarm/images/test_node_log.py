@@ -16,7 +16,7 @@ limit_engine_log
 """
 
 
-def test_the_end_of_an_engine_s_log_is_kept_and_the_log_begins_anew(tmp_path: Path) -> None:
+def test_an_engine_s_log_is_rotated_and_its_end_is_kept(tmp_path: Path) -> None:
     log = tmp_path / "dockerd.log"
     log.write_text("early\n" * 500 + "late\n")
     _, begin, rest = (DATA / "entrypoint.sh").read_text().partition("limit_engine_log() {")

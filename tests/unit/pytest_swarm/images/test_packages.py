@@ -43,7 +43,7 @@ def test_every_dependency_is_locked_to_versions_it_allows(group: str) -> None:
     assert wrong == [], "run `make lock`"
 
 
-def test_a_failing_download_says_in_one_line_what_pip_said(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failed_download_quotes_pip_in_one_line(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     completed = subprocess.CompletedProcess([], 1, b"", b"WARNING: first\nERROR: no matching distribution\n")
     monkeypatch.setattr(container_packages.subprocess, "run", lambda *args, **kwargs: completed)
 

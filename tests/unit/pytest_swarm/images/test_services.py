@@ -120,7 +120,7 @@ def test_the_archive_type_is_detected(engine: Any, tmp_path: Path, names: list[s
     assert archives(engine, tmp_path, path) == {"shop:1": Archive(path, is_saved)}
 
 
-def test_only_the_saved_images_used_last_are_kept(engine: Any, tmp_path: Path) -> None:
+def test_only_the_most_recently_used_saved_images_are_kept(engine: Any, tmp_path: Path) -> None:
     for number in range(SAVED_KEPT + 1):
         path = tmp_path / f"saved-images-{number}.tar"
         path.touch()
@@ -140,14 +140,14 @@ def test_only_the_saved_images_used_last_are_kept(engine: Any, tmp_path: Path) -
         (Path("/nowhere/shop.tar.gz"), "there is no /nowhere/shop.tar.gz: expected an archive or a folder"),
     ],
 )
-def test_a_source_that_is_not_there(engine: Any, tmp_path: Path, source: Source, words: str) -> None:
+def test_a_missing_source(engine: Any, tmp_path: Path, source: Source, words: str) -> None:
     with pytest.raises(BadImage, match=r"^swarm_images\['shop:1'\]: ") as caught:
         archives(engine, tmp_path, source)
     assert words in str(caught.value)
     assert "\n" not in str(caught.value)
 
 
-def test_a_file_that_is_no_archive(engine: Any, tmp_path: Path) -> None:
+def test_a_file_that_is_not_an_archive(engine: Any, tmp_path: Path) -> None:
     path = tmp_path / "shop.tar.gz"
     path.write_text("not a tar")
     with pytest.raises(BadImage, match=r"shop\.tar\.gz is not a docker export or docker save archive"):

@@ -91,7 +91,7 @@ def test_an_image_is_unpacked_once(machine: Machine) -> None:
     assert len(machine.archives) == 2
 
 
-def test_a_volume_that_somebody_has_removed_is_made_again(machine: Machine) -> None:
+def test_a_removed_volume_is_recreated(machine: Machine) -> None:
     machine.unpack("shop")
     machine.host.labels.clear()
 
@@ -118,7 +118,9 @@ def test_too_many_images_begin_a_new_volume(machine: Machine, monkeypatch: pytes
     assert "another" in machine.host.labels
 
 
-def test_what_cannot_be_unpacked_is_left_to_the_nodes(machine: Machine, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_image_that_cannot_be_unpacked_is_left_to_the_nodes(
+    machine: Machine, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def refuse(*_: object) -> None:
         raise APIError("no")
 

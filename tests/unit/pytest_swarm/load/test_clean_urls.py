@@ -46,7 +46,7 @@ def test_a_query_is_cut_to_its_end_where_that_is_known(url: str, expected: str) 
 
 
 @pytest.mark.parametrize("text", ["/", "/a?b ", "'", "?", "/a?b='", "a"])
-def test_a_long_text_takes_no_long_time(text: str) -> None:
+def test_a_long_text_is_cleaned_quickly(text: str) -> None:
     """An error may show a whole page. What takes the square of its length would take half a minute here."""
     began = time.process_time()
 

@@ -36,11 +36,11 @@ def test_the_line_of_the_user_s_own_file_is_named_once() -> None:
     assert user_errors(ON_START * 3, "/opt/user") == [error]
 
 
-def test_of_errors_that_led_to_each_other_the_last_counts() -> None:
+def test_the_last_of_chained_exceptions_counts() -> None:
     assert user_errors(CHAINED, "/opt/user") == ["visitors.py:5: RuntimeError: no shop"]
 
 
-def test_an_output_may_begin_within_errors_that_led_to_each_other() -> None:
+def test_an_output_may_begin_within_chained_exceptions() -> None:
     rest = CHAINED[CHAINED.index("During") :]
 
     assert user_errors(rest, "/opt/user") == ["visitors.py:5: RuntimeError: no shop"]

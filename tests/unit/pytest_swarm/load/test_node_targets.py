@@ -64,7 +64,7 @@ class Place:
     ("wanted", "hosts"),
     [("one-node", "1"), ("all-nodes", "123"), ("task-nodes", "2"), (("n3", "n1"), "31")],
 )
-def test_behind_a_mesh_nodes_are_asked_as_was_said(wanted: Wanted, hosts: str, tmp_path: Path) -> None:
+def test_behind_a_mesh_the_configured_nodes_are_the_targets(wanted: Wanted, hosts: str, tmp_path: Path) -> None:
     place = Place(task(2), mode="ingress")
     targets = place.targets(wanted)
     targets.start(tmp_path)
@@ -89,14 +89,14 @@ def test_on_host_ports_the_tasks_are_followed(tmp_path: Path) -> None:
     assert {rotation.next() for _ in range(4)} == {("10.0.0.1", 8080), ("10.0.0.3", 8080)}
 
 
-def test_with_no_task_left_the_last_ones_are_asked_on(tmp_path: Path) -> None:
+def test_with_no_task_left_the_last_targets_remain(tmp_path: Path) -> None:
     place = Place(task(2))
     place.targets("all-nodes").start(tmp_path)
     place.notify(task(2, "shutdown", "shutdown"))
     assert (tmp_path / FILE_NAME).read_text() == "10.0.0.2:8080"
 
 
-def test_of_nodes_that_were_named_no_others_are_asked(tmp_path: Path) -> None:
+def test_only_the_named_nodes_are_targets(tmp_path: Path) -> None:
     place = Place(task(1), task(2))
     place.targets(("n1", "n3")).start(tmp_path)
     assert (tmp_path / FILE_NAME).read_text() == "10.0.0.1:8080"

@@ -29,7 +29,7 @@ SERVICES: dict[str, Any] = {
 }
 
 
-def test_where_the_requests_go() -> None:
+def test_the_target_of_the_requests() -> None:
     def by_url(url: str, updated: str = "web") -> tuple[str, int | None]:
         return find_entrance(SERVICES, updated, "", parse_settings({"url": url}).destination)
 
@@ -51,7 +51,7 @@ def test_where_the_requests_go() -> None:
         ("web", ":53", r"--port is 53, but the published TCP ports are: edge:80, edge:443, admin:8080$"),
     ],
 )
-def test_an_entrance_that_is_none_is_refused(updated: str, through: str, complaint: str) -> None:
+def test_an_invalid_entrance_is_refused(updated: str, through: str, complaint: str) -> None:
     with pytest.raises(BadStack, match=complaint):
         find_entrance(SERVICES, updated, through)
 

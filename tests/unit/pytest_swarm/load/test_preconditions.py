@@ -28,12 +28,12 @@ def records(fates: str) -> list[ClientRecord]:
         ("." * 49 + "x" + "." * 150, 49.5),
     ],
 )
-def test_it_is_calm_when_a_pause_is_no_chance(fates: str, since: float | None) -> None:
+def test_a_url_is_stable_after_enough_successes_since_the_last_loss(fates: str, since: float | None) -> None:
     assert stable_since(records(fates)) == since
 
 
 @pytest.mark.parametrize(("since", "share"), [(0.0, "2 of 6"), (3.0, "1 of 3"), (5.0, "2 of 6"), (99.0, "2 of 6")])
-def test_trouble_is_told_of_a_time_that_had_some(since: float, share: str) -> None:
+def test_instability_is_reported_for_a_period_with_losses(since: float, share: str) -> None:
     assert str(describe_instability(records(".x..x."), since)).startswith(
         f"{share} requests were lost before the deploy"
     )
@@ -49,7 +49,7 @@ def test_trouble_is_told_of_a_time_that_had_some(since: float, share: str) -> No
         ("mailto:x", ""),
     ],
 )
-def test_only_a_page_of_the_same_place_is_asked_instead(leads_to: str, path: str) -> None:
+def test_only_a_redirect_within_the_origin_changes_the_path(leads_to: str, path: str) -> None:
     assert path_at(parse_settings({"url": "http://shop:8080/", "rate": 20.0}), leads_to) == path
 
 
@@ -58,7 +58,7 @@ def test_the_service_may_have_another_name_than_the_url() -> None:
     assert path_at(settings, "http://shop.example/login") == "/login"
 
 
-def test_a_proxy_that_others_would_use_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_ignored_proxy_variable_is_named(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("http_proxy", "http://proxy:3128")
     monkeypatch.setenv("no_proxy", "intern.example")
     monkeypatch.delenv("https_proxy", raising=False)
@@ -67,7 +67,7 @@ def test_a_proxy_that_others_would_use_is_named(monkeypatch: pytest.MonkeyPatch)
     assert unused_proxy("https", "shop.example") == ""
 
 
-def test_the_advised_rate_is_a_little_below_what_a_limit_let_through() -> None:
+def test_the_advised_rate_is_just_below_the_rate_limit() -> None:
     limited = [
         ClientRecord(str(n), "", n / 40, 0.0, request_class="answered" if n % 4 else "http-error", status=429)
         for n in range(401)

@@ -90,7 +90,7 @@ def test_records_can_count_from_when_they_were_sent(tmp_path: Path) -> None:
     assert reader.counts() == {"answered": 2}
 
 
-def test_a_followed_file_is_read_before_anybody_asks(tmp_path: Path) -> None:
+def test_a_followed_file_is_read_in_the_background(tmp_path: Path) -> None:
     reader = read(tmp_path, record(1))
     reader.follow(mock.Mock(wait=mock.Mock(side_effect=[False, True])))
     (tmp_path / "requests.jsonl").unlink()

@@ -96,7 +96,7 @@ def test_body_headers_and_good_statuses_are_the_user_s(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("keep_alive", [False, True], ids=["fresh", "keep-alive"])
-def test_a_certificate_of_the_test_s_own_is_accepted(tmp_path: Path, certificate: Path, keep_alive: bool) -> None:
+def test_a_self_signed_certificate_is_accepted(tmp_path: Path, certificate: Path, keep_alive: bool) -> None:
     with shop(certificate) as (port, handler):
         records = send(tmp_path, port, scheme="https", keep_alive=keep_alive)
 
@@ -160,7 +160,7 @@ def test_a_response_without_the_text_is_a_loss_of_its_own_kind(charset: str, wan
 
 
 @pytest.mark.parametrize(("until", "kind"), [("ok", "answered"), ("done\n", "truncated-body")])
-def test_a_stream_that_a_stopped_task_ends_in_good_order_is_lost(until: str, kind: str) -> None:
+def test_a_stream_that_a_stopped_task_ends_cleanly_is_lost(until: str, kind: str) -> None:
     with scripted_server(lambda _: "ok") as server:
         outcome = SingleShotClient("u", Settings(until=until)).send("r1", "127.0.0.1", server.port)
 

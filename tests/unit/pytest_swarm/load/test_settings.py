@@ -37,7 +37,7 @@ def command(**keywords: Any) -> list[str]:
     return locust_arguments(config(**keywords))
 
 
-def test_an_editor_knows_every_keyword() -> None:
+def test_the_type_hints_cover_every_keyword() -> None:
     settings = {field.name: get_type_hints(LoadSettings)[field.name] for field in dataclasses.fields(LoadSettings)}
 
     del settings["routes"], settings["masked"], settings["on_overload"]
@@ -206,7 +206,7 @@ def test_the_user_s_arguments_come_first() -> None:
 
 
 @pytest.mark.parametrize("name", ["a,b.py", "f.py ", "shoppers"])
-def test_a_name_that_locust_does_not_take_is_loaded_by_its_path(name: str) -> None:
+def test_a_file_name_that_locust_rejects_is_loaded_by_its_path(name: str) -> None:
     theirs = command(locustfile=name, duration=9)
 
     assert theirs[theirs.index("-f") + 1].startswith(f"{LOCUSTFILES}/by_path.py,")

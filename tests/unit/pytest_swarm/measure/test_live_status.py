@@ -16,7 +16,7 @@ def line(fate: str) -> str:
     return json.dumps(vars(record(1, fate))) + "\n"
 
 
-def test_it_counts_as_the_records_grow(tmp_path: Path) -> None:
+def test_the_counts_follow_the_records(tmp_path: Path) -> None:
     records = tmp_path / "requests.jsonl"
     transitions = [Transition(time.time() - 60, "a", 1, "n1", "running", "running")]
     live = LiveStatus(RecordReader(records), lambda: transitions, lambda text: None)

@@ -45,7 +45,7 @@ def test_a_run_that_breaks_its_budget_fails_with_its_losses(tmp_path: Path, monk
     assert any(line.startswith("load1-000001: connection refused after 1.000 s in phase steady") for line in lines[-2:])
 
 
-def test_a_run_beside_which_the_control_target_failed_is_invalid(stage: Stage) -> None:
+def test_a_run_whose_control_target_failed_is_invalid(stage: Stage) -> None:
     stage.end("answered", control="timed-out")
 
     reason = r"^invalid run: the control target on the same network failed 1 of 1 times"
@@ -68,7 +68,7 @@ def updated(stage: Stage, fates: Sequence[str], images: tuple[str, ...] = ()) ->
     return run
 
 
-def test_what_was_lost_before_the_update_is_not_put_down_to_it(stage: Stage) -> None:
+def test_losses_before_the_update_are_not_attributed_to_it(stage: Stage) -> None:
     stage.end("refused")
     run = updated(stage, ["refused", "refused", "answered"], ("shop:1", "shop:2"))
 
@@ -86,7 +86,7 @@ def test_an_update_that_lost_nothing_is_not_blamed(stage: Stage) -> None:
     assert run.verdict.endswith(" (1 of 3 lost)")
 
 
-def test_a_test_that_asserts_on_lost_is_told_that_nothing_was_replaced(stage: Stage) -> None:
+def test_a_test_that_asserts_on_lost_is_warned_that_nothing_was_replaced(stage: Stage) -> None:
     stage.end("answered")
     run = updated(stage, ["answered"] * 3)
 
@@ -116,7 +116,7 @@ def test_a_test_that_fails_by_itself_keeps_its_own_failure(stage: Stage) -> None
     assert not stage.run.has_ended
 
 
-def test_a_locust_file_that_is_not_there(tmp_path: Path) -> None:
+def test_a_missing_locust_file(tmp_path: Path) -> None:
     cluster: Any = MemorySwarm()
     load = Load(Series(cluster, lambda name: MeasureConfig("test", tmp_path)))
 
@@ -124,7 +124,7 @@ def test_a_locust_file_that_is_not_there(tmp_path: Path) -> None:
         load(cluster, locustfile=tmp_path / "gone.py", duration=3)
 
 
-def test_a_load_that_ends_too_early_to_see_what_a_proxy_does_later_says_so(
+def test_a_load_that_ends_too_early_to_detect_stale_upstreams_has_a_caveat(
     stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("pytest_swarm.observers.proxy_traffic._PAUSE_SECONDS", 0.0)

@@ -37,7 +37,7 @@ def test_the_copy_that_a_killed_run_left_is_replaced(stage: Stage) -> None:
         assert not leftover.exists()
 
 
-def test_what_the_container_gets_needs_nothing_else_of_the_plugin(stage: Stage) -> None:
+def test_the_container_s_code_needs_nothing_else_of_the_plugin(stage: Stage) -> None:
     stage.end("answered")
     files = stage.results / "cluster" / "load-files" / "load1"
     source = "import swarm_loadgen.record_files as it; print(it.ClientRecord('1', 'n1:80', 0.0, 0.0).request_class)"
@@ -83,7 +83,7 @@ def test_a_load_that_cannot_start_leaves_nothing_running(stage: Stage) -> None:
     ("fate", "status", "message"),
     [("http-error", 307, "/ returns 307; use path="), ("refused", None, "connection refused by n1:8080; use port=")],
 )
-def test_a_load_that_gets_no_answer_stops_before_the_change(
+def test_a_load_that_gets_no_response_stops_before_the_change(
     stage: Stage, monkeypatch: pytest.MonkeyPatch, fate: str, status: int | None, message: str
 ) -> None:
     monkeypatch.setattr(pytest_swarm.load.generator, "warm_up_timeout", lambda lines, has_locustfile: 0.2)
@@ -98,7 +98,7 @@ def test_a_load_that_gets_no_answer_stops_before_the_change(
 
 
 @pytest.mark.parametrize("status", ["running", "exited"])
-def test_a_locust_file_that_fails_is_told_by_its_own_line(
+def test_a_locust_file_that_fails_is_reported_with_its_own_line(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, status: str
 ) -> None:
     monkeypatch.setattr(pytest_swarm.load.generator, "_FILE_SECONDS", 0.2)
@@ -132,7 +132,7 @@ def test_the_load_is_stopped_even_when_the_logs_fail(stage: Stage) -> None:
     assert sorted(stage.actions[-2:]) == ENDED[1:]
 
 
-def test_nobody_waits_for_locust_s_own_reports(stage: Stage) -> None:
+def test_locust_s_own_reports_are_not_awaited(stage: Stage) -> None:
     stage.end("answered")
     stage.container.status = "running"
 

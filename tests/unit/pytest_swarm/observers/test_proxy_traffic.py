@@ -41,7 +41,7 @@ def test_an_address_that_a_new_task_has_is_not_stale() -> None:
     assert stale_addresses(tasks) == {"10.0.1.5"}
 
 
-def test_only_what_others_answer_counts() -> None:
+def test_only_connections_that_another_task_serves_count() -> None:
     """What the old task itself has answered says nothing of the time since."""
     table = "\n".join(
         [
@@ -84,7 +84,7 @@ def seen(moment: float, *connections: tuple[int, int], requests: int = 1000) -> 
         "one request is enough to show it",
     ],
 )
-def test_a_proxy_that_has_noticed_begins_no_connection_and_uses_none(last: Sample, expected: bool | None) -> None:
+def test_an_up_to_date_proxy_neither_opens_nor_uses_a_stale_connection(last: Sample, expected: bool | None) -> None:
     assert is_used_between(seen(10.0, (1, 431999), requests=0), last) is expected
 
 
@@ -130,7 +130,7 @@ def test_at_a_low_rate_a_moment_without_connections_proves_nothing(monkeypatch: 
 
 
 @pytest.mark.parametrize(("rate", "expected", "seconds"), [(20.0, False, 2.0), (1.0, False, 6.0), (0.1, None, 36.0)])
-def test_a_proxy_asks_no_ended_task_if_enough_requests_went_elsewhere(
+def test_a_proxy_has_no_stale_upstreams_if_enough_requests_went_elsewhere(
     monkeypatch: pytest.MonkeyPatch, rate: float, expected: bool | None, seconds: float
 ) -> None:
     load = Load(monkeypatch, rate, lambda now: "")
@@ -152,7 +152,7 @@ def test_a_proxy_that_fails_all_requests_may_return_to_its_stale_upstreams(
     assert (load.wait(), load.now) == (expected, seconds)
 
 
-def test_a_node_that_tells_nothing_is_no_sign_that_nobody_sends(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_node_without_data_is_no_proof_that_the_proxy_stopped_sending(monkeypatch: pytest.MonkeyPatch) -> None:
     def conntrack_output(now: float) -> str:
         raise RuntimeError("the node's shell is gone")
 
@@ -180,7 +180,7 @@ def test_a_load_that_ends_by_itself_shows_what_it_can(
     ("state", "seconds", "expected", "slept"),
     [("shutdown", math.inf, False, 36.0), ("shutdown", 9.0, None, 10.0), ("running", math.inf, False, 0.0)],
 )
-def test_where_no_node_can_be_asked_the_load_goes_on_until_losses_tell(
+def test_without_access_to_nodes_the_load_continues_until_losses_would_show(
     monkeypatch: pytest.MonkeyPatch, state: str, seconds: float, expected: bool | None, slept: float
 ) -> None:
     load = Load(monkeypatch, 20.0, lambda now: "", seconds)

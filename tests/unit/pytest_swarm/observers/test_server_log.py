@@ -131,7 +131,7 @@ def test_containers_are_followed_before_the_load_begins() -> None:
     assert followed == 1
 
 
-def test_a_log_that_nobody_wants_keeps_nobody_waiting() -> None:
+def test_an_abandoned_log_does_not_delay_the_exit() -> None:
     """As after Ctrl-C: neither is the log read once more, nor an engine waited for that does not answer."""
     container = Container("a")
     engine = Engine(container)
@@ -156,7 +156,7 @@ def test_a_log_that_nobody_wants_keeps_nobody_waiting() -> None:
         release.set()
 
 
-def test_a_node_that_is_down_is_not_asked() -> None:
+def test_a_node_that_is_down_is_not_polled() -> None:
     engine = Engine(Container("a"))
     engine.is_down = True
     collector = collector_of(engine)
@@ -206,7 +206,7 @@ def test_a_log_that_could_not_be_followed_at_once_is_followed_later() -> None:
     assert collector.problems == ()
 
 
-def test_a_stream_that_broke_is_taken_up_again() -> None:
+def test_a_broken_stream_is_resumed() -> None:
     container = Container("a")
     engine = Engine(container)
     collector = collector_of(engine)
@@ -239,7 +239,7 @@ def test_the_log_of_a_task_that_ended_is_read_as_a_whole() -> None:
     assert numbers(events) == [1]
 
 
-def test_lines_on_their_way_are_waited_for() -> None:
+def test_lines_in_transit_are_awaited() -> None:
     container = Container("a")
     container.log = line(1)
     collector = collector_of(Engine(container))
@@ -252,7 +252,7 @@ def test_lines_on_their_way_are_waited_for() -> None:
     assert numbers(events) == [1, 2]
 
 
-def test_what_could_not_be_read_is_told() -> None:
+def test_an_unreadable_log_is_reported() -> None:
     down = Engine()
     refusing = Engine(Container("b", state="exited"))
     down.is_down = True
@@ -267,7 +267,7 @@ def test_what_could_not_be_read_is_told() -> None:
     )
 
 
-def test_a_container_that_was_gone_before_its_log_was_read_is_told() -> None:
+def test_a_container_that_was_gone_before_its_log_was_read_is_reported() -> None:
     engine = Engine(Container("a", state="exited"))
     engine.refusals = [NotFound("no such container")] * 1000
     collector = collector_of(engine)
@@ -304,5 +304,5 @@ def test_a_log_line_becomes_an_event() -> None:
 @pytest.mark.parametrize(
     "line", ["", "listening", "7", '{"event": "started"}', '{"event": "received", "id": "", "time": 1}']
 )
-def test_other_log_lines_are_passed_over(line: str) -> None:
+def test_other_log_lines_are_skipped(line: str) -> None:
     assert parse_line(line, "web.1.abc", "n3") is None

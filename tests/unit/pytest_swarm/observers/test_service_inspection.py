@@ -72,7 +72,7 @@ def swarm_of(
     return SimpleNamespace(network="net", node_of=lambda task: node), service
 
 
-def test_a_port_counts_where_others_reach_it() -> None:
+def test_a_port_counts_only_if_it_is_reachable_from_outside() -> None:
     """Docker's own resolver listens on a loopback address in each container."""
     assert listening_ports(SOCKETS) == {8080, 9000}
 
@@ -97,7 +97,7 @@ def test_a_healthcheck_is_tried_before_it_is_advised(
     assert (facts.check[0], passing in " ".join(facts.check)) == (check, True) if check else not facts.check
 
 
-def test_none_is_tried_where_nobody_listens() -> None:
+def test_no_healthcheck_is_tried_without_a_listening_port() -> None:
     container = Container(("curl",), "", {})
 
     facts = add_container_facts(FACTS, *swarm_of(container, {7: NGINX}, sockets="none"))
@@ -128,13 +128,13 @@ def test_the_healthcheck_and_the_stop_signal_may_be_those_of_the_image() -> None
     ],
     ids=["a script", "a script that catches SIGTERM", "a script below tini", "nginx"],
 )
-def test_a_shell_that_passes_no_signal_on_is_seen(processes: dict[int, str], is_behind_shell: bool) -> None:
+def test_a_shell_that_forwards_no_signal_is_detected(processes: dict[int, str], is_behind_shell: bool) -> None:
     facts = add_container_facts(FACTS, *swarm_of(Container((), "", {}), processes))
 
     assert facts.is_behind_shell is is_behind_shell
 
 
-def test_a_server_that_does_nothing_at_its_signal_is_another_one() -> None:
+def test_a_server_that_does_not_catch_its_stop_signal_is_another_program() -> None:
     """BusyBox's `httpd` has Apache's name."""
     busybox = {7: "SigCgt:\t0000000000000000\nhttpd\0-f\0"}
 
@@ -187,7 +187,7 @@ def test_a_signal_has_many_names(given: str) -> None:
     assert signal_name(given) == "SIGQUIT"
 
 
-def test_the_specification_tells_what_start_first_needs() -> None:
+def test_the_specification_shows_what_start_first_needs() -> None:
     spec: dict[str, Any] = {
         "Name": "shop_db",
         "Labels": {"com.docker.stack.namespace": "shop", "traefik.docker.network": "edge"},

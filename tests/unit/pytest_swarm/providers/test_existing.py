@@ -94,7 +94,7 @@ def test_every_docker_version_of_the_nodes_is_named() -> None:
     ],
     ids=["drain", "activate", "kill_task", "kill", "deploy", "remove"],
 )
-def test_what_disturbs_others_is_refused(act: Any, reason: str) -> None:
+def test_disruptive_operations_are_refused(act: Any, reason: str) -> None:
     engine = Engine()
 
     with swarm_of(engine, allow_faults=False) as swarm, pytest.raises(Refused, match=reason):
@@ -147,7 +147,7 @@ def test_a_failed_restore_reports_the_command_to_run(monkeypatch: pytest.MonkeyP
     assert engine.killed == ["the client"]
 
 
-def test_a_task_is_killed_where_its_engine_is_in_reach() -> None:
+def test_a_task_is_killed_if_its_engine_is_reachable() -> None:
     engine = Engine()
     with swarm_of(engine, allow_faults=True) as swarm:
         web = swarm.service("shop_web")
@@ -175,13 +175,13 @@ def test_a_task_that_has_ended_cannot_be_killed() -> None:
     assert engine.killed == ["the client"]
 
 
-def test_a_word_that_no_swarm_knows_is_a_mistake_of_the_test_s() -> None:
+def test_an_unknown_method_is_an_attribute_error() -> None:
     with swarm_of(Engine(), allow_faults=True) as swarm, pytest.raises(AttributeError, match="'dran'"):
         swarm.dran("n2")
 
 
 @pytest.mark.parametrize("is_wanted", [True, False])
-def test_the_nodes_get_the_login_for_the_image_s_registry_if_that_is_wanted(
+def test_the_nodes_get_the_registry_login_on_request(
     is_wanted: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Otherwise they use the one that the service has."""

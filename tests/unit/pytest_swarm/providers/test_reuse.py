@@ -55,7 +55,7 @@ def test_the_cluster_of_that_name_and_engine_is_found() -> None:
     assert find(host(*map(labels_of, others)), WANTED) is None
 
 
-def test_one_of_another_kind_is_refused_with_what_differs() -> None:
+def test_a_cluster_of_another_kind_is_refused_with_the_differences() -> None:
     other = dataclasses.replace(WANTED, nodes=2, image="node:0")
 
     with pytest.raises(CannotReuse) as error:
@@ -87,7 +87,7 @@ def test_labels_that_are_not_ours_are_no_cluster() -> None:
     assert find(host({key: "{}", LABEL: OWNER.label}, {key: "no json", LABEL: OWNER.label}, {key: "1"}), WANTED) is None
 
 
-def test_only_one_holds_a_cluster(tmp_path: Path) -> None:
+def test_only_one_session_holds_a_cluster(tmp_path: Path) -> None:
     assert not is_in_use(tmp_path)
     with lock_cluster(tmp_path):
         assert is_in_use(tmp_path)
@@ -103,7 +103,7 @@ def test_a_cluster_of_another_user_is_in_use(monkeypatch: pytest.MonkeyPatch, tm
     assert is_in_use(tmp_path)
 
 
-def test_who_fails_lets_go(tmp_path: Path) -> None:
+def test_an_error_releases_the_lock(tmp_path: Path) -> None:
     with contextlib.suppress(RuntimeError), lock_cluster(tmp_path):
         raise RuntimeError
     assert not is_in_use(tmp_path)

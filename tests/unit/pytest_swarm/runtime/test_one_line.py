@@ -35,5 +35,5 @@ E: Sub-process env returned an error code (1)
         (b"", "no message"),
     ],
 )
-def test_the_cause_comes_before_what_came_of_it(output: bytes, beginning: str) -> None:
+def test_the_cause_is_preferred_to_its_consequences(output: bytes, beginning: str) -> None:
     assert failure_line(output).startswith(beginning)

@@ -9,7 +9,7 @@ import pytest
 from pytest_swarm.runtime.progress import Durations, Step
 
 
-def test_steps_that_go_on_side_by_side_are_listed_as_they_began() -> None:
+def test_concurrent_steps_are_listed_in_start_order() -> None:
     ticks = itertools.count()
     durations = Durations(clock=lambda: float(next(ticks)))
 

@@ -19,7 +19,7 @@ def default_handler() -> Iterator[None]:
     signal.signal(signal.SIGTERM, before)
 
 
-def test_the_signal_interrupts_inside_and_is_given_back() -> None:
+def test_the_signal_interrupts_inside_the_block_and_the_handler_is_restored() -> None:
     with pytest.raises(KeyboardInterrupt, match="received SIGTERM"), sigterm_as_interrupt():
         signal.raise_signal(signal.SIGTERM)
 
@@ -39,7 +39,7 @@ def test_another_handler_stays() -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_what_must_not_be_cut_short_ends_first(number: signal.Signals) -> None:
+def test_an_uninterruptible_block_finishes_first(number: signal.Signals) -> None:
     actions: list[int] = []
 
     def remove_everything(interrupts: int) -> None:

@@ -29,7 +29,7 @@ def test_returns_the_value_once_it_is_there() -> None:
     assert (value, clock.now) == ("here", 1.0)
 
 
-def test_a_late_one_says_what_it_last_saw() -> None:
+def test_a_timeout_reports_the_last_reason() -> None:
     clock = Clock()
 
     with pytest.raises(DeadlineExceeded, match=r"^4 nodes Ready: not within 3 s; last seen: 2 of 4 nodes ready$"):
@@ -38,5 +38,5 @@ def test_a_late_one_says_what_it_last_saw() -> None:
         )
 
 
-def test_a_condition_is_tried_once_even_without_time() -> None:
+def test_a_condition_is_tried_once_even_with_a_zero_timeout() -> None:
     assert wait_until(lambda: Done(1), what="it", timeout=0) == 1

@@ -20,19 +20,19 @@ def machines(updated: str = "", **services: Any) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("source", ["media", "/srv/media"])
-def test_who_reads_runs_where_another_one_writes(source: str) -> None:
+def test_a_reader_runs_on_the_node_of_the_writer(source: str) -> None:
     found = machines(web=mounting(source), proxy=mounting(source, read_only=True), cache=mounting("cache"))
 
     assert set(found) == {"web", "proxy"}
     assert found["web"] == found["proxy"]
 
 
-def test_what_nobody_writes_may_be_anywhere() -> None:
+def test_data_without_a_writer_pins_no_service() -> None:
     assert not machines(a=mounting("media", read_only=True), b=mounting("media", read_only=True))
     assert not machines(a=mounting("/etc/ssl"), b=mounting("/etc/ssl"))  # each node has it
 
 
-def test_one_shared_volume_leads_to_the_next() -> None:
+def test_colocation_is_transitive() -> None:
     found = machines(a=mounting("one"), b=mounting("two"), c=mounting("one", "two"))
 
     assert len(found) == 3
@@ -47,7 +47,7 @@ def test_the_new_version_finds_the_data_of_the_old_one() -> None:
     assert not machines("web", web=mounting("cache", deploy={"replicas": 3}))
 
 
-def test_a_service_of_all_nodes_stays_there() -> None:
+def test_a_global_service_is_not_pinned() -> None:
     assert not machines(web=mounting("logs"), shipper=mounting("logs", deploy={"mode": "global"}))
 
 
@@ -59,7 +59,7 @@ def test_a_service_of_all_nodes_stays_there() -> None:
         {"deploy": {"replicas": 2, "placement": {"max_replicas_per_node": 1}}},
     ],
 )
-def test_whose_tasks_need_several_nodes_stays_apart(body: dict[str, Any]) -> None:
+def test_a_service_whose_tasks_need_several_nodes_is_not_pinned(body: dict[str, Any]) -> None:
     services = {"web": mounting("media", **body), "worker": mounting("media")}
 
     found, notes = colocate_services({"services": services}, (), "web")
@@ -68,7 +68,7 @@ def test_whose_tasks_need_several_nodes_stays_apart(body: dict[str, Any]) -> Non
     assert notes == ["web cannot stay on one node, and may miss data on another node"]
 
 
-def test_a_machine_that_one_of_them_names_is_that_of_all() -> None:
+def test_a_hostname_constraint_of_one_service_applies_to_its_whole_group() -> None:
     placement = {"placement": {"constraints": ["node.hostname == db1", "node.role == worker"]}}
     services = {"db": mounting("/srv/Büro", deploy=placement), "backup": mounting("/srv/Büro")}
 
@@ -81,7 +81,7 @@ def test_a_machine_that_one_of_them_names_is_that_of_all() -> None:
     assert notes == ["each swarm node has its own volumes, so these are pinned to one node: db and backup (/srv/Büro)"]
 
 
-def test_labels_are_those_that_a_swarm_takes() -> None:
+def test_labels_are_valid_for_a_swarm() -> None:
     services = {"db": mounting("Büro daten")}
 
     _, labels, _ = adapt_placement(services, colocate_services({"services": services}, (), "db")[0])

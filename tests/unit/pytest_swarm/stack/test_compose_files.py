@@ -43,7 +43,7 @@ def test_a_file_is_found_whatever_its_letter_case(tmp_path: Path) -> None:
         find_file(tmp_path / "stack.yml")
 
 
-def test_paths_begin_where_a_link_is_not_where_it_leads(tmp_path: Path) -> None:
+def test_paths_are_relative_to_a_symlink_not_to_its_target(tmp_path: Path) -> None:
     for name in ("shared", "shop"):
         (tmp_path / name).mkdir()
     (tmp_path / "shared" / "compose.yml").write_text("services: {web: {image: w, volumes: ['./data:/data']}}")
@@ -79,7 +79,7 @@ def test_paths_begin_where_a_link_is_not_where_it_leads(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_what_is_no_compose_file_is_one_line(tmp_path: Path, text: str, message: str) -> None:
+def test_an_invalid_compose_file_is_one_line(tmp_path: Path, text: str, message: str) -> None:
     (tmp_path / "compose.yml").write_bytes(text.encode(errors="surrogateescape"))
 
     with pytest.raises(BadStack, match=message) as caught:
@@ -95,7 +95,7 @@ def test_what_is_no_compose_file_is_one_line(tmp_path: Path, text: str, message:
         (b"if [ -e x ]; then\nTAG=1\nfi\n", "line 1: unexpected character"),
     ],
 )
-def test_settings_for_something_else_are_ignored_unless_a_service_wants_them(
+def test_unrelated_settings_are_ignored_unless_a_service_needs_them(
     tmp_path: Path, content: bytes, problem: str
 ) -> None:
     (tmp_path / ".env").write_bytes(content)
@@ -107,7 +107,7 @@ def test_settings_for_something_else_are_ignored_unless_a_service_wants_them(
         merged(tmp_path, "services: {web: {image: w, env_file: .env}}")
 
 
-def test_variables_stand_in_any_place(tmp_path: Path) -> None:
+def test_variables_are_interpolated_anywhere(tmp_path: Path) -> None:
     """Where they are in paths, nothing can be read without their values."""
     (tmp_path / ".env").write_text("FOLDER=parts\nPAIR=A=b\nUNUSED=x\n")
     (tmp_path / "parts").mkdir()
@@ -127,7 +127,7 @@ volumes: {data: {external: "${IS_EXTERNAL:-false}"}}
     assert found.notes == (f"FOLDER, PAIR from {tmp_path}/.env, which docker stack deploy does not read",)
 
 
-def test_no_part_of_a_password_is_told(tmp_path: Path) -> None:
+def test_no_part_of_a_password_is_printed(tmp_path: Path) -> None:
     (tmp_path / "web.env").write_text("PASSWORD=s3$cret\n")
 
     (note,) = merged(tmp_path, "services: {web: {image: w, env_file: web.env}}").notes
@@ -135,7 +135,7 @@ def test_no_part_of_a_password_is_told(tmp_path: Path) -> None:
     assert "cret" not in note
 
 
-def test_a_later_file_changes_ports_and_what_is_external(tmp_path: Path) -> None:
+def test_a_later_file_overrides_ports_and_external_resources(tmp_path: Path) -> None:
     first, second = tmp_path / "compose.yml", tmp_path / "test.yml"
     first.write_text(
         "services: {web: {image: w, ports: ['80:80', '90-91:90'], secrets: [key]}}\nsecrets: {key: {external: true}}"
@@ -167,7 +167,7 @@ def test_variables_come_from_the_shell_and_from_dot_env(tmp_path: Path, monkeypa
     assert found.notes == (f"TAG, TOKEN from {tmp_path}/.env, which docker stack deploy does not read",)
 
 
-def test_a_variable_without_a_value_may_be_why_something_is_missing(tmp_path: Path) -> None:
+def test_an_unset_variable_is_named_as_a_possible_cause(tmp_path: Path) -> None:
     assert merged(tmp_path, "services: {web: {image: 'w:$NO_TAG'}}").hint == "NO_TAG is not set"
 
 
@@ -199,7 +199,7 @@ def test_a_variable_without_a_value_may_be_why_something_is_missing(tmp_path: Pa
         ),
     ],
 )
-def test_the_words_of_docker_compose(tmp_path: Path, text: str, expected: dict[str, Any], note: str) -> None:
+def test_keys_of_docker_compose_are_translated(tmp_path: Path, text: str, expected: dict[str, Any], note: str) -> None:
     body, found = service(tmp_path, text)
 
     assert body == expected
@@ -235,7 +235,7 @@ services:
     assert found.project == "other"
 
 
-def test_profiles_are_asked_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_profiles_must_be_selected(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     text = "services: {web: {image: w}, debug: {image: d, profiles: [debug]}}"
 
     found = merged(tmp_path, text)
@@ -246,7 +246,7 @@ def test_profiles_are_asked_for(tmp_path: Path, monkeypatch: pytest.MonkeyPatch)
     assert set(merged(tmp_path, text).configuration["services"]) == {"web", "debug"}
 
 
-def test_what_is_extended_and_included_is_merged_by_compose_s_rules(tmp_path: Path) -> None:
+def test_extends_and_include_are_merged_by_compose_s_rules(tmp_path: Path) -> None:
     (tmp_path / "db").mkdir()
     (tmp_path / "db" / "compose.yml").write_text("services: {db: {image: 'db:${DB_TAG}'}}")
     (tmp_path / "db" / ".env").write_text("DB_TAG=9")  # this belongs to the included file
@@ -276,7 +276,7 @@ services:
     assert "delay" not in web.get("deploy", {}).get("update_config", {})
 
 
-def test_several_files_may_say_the_same(tmp_path: Path) -> None:
+def test_several_files_may_repeat_a_value(tmp_path: Path) -> None:
     """Docker's command for stacks makes two of each, and then refuses its own words."""
     files = [tmp_path / "compose.yml", tmp_path / "more.yml"]
     for file in files:
@@ -287,7 +287,7 @@ def test_several_files_may_say_the_same(tmp_path: Path) -> None:
     assert body == {"image": "w", "cap_add": ["NET_RAW"], "tmpfs": ["/t"], "dns": ["1.1.1.1"]}
 
 
-def test_a_folder_without_a_name_that_docker_takes(tmp_path: Path) -> None:
+def test_a_folder_whose_name_docker_rejects(tmp_path: Path) -> None:
     (tmp_path / "店").mkdir()
 
     assert merged(tmp_path / "店", TEXT).project == "stack"
@@ -333,7 +333,7 @@ def test_a_rejected_value_from_the_settings_is_masked(tmp_path: Path) -> None:
     assert "wombat" not in str(caught.value)
 
 
-def test_what_messages_have_to_mask(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_values_that_messages_must_mask(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("SHOP_TOKEN", "heron")
     (tmp_path / ".env").write_text("PIN=otter")
     (tmp_path / "web.env").write_text("LICENCE=wombat")

@@ -60,7 +60,7 @@ def test_images_and_builds() -> None:
     assert found.configuration["services"]["web"] == {"image": "shop-web:latest"}
 
 
-def test_what_lies_around_the_compose_file_comes_along(tmp_path: Path) -> None:
+def test_local_files_of_the_compose_file_are_provided(tmp_path: Path) -> None:
     (tmp_path / "nginx.conf").write_text("")
     (tmp_path / "key").write_text("")
     volumes = [
@@ -91,7 +91,7 @@ def test_what_lies_around_the_compose_file_comes_along(tmp_path: Path) -> None:
         ({"services": {"web": {}}}, "service web has neither an image nor a build"),
     ],
 )
-def test_what_is_no_stack_is_one_line(configuration: dict[str, Any], message: str) -> None:
+def test_an_invalid_stack_is_one_line(configuration: dict[str, Any], message: str) -> None:
     with pytest.raises(BadStack, match=message):
         plan(configuration)
 
@@ -128,7 +128,7 @@ def test_an_external_secret_can_be_given(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("source", ["/srv/shop/data", "/var/lib/no-such-database", "/srv/www.example.com"])
-def test_data_that_servers_have_is_an_empty_folder_on_the_nodes(source: str) -> None:
+def test_a_data_folder_of_a_production_host_is_empty_on_the_nodes(source: str) -> None:
     found = mounting(source)
 
     assert [(str(each.path), each.is_file) for each in found.empty] == [(source, False)]
@@ -155,7 +155,7 @@ def test_a_file_that_a_service_writes_is_an_empty_file() -> None:
         "/dev/shm",
     ],
 )
-def test_what_every_linux_has_is_the_node_s_own(source: str) -> None:
+def test_standard_linux_paths_are_mounted_from_the_node(source: str) -> None:
     found = mounting(source)
 
     assert (found.mounts, found.notes, found.missing) == ((), (), ())
@@ -190,7 +190,7 @@ def test_a_folder_that_cannot_be_read_is_named_before_the_boot(tmp_path: Path, m
     assert f"a volume of service web: {tmp_path} cannot be read: Permission denied" in problem
 
 
-def test_what_needs_other_machines_is_replaced() -> None:
+def test_settings_that_need_other_machines_are_replaced() -> None:
     networks = {"front": {"driver": "bridge", "driver_opts": {"x": "y"}}, "outside": {"external": True, "name": "host"}}
     volumes = {
         "films": {"driver_opts": {"type": "nfs", "o": "addr=10.0.0.1", "device": ":/films"}},
@@ -239,7 +239,7 @@ def test_docker_s_engine_without_ipvs_publishes_on_hosts(monkeypatch: pytest.Mon
     assert "web publishes in host mode" in found.notes[0]
 
 
-def test_a_stack_is_called_like_its_folder() -> None:
+def test_a_stack_is_named_after_its_folder() -> None:
     assert stack_name(Path("/home/My Shop (new)")) == "my-shop-new"
 
 

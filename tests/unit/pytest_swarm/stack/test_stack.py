@@ -65,7 +65,7 @@ def test_what_docker_printed_is_not_interpolated_again(tmp_path: Path) -> None:
     }
 
 
-def test_secrets_and_configs_come_along(tmp_path: Path) -> None:
+def test_secrets_and_configs_are_included(tmp_path: Path) -> None:
     (tmp_path / "key").write_text("k")
     (tmp_path / "link").symlink_to("key")
     secrets = {"key": {"file": str(tmp_path / "link")}}
@@ -101,7 +101,7 @@ def test_everything_that_is_missing_is_one_line(tmp_path: Path) -> None:
     ]
 
 
-def test_a_port_that_nobody_serves_is_told_once() -> None:
+def test_a_port_that_no_task_serves_is_reported_once() -> None:
     def service(*tasks: tuple[str, str]) -> Any:
         return SimpleNamespace(tasks=lambda: [{"Status": {"State": state, "Err": error}} for state, error in tasks])
 

@@ -162,7 +162,7 @@ def test_logs_a_response_before_sending_it(start: Start) -> None:
             connection.recv(1)
 
 
-def test_keeps_a_connection_for_several_requests(start: Start) -> None:
+def test_serves_several_requests_on_a_keep_alive_connection(start: Start) -> None:
     service = start(BLOCK_SECONDS="0", GRACEFUL="1")
     with service.connect() as connection:
         for number in range(3):
@@ -199,7 +199,7 @@ def test_reads_the_body_of_a_post(start: Start) -> None:
         (b"GET / HTTP/1.1\r\nX: " + b"y" * blocking.MAX_HEAD_BYTES * 2, "413"),
     ],
 )
-def test_refuses_what_it_does_not_understand(start: Start, sent: bytes, status: str) -> None:
+def test_rejects_invalid_requests(start: Start, sent: bytes, status: str) -> None:
     service = start()
     with service.connect() as connection:
         connection.sendall(sent)
@@ -254,7 +254,7 @@ def test_dies_while_it_boots() -> None:
         process.kill()
 
 
-def test_graceful_stop_finishes_what_is_in_flight(start: Start) -> None:
+def test_graceful_stop_finishes_in_flight_requests(start: Start) -> None:
     service = start(GRACEFUL="1", BLOCK_SECONDS="0.6")
     with service.connect() as in_flight, service.connect() as unread:
         in_flight.sendall(request_bytes(X_Request_Id="in-flight"))
@@ -309,7 +309,7 @@ def test_health_check_probes_the_running_server(start: Start) -> None:
             assert subprocess.run(check, env={"PORT": str(port)}, timeout=SECONDS, check=False).returncode == status
 
 
-def test_a_stream_comes_in_pieces_over_the_time_of_blocking(start: Start) -> None:
+def test_a_stream_is_sent_in_chunks_over_the_blocking_time(start: Start) -> None:
     service = start(BLOCK_SECONDS="0.5", VERSION="2")
     with service.connect() as connection:
         connection.sendall(request_bytes("/stream", X_Request_Id="r1", Connection="close"))

@@ -66,7 +66,7 @@ def test_the_login_passes_once_and_only_with_the_password() -> None:
     assert [bool(gate(request(line, {}, body, Phase.LOGGING_IN))) for line, body in sent] == [False, True, False]
 
 
-def test_a_query_passes_only_on_the_way_in() -> None:
+def test_a_query_passes_only_on_entry_and_during_the_login() -> None:
     gate = Gate(Scope(), ANN, "/leave/")
     typed, from_login = {**PAGE, "Sec-Fetch-Site": "none"}, {**PAGE, "Referer": "/login"}
 

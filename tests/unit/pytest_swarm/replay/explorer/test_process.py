@@ -44,7 +44,7 @@ def writes(site: Site) -> set[str]:
     return {line for line in site.lines if not line.startswith("GET")}
 
 
-def test_a_missing_part_has_an_instruction(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_missing_dependency_has_an_instruction(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(process, "BROWSERS", ())
     monkeypatch.setattr(process, "_playwrights_browser", lambda: "")
     with pytest.raises(ExpectedError, match="playwright install chromium"):

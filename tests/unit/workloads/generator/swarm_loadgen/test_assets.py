@@ -29,7 +29,7 @@ def assets_of(page: str, address: str) -> list[str]:
     return [each.path for each in find_assets(page, address).assets]
 
 
-def test_only_files_of_the_same_origin_that_a_browser_loads() -> None:
+def test_only_same_origin_assets_that_a_browser_loads() -> None:
     assert assets_of(PAGE, "https://shop.example/orders/") == [
         "/site.css?v=2",
         "/orders/icon.png",
@@ -38,7 +38,7 @@ def test_only_files_of_the_same_origin_that_a_browser_loads() -> None:
     ]
 
 
-def test_a_base_says_where_files_are() -> None:
+def test_a_base_element_resolves_asset_urls() -> None:
     assert assets_of('<base href="/v2/"><img src=a.png>', "http://shop.example:8080/x") == ["/v2/a.png"]
     assert assets_of('<base href="https://cdn.example/"><img src=a.png>', "http://shop.example/") == []
 
@@ -104,6 +104,6 @@ def without_frame(page: bytes) -> bytes:
         ("gzip", bytes),
     ],
 )
-def test_a_page_is_read_as_it_comes(encoding: str, pack: Callable[[bytes], bytes]) -> None:
+def test_a_page_is_read_in_any_content_encoding(encoding: str, pack: Callable[[bytes], bytes]) -> None:
     assert decompress(pack(PAGE.encode()), encoding, 10_000).data.decode() == PAGE
     assert {each.strip() for each in encoding.lower().split(",")} <= {*READABLE_ENCODINGS, ""}

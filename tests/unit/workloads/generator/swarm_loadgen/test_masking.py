@@ -38,7 +38,7 @@ BASIC = "Basic " + base64.b64encode(b"annabel:open sesame").decode()
         ({"Accept": "text/html", "Host": "shop.example"}, None, "/", "text/html", "text/html"),
     ],
 )
-def test_what_was_sent_is_masked_where_it_comes_back(headers, body, path, echo, masked):
+def test_a_sent_value_is_masked_when_it_is_echoed(headers, body, path, echo, masked):
     assert Mask.of_request(headers, body, path)(echo) == masked
 
 

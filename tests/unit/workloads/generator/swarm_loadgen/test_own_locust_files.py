@@ -129,7 +129,7 @@ def run(
     return status, output, records_in(directory / "requests.jsonl")
 
 
-def test_each_event_that_locust_takes_is_on_record(tmp_path: Path) -> None:
+def test_each_event_that_locust_accepts_is_recorded(tmp_path: Path) -> None:
     keywords: dict[str, Any] = {"options": ["--shop", "7"], "env": {"SHOP": "8"}, "tags": "all"}
     status, output, records = run(tmp_path, "calls, all.py", EVENTS, **keywords)
 
@@ -144,7 +144,7 @@ def test_each_event_that_locust_takes_is_on_record(tmp_path: Path) -> None:
     assert max(record.scheduled for record in records) - min(record.scheduled for record in records) < 5.0
 
 
-def test_no_report_has_what_urls_keep_secret(tmp_path: Path) -> None:
+def test_no_report_contains_the_secrets_of_urls(tmp_path: Path) -> None:
     _, output, records = run(tmp_path, "visitors.py", PRIVATE)
 
     assert {record.path for record in records} == {"/pay", "/odata/Orders"}

@@ -14,7 +14,7 @@ from swarm_loadgen.shapes import shape_of
 PAGE = b"<html><TITLE lang=en> Log&nbsp;in \n &amp; go</title><input name=x type='password'></html>"
 
 
-def test_a_page_has_a_title_and_may_ask_to_log_in() -> None:
+def test_a_page_has_a_title_and_may_prompt_for_a_login() -> None:
     shape = shape_of("text/html; charset=utf-8", "", "", PAGE)
 
     assert shape == Shape(media_type="text/html", title="Log in & go", asks_to_log_in=True, elements=("input",))
@@ -24,13 +24,13 @@ def test_a_compressed_page_is_read_too() -> None:
     assert shape_of("text/html", "gzip", "", gzip.compress(PAGE)).title == "Log in & go"
 
 
-def test_a_page_that_php_gave_up_on_is_called_so() -> None:
+def test_a_php_fatal_error_becomes_the_title() -> None:
     body = b"<title>Shop</title><br />\n<b>Fatal error</b>:  Uncaught PDOException: refused in /var/www/html/db.php"
 
     assert shape_of("text/html", "", "", body).title == "Fatal error"
 
 
-def test_the_names_in_json_are_read_without_their_values() -> None:
+def test_json_keys_are_read_without_their_values() -> None:
     document = {"items": [{"id": 1, "owner": {"name": "x"}}, {"id": 2, "sold": True}], "next": None}
 
     shape = shape_of("application/hal+json", "", "", json.dumps(document).encode())
@@ -67,7 +67,7 @@ def test_an_empty_value_may_be_of_any_type() -> None:
 
 
 @pytest.mark.parametrize("body", [b"{", json.dumps({f"k{each}": 1 for each in range(500)}).encode(), b"[" * 100_000])
-def test_data_and_what_is_no_json_have_no_names(body: bytes) -> None:
+def test_data_and_invalid_json_have_no_keys(body: bytes) -> None:
     assert shape_of("application/json", "", "", body).keys is None
 
 
@@ -93,7 +93,7 @@ def test_a_failed_response_is_quoted(body: bytes, words: str) -> None:
         ({"user": "Ann"}, ""),
     ],
 )
-def test_of_bad_json_only_the_error_is_quoted(body: object, words: str) -> None:
+def test_only_the_error_of_a_failed_json_response_is_quoted(body: object, words: str) -> None:
     assert shape_of("application/json", "", "", json.dumps(body).encode(), is_good=False).first_words == words
 
 
@@ -106,7 +106,7 @@ def test_of_bad_json_only_the_error_is_quoted(body: object, words: str) -> None:
     ],
     ids=["no names", "a table", "no error"],
 )
-def test_names_that_are_data_are_not_kept(document: object, keys: tuple[str, ...]) -> None:
+def test_keys_that_are_data_are_not_kept(document: object, keys: tuple[str, ...]) -> None:
     assert shape_of("application/json", "", "", json.dumps(document).encode()).keys == keys
 
 

@@ -45,7 +45,7 @@ def control_target() -> Iterator[int]:
         pytest.param({"method": "POST"}, id="post", marks=pytest.mark.soak),
     ],
 )
-def test_every_fate_is_counted_once_and_nothing_is_sent_twice(tmp_path: Path, mode: dict[str, Any]) -> None:
+def test_every_outcome_is_counted_once_and_nothing_is_sent_twice(tmp_path: Path, mode: dict[str, Any]) -> None:
     script = take_turns(ACTIONS)
     with scripted_server(script) as server:
         targets = f"127.0.0.1:{server.port}"
@@ -87,7 +87,7 @@ def test_an_open_load_keeps_its_schedule_while_the_service_hangs(tmp_path: Path)
     assert min(record.finished for record in records) > due[-1]
 
 
-def test_what_comes_too_late_is_never_sent(tmp_path: Path) -> None:
+def test_an_overdue_request_is_never_sent(tmp_path: Path) -> None:
     with scripted_server(lambda _: "ok") as server:
         targets = f"127.0.0.1:{server.port}"
         # Due all at once, and no machine sends two within a millionth of a second.
@@ -101,7 +101,7 @@ def test_what_comes_too_late_is_never_sent(tmp_path: Path) -> None:
     assert re.fullmatch(r"not sent: [\d.]+ s behind schedule", unsent.detail or "")
 
 
-def test_a_load_that_adapts_leaves_out_what_a_busy_machine_could_not_send(tmp_path: Path) -> None:
+def test_an_adaptive_load_skips_requests_that_a_busy_machine_could_not_send(tmp_path: Path) -> None:
     rate, new, pipe = (tmp_path / name for name in ("rate", "new", "pipe"))
     rate.write_text("40")
     new.write_text("40")
@@ -162,7 +162,7 @@ def test_refused_requests_are_counted(tmp_path: Path) -> None:
     assert Counter(record.request_class for record in records) == {"refused": 20}
 
 
-def test_what_the_deadline_leaves_over_is_unsent(tmp_path: Path) -> None:
+def test_requests_left_at_the_deadline_are_unsent(tmp_path: Path) -> None:
     with scripted_server(lambda _: "hang") as server:
         targets = f"127.0.0.1:{server.port}"
         records = run_closed(tmp_path, targets, requests=500, deadline=1, read_timeout=0.5)
@@ -204,7 +204,7 @@ def test_the_control_target_is_probed_during_the_load(tmp_path: Path) -> None:
     assert server.seen.total() == 20
 
 
-def test_a_control_target_that_hangs_is_on_record(tmp_path: Path) -> None:
+def test_a_control_target_that_hangs_is_recorded(tmp_path: Path) -> None:
     with scripted_server(lambda identity: "hang" if identity == "control-000002" else "ok") as server:
         target = f"127.0.0.1:{server.port}"
         run_open(tmp_path, target, requests=40, rate=10, control=target, **WITH_HANGS)

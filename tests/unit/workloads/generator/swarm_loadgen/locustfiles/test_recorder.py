@@ -72,7 +72,7 @@ def run(
 
 
 @pytest.mark.parametrize("base", ["HttpUser", "FastHttpUser"])
-def test_their_requests_are_on_record(tmp_path: Path, base: str) -> None:
+def test_the_requests_of_a_user_s_file_are_recorded(tmp_path: Path, base: str) -> None:
     def action_of(identity: str) -> str:
         return "ok" if identity.startswith("control") else ACTIONS[int(identity.rpartition("-")[2]) % len(ACTIONS)]
 
@@ -107,7 +107,7 @@ def test_their_requests_are_on_record(tmp_path: Path, base: str) -> None:
     "verdict",
     ["response.success()", "response.json()", pytest.param("response.failure('sold out')", marks=pytest.mark.soak)],
 )
-def test_a_missing_response_is_a_loss_whatever_their_file_reports(tmp_path: Path, base: str, verdict: str) -> None:
+def test_a_missing_response_is_a_loss_whatever_the_user_s_file_reports(tmp_path: Path, base: str, verdict: str) -> None:
     """A server that is away for a while, and a file that judges all answers alike."""
     fates = ("ok", "redirect", "close", "reset")
 
@@ -127,7 +127,7 @@ def test_a_missing_response_is_a_loss_whatever_their_file_reports(tmp_path: Path
     assert ledger.counts[judged] == expected["ok"] + expected["redirect"]
 
 
-def test_a_response_at_which_their_file_fails_is_a_loss(tmp_path: Path) -> None:
+def test_a_response_at_which_the_user_s_file_raises_is_a_loss(tmp_path: Path) -> None:
     """A page for the time of an outage may have the status 200. Whoever only leaves the task has said nothing of it."""
     verdict = """
             raise (
@@ -155,7 +155,7 @@ def test_a_response_at_which_their_file_fails_is_a_loss(tmp_path: Path) -> None:
     }
 
 
-def test_they_are_stopped_once_the_change_is_over(tmp_path: Path) -> None:
+def test_the_users_are_stopped_once_the_change_is_over(tmp_path: Path) -> None:
     def script(identity: str) -> str:
         if identity == "theirs-20":
             (tmp_path / "stop").touch()
