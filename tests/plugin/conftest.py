@@ -1,4 +1,4 @@
-"""Shared by the tests that run a pytest of their own."""
+"""Fixtures for the tests that run an inner pytest."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import sys
 from collections.abc import Callable
 from importlib import metadata
 
-# Each inner run forgets what it has imported. It would import a part of these again, which does not go with the rest.
+# pytester unloads the modules of each inner run. Re-importing only some of these would mix incompatible copies.
 import docker  # noqa: F401
 import pytest
 
@@ -16,7 +16,7 @@ import pytest_swarm.plugin.load
 import pytest_swarm.session.clusters  # noqa: F401
 from tests import forked
 
-# Loaded by every pytest in this environment, asked for by none of the inner ones: two thirds of what such a run takes.
+# Autoloaded in this environment but needed by no inner run; loading them takes two thirds of a run.
 NOT_NEEDED = ("schemathesis", "hypothesispytest", "anyio")
 
 
@@ -25,22 +25,22 @@ def _may_be_loaded(package: metadata.Distribution) -> bool:
 
 
 WITH_PLUGINS = list(filter(_may_be_loaded, metadata.distributions()))
-"""Every pytest looks for plugins in each installed package, twice: a third of what a short run takes."""
+"""pytest scans every installed package for plugins twice, which takes a third of a short run."""
 
 
 @pytest.fixture(autouse=True)
 def lean_inner_pytest(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     if "pytester" in request.fixturenames:
-        request.getfixturevalue("pytester")  # clears the variable when it is made, so it has to be there first
+        request.getfixturevalue("pytester")  # clears the variable during its setup, so it must come first
         monkeypatch.setenv("PYTEST_ADDOPTS", " ".join(f"-p no:{plugin}" for plugin in NOT_NEEDED))
         monkeypatch.setattr(metadata, "distributions", lambda: WITH_PLUGINS)
 
 
 @pytest.fixture
 def run_apart(pytester: pytest.Pytester) -> Callable[..., pytest.RunResult]:
-    """Run pytest in a copy of this process, which takes what it imports and changes with it when it ends.
+    """Run pytest in a fork, so that its imports and side effects end with it.
 
-    To start a new process instead costs a second each time, which is mostly imports.
+    A new process would cost a second each time, mostly for imports.
     """
 
     def run(*arguments: str) -> pytest.RunResult:

@@ -1,4 +1,4 @@
-"""--swarm-save and --swarm-compare in a pytest of its own, with runs that are nothing but books."""
+"""--swarm-save and --swarm-compare in an inner pytest, with fabricated runs."""
 
 from __future__ import annotations
 

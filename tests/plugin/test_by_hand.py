@@ -1,4 +1,4 @@
-"""The tests that no gate runs, the benchmarks and the soaks, still find what they ask for when somebody runs them."""
+"""The benchmarks and the soak tests, which no gate runs, still find their fixtures."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ BY_HAND = ("tests/benchmarks", "tests/cluster", "tests/seed", "tests/recorded")
 
 
 def test_every_test_on_a_cluster_finds_its_fixtures(monkeypatch: pytest.MonkeyPatch) -> None:
-    """pytest plans the set-up of each and runs nothing."""
+    """pytest plans the setup of each test and runs none."""
     options = (
         "--setup-plan",
         "-q",
@@ -25,7 +25,7 @@ def test_every_test_on_a_cluster_finds_its_fixtures(monkeypatch: pytest.MonkeyPa
         "--swarm-nodes=4",
         "-m",
         "soak or benchmark or not soak",
-        "--assert=plain",  # no test runs, so none has to say why it fails
+        "--assert=plain",  # no test runs, so assertion rewriting is not needed
     )
     monkeypatch.chdir(ROOT)
 

@@ -1,7 +1,7 @@
-"""What the documents say is so: every example is run or checked, every option, name, link and file in them exists.
+"""The docs are accurate: every example is run or checked, and every option, name, link and file in them exists.
 
 The examples that need a cluster are run by tests/cluster/test_documents.py. Here each is collected by the plugin with
-its fixtures and markers, and held against the plugin's types: a method that was renamed is an error of the example.
+its fixtures and markers, and type-checked against the plugin: a renamed method is an error in the example.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ TYPES = {
     "order": "Any",
     "client": "Any",
 }
-# Said in each file, not on the command line: so mypy still has what it found out about the rest when it linted.
+# Set per file, not on the command line, so that mypy can reuse its cache from the lint run.
 PRELUDE = """\
 # mypy: allow-untyped-defs, allow-incomplete-defs, allow-untyped-calls, check-untyped-defs, no-strict-optional
 # mypy: disable-error-code="empty-body,no-untyped-def"
@@ -98,7 +98,7 @@ def test_the_python_examples_agree_with_the_types_of_the_plugin(tmp_path: Path) 
 
 
 def annotated(example: Example) -> str:
-    """The example with types for the fixtures it takes; a piece of a test becomes one."""
+    """Annotate the example's fixtures with types, and wrap a fragment in a test function."""
     tree = ast.parse(example.source)
     if not example.is_module:
         parameters = ", ".join(f"{name}: {annotation}" for name, annotation in TYPES.items())
@@ -114,7 +114,7 @@ def annotated(example: Example) -> str:
 
 @pytest.mark.parametrize("example", PYTHON, ids=names(PYTHON))
 def test_the_load_keywords_of_an_example_are_valid(example: Example) -> None:
-    """They are keywords that no type checker knows."""
+    """No type checker covers these keywords."""
     for node in ast.walk(ast.parse(example.source)):
         if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id == "load":
             assert {keyword.arg for keyword in node.keywords} <= CALLS_OF_LOAD, ast.unparse(node)
@@ -127,7 +127,7 @@ def test_the_fixtures_and_markers_of_the_examples_exist(
     for example in PYTHON:
         if not example.is_module:
             continue
-        # Each in a folder of its own: some are a conftest.py.
+        # One folder per example, because some are a conftest.py.
         folder = pytester.mkdir(example.name)
         if "swarm_images" in example.source and "def test_" not in example.source:
             (folder / "conftest.py").write_text(f"import pytest\n{example.source}")
@@ -143,9 +143,9 @@ def test_the_fixtures_and_markers_of_the_examples_exist(
 
 
 def status_of_help(main: Callable[[list[str]], int], arguments: list[str]) -> object:
-    """The parser has read all arguments before it comes to --help, and ends the program there.
+    """The parser reads all other arguments before it reaches --help and exits.
 
-    What follows `--` is a command of somebody else's, and would be run.
+    The words after `--` are the user's command, which would be run.
     """
     end = arguments.index("--") if "--" in arguments else len(arguments)
     with pytest.raises(SystemExit) as ended:
@@ -157,7 +157,7 @@ def status_of_help(main: Callable[[list[str]], int], arguments: list[str]) -> ob
 def test_a_documented_command_is_accepted(
     example: Example, command: str, pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Run as far as that needs no Docker: pytest collects, and the commands parse their arguments."""
+    """Run as much as needs no Docker: pytest collects, and the commands parse their arguments."""
     words = shlex.split(command)
     if words[0] == "eval":
         words = shlex.split(words[1].removeprefix("$(").removesuffix(")"))
@@ -168,7 +168,7 @@ def test_a_documented_command_is_accepted(
     in_checkout = any((CHECKOUT / word.partition("::")[0]).exists() for word in arguments)
     if program == "pytest" and not in_checkout:
         pytester.makepyfile(test_update="def test_one(): pass")
-        # In this process, for there are many of them and most of such a run is imports.
+        # In-process, because there are many commands and imports dominate each run.
         result = pytester.runpytest_inprocess(*arguments, "--collect-only", "-q", "-p", "no:cacheprovider")
         assert result.ret == pytest.ExitCode.OK, result.outlines + result.errlines
         return
@@ -181,7 +181,7 @@ def test_a_documented_command_is_accepted(
         assert status_of_help(command_line.main, words[3:]) == 0
         return
     elif program == "make":
-        # Looked up, for even a dry run runs the lines that call make themselves.
+        # Only looked up: even a dry run executes the recipe lines that call make.
         assert set(arguments) <= set(re.findall(r"^([\w-]+):", (CHECKOUT / "Makefile").read_text(), re.M))
         return
     elif program == "swarmd":
@@ -200,7 +200,7 @@ def test_a_documented_command_is_accepted(
         "ufw",
         "firewall-cmd",
     }:
-        return  # somebody else's
+        return  # a third-party command
     else:
         pytest.fail(f"{example.name} runs {program}, and no test knows how to check that")
     ended = subprocess.run(call, cwd=CHECKOUT, capture_output=True, text=True, timeout=120, check=False)
@@ -217,7 +217,7 @@ def test_a_documented_ini_file_is_accepted(example: Example, pytester: pytest.Py
 @pytest.mark.parametrize("example", examples("yaml"), ids=names(examples("yaml")))
 @pytest.mark.usefixtures("pytester")  # its folder gets the files that a command writes
 def test_a_workflow_passes_valid_inputs(example: Example) -> None:
-    """It calls the gate in a job of its own, or the action as a step."""
+    """A workflow calls the gate as a separate job, or the action as a step."""
     source = yaml.safe_load(example.source)
     if "script" in (job := next(iter(source.values())) if isinstance(source, dict) else {}):  # GitLab
         assert status_of_help(command_line.main, shlex.split(job["script"][-1])[1:]) == 0
@@ -229,7 +229,7 @@ def test_a_workflow_passes_valid_inputs(example: Example) -> None:
     else:
         inputs = yaml.safe_load(used.read_text())[True]["workflow_call"][
             "inputs"
-        ]  # YAML takes the key `on` for a truth
+        ]  # YAML parses the key `on` as a boolean
     required = {name for name, each in inputs.items() if each.get("required")}
     assert required <= set(call["with"]) <= set(inputs)
     Budget.parse(call["with"].get("loss-budget", "lost=0"))

@@ -1,4 +1,4 @@
-"""A failed test's cluster is archived once, and what goes wrong with that is no failure of its own."""
+"""A failed test's cluster is archived once, and an archiving error is not a further failure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""--swarm-keep: what becomes of the cluster at the end, tried with a cluster that is nothing but a name."""
+"""--swarm-keep: whether a fake cluster is kept or removed at the end of the session."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-# Boots nothing and writes down what the plugin would have done with a real cluster.
+# Boots nothing, and records what the plugin would have done to a real cluster.
 FAKE_CLUSTER = """
     from types import SimpleNamespace
 
@@ -105,8 +105,8 @@ class Project:
 
 @pytest.fixture
 def project(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Project:
-    # A cluster has a folder of its own; a kept one leaves it.
-    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))  # where this process has looked already
+    # Each cluster has a folder, which stays if the cluster is kept.
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))  # this process has already cached the folder
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     return Project(pytester)
 
@@ -117,7 +117,7 @@ def test_the_cluster_of_a_passing_session_is_removed(project: Project, keep: str
 
     result.assert_outcomes(passed=2)
     result.stdout.no_fnmatch_line(KEPT)
-    # What the last test has deployed goes with the cluster.
+    # The last test's deployments are removed with the cluster.
     assert project.actions == [*FIRST_IS_GONE, "stopped watching second", "closed n1", "removed cluster"]
 
 
@@ -146,7 +146,7 @@ def test_the_cluster_is_kept_when_any_test_failed(project: Project) -> None:
             KEPT,
         ]
     )
-    # The second test had to have the cluster to itself.
+    # The second test needed a clean cluster.
     assert project.actions == [*FIRST_IS_GONE, "stopped watching second", "closed n1"]
 
 
@@ -181,7 +181,7 @@ def test_a_boot_that_fails_keeps_nothing(
             pytest_swarm.providers.local.boot = fail
         """,
     )
-    # Nobody takes the broken boot back.
+    # The patch that breaks the boot is never undone.
     result = run_apart("-p", "plugin_that_breaks_the_boot", "--swarm-keep=always")
 
     result.assert_outcomes(errors=2)

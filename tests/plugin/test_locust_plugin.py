@@ -1,4 +1,4 @@
-"""Locust's pytest plugin comes with this package. What others call `--host` or `session` wins over it."""
+"""Locust's pytest plugin comes with this package. Another `--host` option or `session` fixture overrides Locust's."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def test_locust_s_plugin_can_be_disabled(run_apart: RunApart) -> None:
     assert result.ret == pytest.ExitCode.USAGE_ERROR
 
 
-# These two import Locust, which patches the interpreter: they need a new one.
+# These two import Locust, which monkey-patches the interpreter, so they need a subprocess.
 
 
 def test_another_plugin_s_session_wins(pytester: pytest.Pytester) -> None:

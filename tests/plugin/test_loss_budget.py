@@ -1,4 +1,4 @@
-"""The marker loss_budget in a pytest of its own, with loads that are nothing but books."""
+"""The `loss_budget` marker in an inner pytest, with fabricated loads."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-# A load that ends as the test says, on a cluster that is nothing but a name.
+# A load whose outcome the test chooses, on a fake cluster.
 FAKE_LOAD = """
     from types import SimpleNamespace
 
@@ -201,7 +201,7 @@ def test_a_junit_file_has_the_metrics_of_each_load(project: pytest.Pytester) -> 
                 pass
     """
     project.makepyfile(source)
-    # By itself: what other tests have imported makes pytest warn, which is an error here.
+    # In isolation: modules that other tests imported make pytest warn, and warnings are errors here.
     project.runpytest_subprocess("--junit-xml=junit.xml", "-W", "error").assert_outcomes(passed=1)
 
     case = ElementTree.parse(project.path / "junit.xml").find(".//testcase")

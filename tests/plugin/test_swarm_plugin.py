@@ -1,4 +1,4 @@
-"""The plugin in a pytest of its own, where no Docker Engine can be reached."""
+"""The plugin in an inner pytest that cannot reach a Docker Engine."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_an_explicit_node_count_fails_instead_of_skipping(project: pytest.Pytest
     result = project.runpytest_inprocess("--swarm-nodes=4")
 
     result.assert_outcomes(errors=1)
-    # The line alone: no traceback stands between the heading and it.
+    # No traceback comes between the heading and the message.
     result.stdout.fnmatch_lines(
         ["*ERROR at setup of test_it*", f"cannot connect to the Docker Engine at {NO_DOCKER}: *"], consecutive=True
     )

@@ -1,4 +1,4 @@
-"""Docker, Podman and full disks in a pytest of its own: each is one message, wherever it strikes."""
+"""Docker errors, Podman and full disks in an inner pytest: each gives a one-line message in any phase."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def engine(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> Iterat
 
 @pytest.fixture
 def full_disk(tmp_path: Path) -> Iterator[Path]:
-    """A file system of its own without any room."""
+    """A separate file system with no free space."""
     folder = tmp_path / "full"
     folder.mkdir()
     options = ["-t", "tmpfs", "-o", "size=16k", "tmpfs", str(folder)]
@@ -85,7 +85,7 @@ def test_a_test_that_hit_a_full_disk_names_its_line(pytester: pytest.Pytester) -
 
 
 def test_an_engine_that_is_gone_after_the_test_is_one_message(pytester: pytest.Pytester) -> None:
-    """Both while the cluster is made ready for the next test and while it is removed."""
+    """The error occurs both while the cluster is reset for the next test and while it is removed."""
     pytester.makeconftest(FAKE_CLUSTER)
     pytester.makepyfile(
         """
@@ -123,7 +123,7 @@ def test_a_report_on_a_full_disk_fails_the_session(pytester: pytest.Pytester, fu
 
     result.assert_outcomes(passed=1)
     assert result.ret == pytest.ExitCode.TESTS_FAILED
-    # A kept cluster is told all the same.
+    # A kept cluster is still reported.
     result.stdout.fnmatch_lines(
         [
             "and remove it with: swarm-rollout clean *",

@@ -1,4 +1,4 @@
-"""Which measures of a node grew."""
+"""Which metrics of a node grew."""
 
 from collections.abc import Callable
 
@@ -11,14 +11,14 @@ FILES, LEEWAY = "open files", 2
 
 
 def course(value: Callable[[int], int], *, seconds: int = HOUR, warm_up: int = 10 * MINUTE) -> Course:
-    """Of one measure that is looked at every ten seconds, in which there are three updates."""
+    """The time series of one metric, sampled every ten seconds, with three updates per sample."""
     samples = [Sample(at, 3 * at // 10, {FILES: value(at)}) for at in range(0, seconds + 1, 10)]
     (found,) = courses("n1", samples, {FILES: LEEWAY}, warm_up=warm_up, period=5 * MINUTE)
     return found
 
 
 def test_a_planted_leak_is_found_and_named() -> None:
-    """A file that stays open after every thirtieth update."""
+    """One file descriptor leaks every 30 updates."""
     found = course(lambda at: 40 + at // 100)
 
     assert found.has_grown
@@ -31,7 +31,7 @@ def test_growth_during_the_warm_up_is_ignored() -> None:
 
 
 def test_a_sawtooth_is_not_growth() -> None:
-    """As a journal does that is replaced by a snapshot every four minutes, whenever the run ends."""
+    """For example, a journal that a snapshot replaces every four minutes, regardless of when the run ends."""
     for seconds in range(HOUR - 4 * MINUTE, HOUR, 10):
         found = course(lambda at: 1000 + at % (4 * MINUTE), seconds=seconds)
         assert (found.settled, found.end, found.has_grown) == (1000, 1000, False)
@@ -50,7 +50,7 @@ def test_growth_within_the_tolerance_is_allowed(end: int, has_grown: bool) -> No
 
 
 def test_a_short_run_is_compared_too() -> None:
-    """Of ten minutes, both periods have a moment at which the journal is short."""
+    """In a ten-minute run, both periods contain a sample in which the journal is short."""
     assert course(lambda at: at, seconds=10 * MINUTE, warm_up=100).has_grown
     assert not course(lambda at: at % (5 * MINUTE), seconds=10 * MINUTE, warm_up=100).has_grown
 

@@ -1,4 +1,4 @@
-"""What is made of a run's rows."""
+"""The tables and the page that are rendered from a run's rows."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The matrix covers what it says it does."""
+"""The scenario matrix has the coverage that it claims."""
 
 from __future__ import annotations
 

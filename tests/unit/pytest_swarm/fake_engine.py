@@ -60,7 +60,7 @@ class _Handler(http.server.BaseHTTPRequestHandler):
 
 
 class FakeEngine(socketserver.ThreadingUnixStreamServer):
-    """`answers` maps a pattern for "METHOD /path" to JSON, (status, JSON), or None to close the connection.
+    """`responses` maps a pattern for "METHOD /path" to JSON, (status, JSON), or None to close the connection.
 
     The first match wins. A callable is passed the request body and returns one of these.
     """

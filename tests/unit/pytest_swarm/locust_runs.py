@@ -128,12 +128,12 @@ class ForkedLocust:
 
 @functools.cache
 def _server() -> subprocess.Popen[bytes]:
-    """One for all tests of this process."""
+    """The fork server that all tests of this process share."""
     server = subprocess.Popen(
         [sys.executable, str(Path(__file__).with_name("locust_server.py"))],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
-        bufsize=0,  # what a buffer had read already, select would not see
+        bufsize=0,  # select would miss data that is already buffered
     )
     atexit.register(_end, server)
     return server

@@ -36,7 +36,7 @@ def update_within(seconds: float) -> Operation:
 def books(
     requests: int, fates: Mapping[int, str] | None = None, *, users: int = 10, seconds: float = 1.0, detail: str = "EOF"
 ) -> tuple[Ledger, Operation]:
-    """A closed load whose requests take `seconds` each; `fates` names what is not answered, by number from 1."""
+    """A closed load whose requests take `seconds` each; `fates` maps the numbers of failed ones, from 1, to classes."""
     length = requests / users * seconds
     update = update_within(length)
     records, events = [], []

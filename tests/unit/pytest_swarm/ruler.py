@@ -19,7 +19,7 @@ REFUSED = 5
 READ_TIMEOUT = 5.0
 LATE_SECONDS = 8.0
 
-# The ledger's own names of the above.
+# The ledger's names for the faults above.
 CLASSES = {"refused": 5, "reset": 7, "truncated": 3, "timed-out": 3, "duplicate": 4}
 KINDS_ON_FRESH_CONNECTIONS = {
     "refused-no-listener": 5,
@@ -64,7 +64,7 @@ def ruler(requests: int, faults: Mapping[str, int] = PLANTED) -> Iterator[Ruler]
     still_planted = dict(planted)
 
     def script(identity: str) -> str:
-        # A request that is sent again would meet another task, and that one is in order.
+        # A retried request would reach another, healthy task.
         return still_planted.pop(int(identity.rpartition("-")[2]), "ok")
 
     with refusing_port() as refusing, scripted_server(script, LATE_SECONDS) as server:
@@ -74,7 +74,7 @@ def ruler(requests: int, faults: Mapping[str, int] = PLANTED) -> Iterator[Ruler]
 
 
 def measure(directory: Path, requests: int, rate: float | None, *, keep_alive: bool) -> tuple[Ledger, bool]:
-    """Send an open load, or without a rate a closed one of ten users; return its ledger, and if each was sent once."""
+    """Send an open load, or without a rate a closed one of ten users; return the ledger and whether none was resent."""
     with ruler(requests) as measured:
         settings: dict[str, Any] = {"requests": requests, "read_timeout": READ_TIMEOUT, "keep_alive": keep_alive}
         if rate is None:

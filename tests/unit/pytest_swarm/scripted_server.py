@@ -69,10 +69,10 @@ _FINISHED = ("ok", "newer", "held", "wrong-page", "error", "redirect", "late", "
 
 
 class ScriptedServer:
-    """`script` maps a request id to a key of ANSWERS; `log` is what the server itself says of its requests.
+    """`script` maps a request id to a key of RESPONSES; `log` is the server's own request log.
 
-    "late" is answered `late_seconds` after it was received, "twice" is finished by two tasks, as when a proxy repeats
-    it.
+    "late" gets its response after `late_seconds`. "twice" is finished by two tasks, as when a proxy retries the
+    same request.
     """
 
     def __init__(self, script: Callable[[str], str], late_seconds: float = 0.0) -> None:
@@ -107,7 +107,7 @@ class ScriptedServer:
                 action = self._script(identity)
                 self._note("received", identity)
                 if action == "late":
-                    # The client is meant to give up meanwhile.
+                    # The client is meant to time out meanwhile.
                     time.sleep(self._late_seconds)
                 if action in _FINISHED:
                     self._note("finished", identity)
@@ -116,7 +116,7 @@ class ScriptedServer:
                 is_last = action not in _FINISHED or request.get("connection") == "close"
                 response = RESPONSES[action]
                 if is_last and action in _FINISHED:
-                    # Unsaid, a client with a pool would keep the connection and lose the race with its end.
+                    # Without the header, a pooling client would reuse the connection and race with its close.
                     response = response.replace(b"\r\n\r\n", b"\r\nConnection: close\r\n\r\n", 1)
                 connection.sendall(response)
                 if action == "hang":
@@ -181,7 +181,7 @@ def scripted_server(
 
 @contextlib.contextmanager
 def refusing_port() -> Iterator[int]:
-    """A port of the loopback that is taken, so that nobody else listens there, and refuses connections."""
+    """A loopback port that refuses connections. It stays bound, so that no other process can listen on it."""
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", 0))
         yield taken.getsockname()[1]

@@ -1,4 +1,4 @@
-"""Another package on the index installs into the same folder: that is said, before anything fails for it."""
+"""Another package on the index installs into the same folder. The conflict is reported before it causes a failure."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Options are settled in one place: command line over environment over ini over default."""
+"""Options are resolved in one place: command line over environment over ini over default."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What `from pytest_swarm import ...` gives, and what it costs."""
+"""The names that `pytest_swarm` exports, and the cost of importing them."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Calibration: the ledger finds exactly the few known faults among many requests.
 
-The small measure is for the gate, the large one for the soak; the open load has fewer requests, because it lasts as
+The small run is for the gate, the large one for the soak; the open load has fewer requests, because it lasts as
 long as its schedule. All four with 10,000, and what other clients count, are in tests/benchmarks/test_ruler.py.
 """
 

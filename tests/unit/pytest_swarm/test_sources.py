@@ -17,7 +17,7 @@ CHECKOUT = Path(__file__).parents[3]
 
 
 def python(directory: Path, source: str) -> str:
-    """What a new interpreter prints that finds the project's packages behind those of the folder."""
+    """Return the output of a new interpreter whose path has the folder before the project's packages."""
     setting = os.pathsep.join([str(directory), str(CHECKOUT)])
     result = subprocess.run(
         [sys.executable, "-c", f"import pytest_swarm\n{source}"],

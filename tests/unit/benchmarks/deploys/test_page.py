@@ -1,4 +1,4 @@
-"""The page with the table of deploys: what was measured last of each way, with its commands."""
+"""The page with the table of deploys: the latest measurement of each method, with its commands."""
 
 from __future__ import annotations
 

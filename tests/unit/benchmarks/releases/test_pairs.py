@@ -1,4 +1,4 @@
-"""Each pair has what a run needs, which would otherwise show only after its images are built."""
+"""Each pair has all that a run needs; otherwise an omission would show only after its images are built."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The advice fits the service: its server, its signals, its data, and the orchestrator that it runs on."""
+"""The advice fits the service: its server, its signals, its data and its orchestrator."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A session against an earlier one: what may rise, by how much, and what cannot be compared."""
+"""A session is compared with a baseline: tolerances, regressions, and runs that cannot be compared."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def test_a_bad_tolerance_is_named(text: str, message: str) -> None:
         ({"p99": 2.201}, "p99:10%", ["test load1: p99 was 2 s, is 2.201 s"]),
         ({"p99": 2.6}, "p99:500ms,lost:0", ["test load1: p99 was 2 s, is 2.6 s"]),
         ({"p99": 99.0, "lost": 99}, "refused:0", []),
-        # What one of the two could not show is no pass.
+        # A metric that one of the two runs lacks does not pass.
         ({"p99": None}, "p99:10%", ["test load1: p99 was 2 s, is -"]),
         ({"duplicates": 0}, "duplicates:0", ["test load1: duplicates was -, is 0"]),
     ],

@@ -1,4 +1,4 @@
-"""A budget allows what it says and not a request more, and says what is wrong with its words."""
+"""A budget enforces its limits exactly, and explains syntax errors."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ STEADY = split_into_phases(0.0, 10.0, [])
 
 
 def ledger_of(*fates: str, seconds: float = 1.0) -> Ledger:
-    """A request a second, each with its fate; the service logs those it answered."""
+    """One request per second, with these classes; the service logs the successful ones."""
     records = [record(n, fate, at=float(n), seconds=seconds) for n, fate in enumerate(fates)]
     log = [finished(n) for n, fate in enumerate(fates) if fate == "answered"]
     return balance(records, log, STEADY, len(fates))

@@ -1,4 +1,4 @@
-"""The checks for --undo, which see a run in parts, agree with the classification of the whole run."""
+"""The incremental checks for --undo agree with the classification of the whole run."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Each cause of a loss, made on purpose in the books, and named."""
+"""Each cause of a loss is reproduced in a fabricated ledger and diagnosed."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def lost(fate: str, at: float, stage: str = "head", status: int | None = None) -
 
 
 def test_a_stopped_task_does_not_explain_a_request_routed_to_another() -> None:
-    """Where the nodes tell which task that was."""
+    """Connection tracking on the nodes shows which task got the request."""
     lives = [dataclasses.replace(OLD, task="old"), dataclasses.replace(OTHER, started=-60.0, task="other")]
     records = [lost("closed-early", 24.8)]
 
@@ -80,7 +80,7 @@ def test_a_connection_timeout_at_a_task_in_service_is_a_full_backlog(task: str, 
 
 
 def test_the_log_shows_which_task_had_the_request_though_managers_learn_late_of_its_end() -> None:
-    """Docker's do behind their mesh. Another task had begun meanwhile."""
+    """Docker's managers learn of it late behind the routing mesh. Another task had started meanwhile."""
     old = TaskLifetime(1, -60.0, 29.0, stop_requested=20.5, task="old")
     new = TaskLifetime(1, 24.0, math.inf, task="new")
     events = [received(1, task="web.1.old"), finished(1, task="web.1.old"), received(2, task="web.1.old")]
@@ -92,7 +92,7 @@ def test_the_log_shows_which_task_had_the_request_though_managers_learn_late_of_
 
 @pytest.mark.parametrize(("was_received", "cause"), [(True, Cause.STOPPED_BUSY), (False, Cause.CLOSED_IDLE)])
 def test_a_request_sent_as_its_connection_closed_was_never_received(was_received: bool, cause: Cause) -> None:
-    """By the service's log: a stopped service has closed a connection that was idle."""
+    """According to the service's log: a stopping task closed an idle connection."""
     records = [record(1, at=0.0), dataclasses.replace(lost("closed-early", 24.8), reused=True)]
     events = [received(1), *([received(2)] if was_received else []), finished(1)]
     ledger = balance(records, events, split_into_phases(0.0, 50.0, [UPDATE]), 2)
@@ -102,7 +102,7 @@ def test_a_request_sent_as_its_connection_closed_was_never_received(was_received
 
 @pytest.mark.parametrize("seed", range(5))
 def test_in_flight_requests_end_with_a_stopped_task_but_those_that_a_new_task_delays_do_not(seed: int) -> None:
-    """Behind a proxy, three tasks are replaced one after another. Nothing tells which of them had a request."""
+    """Behind a proxy, three tasks are replaced one after another. It is unknown which task had a request."""
     chance = random.Random(seed)
     ends = [25.0, 27.5, 30.0]
     lives = [TaskLifetime(slot, 0.0, end + chance.uniform(0, 0.2)) for slot, end in enumerate(ends)]
@@ -127,7 +127,7 @@ def test_in_flight_requests_end_with_a_stopped_task_but_those_that_a_new_task_de
 
 @pytest.mark.parametrize(("task", "cause"), [("old", Cause.STOPPED_BUSY), ("new", Cause.PROXY)])
 def test_a_proxy_may_time_out_on_a_stopped_task_that_had_the_request(task: str, cause: Cause) -> None:
-    """Nobody told it of the end. The service's log shows which task had it."""
+    """The proxy was not notified of the stop. The service's log shows which task had the request."""
     lives = [dataclasses.replace(OLD, task="old"), dataclasses.replace(NEW, task="new"), OTHER]
     records = [record(1, at=0.0), record(2, "timed-out", at=24.0, seconds=10.0), record(3, at=50.0)]
     events = [received(1), finished(1), received(2, task=f"web.1.{task}")]
@@ -139,7 +139,7 @@ def test_a_proxy_may_time_out_on_a_stopped_task_that_had_the_request(task: str, 
 
 
 def test_a_transition_that_is_observed_late_may_have_happened_earlier() -> None:
-    """On a machine that has too much to do, nobody looks for seconds: the old task ended at 25, with the request."""
+    """On an overloaded machine, polls are seconds apart: the old task ended at 25 s, with the request."""
 
     def seen(time: float, task: str, state: str, unseen: float = 0.2) -> Transition:
         return Transition(time, task, 1, "n1", state, state, unseen)
@@ -260,7 +260,7 @@ def test_a_cause_is_found_by_what_happened_to_the_tasks(
 def test_a_proxy_without_upstreams_is_no_sign_that_new_tasks_do_not_listen(
     last_response: float, has_stale_upstreams: bool, causes: list[Cause]
 ) -> None:
-    """Others answered for the old task, until it waited in vain; then it said at once that it has no task."""
+    """Other tasks served the old address until the proxy timed out; then the proxy failed each request at once."""
     behind = dataclasses.replace(TWO, is_proxied=True, has_stale_upstreams=has_stale_upstreams)
     waited = dataclasses.replace(record(2, "http-error", at=43.0, seconds=4.0), status=502)
     at_once = [
@@ -287,7 +287,7 @@ def test_a_service_with_a_stable_address_is_not_blamed_on_stale_dns(proxy: Proxy
 
 
 def test_a_version_that_breaks_the_other_is_named_with_its_first_failure() -> None:
-    """Not by the new task that has just begun, though the first bad answer comes right after it."""
+    """The new task that has just started is not blamed, though the first error response follows its start."""
     lives = [
         TaskLifetime(1, -60.0, 25.0, stop_requested=24.5, task="old1"),
         TaskLifetime(2, -60.0, 35.0, stop_requested=34.5, task="old2"),
@@ -346,7 +346,7 @@ def test_a_task_lives_from_its_first_running_to_its_end() -> None:
     ("states", "has_failed"),
     [
         ([("running", "running"), ("failed", "running")], True),
-        # Its successor is there before anybody looks.
+        # Its successor appears before the next poll.
         ([("running", "running"), ("failed", "shutdown")], True),
         ([("running", "running"), ("complete", "shutdown")], True),
         ([("running", "running"), ("running", "shutdown"), ("failed", "shutdown")], False),

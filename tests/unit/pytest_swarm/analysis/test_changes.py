@@ -1,4 +1,4 @@
-"""What is new for clients since a change, held against what varied before it."""
+"""Changes that clients see after a deploy, compared with the variation before it."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ LOGIN = Shape(media_type="text/html", location="/login")
 
 
 def responses(shapes: Iterable[Shape], since: float = 0.0, status: int = 200, size: int = 500) -> list[ClientRecord]:
-    """Twenty answers a second from a moment on."""
+    """Twenty responses per second, starting at `since`."""
     return [
         ClientRecord(
             f"r{since + number / 20:06.2f}",
@@ -38,7 +38,7 @@ def responses(shapes: Iterable[Shape], since: float = 0.0, status: int = 200, si
 
 
 def reported(records: Sequence[ClientRecord]) -> tuple[list[str], list[str]]:
-    """The lines about changes, and the kinds of losses."""
+    """Return the reported changes and the kinds of losses."""
     judged, changes = compare(records, BEGAN, ENDED)
     return list(map(str, changes)), sorted({each.error or "" for each in judged if each.request_class == HTTP_ERROR})
 
@@ -153,7 +153,7 @@ def test_json_that_newly_reports_a_failure_is_a_loss() -> None:
 
 
 def test_a_value_of_another_type_is_a_change() -> None:
-    """Not where it varied before, or is unknown."""
+    """Unless the type varied before, or is unknown."""
     number, text, either = (dataclasses.replace(ACCOUNT, types=types) for types in ("nos", "sos", "-os"))
 
     line = '/ has a string instead of a number in "id", persistently: 100 responses'
@@ -178,7 +178,7 @@ def test_a_blank_page_is_a_loss_where_there_was_none() -> None:
     [
         (ACCOUNT.keys, ("errors",), ["error-page"]),
         (ACCOUNT.keys, ("errors", "id", "owner"), ["error-page"]),
-        # GraphQL keeps the name of what it could not find.
+        # GraphQL keeps the key of a field that it could not resolve.
         (("data", "data.shop", "data.shop.id"), ("data", "data.shop", "errors", "errors[].message"), ["error-page"]),
     ],
 )
@@ -205,7 +205,7 @@ def test_a_new_version_that_only_resembles_a_failure_is_no_loss(before: Shape, a
 
 
 def test_normal_variation_is_no_change() -> None:
-    """Titles with a clock, cookies that are new in each answer, names that are data, and a rare redirect."""
+    """Titles with a clock, cookies that are new in each response, keys that are data, and a rare redirect."""
     numbers = itertools.count()
     busy = [
         Shape("text/html", title=f"{next(numbers)} in stock", replaced_cookies=("csrf",), keys=("id", f"k{each}"))
@@ -267,7 +267,7 @@ def test_a_difference_other_than_a_sign_out_or_an_error_is_at_most_a_change(shap
 
 
 def test_a_session_that_is_renewed_with_each_response_is_no_change() -> None:
-    """The first answers begin the sessions: they cannot replace any."""
+    """The first responses start the sessions, so they cannot replace a cookie."""
     new, renewed = (
         dataclasses.replace(PAGE, had_cookies=False),
         dataclasses.replace(PAGE, replaced_cookies=("session",)),
@@ -277,7 +277,7 @@ def test_a_session_that_is_renewed_with_each_response_is_no_change() -> None:
 
 
 def test_a_login_is_seen_where_redirects_vary_and_paths_have_ids() -> None:
-    """An own Locust file asks for each order once. Each answer leads to a place of its own, and then to the login."""
+    """A user's Locust file requests each order once. Each response redirects to a unique URL, later to the login."""
     places = [Shape("text/html", location=f"/done/{'abcdefgh'[number % 8]}") for number in range(20)]
     records = [*responses(places, status=302), *responses([LOGIN] * 40, 12.0, 302)]
     for number, record in enumerate(records):
@@ -296,7 +296,7 @@ def test_a_change_common_to_many_paths_is_reported_once() -> None:
 
 
 def test_a_rare_variant_that_the_baseline_missed_is_no_change() -> None:
-    """One answer in 20 has another title, to a hundred different questions."""
+    """One response in 20 has another title, across a hundred different requests."""
     chance = random.Random(1)
     other = dataclasses.replace(PAGE, title="Shop for you")
     for _ in range(100):

@@ -39,7 +39,7 @@ def test_a_line_of_the_node() -> None:
     [
         (5.0, [Flow(5.01, "n1", 40001, "10.0.0.7")], OLD),
         (14.0, [Flow(5.01, "n1", 40001, "10.0.0.7"), Flow(14.01, "n1", 40001, "10.0.0.7")], NEW),
-        # The proxy or the node still sends to one that is gone.
+        # The proxy or the node still routes to a task that is gone.
         (10.5, [Flow(10.5, "n1", 40001, "10.0.0.7")], OLD),
         (5.0, [Flow(5.0, "n1", 40001, "10.0.0.8")], None),
         (5.0, [Flow(5.0, "n2", 40001, "10.0.0.7")], None),
@@ -49,7 +49,7 @@ def test_a_line_of_the_node() -> None:
 )
 def test_the_connection_leads_to_the_task(moment: float, flows: list[Flow], task: TaskPlace | None) -> None:
     one = dataclasses.replace(record(1, at=moment), connected=moment)
-    # The next request on the same connection went the same way, however much later.
+    # A later request on the same connection reaches the same task.
     next_one = dataclasses.replace(record(2, at=moment + 8), connection=one.connection, local_port=40001)
 
     found = trace([one, next_one], flows, [OLD, NEW], NODES, is_on_node=False)

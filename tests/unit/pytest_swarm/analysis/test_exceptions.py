@@ -1,4 +1,4 @@
-"""The line that is quoted from the logs of each language."""
+"""The log line that is quoted for an exception in each language."""
 
 import json
 import time

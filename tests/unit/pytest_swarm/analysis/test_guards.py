@@ -1,4 +1,4 @@
-"""A run that proves nothing is found out, however green it looks."""
+"""A run that proves nothing is detected, even if it lost no request."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ def test_one_version_only() -> None:
 
 
 def test_a_version_whose_requests_were_all_lost_is_a_loss_not_a_gap() -> None:
-    """As behind a proxy that goes on asking the old tasks."""
+    """For example, behind a proxy that keeps routing to the old tasks."""
     assert _violations([record(1, at=0.0), record(2, at=3.0), record(3, "timed-out", at=9.0)]) == []
 
 
@@ -257,7 +257,7 @@ def test_errors_that_a_locust_file_counts_as_successes_are_reported() -> None:
         return "the locustfile counts 1 responses with a 5xx status as successful" in messages
 
     assert is_reported("HttpUser")
-    # Without one, the test itself has message which are good.
+    # Without a Locust file, the test itself chose the accepted statuses.
     assert not is_reported()
 
 

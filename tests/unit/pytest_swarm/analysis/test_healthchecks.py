@@ -1,4 +1,4 @@
-"""Each advised healthcheck, run with the program itself: it passes while the service answers, and only then."""
+"""Each advised healthcheck, run with the real program, passes only while the service responds."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ COUNT = len(list(candidate_checks(80, "/")))
 
 @pytest.fixture(scope="module")
 def secure(tmp_path_factory: pytest.TempPathFactory) -> ssl.SSLContext:
-    """For a certificate that nobody knows."""
+    """A TLS context with an untrusted certificate."""
     own, path = self_signed("shop", NodeRole.WORKER), tmp_path_factory.mktemp("certificate") / "shop.pem"
     path.write_text(own.key_pem + own.certificate_pem)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -33,7 +33,7 @@ def secure(tmp_path_factory: pytest.TempPathFactory) -> ssl.SSLContext:
 
 @contextlib.contextmanager
 def server(status: int, secure: ssl.SSLContext | None, port: int = 0) -> Iterator[int]:
-    """Answers everything with this status. Returns its port."""
+    """Respond to every request with this status. Yield the port."""
 
     class Shop(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
@@ -42,7 +42,7 @@ def server(status: int, secure: ssl.SSLContext | None, port: int = 0) -> Iterato
             self.end_headers()
 
         def log_message(self, *_: object) -> None:
-            """Not in the test's output."""
+            """Keep the access log out of the test's output."""
 
     with HTTPServer(("127.0.0.1", port), Shop) as shop:
         if secure:
@@ -78,7 +78,7 @@ def test_a_check_passes_only_while_the_service_responds(index: int, secure: ssl.
 
 
 def test_every_check_uses_the_ipv4_loopback_address() -> None:
-    """For `localhost`, BusyBox's wget asks only `::1`, where a server on 0.0.0.0 does not listen."""
+    """For `localhost`, BusyBox's wget tries only `::1`, where a server on 0.0.0.0 does not listen."""
     for check in [
         *candidate_checks(80, "/"),
         default_check(80, speaks_http=True),
@@ -99,7 +99,7 @@ def test_a_path_that_would_need_quotes_is_left_out() -> None:
 
 
 def test_a_compose_file_has_the_same_command() -> None:
-    """It takes one dollar for a variable."""
+    """Compose would interpolate a single `$` as a variable."""
     for check in [*candidate_checks(80, "/ready"), ("sh", "-c", 'test "$HOME"')]:
         test = yaml.safe_load(compose_lines(check))["healthcheck"]["test"]
 

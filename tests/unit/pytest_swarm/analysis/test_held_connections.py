@@ -1,4 +1,4 @@
-"""Which ends of WebSockets an update is blamed for."""
+"""Which WebSocket disconnects an update is blamed for."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from swarm_loadgen.record import CUT, OPENED, WebSocketEvent
 
 
 def held(*lives: tuple[float, str], away: float = 0.1) -> WebSockets:
-    """One client, whose WebSockets last so long and end in these ways, one after another."""
+    """One client whose successive WebSockets have these lifetimes and close reasons."""
     events, now = [], 0.0
     for seconds, how in lives:
         events += [WebSocketEvent(0, now, OPENED), WebSocketEvent(0, now + seconds, CUT, how)]

@@ -1,4 +1,4 @@
-"""How exactly a request got lost: told from the stage, the connection and the service's log."""
+"""The kind of a loss is derived from the stage, the connection and the service's log."""
 
 from __future__ import annotations
 

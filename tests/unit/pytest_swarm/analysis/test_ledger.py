@@ -1,4 +1,4 @@
-"""The books: one class for each request, and a balance that is checked rather than believed."""
+"""The ledger: each request has one class, and the totals are verified."""
 
 from __future__ import annotations
 
@@ -132,7 +132,7 @@ def test_a_gap_before_the_first_operation_counts() -> None:
 
 
 def test_a_request_that_hangs_on_after_the_last_response_is_no_gap() -> None:
-    """When nothing more is sent, nobody is left who could get an answer."""
+    """After the last request is sent, no client is left to observe downtime."""
     successful = [record(number, at=float(number), seconds=0.5) for number in range(1, 5)]
 
     assert balance([*successful, record(5, "timed-out", at=2.0, seconds=10.0)], [], STEADY, 5).longest_gap == 1.0

@@ -1,4 +1,4 @@
-"""Losses that read alike are told in one line."""
+"""Similar losses are reported in one line."""
 
 from __future__ import annotations
 

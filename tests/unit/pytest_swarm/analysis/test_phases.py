@@ -53,7 +53,7 @@ def test_slots_are_named_while_they_are_replaced() -> None:
     [({"new1": 5.0, "new2": 6.0}, ["slot 1", "slot 2"]), ({"new2": 3.0}, ["slot 1"]), ({}, ["slot 1", "slot 2"])],
 )
 def test_a_slot_is_replaced_until_its_new_task_serves(first_served: dict[str, float], refused: list[str]) -> None:
-    """A service that listens 3 s after it starts refuses what comes while the next slot is being replaced."""
+    """A task that listens 3 s after it starts refuses connections while the next slot is being replaced."""
     slots = (Replacement("slot 1", 1.0, 2.0, "new1"), Replacement("slot 2", 2.0, 3.0, "new2"))
     (update,) = with_first_served([Operation("update", 0.0, 9.0, slots)], first_served)
     phase = split_into_phases(0.0, 9.0, [update])[1]

@@ -1,4 +1,4 @@
-"""A proxy is recognised, told how late it was, and given its own lines."""
+"""A proxy is recognised, and the advice names its delay and its own configuration lines."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def test_a_proxy_s_delay_is_reported_in_seconds_with_its_configuration() -> None
 
 
 def reads_label(version: tuple[int, int, int], labels: set[str]) -> bool:
-    """Whether this Traefik sends to the service's own address, as its provider reads labels.
+    """Whether this Traefik version routes to the service's virtual IP, given how its provider reads labels.
 
     `getServiceLabels` in 1.7, `getConfiguration` in 2.0 to 3.2.1, `extractSwarmLabels` since.
     """

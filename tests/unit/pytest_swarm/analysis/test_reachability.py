@@ -1,4 +1,4 @@
-"""A run that lost nothing because nothing happened to the service says so, wherever its verdict stands."""
+"""Every report says so if a run lost nothing only because the service was not changed or not reached."""
 
 from __future__ import annotations
 
@@ -107,7 +107,7 @@ def test_reachability_is_unknown_without_evidence() -> None:
 def test_zero_losses_are_unproven_while_a_proxy_may_have_stale_upstreams(
     has_stale_upstreams: bool | None, gap: str, caveat: str
 ) -> None:
-    """What it has lost already says enough."""
+    """A run that already has losses needs no caveat."""
     route = Route("api", proxy="edge", arrivals=ENOUGH, has_stale_upstreams=has_stale_upstreams)
     ledger = balance(NAMELESS, [], split_into_phases(0.0, 12.0, [UPDATE]), len(NAMELESS))
     records = [*NAMELESS, record(11, "reset", at=4.0)]

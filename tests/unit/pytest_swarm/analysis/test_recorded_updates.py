@@ -1,7 +1,7 @@
-"""Updates behind nginx as they went on a cluster: the same 502 has another cause in each, and the tasks tell which.
+"""Updates behind nginx, recorded on a cluster: the same 502 has a different cause in each, which the tasks reveal.
 
-Each file has the operation, the lives of the tasks, and a few requests of every second; times are seconds. The services
-kept no log, as most do.
+Each file has the operation, the task lifetimes, and a few requests of every second; times are seconds. The services
+kept no request log, which is typical.
 """
 
 from __future__ import annotations
@@ -42,11 +42,11 @@ def request(number: int, line: dict[str, Any]) -> ClientRecord:
 @pytest.mark.parametrize(
     ("name", "facts", "cause"),
     [
-        # Two tasks that need 10 s to listen; the service's address stays, so no name can be out of date.
+        # Two tasks that need 10 s to listen; the service's address is stable, so DNS cannot be stale.
         ("slow_start", ServiceFacts(2, "stop-first", has_healthcheck=False, is_proxied=True), Cause.NOT_LISTENING),
         # The only task was deployed just before. It takes 10 s to stop, and refuses all requests meanwhile.
         ("one_replica", ServiceFacts(1, "stop-first", has_healthcheck=False, is_proxied=True), Cause.ONE_REPLICA),
-        # nginx has asked for the tasks' addresses when it started, and asks those for ever.
+        # nginx resolved the tasks' addresses at startup, and never resolves them again.
         ("name_kept", ServiceFacts(3, "stop-first", has_healthcheck=False, is_proxied=True), Cause.PROXY),
     ],
 )

@@ -1,4 +1,4 @@
-"""When an update is to be undone, and what is said of it."""
+"""When an update is undone, and how the undo is reported."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def record(number: int, due: float, seconds: float = 0.01, fate: str = ANSWERED)
 
 
 def ten_a_second(seconds: int, fates: dict[float, str] | None = None) -> list[ClientRecord]:
-    """Requests from 0 on, with what became of those that are due at some moments."""
+    """Requests from 0 s on; `fates` maps a scheduled time to the class of that request."""
     return [record(n + 1, n / 10, fate=(fates or {}).get(n / 10, ANSWERED)) for n in range(seconds * 10)]
 
 
@@ -102,7 +102,7 @@ def test_limits_that_need_the_whole_run_wait_for_its_end() -> None:
     budget = Budget.parse("p99=1s,duplicates=0,lost=0")
     assert broken_now(budget, slow, Operation("update", BEGAN, 20.0), Instant(20.0)) == []
     ledger = balance(slow, [], split_into_phases(0, 20, []), len(slow))
-    # Nobody can tell of duplicates here: that is no reason to undo anything.
+    # Duplicates cannot be detected here, which is no reason for an undo.
     assert [each.key for each in broken_in_the_end(budget, ledger, BEGAN)] == ["p99"]
 
 

@@ -1,4 +1,4 @@
-"""What counts as a change behind an address, and what only varies by itself."""
+"""Which responses are evidence of a new version, and which are normal variation."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ BEGAN = 5.0
 
 
 def responses(version: Callable[[float], str], rate: int = 40, seconds: int = 11) -> list[ClientRecord]:
-    """Answers whose header X-Version and whose text say something at each moment."""
+    """Responses whose X-Version header and body depend on the time."""
     found = []
     for number in range(rate * seconds):
         due = number / rate
@@ -88,7 +88,7 @@ def test_values_that_keep_appearing_once_are_no_change_in_a_long_run() -> None:
 
 
 def keep_alive_records(ends: Callable[[int, float, int], bool]) -> list[ClientRecord]:
-    """Four clients take turns; `ends` says when the server closes the connection of one, by its age and requests."""
+    """Four keep-alive clients take turns; `ends` decides by age and request count when the server closes one."""
     opened = [0.2 * client for client in range(4)]
     serial, served, found = [1] * 4, [0] * 4, []
     for number in range(600):

@@ -1,7 +1,7 @@
-"""Two versions that do not go together are told from all that looks like it, by who answered badly and when.
+"""Version skew is distinguished from similar failures by which task returned errors, and when.
 
-Each run is made by chance, from a fixed seed: an update of three tasks in which something goes wrong, and requests. Who
-answered them is known or, as behind a proxy, not.
+Each run is generated from a fixed seed: requests during an update of three tasks in which something fails. The task
+that served a request is either known or, as behind a proxy, unknown.
 """
 
 from __future__ import annotations
@@ -132,7 +132,7 @@ def causes_of(
     error: str | None = None,
     path: Callable[[int], str] = one_path,
 ) -> Counter[Cause | None]:
-    """Update three tasks with this trouble, and count what the bad answers are put down to."""
+    """Update three tasks with this failure, and count the causes that the error responses are attributed to."""
     chance = random.Random(seed)
     rollout = Rollout.generate(chance)
     update = Operation("update", BEGAN, rollout.ended, images=("shop:1", "shop:2"))
@@ -142,7 +142,7 @@ def causes_of(
 
 @dataclasses.dataclass(frozen=True)
 class Responses:
-    """Twenty a second, until five seconds after the last operation."""
+    """Twenty responses per second, until five seconds after the last operation."""
 
     chance: random.Random
     is_known: bool
@@ -196,7 +196,7 @@ class Responses:
 def test_version_skew_is_distinguished_from_similar_failures(
     trouble: Trouble, cause: Cause | None, is_known: bool
 ) -> None:
-    # Behind a proxy, nothing may tell which of the two it was.
+    # Behind a proxy, it may be unknown which of the two versions failed.
     right = {cause} if is_known or cause not in WHILE_BOTH_RAN else {cause, Cause.VERSIONS_CLASH}
     if cause is None:
         right = NO_VERSIONS

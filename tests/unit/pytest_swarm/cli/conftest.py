@@ -1,4 +1,4 @@
-"""Commands that watch run in a folder of their own, find no Docker and no CI, and measure only shortly beforehand."""
+"""`watch` commands run in a temporary folder, without Docker or CI, and with a short baseline."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def nowhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def _run_locust(place: ProcessLauncher, arguments: Sequence[str], environment: Mapping[str, str]) -> None:
-    """Start it as users do, but for the second that its import takes; `test_watch.py` also has a whole process."""
+    """Start Locust in a fork, to save the second that its import takes; `test_watch.py` also runs a real process."""
     command = Path(arguments[-1])
     path = {"PYTHONPATH": os.pathsep.join([place.files, place.user])}
     results = Path(place.results)

@@ -21,7 +21,7 @@ _Headers = dict[str, str]
 
 
 class Http2Server:
-    """Answers each request after a moment. `seen` has the ids of all, by the connections that they came on."""
+    """Responds to each request after a short delay. `seen` has all request ids, by connection."""
 
     def __init__(self, headers: _Headers, trailers: _Headers) -> None:
         self._headers = [(":status", "200"), *headers.items()]
@@ -31,7 +31,7 @@ class Http2Server:
         self.seen: list[list[str]] = []
         self.bodies: set[bytes] = set()
         self.cut_off: set[str] = set()
-        """The ids of the requests that were in hand when their connection was cut."""
+        """The ids of the requests that were in flight when their connection was cut."""
         self._end: dict[int, str] = {}
 
     def run(self) -> None:
@@ -46,7 +46,7 @@ class Http2Server:
         self._listener.close()
 
     def end_the_shared(self, how: str) -> None:
-        """End the connection that had the most requests: `cut` it with several in hand, or say `goodbye` first."""
+        """End the busiest connection: `cut` it with several requests in flight, or send GOAWAY first (`goodbye`)."""
         self._end[max(range(len(self.seen)), key=lambda number: len(self.seen[number]))] = how
 
     def _serve(self, connection: socket.socket, number: int) -> None:
@@ -54,7 +54,7 @@ class Http2Server:
         h2.initiate_connection()
         in_flight: dict[int, tuple[float, str]] = {}
         is_ending = False
-        # The first request is no HTTP/2.
+        # The first request is not HTTP/2.
         with connection, contextlib.suppress(OSError, ProtocolError):
             connection.sendall(h2.data_to_send())
             while not (is_ending and not in_flight):

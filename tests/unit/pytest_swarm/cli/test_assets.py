@@ -26,7 +26,7 @@ class Shop:
     """A service whose versions each have a script of their own; after the update the page is new at once.
 
     The first `late` requests for the new script reach the old version, which returns its front page, as many do.
-    A shop that `forgets` has not kept the old one.
+    A shop that `forgets` no longer serves the old script.
     """
 
     def __init__(self, late: int, *, forgets: bool = False) -> None:
@@ -92,7 +92,7 @@ def test_a_tab_that_was_left_open_lacks_the_old_script_permanently(capfd: pytest
     status, run, _ = watch(shop)
 
     gone = shop.turned_away["/app.1.js"]
-    # Once a second, and as often as an old page had just come.
+    # Once a second, plus once for each old page that was just received.
     assert 1 <= run["kinds"]["http-error-missing-old-file"] <= gone <= 5
     assert run["lost"] == gone
     assert status == 1

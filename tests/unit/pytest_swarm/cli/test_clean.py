@@ -1,4 +1,4 @@
-"""`swarm-rollout clean`: what it may remove, and what that gives back."""
+"""`swarm-rollout clean`: what it may remove, and how much space that frees."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ class Engine:
 
 @pytest.fixture
 def cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A cache of its own, with a folder, a file, the lock of the builds, and folders of a run and of clones."""
+    """A temporary cache, with a folder, a file, the build lock, and folders of a run and of clones."""
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     cache = tmp_path / "pytest-swarm-rollout"
     for folder in ("locust-1", "swarm-0badcafe", "environment-1"):

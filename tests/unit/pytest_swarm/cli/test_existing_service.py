@@ -1,4 +1,4 @@
-"""What `check` and `advise` send to a swarm that runs already, and what they leave there. The manager is a mock."""
+"""What `check` and `advise` send to an existing swarm, and what they leave there. The manager is a mock."""
 
 from __future__ import annotations
 

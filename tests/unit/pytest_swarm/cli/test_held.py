@@ -42,7 +42,7 @@ def certificate(tmp_path: Path) -> Path:
 
 
 def watch(port: int, *options: str, path: str = "/cable?token=secret", scheme: str = "http") -> int:
-    """Watch a command that lasts for a second and makes the file `begun` first."""
+    """Watch a command that creates the file `begun` and then runs for a second."""
     arguments = ["--after", "1s", "--rate", "20", "--websocket", path, *options]
     return main(["watch", f"{scheme}://127.0.0.1:{port}/", *arguments, "--", "sh", "-c", "touch begun; sleep 1"])
 
@@ -96,7 +96,7 @@ def test_each_cut_is_counted_once(capfd: pytest.CaptureFixture[str]) -> None:
     held = run["websockets"]
     assert held["kinds"] == {"closed-1001": 4, "dropped": 1, "reset": 2}
     assert (held["clients"], held["clients_cut"], held["away"]) == (10, 7, 0)
-    # While a busy machine stands still, no request succeeds, and no WebSocket reconnects.
+    # While a busy machine stalls, no request succeeds, and no WebSocket reconnects.
     assert 0 < held["longest_gap_seconds"] < 0.9 + run["longest_gap_seconds"]
     assert server.seen["/cable?token=secret"] == 17
     assert status == 1
@@ -123,7 +123,7 @@ def test_websockets_that_stay_open_are_no_loss(certificate: Path, capfd: pytest.
 
 
 class IdleCloser:
-    """Ends each WebSocket on which no text has come for a while, as GraphQL's servers do; `texts` has what came."""
+    """Closes each WebSocket that sends no text in time, as GraphQL servers do; `texts` has the received messages."""
 
     def __init__(self, server: VisitedServer) -> None:
         self._server = server
@@ -141,7 +141,7 @@ class IdleCloser:
         while not self._is_over.wait(0.02):
             for each in self._server.held[:]:
                 since = self._since.setdefault(each, time.monotonic())
-                # Nothing has come, or the client is gone.
+                # No data has arrived, or the client is gone.
                 with contextlib.suppress(OSError):
                     self._read(each.recv(1000, socket.MSG_DONTWAIT))
                     self._server.held.remove(each)
@@ -152,7 +152,7 @@ class IdleCloser:
                     self._server.cut("closed-4408", 1)
 
     def _read(self, frame: bytes) -> None:
-        """Take the text out of a short frame, which a client has masked."""
+        """Unmask the text of a short client frame."""
         if frame[:1] == b"\x81":
             self.texts.append(bytes(byte ^ frame[2 + n % 4] for n, byte in enumerate(frame[6:])))
 

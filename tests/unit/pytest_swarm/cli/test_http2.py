@@ -1,4 +1,4 @@
-"""Services that speak only HTTP/2, such as those of gRPC: what cuts a shared connection loses all that is on it."""
+"""HTTP/2-only services, such as gRPC: a cut of a shared connection loses all its in-flight requests."""
 
 from __future__ import annotations
 
@@ -45,11 +45,11 @@ def test_a_cut_of_a_shared_connection_loses_its_in_flight_requests() -> None:
     run = the_run()
     assert {loss["request_id"] for loss in run["losses"]} == server.cut_off
     assert len(server.cut_off) > 1
-    # A server that has not read all resets the connection.
+    # A server with unread data resets the connection.
     assert set(run["kinds"]) <= {"closed-early-reused", "reset-reused"}
     assert status == 1
     assert run["sent"] == sum(map(len, server.seen))
-    # A quarter of the requests came on two connections and one that took the place of the first, the others alone.
+    # A quarter of the requests used two shared connections and the first one's replacement; the others had their own.
     assert shared(server) == 3
     assert server.bodies == {b"\0\0\0\0\x04item"}
 

@@ -1,4 +1,4 @@
-"""What `python -m pytest_swarm` refuses before it touches Docker, and with which message."""
+"""The arguments that `python -m pytest_swarm` rejects before it uses Docker, and its messages."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def test_a_wrong_argument_is_a_usage_error(words: str, complaint: str, capsys: p
 
 
 def test_a_check_does_not_import_pytest() -> None:
-    """Its import takes as long as all others of the command together."""
+    """Importing pytest takes as long as all other imports of the command together."""
     program = "import sys; from pytest_swarm.cli import check, main, watch; print('_pytest' in sys.modules)"
 
     printed = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout
@@ -126,7 +126,7 @@ def test_an_existing_swarm_needs_no_local_engine(
 ) -> None:
     monkeypatch.delattr("pytest_swarm.cli.deployment.connect_host")
 
-    # The last one may also be a swarm that is in trouble.
+    # The last one may also be an unhealthy swarm.
     status = 1 if "ssh" in words else 2
     assert main.main([command_name, "--update", "web=shop:2", *words.split()]) == status
 

@@ -1,4 +1,4 @@
-"""Which containers stand behind a port: the lines are as `docker ps` and `docker service ls` write them."""
+"""Which containers serve a port, given the output of `docker ps` and `docker service ls`."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ from swarm_loadgen.record import ANSWERED, REFUSED, ClientRecord
 def outage(
     *, gone: tuple[float, float] = (0, 0), hangs: tuple[float, float] = (0, 0), every: float = 0.1, spared: int = 0
 ) -> Outage:
-    """What 20 s with a command after 10 s come to. The service refuses for a time, or responds only after another.
+    """The outage in a 20 s run whose command starts at 10 s. The service refuses connections, or responds late.
 
     `spared`: one in this many requests succeeds nevertheless.
     """

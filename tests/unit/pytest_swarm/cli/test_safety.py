@@ -77,7 +77,7 @@ def the_run():
 
 
 def until_file(name):
-    """A shell command that waits for it, a minute at most."""
+    """A shell command that waits up to a minute for the file."""
     return f"for _ in $(seq 1200); do [ -e {name} ] && break; sleep 0.05; done"
 
 

@@ -19,7 +19,7 @@ from tests.unit.pytest_swarm.scripted_server import on_a_thread
 
 
 class EventServer:
-    """Sends an event each 50 ms on every connection, until that is cut; `open` has those that go on."""
+    """Sends an event every 50 ms on each connection until it is cut; `open` has the remaining connections."""
 
     def __init__(self, content_type: str, length: str = "Transfer-Encoding: chunked") -> None:
         self._head = f"HTTP/1.1 200 OK\r\nContent-Type: {content_type}\r\n{length}\r\n"
@@ -43,7 +43,7 @@ class EventServer:
             connection.close()
 
     def cut(self, how: str, count: int) -> None:
-        """End so many of those that were opened first, and are still there."""
+        """End the `count` oldest open connections."""
         for connection in self.open[:count]:
             self.open.remove(connection)
             with contextlib.suppress(OSError):

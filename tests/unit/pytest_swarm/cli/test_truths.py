@@ -89,7 +89,7 @@ def test_a_command_that_changes_nothing_proves_nothing(capfd: pytest.CaptureFixt
         f"raise --after, such as to 60s; if not, let the service send an X-Version header. 0 of {run['sent']} lost"
         in output
     )
-    # The figures say nothing about a deploy.
+    # The metrics are no evidence of a deploy.
     assert not [each for each in ("in 1 update", "latency", "would have been detected") if each in output]
     # On a busy machine, the latency may really rise.
     assert [each for each in run["conclusion"]["warnings"] if "as long as before" not in each] == []

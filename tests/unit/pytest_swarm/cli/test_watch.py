@@ -110,7 +110,7 @@ def test_refused_requests_are_counted_exactly(tmp_path: Path, capfd: pytest.Capt
 
 
 class Restarting:
-    """A server that closes its port now and then; `answered` has the ids of the requests that it served."""
+    """A server that closes its port periodically; `served` has the ids of the requests that it served."""
 
     def __init__(self, has_begun: Path, times: int, away: float) -> None:
         self._has_begun = has_begun
@@ -122,7 +122,7 @@ class Restarting:
         self._thread.start()
 
     def _run(self, times: int, away: float) -> None:
-        """Serve; from the beginning of the update on, be away so many times for so long, a sixth of a second apart."""
+        """Serve; once the update starts, close the port `times` times for `away` seconds, a sixth of a second apart."""
         leave = 0.0
         while not self._is_closed:
             if times and time.monotonic() >= leave and self._has_begun.exists():

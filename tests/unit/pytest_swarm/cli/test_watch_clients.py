@@ -18,7 +18,7 @@ from tests.unit.pytest_swarm.scripted_server import scripted_server
 
 
 class Closing:
-    """Closes a few keep-alive connections so many seconds `after` a request has come."""
+    """Closes a few keep-alive connections `after` seconds after a request arrives."""
 
     def __init__(self, times: int, after: float) -> None:
         self._after = after
@@ -27,7 +27,7 @@ class Closing:
         self.closed: set[str] = set()
 
     def __call__(self, identity: str) -> str:
-        # A request's number does not tell: while all keep-alive clients are busy, it gets a new connection.
+        # The request number is no guide: while all keep-alive clients are busy, a request gets a new connection.
         is_kept, self._connection.is_used = hasattr(self._connection, "is_used"), True
         if not Path("begun").exists():
             return "ok"
@@ -67,7 +67,7 @@ def test_a_request_that_races_with_the_close_of_an_idle_connection_is_retried(
 
 
 def test_an_in_flight_request_on_a_keep_alive_connection_is_lost(capfd: pytest.CaptureFixture[str]) -> None:
-    # Fewer than there are clients that keep one.
+    # Fewer than the number of keep-alive clients.
     status, run, seen = watch(Closing(times=3, after=0.5))
 
     assert status == 1

@@ -139,7 +139,7 @@ def test_losses_are_reported_by_kind_and_in_time() -> None:
 
 
 def test_a_new_text_alone_is_not_called_an_update() -> None:
-    """Such as news, which change by themselves."""
+    """For example, news that changes without a deploy."""
     records = [dataclasses.replace(record(n / 10), imprint=f"0.{n > 120}..") for n in range(250)]
     run = run_of(records)
     assert lines_of(run)[:3] == [
@@ -175,7 +175,7 @@ def test_undo_failures_are_the_first_problems() -> None:
 
 
 def reconnecting(**fields: Any) -> list[ClientRecord]:
-    """Four clients keep their connections, and all have to open a new one during the command."""
+    """Four keep-alive clients, all of which must reconnect during the command."""
     return [
         dataclasses.replace(
             record(n / 10),
@@ -221,7 +221,7 @@ def test_a_request_in_flight_when_the_command_began_is_attributed_to_it() -> Non
 
 
 def test_losses_begin_when_the_first_lost_request_was_sent() -> None:
-    """Not when its client gave up."""
+    """Not when its client timed out."""
     records = [record(n / 10, *((5.0, TIMED_OUT) if 120 <= n < 130 and n % 2 else ())) for n in range(250)]
     assert losses_of(run_of(records)) == ["5 times /: connect timeout, from 2.1 s to 7.9 s"]
 

@@ -36,7 +36,7 @@ def operations() -> list[str]:
 
 
 def test_a_bad_update_is_ended_and_undone(capfd: pytest.CaptureFixture[str]) -> None:
-    """The undo begins only when nothing of the update is under way: what a script has begun ends with it."""
+    """The undo starts only after the whole update has stopped, including the processes that its script started."""
     step = "sh -c 'echo $$ > step; touch bad; exec sleep 61'; touch next-step"
     status = watch("! grep -q sleep /proc/$(cat step)/cmdline && echo x >> ran && rm bad", step)
 

@@ -1,4 +1,4 @@
-"""`swarm-rollout watch --read-back`, against servers on the loopback that know what became of each write."""
+"""`swarm-rollout watch --read-back`, against servers on the loopback that know the outcome of each write."""
 
 from __future__ import annotations
 

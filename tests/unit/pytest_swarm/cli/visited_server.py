@@ -20,7 +20,7 @@ from tests.unit.pytest_swarm.scripted_server import on_a_thread
 _KEY = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 _OPCODE_CLOSE = 0x88
 Reply = tuple[int, str, str]
-"""Status, type and body; of a redirect, the body is where it leads."""
+"""Status, media type and body; for a redirect, the body is the location."""
 
 
 class VisitedServer:
@@ -55,7 +55,7 @@ class VisitedServer:
             connection.close()
 
     def cut(self, how: str, count: int) -> None:
-        """End so many of the WebSockets that are open."""
+        """End `count` of the open WebSockets."""
         for _ in range(count):
             connection = self.held.pop(0)
             if how.startswith("closed-"):

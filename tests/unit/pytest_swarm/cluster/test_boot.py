@@ -1,4 +1,4 @@
-"""The wait for nodes that start, and the order in which they join. The nodes are made up."""
+"""The wait for starting nodes, and the order in which they join. The nodes are fakes."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ def test_a_boot_that_fails_waits_for_no_other_node(monkeypatch: pytest.MonkeyPat
     with pytest.raises(KeyboardInterrupt):
         module.boot(plan, Progress(None))
 
-    # No thread may use a node's client after it was closed: nobody would close its new connection.
+    # No thread may use a node's client after it was closed: its new connection would leak.
     assert events == ["n2 is given up", "n2 is closed", "n1 is closed"]
 
 

@@ -1,4 +1,4 @@
-"""Removing what a run made while others are at it, with an engine that is nothing but its answers."""
+"""Removing a run's resources while other processes do the same, with a fake engine."""
 
 from __future__ import annotations
 
@@ -22,22 +22,22 @@ from pytest_swarm.host.ownership import LABEL, Owner, OwnerState
 from pytest_swarm.images.node import node_run_options
 from tests.cluster.run_resources import find_dead_owners
 
-# The id of a process that is there belongs to another one than before.
+# The process id exists, but another process has reused it.
 DEAD = dataclasses.replace(Owner.current(), run="0badcafe", process_id=1, start_ticks=7)
 ELSEWHERE = dataclasses.replace(DEAD, run="0cafe000", boot_id="another machine")
 
 
 @pytest.fixture(autouse=True)
 def isolated_folders(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """No test here sees, let alone removes, a folder of another run."""
+    """No test here may see or remove a folder of another run."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
 
 
 class Engine:
-    """Has one container, one network and one volume of a dead run; `errors` are raised by what would remove them.
+    """Has one container, one network and one volume of a dead run; their removal raises `errors`.
 
-    Or it has nothing.
+    The engine can also be empty.
     """
 
     def __init__(self, *, is_empty: bool = False, **errors: Exception) -> None:

@@ -1,4 +1,4 @@
-"""A manager is found as docker's own command finds it: by TLS and by ssh, from a context or an address."""
+"""A manager is found as the docker CLI finds it: by TLS and by ssh, from a context or an address."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from pytest_swarm.host.transport import ssh_command
 
 
 class Api(http.server.BaseHTTPRequestHandler):
-    """As much of an engine as a client asks when it connects. Like Docker 29, it refuses versions before 1.44."""
+    """The endpoints that a client requests when it connects. Like Docker 29, it refuses versions before 1.44."""
 
     protocol_version = "HTTP/1.1"
 
@@ -51,7 +51,7 @@ class Api(http.server.BaseHTTPRequestHandler):
 
 
 class Server(http.server.ThreadingHTTPServer):
-    """Answers on 127.0.0.1; `connections` counts them."""
+    """Listens on 127.0.0.1; `connections` counts the accepted connections."""
 
     connections = 0
 
@@ -60,7 +60,7 @@ class Server(http.server.ThreadingHTTPServer):
         super().process_request(*arguments)
 
     def handle_error(self, *_: object) -> None:
-        """A client that is refused says so itself."""
+        """Stay silent: a rejected client reports the error itself."""
 
 
 @pytest.fixture
@@ -75,7 +75,7 @@ def server() -> Iterator[Server]:
 
 @pytest.fixture(scope="module")
 def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A folder as DOCKER_CERT_PATH names one; its certificate is its own authority, the server's and the client's."""
+    """A folder for DOCKER_CERT_PATH. One self-signed certificate serves as CA, server and client certificate."""
     folder = tmp_path_factory.mktemp("certificates")
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "staging")])
@@ -103,7 +103,7 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture
 def secure_url(server: Server, certificates: Path) -> str:
-    """The address of a server that wants a certificate from its clients."""
+    """The URL of a server that requires a client certificate."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=str(certificates / "ca.pem"))
     context.verify_mode = ssl.CERT_REQUIRED
     context.load_cert_chain(certificates / "cert.pem", certificates / "key.pem")
@@ -126,7 +126,7 @@ def context_with(folder: Path, url: str, certificates: Path | None, **more: obje
 
 @pytest.fixture(autouse=True)
 def other_authorities(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """As in a company whose proxy has an authority of its own, which has nothing to do with engines."""
+    """Simulate a corporate proxy with its own CA, which must not apply to engines."""
     bundle = tmp_path / "company.pem"
     bundle.write_text("")
     monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(bundle))
@@ -192,7 +192,7 @@ while data := os.read(0, 65536):
 
 @pytest.fixture
 def logins(server: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """An ssh on the path that leads to the server; the file has the arguments of each login."""
+    """A fake ssh on PATH that connects to the server; the file has the arguments of each login."""
     log = tmp_path / "logins"
     command = tmp_path / "bin" / "ssh"
     command.parent.mkdir()

@@ -17,7 +17,7 @@ LACKS = "#!/bin/sh\nexit 1\n"
 
 @pytest.fixture(autouse=True)
 def fresh() -> Iterator[None]:
-    """Forget what was found out before, and afterwards what a test pretended."""
+    """Clear the cached detection before the test, and the faked result after it."""
     _forget()
     yield
     _forget()

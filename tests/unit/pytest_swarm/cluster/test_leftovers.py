@@ -1,4 +1,4 @@
-"""A cluster that is used again has nothing of the last stack, and all that somebody else has put there."""
+"""A reused cluster has nothing left of the last stack, and keeps all resources that others created."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def test_all_resources_of_a_stack_are_labelled() -> None:
         "front": {"labels": {"a": "b", **STACK_LABELS}},
         "traefik": {"external": True},
     }
-    # Without a label, nobody would know whose the data is.
+    # Without a label, the owner of the data would be unknown.
     assert stack["volumes"] == {
         "data": {"labels": STACK_LABELS},
         "old": {"name": "old", "labels": STACK_LABELS},
@@ -44,7 +44,7 @@ def test_all_resources_of_a_stack_are_labelled() -> None:
 
 
 class Resources:
-    """What an engine has of one kind. The first removal is refused: the things are still in use."""
+    """An engine's resources of one kind. The first removal is refused because they are still in use."""
 
     def __init__(self, key: str, *names: str) -> None:
         self.key = key
@@ -111,7 +111,7 @@ def test_the_next_stack_finds_a_cluster_without_the_last_one(tmp_path: Path) -> 
     )
     record_stack(folder, {})
     record_stack(folder, {"a1": {"disk": "hdd", "new": None}})
-    # A second stack finds the first one's.
+    # A second stack sees the labels that the first one set.
     record_stack(folder, {"a1": {"disk": "ssd"}})
 
     remove_stacks(api, [machine], folder)
@@ -119,7 +119,7 @@ def test_the_next_stack_finds_a_cluster_without_the_last_one(tmp_path: Path) -> 
     assert machine.containers == {"2": "staying"}
     assert not [*machine.volumes.names, *networks.names, *secrets.names, *configs.names]
     assert updates == [("a1", 7, {"Role": "manager", "Labels": {"disk": "hdd", "theirs": "1"}})]
-    # Without a stack there is nothing to ask for.
+    # Without a stack, no API call is needed.
     remove_stacks(None, [], folder)
 
 

@@ -9,7 +9,7 @@ from pytest_swarm.cluster.node import Node
 
 
 def node_that_prints(*outputs: bytes) -> Node:
-    """A node where a command prints these things in turn."""
+    """A node on which successive commands print these outputs."""
     left = iter(outputs)
     container = SimpleNamespace(exec_run=lambda command: (0, next(left)))
     return Node("n1", container, "192.0.2.1", Path("docker.sock"))

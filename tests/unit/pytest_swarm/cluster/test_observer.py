@@ -65,7 +65,7 @@ def test_a_transition_records_the_time_since_the_last_poll() -> None:
 
     first, last = observer.transitions
     assert first.unseen_seconds == 0.0
-    # Two looks saw nothing.
+    # Two polls failed.
     assert last.unseen_seconds >= 0.6
     assert last.time - last.unseen_seconds <= first.time
 

@@ -1,4 +1,4 @@
-"""A migration outlasts the hiccups of a swarm, and every wait for it ends."""
+"""A migration survives transient errors of a swarm, and every wait for it is bounded."""
 
 from __future__ import annotations
 

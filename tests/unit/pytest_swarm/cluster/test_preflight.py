@@ -1,4 +1,4 @@
-"""What is asked of an engine before the first boot, with a fake one that grants or refuses."""
+"""The preflight check of an engine before the first boot, with a fake engine that passes or fails it."""
 
 from __future__ import annotations
 

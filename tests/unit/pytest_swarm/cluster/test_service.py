@@ -1,4 +1,4 @@
-"""A change of a service gets through to a cluster that is changing its leader."""
+"""A change of a service succeeds while the cluster elects a new leader."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ REFUSED = APIError("400", explanation="invalid mount config")
 
 
 class Manager:
-    """A manager that answers changes of its one service with these errors first."""
+    """A manager that first responds to changes of its one service with these errors."""
 
     base_url, api_version, timeout = "http://manager", "1.45", 60.0
 
@@ -108,7 +108,7 @@ def test_a_rejected_change_is_not_retried() -> None:
 
 
 def test_only_the_requested_change_is_sent() -> None:
-    """A default that is filled in would be a change of every task to Docker's swarm mode."""
+    """Docker's swarm mode would treat a filled-in default as a change of every task."""
     manager = Manager()
 
     service_of(manager).scale(0)
@@ -122,7 +122,7 @@ def spec_of(image: str, replicas: int = 2, **more: Any) -> dict[str, Any]:
 
 
 def test_only_the_changes_of_a_check_are_reverted() -> None:
-    """Colleagues have scaled the service and given it a variable meanwhile."""
+    """Another client has scaled the service and added a variable meanwhile."""
     before = spec_of("web:1@sha256:00")
     changed = with_policy(with_image(before, "web:2"), "start-first", 2)
     now = {**changed, "Mode": {"Replicated": {"Replicas": 5}}, "Labels": {"team": "shop"}}
@@ -247,7 +247,7 @@ def test_a_service_that_could_not_be_removed_is_not_forgotten() -> None:
 
 
 def test_waiting_does_not_slow_an_update_down(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each look at the tasks takes time from the managers, and what is asked for most is whether the update goes on."""
+    """Listing tasks is expensive for the managers, so most polls only check whether the update is in progress."""
     monkeypatch.setattr("pytest_swarm.cluster.service._TASK_POLL_SECONDS", 60.0)
     calls: list[str] = []
 
@@ -274,7 +274,7 @@ def test_waiting_does_not_slow_an_update_down(monkeypatch: pytest.MonkeyPatch) -
 
 
 class Failing(Manager):
-    """Its one task has failed, and gets no other attempt."""
+    """Its only task has failed and is not restarted."""
 
     def inspect_service(self, identity: str) -> dict[str, Any]:
         found = super().inspect_service(identity)

@@ -1,4 +1,4 @@
-"""An engine that does not see this machine's files is found out at once, by what it says of a folder to mount."""
+"""An engine that does not share this machine's file system is detected at once, by its response to a bind mount."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from pytest_swarm.host.engine_client import DockerUnavailable
 
 
 class Engine:
-    """Sees what is below some folders, and answers as Docker does."""
+    """Sees only the paths below some folders, and responds as Docker does."""
 
     def __init__(self, *seen: Path) -> None:
         self._seen = seen

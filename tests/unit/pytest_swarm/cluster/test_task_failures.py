@@ -73,7 +73,7 @@ def test_a_task_that_may_still_start_is_awaited(service: dict[str, Any], tasks: 
 
 
 def test_a_task_may_fail_while_another_service_has_just_started() -> None:
-    """Most applications end when there is no database yet."""
+    """Most applications exit if their database is not up yet."""
     late = [task(70), task(77), task(84), AGAIN]
     fails_too = [task(80, of="worker"), task(83, "running", of="worker")]
     for database, others in ((task(20, "running", of="db"), True), (task(30, "running", of="db"), False)):

@@ -1,4 +1,4 @@
-"""What a service that does not start says for itself, without the ids that the API puts before each line."""
+"""The logs of a service that does not start, without the ids that the API puts before each line."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def test_the_log_of_the_failed_task_is_preferred() -> None:
     assert failure_log(LOG, TASKS, 5) == ["Traceback:", "KeyError: 'DATABASE'"]
     assert failure_log(LOG, TASKS, 1) == ["KeyError: 'DATABASE'"]
     assert failure_log(LOG, TASKS[:1], 2) == ["Traceback:", "KeyError: 'DATABASE'"]
-    # What the others say has nothing to do with it.
+    # The logs of the other tasks are irrelevant.
     assert failure_log(line("old", "GET / 200"), TASKS, 5) == []
 
 

@@ -1,4 +1,4 @@
-"""An update gets the time that its tasks may take, and whoever waits for kept connections is told."""
+"""An update's timeout covers the time that its tasks may take, and a wait for keep-alive connections is reported."""
 
 from __future__ import annotations
 

@@ -30,14 +30,14 @@ def shown(name: str, address: str, *, died: str = "") -> dict[str, Any]:
 
 
 class Engine:
-    """One node's engine, with its containers, and its events as often as it is asked for them."""
+    """One node's fake engine, which returns its containers and, on each query, its events."""
 
     def __init__(self) -> None:
         self.present: dict[str, dict[str, Any]] = {}
         self.happened: list[dict[str, Any]] = []
         self.refusals: list[Exception] = []
         self.queries: list[tuple[str, float]] = []
-        """The times from and to which events were asked for."""
+        """The `since` and `until` of each query for events."""
         self.inspected: set[str] = set()
         self.name, self.is_killed, self.looked = "n1", False, 0
         api = SimpleNamespace(base_url="http://n1", api_version="1.45", get=self.events, inspect_container=self.inspect)

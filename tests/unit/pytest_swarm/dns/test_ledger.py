@@ -1,4 +1,4 @@
-"""What counts as stale, wrong and a gap."""
+"""Which DNS responses count as stale or wrong, and what counts as a gap."""
 
 import socket
 from concurrent.futures import ThreadPoolExecutor
@@ -48,7 +48,7 @@ def test_the_warning_time_lasts_from_the_last_response_with_a_container_to_its_e
     late = check_responses([*samples, sample(100.2, OLD)], LIVES)
     assert late.shortest_warning == pytest.approx(-0.21)
     assert "address last returned -0.210 s before a container exit" in late.summary
-    # From then on it is another container's.
+    # From then on, the address belongs to another container.
     reused = check_responses([*samples, sample(130, OLD)], (*LIVES, Life(OLD, "web.2.next", 120.0)))
     assert reused.shortest_warning == pytest.approx(4.99)
     assert check_responses([sample(95, NEW)], LIVES).shortest_warning is None
@@ -65,7 +65,7 @@ def test_the_last_change_is_when_it_reached_the_last_watcher() -> None:
 def test_an_address_given_to_another_container_is_not_stale() -> None:
     reused = (*LIVES, Life(OLD, "web.2.next", 100.2))
     assert check_responses([sample(101, OLD)], reused).stale_answers == 0
-    # But it was until then, while no container had it.
+    # The address was stale until then, while no container had it.
     assert check_responses([sample(99.5, OLD)], reused).stale_seconds == pytest.approx(0.2)
 
 
@@ -90,7 +90,7 @@ def test_a_watcher_that_falls_silent_has_a_gap() -> None:
     span = Span(("n1", "n2", "n3"), 1.0, 61.0)
     samples = [sample(at, NEW, watcher="n1") for at in range(1, 61)] + [sample(2, NEW, watcher="n2")]
     ledger = check_responses(samples, lives, span=span)
-    # n2 ended at 2 s, and n3 never asked.
+    # n2 ended at 2 s, and n3 never sent a query.
     assert ledger.gaps == 2
     assert ledger.longest_gap == pytest.approx(60.0)
 
@@ -98,7 +98,7 @@ def test_a_watcher_that_falls_silent_has_a_gap() -> None:
 def test_a_response_without_a_task_that_was_named_before_and_after_is_incomplete() -> None:
     samples = [sample(92, NEW), sample(95, NEW, OLD), sample(96, OLD), sample(97, NEW), sample(120, NEW)]
     ledger = check_responses(samples, LIVES)
-    # Before OLD was named, and once it was named no more, it may have had its reasons.
+    # OLD may be absent before its first and after its last appearance.
     assert [str(fault) for fault in ledger.faults] == [
         "n1 at 96.000: 10.0.1.6 is missing, but web.1.new was returned before and after"
     ]

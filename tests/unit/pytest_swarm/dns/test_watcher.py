@@ -1,4 +1,4 @@
-"""What a watch holds answers against."""
+"""The addresses that a DNS watch checks responses against."""
 
 import pytest
 

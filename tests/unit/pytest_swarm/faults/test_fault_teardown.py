@@ -1,4 +1,4 @@
-"""Whatever becomes of a test, its faults are healed before the next one."""
+"""A test's faults are healed before the next test, whatever its outcome."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_faults_are_healed_after_each_test(pytester: pytest.Pytester) -> None:
     pytester.makeconftest(CONFTEST)
     pytester.makepyfile(TESTS)
 
-    # What else is installed has no part in it, and takes most of the time.
+    # Other installed plugins are irrelevant here, and take most of the time.
     result = pytester.runpytest_inprocess(
         "-s", "-p", "no:cacheprovider", "--disable-plugin-autoload", "-p", "swarm_rollout"
     )

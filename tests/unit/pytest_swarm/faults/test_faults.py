@@ -20,7 +20,7 @@ from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 
 class Container:
-    """A node's container that keeps count of what is done to it; `refuses` lets the next commands fail."""
+    """A node's container that records the actions on it; `refuses` makes the next commands fail."""
 
     def __init__(self, name: str, actions: list[str]) -> None:
         self.name = name
@@ -73,7 +73,7 @@ class Container:
 
 
 class FakeCluster(FaultMethods):
-    """Four nodes, three of them managers; `waits` counts how often the whole was waited for."""
+    """Four nodes, three of them managers; `waits` counts the waits for the whole cluster."""
 
     def __init__(self) -> None:
         self.actions: list[str] = []
@@ -97,7 +97,7 @@ class FakeCluster(FaultMethods):
 
 
 class FakeNode(Node):
-    """A node whose API always answers."""
+    """A node whose API always responds."""
 
     def answers(self) -> Done[None] | NotYet:
         return Done(None)
@@ -280,7 +280,7 @@ def test_a_killed_process_has_recovered_when_a_new_one_runs(cluster: FakeCluster
 
 
 def test_a_node_without_its_engine_is_cut_off_and_rejoined(cluster: FakeCluster, faults: Faults) -> None:
-    """The network is healed first, while the engine is still away."""
+    """The network is healed first, while the engine is still down."""
     cluster.kill_engine("n1")
     cluster.isolate("n1")
     assert "n1 cut" in cluster.actions

@@ -1,4 +1,4 @@
-"""The engine that hosts the clusters is the one of `docker ps`."""
+"""The engine that hosts the clusters is the one that `docker ps` uses."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ def test_rootless_docker_is_found_if_there_is_no_other_engine(home: Path, monkey
 def test_the_engine_of_a_virtual_machine_counts_as_remote(
     home: Path, monkeypatch: pytest.MonkeyPatch, kernel: str, release: str, is_here: bool
 ) -> None:
-    """As those of Docker Desktop and Colima are."""
+    """For example, the engines of Docker Desktop and Colima."""
     monkeypatch.setattr(module, "_SOCKET", Path("/var/run/docker.sock"))
     monkeypatch.setattr(module.os, "uname", lambda: SimpleNamespace(release=release))
     with engine_at(home / "colima.sock", DOCKER | {"KernelVersion": kernel}) as engine:
@@ -130,7 +130,7 @@ def test_a_remote_context_falls_back_to_the_local_engine(home: Path, monkeypatch
 
 @pytest.mark.parametrize("api", ["1.40", "1.41"])
 def test_podman_is_recognised(home: Path, api: str) -> None:
-    """Versions 3 and 4 answer as an old and as a recent Docker."""
+    """Versions 3 and 4 respond like an old and like a recent Docker."""
     with engine_at(home / "colima.sock", PODMAN | {"ApiVersion": api}):
         message = refusal()
 

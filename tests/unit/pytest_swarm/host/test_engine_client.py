@@ -1,4 +1,4 @@
-"""Connecting to the host's engine: each way it can be unfit is one line that says what to do."""
+"""Connecting to the host's engine: each reason why it is unusable gives one line with the fix."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class Engine:
 
 @pytest.fixture
 def silent_socket(tmp_path: Path) -> Iterator[Path]:
-    """A socket that was left behind: the file is there, but nobody listens."""
+    """A stale socket: the file exists, but connections are refused."""
     path = tmp_path / "docker.sock"
     with socket.socket(socket.AF_UNIX) as left:
         left.bind(str(path))
@@ -191,7 +191,7 @@ def test_containers_and_networks_are_made_where_the_cluster_is(
     reason="it patches a method of testcontainers 4.15",
 )
 def test_the_reaper_of_the_user_s_own_containers_stays(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whoever uses testcontainers too has theirs removed, and ours left alone."""
+    """The user's own testcontainers are still reaped, and ours are left alone."""
     monkeypatch.setattr(testcontainers_config, "_ryuk_disabled", False)
     reapers: list[str] = []
     made: dict[str, dict[str, str]] = {}

@@ -51,7 +51,7 @@ CLOSED = 'Get "https://registry-1.docker.io/v2/": dial tcp: lookup registry-1.do
 def test_an_expected_error_is_one_line(error: Exception, expected: str) -> None:
     message = format_error(error)
 
-    # A blank at the end: the advice goes on.
+    # A trailing space means that the advice continues.
     assert message.startswith(expected) if expected.endswith(" ") else message == expected
 
 

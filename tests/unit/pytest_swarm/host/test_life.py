@@ -1,4 +1,4 @@
-"""Who counts as dead: only a process whose end can be seen from here."""
+"""An owner counts as dead only if the end of its process can be verified from here."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whose a container, a network or a folder is."""
+"""Which run owns a container, a network or a folder."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The subnets of clusters, and which address is whose."""
+"""The subnets of clusters, and the allocation of their addresses."""
 
 from __future__ import annotations
 

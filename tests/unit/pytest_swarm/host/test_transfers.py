@@ -19,7 +19,7 @@ from tests.unit.pytest_swarm.fake_engine import FakeEngine, engine_at
 @pytest.fixture(params=["host", "node"])
 def api(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
     """A client of an engine that takes longer than the client's usual timeout for everything."""
-    monkeypatch.setattr(FakeEngine, "handle_error", lambda *_: None)  # it writes to a client that has given up
+    monkeypatch.setattr(FakeEngine, "handle_error", lambda *_: None)  # it writes to a client that has timed out
     with engine_at(tmp_path / "engine.sock") as engine:
         engine.responses[".*"] = lambda _: time.sleep(0.1) or {}
         monkeypatch.setenv("DOCKER_HOST", engine.url)

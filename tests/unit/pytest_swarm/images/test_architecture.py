@@ -1,4 +1,4 @@
-"""An image for another architecture is refused before anything boots, unless the kernel emulates that architecture."""
+"""An image for another CPU architecture is refused before anything boots, unless the kernel emulates it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What makes images known to an engine that never loaded them. The data of the first engine is made by hand."""
+"""Registering images with an engine that never loaded them. The data of the source engine is fabricated."""
 
 from __future__ import annotations
 

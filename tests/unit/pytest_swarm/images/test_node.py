@@ -17,7 +17,7 @@ NODE_EXTRA = ["aiohttp>=3.11", "pysyncobj<0.4,>=0.3.17"]
 
 @pytest.fixture
 def module(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Where the module `image` is taken to lie; beside its package there is no pyproject.toml."""
+    """A fake location for the module `image`, with no pyproject.toml beside its package."""
     path = tmp_path / "pytest_swarm" / "images" / "node.py"
     monkeypatch.setattr(image, "__file__", str(path))
     return path

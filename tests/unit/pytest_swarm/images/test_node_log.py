@@ -1,4 +1,4 @@
-"""The log of a node's engine does not grow without end: a cluster may be kept for weeks."""
+"""The log of a node's engine is bounded, because a cluster may be kept for weeks."""
 
 from __future__ import annotations
 

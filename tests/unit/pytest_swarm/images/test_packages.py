@@ -1,4 +1,4 @@
-"""What containers install is locked, and fetching it fails in one line."""
+"""The packages that containers install are locked, and a failed download is reported in one line."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def test_a_failed_download_quotes_pip_in_one_line(tmp_path: Path, monkeypatch: p
 
 @pytest.mark.soak
 def test_an_environment_without_pip_gets_it_for_the_download(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """As the environments of uv are. Nothing is fetched here: pip gets as far as the file that is not there."""
+    """uv's environments have no pip. Nothing is downloaded here: pip stops at the missing file."""
     monkeypatch.setattr(importlib.util, "find_spec", lambda name: None)
 
     with pytest.raises(DownloadError, match=r"^pip could not fetch the packages: ERROR: "):

@@ -40,7 +40,7 @@ def test_a_local_image_is_saved_once(engine: Any, tmp_path: Path) -> None:
 
 
 class TwoImages(FakeEngine):
-    """One that has shop:next as well, and saves both together."""
+    """An engine that also has shop:next, and saves both images together."""
 
     NEXT = "f" * 64
 

@@ -43,7 +43,7 @@ class Host:
 
 
 class Machine:
-    """What is unpacked on it: `loads` has each time that an engine was started for it."""
+    """A fake host for unpacked images; `loads` records each start of an engine to unpack them."""
 
     def __init__(self, cache: Path) -> None:
         self.host: Any = Host()

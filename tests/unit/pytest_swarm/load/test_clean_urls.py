@@ -1,4 +1,4 @@
-"""What a report shows of URLs: where they lead, without logins and queries."""
+"""A report shows URLs without credentials and queries."""
 
 import time
 
@@ -47,7 +47,7 @@ def test_a_query_is_cut_to_its_end_where_that_is_known(url: str, expected: str) 
 
 @pytest.mark.parametrize("text", ["/", "/a?b ", "'", "?", "/a?b='", "a"])
 def test_a_long_text_is_cleaned_quickly(text: str) -> None:
-    """An error may show a whole page. What takes the square of its length would take half a minute here."""
+    """An error may contain a whole page. A quadratic algorithm would take half a minute here."""
     began = time.process_time()
 
     redact_urls(text * 40_000)

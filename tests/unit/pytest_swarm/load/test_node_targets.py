@@ -1,4 +1,4 @@
-"""Whom a load asks while tasks come and go."""
+"""Which nodes a load sends requests to while tasks start and stop."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def task(number: int, state: str = "running", desired: str = "running") -> dict[
 
 
 class Place:
-    """Three nodes and a service with these tasks; what follows it is told by the test."""
+    """Three nodes and a service with these tasks; the test notifies the service's followers."""
 
     def __init__(self, *tasks: dict[str, Any], mode: str = "host") -> None:
         self.nodes = [SimpleNamespace(name=name, address=f"10.0.0.{name[1]}") for name in NODES]

@@ -62,7 +62,7 @@ def test_without_any_port_the_advice_is_to_publish_one() -> None:
 
 
 class Page(http.server.BaseHTTPRequestHandler):
-    """Answers 404 where it has nothing."""
+    """Responds with 404 to unknown paths."""
 
     def do_GET(self) -> None:
         self.send_response(200 if self.path == "/shop" else 404)
@@ -74,7 +74,7 @@ class Page(http.server.BaseHTTPRequestHandler):
 
 @contextlib.contextmanager
 def banner() -> Iterator[int]:
-    """A port that greets, as SSH does."""
+    """A port that sends a banner, as SSH does."""
     with socket.create_server(("127.0.0.1", 0)) as server:
 
         def serve() -> None:
@@ -90,7 +90,7 @@ def banner() -> Iterator[int]:
 
 
 def test_the_port_that_speaks_http_is_found() -> None:
-    """The question is asked in a container that has nothing but Python."""
+    """The probe runs in a container that has only Python."""
     with banner() as ssh, http.server.ThreadingHTTPServer(("127.0.0.1", 0), Page) as web:
         threading.Thread(target=web.serve_forever, args=(0.01,), daemon=True).start()
         query = {"addresses": ["127.0.0.1"], "ports": [ssh, web.server_port], "path": "/shop", "seconds": 5}
@@ -111,7 +111,7 @@ def test_the_port_that_speaks_http_is_found() -> None:
         (404, 0, ("http", 404)),
         (0, 200, ("https", 200)),
         (400, 404, ("https", 404)),
-        # Traefik responses both on any port, and has the site on one of them.
+        # Traefik accepts HTTP and HTTPS on any port, and serves the site on one of them.
         (404, 200, ("https", 200)),
         (404, 404, ("http", 404)),
         (0, 0, ("", 0)),
@@ -150,7 +150,7 @@ def discover(swarm: Any, entrance: Any, keywords: dict[str, Any], port: int | No
 
 
 def swarm_responding(monkeypatch: pytest.MonkeyPatch, responses: Any) -> Any:
-    """A swarm whose ports answer so."""
+    """A swarm whose ports return these responses."""
     monkeypatch.setattr(prober, "probe", lambda ports, **_: {port: responses[port] for port in ports})
     return SimpleNamespace(nodes=[SimpleNamespace(address="127.0.0.1")], network=None)
 
@@ -190,7 +190,7 @@ def test_a_url_leads_to_its_port(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 class Proxy(http.server.BaseHTTPRequestHandler):
-    """Finds the service behind it only after a while, and then only by its name; hints come before each answer."""
+    """Discovers its backend after a delay, and routes only by host name; early hints precede each response."""
 
     request_count = 0
 
@@ -212,7 +212,7 @@ class Proxy(http.server.BaseHTTPRequestHandler):
     [
         ({"headers": {"Host": "shop.example"}}, True, 4),
         ({"url": "http://shop.example/"}, False, 4),
-        # Here it is the service itself that has nothing, and there that is right.
+        # Here the 404 comes from the service itself; in the next case it is an accepted status.
         ({}, False, 1),
         ({"expect": "200,404"}, True, 1),
     ],

@@ -1,4 +1,4 @@
-"""When an address is calm enough for a command that cannot be repeated at will."""
+"""When a URL is stable enough to run a command that cannot simply be repeated."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from swarm_loadgen.record import ANSWERED, HTTP_ERROR, ClientRecord
 
 
 def records(fates: str) -> list[ClientRecord]:
-    """An answer for each dot, a loss for each x."""
+    """A successful response for each dot, a loss for each x."""
     return [
         ClientRecord("", "", n, n, request_class=ANSWERED if fate == "." else HTTP_ERROR, finished=n + 0.5)
         for n, fate in enumerate(fates)

@@ -26,7 +26,7 @@ from tests.unit.pytest_swarm.scripted_server import scripted_server
 
 
 class Shop(http.server.BaseHTTPRequestHandler):
-    """Keeps what it was sent, and answers with the status that the path says."""
+    """Records each request, and responds with the status that its path names."""
 
     protocol_version = "HTTP/1.1"
     seen: list[tuple[str, str, Mapping[str, str], bytes]]
@@ -60,7 +60,7 @@ def shop(certificate: Path | None = None) -> Iterator[tuple[int, type[Shop]]]:
 
 @pytest.fixture(scope="module")
 def certificate(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """One that the test has signed itself."""
+    """A self-signed certificate."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "shop")])
     now = datetime.datetime.now(datetime.UTC)

@@ -41,7 +41,7 @@ def test_the_type_hints_cover_every_keyword() -> None:
     settings = {field.name: get_type_hints(LoadSettings)[field.name] for field in dataclasses.fields(LoadSettings)}
 
     del settings["routes"], settings["masked"], settings["on_overload"]
-    # Its path may be said as a text.
+    # The path may also be a string.
     assert get_type_hints(LoadOptions) == {**settings, "locustfile": str | Path | None}
 
 

@@ -1,4 +1,4 @@
-"""Shared by the tests of a load that runs nowhere."""
+"""Fixtures for the tests of a load on a fake cluster."""
 
 from __future__ import annotations
 

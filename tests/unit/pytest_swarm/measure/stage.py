@@ -1,4 +1,4 @@
-"""A load on a cluster that is nothing but a name: all around it are fakes that write down what is done."""
+"""A load on a fake cluster, surrounded by fakes that record each action."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from swarm_loadgen.record import ClientRecord
 
 
 class Container:
-    """A load container that can be told not to start; answers every `with_...` like testcontainers, with itself."""
+    """A load container whose start can be made to fail; each `with_...` returns self, as in testcontainers."""
 
     image = "node:1"
 
@@ -71,7 +71,7 @@ class Container:
 
 
 class Logs:
-    """A log collector that only writes down what is asked of it."""
+    """A log collector that only records its calls."""
 
     def __init__(self, actions: list[str]) -> None:
         self.fails = False
@@ -94,7 +94,7 @@ class Logs:
 
 
 class Target:
-    """A control target that only writes down what is done to it."""
+    """A control target that only records its calls."""
 
     address = "10.0.0.9:8080"
 
@@ -109,7 +109,7 @@ class Target:
 
 
 class Stage:
-    """One load run whose surroundings are all fakes; `deeds` is what was done, in order."""
+    """One load run among fakes; `actions` lists their calls in order."""
 
     def __init__(
         self,
@@ -160,7 +160,7 @@ class Stage:
         self.run = LoadRun(Measurement(self.target, settings or LoadSettings(requests=1), config))
 
     def end(self, fate: str, control: str = "answered", status: int | None = None) -> None:
-        """Let the load end, its only request and the only one to the control target with these fates."""
+        """End the load with one request of class `fate`, and one probe of the control target of class `control`."""
         record = ClientRecord(
             "load1-000001",
             "n1:8080",

@@ -1,4 +1,4 @@
-"""The line about a load that runs."""
+"""The status line of a running load."""
 
 from __future__ import annotations
 

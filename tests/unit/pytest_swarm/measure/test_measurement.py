@@ -1,4 +1,4 @@
-"""What a load's run says of it: the verdict, the budget and the doubts."""
+"""What a load's run reports: the verdict, the budget and the caveats."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def test_a_run_whose_control_target_failed_is_invalid(stage: Stage) -> None:
 
 
 def updated(stage: Stage, fates: Sequence[str], images: tuple[str, ...] = ()) -> LoadRun:
-    """The run whose requests, one each 3 s, end like this, with an update after the first of them."""
+    """A run with one request of these classes every 3 s, and an update after the first."""
     one = json.loads((stage.results / "requests.jsonl").read_text())
     records = [
         {**one, "request_id": f"load1-{n}", "scheduled": 1.0 + 3 * n, "finished": 2.0 + 3 * n, "request_class": fate}

@@ -23,7 +23,7 @@ from tests.unit.pytest_swarm.measure.stage import Stage, behind_a_proxy
 
 SUCCESS_LINE = json.dumps(vars(ClientRecord("load1-000001", "n1:8080", 0.0, 0.0, request_class="answered"))) + "\n"
 ENDED = ["finished the logs", "stopped the container", "stopped the control target"]
-"""What has to be done at the end. The last two go on side by side, so either may come first."""
+"""The teardown steps. The last two run concurrently, so either may come first."""
 
 
 def test_the_copy_that_a_killed_run_left_is_replaced(stage: Stage) -> None:
@@ -41,7 +41,7 @@ def test_the_container_s_code_needs_nothing_else_of_the_plugin(stage: Stage) -> 
     stage.end("answered")
     files = stage.results / "cluster" / "load-files" / "load1"
     source = "import swarm_loadgen.record_files as it; print(it.ClientRecord('1', 'n1:80', 0.0, 0.0).request_class)"
-    # Without the folder of installed packages, where this one is.
+    # Without site-packages, where the plugin is installed.
     command = [sys.executable, "-S", "-c", source]
 
     with stage.run:
@@ -51,7 +51,7 @@ def test_the_container_s_code_needs_nothing_else_of_the_plugin(stage: Stage) -> 
 
 
 def test_no_two_loads_share_a_request_id(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A service of a wider scope, and one on a cluster that is used again, logs the requests of all its loads."""
+    """A service of a wider scope, or one on a reused cluster, logs the requests of all its loads."""
     prefixes = set()
     monkeypatch.setattr("pytest_swarm.load.launcher._write_config", lambda _, config: prefixes.add(config.run_id))
     for number in range(3):
@@ -73,7 +73,7 @@ def test_a_load_that_cannot_start_leaves_nothing_running(stage: Stage) -> None:
     with pytest.raises(RuntimeError, match="no start today"), stage.run:
         pytest.fail("there is no load")
 
-    # These three go on side by side.
+    # These three run concurrently.
     assert sorted(stage.actions[:3]) == ["followed the logs", "started the container", "started the control target"]
     assert sorted(stage.actions[3:]) == ENDED
     assert [path for path in stage.results.rglob("*") if path.is_file()] == []
@@ -169,7 +169,7 @@ def test_the_seconds_after_an_update_count_from_the_last_change_of_a_task(
     [
         ([], 1.0),
         ([each / 20 for each in range(400)], 1.0),
-        # Ten clients that began together, and whose answers take five seconds.
+        # Ten clients that started together, with a latency of five seconds.
         ([5.0 * (each // 10) for each in range(60)], 6.0),
         # A pause that is long past.
         ([0.0, *(30 + each / 20 for each in range(400))], 1.0),

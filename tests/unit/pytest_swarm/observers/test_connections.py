@@ -1,4 +1,4 @@
-"""The tasks of a service that publishes on its nodes are known without a look into them."""
+"""The tasks of a service with host ports are identified without inspecting their containers."""
 
 from __future__ import annotations
 

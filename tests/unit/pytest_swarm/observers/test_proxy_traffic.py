@@ -1,4 +1,4 @@
-"""Whether a proxy still sends to tasks that have ended, by the nodes' tables of connections."""
+"""Whether a proxy still routes to stopped tasks, according to the nodes' conntrack tables."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_an_address_that_a_new_task_has_is_not_stale() -> None:
 
 
 def test_only_connections_that_another_task_serves_count() -> None:
-    """What the old task itself has answered says nothing of the time since."""
+    """A connection that the old task itself served is no evidence for the time after its stop."""
     table = "\n".join(
         [
             line("TIME_WAIT", "10.0.1.2", "10.0.1.5", "10.0.1.5", port=1),
@@ -56,7 +56,7 @@ def test_only_connections_that_another_task_serves_count() -> None:
 
 
 def seen(moment: float, *connections: tuple[int, int], requests: int = 1000) -> Sample:
-    """A look at connections with these ports, each remembered for so many seconds."""
+    """A sample of connections, each with its port and its remaining conntrack timeout."""
     table = "\n".join(line("ESTABLISHED", "10.0.1.2", "10.0.1.5", "10.0.1.8", *each) for each in connections)
     return Sample(moment, requests, 0, stale_connections(table, {"10.0.1.5"}))
 
@@ -120,7 +120,7 @@ def test_at_a_low_rate_a_moment_without_connections_proves_nothing(monkeypatch: 
     """The proxy needs its next connection only when the next request comes."""
 
     def conntrack_output(now: float) -> str:
-        left = 299 if now % 4 else 431999  # every other look meets a request that waits for its answer
+        left = 299 if now % 4 else 431999  # every other sample sees an in-flight request
         return line("ESTABLISHED", "10.0.1.2", "10.0.1.5", "10.0.1.8", seconds=left) if now else ""
 
     load = Load(monkeypatch, 5.0, conntrack_output)

@@ -1,4 +1,4 @@
-"""The service's log is read to its last line, on engines that break off, forget containers or say nothing for long."""
+"""The service's log is read to its last line, on engines that disconnect, forget containers or stall."""
 
 from __future__ import annotations
 
@@ -132,7 +132,7 @@ def test_containers_are_followed_before_the_load_begins() -> None:
 
 
 def test_an_abandoned_log_does_not_delay_the_exit() -> None:
-    """As after Ctrl-C: neither is the log read once more, nor an engine waited for that does not answer."""
+    """As after Ctrl-C: the log is not read again, and an unresponsive engine is not awaited."""
     container = Container("a")
     engine = Engine(container)
     collector = collector_of(engine)

@@ -1,4 +1,4 @@
-"""What the advice rests on is read from the service's specification, its image and its running containers."""
+"""The facts behind the advice are read from the service's specification, its image and its running containers."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ TASK = {
     "Status": {"State": "running", "ContainerStatus": {"PID": 7, "ContainerID": "c"}},
 }
 NGINX = "Name:\tnginx\nSigCgt:\t0000000018016a07\nnginx: master process nginx -g daemon off;"
-"""What it catches, SIGQUIT among it."""
+"""The signals that the process catches, including SIGQUIT."""
 SCRIPT = "Name:\tstart\nSigCgt:\t0000000000010002\n/bin/bash\0/start\0"
 
 
@@ -152,7 +152,7 @@ def test_a_process_is_read_from_the_kernels_files() -> None:
 
 
 def test_nothing_is_run_in_the_containers_of_others() -> None:
-    """Their image tells the same, if the manager has it."""
+    """Their image gives the same facts, if the manager has it."""
     image = {"Entrypoint": ["docker-php-entrypoint"], "Cmd": ["php-fpm"], "StopSignal": "SIGQUIT"}
     api = SimpleNamespace(inspect_image=lambda name: {"Config": image})
     _, service = swarm_of(Container((), "", {}), {})

@@ -1,4 +1,4 @@
-"""Somebody's swarm: tests change what they may, and every node is as it was afterwards."""
+"""An existing swarm: tests make only permitted changes, and every node is restored afterwards."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ class Engine:
         return SimpleNamespace(raise_for_status=lambda: None)
 
     def tasks(self, filters: object = None) -> list[dict[str, Any]]:
-        """One task; it is another one after its container was killed."""
+        """One task, which is replaced after its container is killed."""
         status = {"State": "running", "ContainerStatus": {"ContainerID": f"container{len(self.killed)}"}}
         node = f"id of {self.on}"
         task = {"ID": f"task{len(self.killed)}", "ServiceID": "web", "NodeID": node, "Slot": 1, "Spec": {}}

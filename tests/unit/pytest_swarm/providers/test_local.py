@@ -1,4 +1,4 @@
-"""What a test did to the shared cluster is undone to the last piece, whatever breaks on the way."""
+"""A test's changes to the shared cluster are all undone, even if some steps fail."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from pytest_swarm.providers.local import Cluster
 
 
 class Service:
-    """A service of a cluster that may refuse to go."""
+    """A service whose removal may fail."""
 
     def __init__(self, name: str, actions: list[str], refuses: bool = False) -> None:
         self._name = name
@@ -27,7 +27,7 @@ class Service:
 
 
 class Bench(Cluster):
-    """A cluster of three nodes, of which n1 is active; `deeds` is what was done to it."""
+    """A cluster of three nodes, of which n1 is active; `actions` records the calls to it."""
 
     def __init__(self) -> None:
         self.actions: list[str] = []

@@ -1,4 +1,4 @@
-"""Which cluster may be used again, by whom, and with which images."""
+"""Which cluster may be reused, by whom, and with which images."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ def test_only_one_session_holds_a_cluster(tmp_path: Path) -> None:
 
 
 def test_a_cluster_of_another_user_is_in_use(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """As root, to whom these tests may belong, nothing is forbidden."""
+    """These tests may run as root, for whom no permission is denied."""
     monkeypatch.setattr(Path, "exists", Mock(side_effect=PermissionError("swarm-0badcafe-x")))
 
     assert is_in_use(tmp_path)

@@ -1,4 +1,4 @@
-"""Each pass makes up its own keys, ids and names, and leaves those of existing rows alone."""
+"""Each pass generates its own keys, ids and names, and leaves those of existing rows alone."""
 
 from __future__ import annotations
 

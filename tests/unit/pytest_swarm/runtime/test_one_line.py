@@ -1,4 +1,4 @@
-"""Of all that a program has printed, the line that names the cause."""
+"""The line of a program's output that names the cause."""
 
 from __future__ import annotations
 

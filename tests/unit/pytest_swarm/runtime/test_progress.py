@@ -1,4 +1,4 @@
-"""What `--durations` gets: every step once, in the order of their beginnings, however they end."""
+"""What `--durations` gets: every step once, in start order, whatever its outcome."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ from pytest_swarm.runtime.signals import defer_interrupts, sigterm_as_interrupt
 
 @pytest.fixture(autouse=True)
 def default_handler() -> Iterator[None]:
-    """Python's own start: a cluster of this session, or whoever started pytest, may have set another handler."""
+    """Install Python's default handler: a cluster of this session, or pytest's parent, may have set another."""
     before = signal.signal(signal.SIGTERM, signal.SIG_DFL)
     yield
     signal.signal(signal.SIGTERM, before)

@@ -1,4 +1,4 @@
-"""What people write in compose files, as Docker's own program reads it and a swarm gets it."""
+"""Compose files as users write them: how Docker Compose reads them, and what a swarm gets."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ TEXT = "services:\n  web:\n    image: 'shöp:1'\n"
 
 
 def merged(folder: Path, text: str) -> Merged:
-    """What the compose file with this text says, in that folder."""
+    """Write a compose file with this text into the folder, and resolve it."""
     (folder / "compose.yml").write_text(text)
     return resolve([folder / "compose.yml"], print)
 
 
 def service(folder: Path, text: str) -> tuple[dict[str, Any], Merged]:
-    """What a swarm is told about the service `web`, and all the rest."""
+    """Return the definition of the service `web` for the swarm, and the whole merged file."""
     found = merged(folder, f"services: {{web: {{image: 'w:1', {text}}}, db: {{image: d}}}}")
     body: dict[str, Any] = found.configuration["services"]["web"]
     assert body.pop("image") == "w:1"
@@ -108,7 +108,7 @@ def test_unrelated_settings_are_ignored_unless_a_service_needs_them(
 
 
 def test_variables_are_interpolated_anywhere(tmp_path: Path) -> None:
-    """Where they are in paths, nothing can be read without their values."""
+    """A path with a variable cannot be read without its value."""
     (tmp_path / ".env").write_text("FOLDER=parts\nPAIR=A=b\nUNUSED=x\n")
     (tmp_path / "parts").mkdir()
     (tmp_path / "parts" / "web.yml").write_text("services: {base: {image: b}}")
@@ -277,7 +277,7 @@ services:
 
 
 def test_several_files_may_repeat_a_value(tmp_path: Path) -> None:
-    """Docker's command for stacks makes two of each, and then refuses its own words."""
+    """`docker stack` duplicates each value, and then rejects its own output."""
     files = [tmp_path / "compose.yml", tmp_path / "more.yml"]
     for file in files:
         file.write_text("services: {web: {image: w, depends_on: [db], cap_add: [NET_RAW], tmpfs: /t, dns: 1.1.1.1}}")

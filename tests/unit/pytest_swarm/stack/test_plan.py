@@ -1,4 +1,4 @@
-"""What a compose file needs on a fresh cluster, and the one line about what cannot be had."""
+"""What a compose file needs on a fresh cluster, and the one-line error if something is unavailable."""
 
 from __future__ import annotations
 
@@ -49,10 +49,10 @@ def test_images_and_builds() -> None:
 
     found = plan({"services": services})
 
-    # `docker compose build` names it so; older ones took an underscore.
+    # The name that `docker compose build` gives; older versions used an underscore.
     assert found.images == {"shop-web:latest": "shop-web", "db:3": "db:3", "job:1": "job:1"}
     assert found.other_names == {"shop-web:latest": ("shop_web",)}
-    # What needs more than every engine can is built by its own tool.
+    # A build that needs more than the legacy builder offers is left to its own tool.
     assert found.builds == {
         "shop-web:latest": Build(Path("/shop")),
         "job:1": Build(Path("/shop/job"), "Slim", {"A": "1"}, "x"),
@@ -178,7 +178,7 @@ def test_a_folder_that_is_too_large_is_named_before_the_boot(tmp_path: Path) -> 
 
 
 def test_a_folder_that_cannot_be_read_is_named_before_the_boot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Root may read everything, and so the refusal is played."""
+    """Root can read everything, so the permission error is simulated."""
 
     def refuse(path: str) -> None:
         raise PermissionError(errno.EACCES, "Permission denied", path)

@@ -1,4 +1,4 @@
-"""What a cluster gets of a planned stack, and what is said before it boots."""
+"""What a cluster gets of a planned stack, and what is reported before it boots."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def test_what_docker_printed_is_not_interpolated_again(tmp_path: Path) -> None:
 
     stack = json.loads(archived(plan(version="3.1", services={"web": web}))["stack.json"])
 
-    # With the version, its own words would be refused: ports and external networks have forms that 3.1 does not know.
+    # With `version`, Docker would reject its own output: 3.1 lacks these forms of ports and external networks.
     assert stack == {
         "services": {
             "web": {

@@ -1,4 +1,4 @@
-"""The sample service as a process of its own, on the loopback: what every measurement of a rollout rests on."""
+"""The sample service, on which every rollout measurement depends, as a separate process on the loopback."""
 
 from __future__ import annotations
 
@@ -101,7 +101,7 @@ def read_all(connection: socket.socket) -> str:
 
 
 def read_response(connection: socket.socket) -> str:
-    """One answer of a connection that stays open."""
+    """Read one response from a keep-alive connection."""
     received = b""
     while True:
         head, separator, body = received.partition(b"\r\n\r\n")
@@ -152,11 +152,11 @@ def test_logs_one_line_for_each_request_received_and_finished(start: Start) -> N
 
 
 def test_logs_a_response_before_sending_it(start: Start) -> None:
-    """Killed between the two, the service would leave an answered request out of its log."""
+    """Otherwise a kill between the two would leave a served request out of the log."""
     service = start(BLOCK_SECONDS="0")
     with service.connect() as connection:
         connection.settimeout(0.5)
-        # The pipe of the log holds 64 KiB and nobody reads it: only the first of these two lines fits.
+        # The log's pipe holds 64 KiB and is not read, so only the first of these two lines fits.
         connection.sendall(request_bytes(f"/{'x' * 40_000}"))
         with pytest.raises(TimeoutError):
             connection.recv(1)
@@ -243,7 +243,7 @@ def waits_for_sigterm(process_id: int) -> bool:
 def test_dies_while_it_boots() -> None:
     process = subprocess.Popen(
         [sys.executable, "-I", "-S", str(Path(blocking.__file__))],
-        # It does not come to listen on this port.
+        # The server exits before it listens on this port.
         env={"PORT": "8080", "BOOT_SECONDS": "60", "GRACEFUL": "1"},
     )
     try:

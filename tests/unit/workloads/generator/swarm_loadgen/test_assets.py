@@ -1,4 +1,4 @@
-"""Which files a page names for a browser, and whose they are."""
+"""Which assets a browser loads for a page, and which of them belong to its origin."""
 
 from __future__ import annotations
 
@@ -100,7 +100,7 @@ def without_frame(page: bytes) -> bytes:
         ("identity", bytes),
         ("", bytes),
         ("br, gzip", lambda page: gzip.compress(brotli.compress(page))),
-        # Said, and not so.
+        # The header declares an encoding that the body does not have.
         ("gzip", bytes),
     ],
 )

@@ -13,7 +13,7 @@ from swarm_loadgen.held_connections import HeldWebSocket
 
 
 class Quiet:
-    """A WebSocket whose server answers so many pings, and says goodbye after `last` more."""
+    """A WebSocket whose server responds to a limited number of pings, and sends a close frame after `last` more."""
 
     def __init__(self, pongs: int, last: int) -> None:
         self._pongs = pongs

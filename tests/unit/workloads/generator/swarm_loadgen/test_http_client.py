@@ -159,7 +159,7 @@ def test_how_long_a_request_was_held_is_read_from_the_header(header: str, second
 
 
 def test_a_client_keeps_its_cookies_and_reports_replaced_ones() -> None:
-    """A service that does not know a session any more begins another one."""
+    """A service that no longer knows a session starts a new one."""
     heads: list[bytes] = []
     given = iter([b"session=1; Path=/", b"theme=dark", b"session=2", b"theme=; Max-Age=0", b""])
 

@@ -1,4 +1,4 @@
-"""Whatever Locust takes from a user's own file is taken, and what the file says at its end is heard."""
+"""Any file that Locust accepts is accepted, and its exit status and errors are reported."""
 
 from __future__ import annotations
 
@@ -137,10 +137,10 @@ def test_each_event_that_locust_accepts_is_recorded(tmp_path: Path) -> None:
     paths = [json.loads(line)["path"] for line in (tmp_path / "requests.jsonl").read_text().splitlines()]
     assert paths == ["no exception", "a text", "an empty text", "no time", "7", "78calls, all.py"]
     assert Counter(record.request_class for record in records) == {"answered": 5, "http-error": 1}
-    # An event without a time makes no answer of 0 s.
+    # An event without a response time does not count as a latency of 0 s.
     ledger = balance(records, [], split_into_phases(0, 1, []), 6)
     assert ledger.percentile(1) == 0.005
-    # One that was begun before the load was measured by another clock.
+    # An event that started before the load was timed by another clock.
     assert max(record.scheduled for record in records) - min(record.scheduled for record in records) < 5.0
 
 

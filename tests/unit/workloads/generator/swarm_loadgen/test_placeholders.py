@@ -1,4 +1,4 @@
-"""What belongs to one person or one request is not in reports."""
+"""Reports contain no values that are specific to one person or one request."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is read from an document, so that clients' new answers can be compared with their old ones."""
+"""The shape that is extracted from a response, so that responses before and after a deploy can be compared."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Both loads count every kind of loss once and send nothing twice: proved through a real Locust process."""
+"""Both loads count every kind of loss once and send nothing twice, tested with a real Locust process."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tests.unit.pytest_swarm.scripted_server import CLASS_OF, refusing_port, scr
 ACTIONS = tuple(CLASS_OF)
 REQUESTS = 6 * len(ACTIONS)
 WITH_HANGS: dict[str, Any] = {"read_timeout": 2}
-"""For a load of which some requests are never answered. The others must be in time on a busy machine too."""
+"""For a load in which some requests get no response. The others must be in time on a busy machine too."""
 
 
 @contextlib.contextmanager
@@ -150,7 +150,7 @@ def test_the_kind_of_a_loss_depends_on_its_connection(tmp_path: Path) -> None:
         "answered",
     ]
     assert [record.nth_on_connection for record in records] == [1, 2, 1, 1, 2, 1, 1, 1, 1]
-    # Locust counts what we count.
+    # Locust's counts match ours.
     aggregated = (tmp_path / "locust_stats.csv").read_text().splitlines()[-1].split(",")
     assert aggregated[2:4] == ["9", "6"]
 

@@ -94,7 +94,7 @@ def test_the_requests_of_a_user_s_file_are_recorded(tmp_path: Path, base: str) -
     assert ledger.counts["timed-out"] == expected["hang"]
     assert ledger.counts["reset"] + ledger.counts["closed-early"] == expected["reset"] + expected["close"]
     assert ledger.counts["truncated"] == expected["short-body"]
-    # The redirect is theirs to judge.
+    # The user's file judges the redirect.
     assert ledger.counts["http-error"] == expected["error"] + expected["redirect"]
     assert ledger.counts["answered"] == expected["ok"] + expected["held"]
     assert [entry.record.held_seconds for entry in ledger.held] == [0.25] * expected["held"]
@@ -108,7 +108,7 @@ def test_the_requests_of_a_user_s_file_are_recorded(tmp_path: Path, base: str) -
     ["response.success()", "response.json()", pytest.param("response.failure('sold out')", marks=pytest.mark.soak)],
 )
 def test_a_missing_response_is_a_loss_whatever_the_user_s_file_reports(tmp_path: Path, base: str, verdict: str) -> None:
-    """A server that is away for a while, and a file that judges all answers alike."""
+    """The server is down for a while, and the file judges all responses alike."""
     fates = ("ok", "redirect", "close", "reset")
 
     def script(identity: str) -> str:
@@ -122,13 +122,13 @@ def test_a_missing_response_is_a_loss_whatever_the_user_s_file_reports(tmp_path:
     expected = Counter(script(identity) for identity in server.seen if identity.startswith("theirs"))
     assert set(expected) == set(fates)
     assert ledger.counts["reset"] + ledger.counts["closed-early"] == expected["reset"] + expected["close"]
-    # No answer is JSON.
+    # No response is JSON.
     judged = "answered" if "success" in verdict else "http-error"
     assert ledger.counts[judged] == expected["ok"] + expected["redirect"]
 
 
 def test_a_response_at_which_the_user_s_file_raises_is_a_loss(tmp_path: Path) -> None:
-    """A page for the time of an outage may have the status 200. Whoever only leaves the task has said nothing of it."""
+    """A maintenance page may have status 200. A task that only reschedules itself reports no failure."""
     verdict = """
             raise (
                 AssertionError("no orders at /shop?for=O'Brien&sig=secret\\n<html>"),
@@ -170,7 +170,7 @@ def test_the_users_are_stopped_once_the_change_is_over(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("base", ["HttpUser", pytest.param("FastHttpUser", marks=pytest.mark.soak)])
 def test_requests_that_hang_to_the_end_are_counted(tmp_path: Path, base: str) -> None:
-    """Their clients have more patience than Locust has with its users: it kills them, and no event tells of it."""
+    """The clients' timeout exceeds Locust's stop timeout, so Locust kills the users without firing an event."""
 
     def script(identity: str) -> str:
         return "ok" if identity.startswith("control") else "hang"
