@@ -1,4 +1,4 @@
-"""--swarm-keep: what becomes of the cluster at the end, tried with a cluster that is nothing but a name."""
+"""--swarm-keep: whether a fake cluster is kept or removed at the end of the session."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-# Boots nothing and writes down what the plugin would have done with a real cluster.
+# Boots nothing, and records what the plugin would have done to a real cluster.
 FAKE_CLUSTER = """
     from types import SimpleNamespace
 
@@ -24,8 +24,8 @@ FAKE_CLUSTER = """
 
 
     def note(line):
-        with open("deeds.txt", "a") as deeds:
-            deeds.write(line + "\\n")
+        with open("actions.txt", "a") as actions:
+            actions.write(line + "\\n")
 
 
     class Service:
@@ -99,26 +99,26 @@ class Project:
         return self._pytester.runpytest_inprocess(*arguments)
 
     @property
-    def deeds(self) -> list[str]:
-        return (self._pytester.path / "deeds.txt").read_text().splitlines()
+    def actions(self) -> list[str]:
+        return (self._pytester.path / "actions.txt").read_text().splitlines()
 
 
 @pytest.fixture
 def project(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Project:
-    # A cluster has a folder of its own; a kept one leaves it.
-    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))  # where this process has looked already
+    # Each cluster has a folder, which stays if the cluster is kept.
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))  # this process has already cached the folder
     monkeypatch.setenv("TMPDIR", str(tmp_path))
     return Project(pytester)
 
 
 @pytest.mark.parametrize("keep", ["never", "on-failure"])
-def test_the_cluster_of_a_good_session_is_removed(project: Project, keep: str) -> None:
+def test_the_cluster_of_a_passing_session_is_removed(project: Project, keep: str) -> None:
     result = project.run(f"--swarm-keep={keep}")
 
     result.assert_outcomes(passed=2)
     result.stdout.no_fnmatch_line(KEPT)
-    # What the last test has deployed goes with the cluster.
-    assert project.deeds == [*FIRST_IS_GONE, "stopped watching second", "closed n1", "removed cluster"]
+    # The last test's deployments are removed with the cluster.
+    assert project.actions == [*FIRST_IS_GONE, "stopped watching second", "closed n1", "removed cluster"]
 
 
 def test_the_steps_of_a_cluster_are_among_the_durations(project: Project) -> None:
@@ -128,10 +128,10 @@ def test_the_steps_of_a_cluster_are_among_the_durations(project: Project) -> Non
     result.stdout.fnmatch_lines_random(["*s swarm    boot", "*s swarm    removing the cluster"])
 
 
-def test_the_cluster_is_removed_after_a_failure_unless_told_otherwise(project: Project) -> None:
+def test_the_cluster_is_removed_after_a_failure_by_default(project: Project) -> None:
     project.run(first=False).assert_outcomes(passed=1, failed=1)
 
-    assert project.deeds[-1] == "removed cluster"
+    assert project.actions[-1] == "removed cluster"
 
 
 def test_the_cluster_is_kept_when_any_test_failed(project: Project) -> None:
@@ -146,22 +146,22 @@ def test_the_cluster_is_kept_when_any_test_failed(project: Project) -> None:
             KEPT,
         ]
     )
-    # The second test had to have the cluster to itself.
-    assert project.deeds == [*FIRST_IS_GONE, "stopped watching second", "closed n1"]
+    # The second test needed a clean cluster.
+    assert project.actions == [*FIRST_IS_GONE, "stopped watching second", "closed n1"]
 
 
-def test_the_cluster_is_kept_as_the_failure_that_ended_the_session_left_it(project: Project) -> None:
+def test_the_cluster_is_kept_unchanged_after_the_failure_that_ended_the_session(project: Project) -> None:
     project.run("--swarm-keep=on-failure", "-x", first=False).assert_outcomes(failed=1)
 
-    assert project.deeds == ["stopped watching first", "closed n1"]
+    assert project.actions == ["stopped watching first", "closed n1"]
 
 
-def test_the_cluster_of_a_good_session_is_kept_on_demand(project: Project) -> None:
+def test_the_cluster_of_a_passing_session_is_kept_on_demand(project: Project) -> None:
     result = project.run("--swarm-keep=always")
 
     result.assert_outcomes(passed=2)
     result.stdout.fnmatch_lines([KEPT])
-    assert "removed cluster" not in project.deeds
+    assert "removed cluster" not in project.actions
 
 
 def test_a_boot_that_fails_keeps_nothing(
@@ -181,8 +181,8 @@ def test_a_boot_that_fails_keeps_nothing(
             pytest_swarm.providers.local.boot = fail
         """,
     )
-    # Nobody takes the broken boot back.
+    # The patch that breaks the boot is never undone.
     result = run_apart("-p", "plugin_that_breaks_the_boot", "--swarm-keep=always")
 
     result.assert_outcomes(errors=2)
-    assert set(project.deeds) == {"removed cluster"}
+    assert set(project.actions) == {"removed cluster"}

@@ -1,4 +1,4 @@
-"""Locust's pytest plugin comes with this package. What others call `--host` or `session` wins over it."""
+"""Locust's pytest plugin comes with this package. Another `--host` option or `session` fixture overrides Locust's."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ READS_THE_OPTION = """
         print("host is", request.config.getoption("--host"))
 """
 
-whoever_is_first = pytest.mark.parametrize("first", ["locust", "swarm_rollout"])
+in_either_load_order = pytest.mark.parametrize("first", ["locust", "swarm_rollout"])
 
 
-@whoever_is_first
-def test_a_project_has_an_option_host_of_its_own(pytester: pytest.Pytester, run_apart: RunApart, first: str) -> None:
+@in_either_load_order
+def test_a_project_can_define_its_own_host_option(pytester: pytest.Pytester, run_apart: RunApart, first: str) -> None:
     pytester.makeconftest("def pytest_addoption(parser):\n    parser.addoption('--host', default='mine')")
     pytester.makepyfile(READS_THE_OPTION)
 
@@ -25,20 +25,20 @@ def test_a_project_has_an_option_host_of_its_own(pytester: pytest.Pytester, run_
     run_apart("-p", first, "-s", "--host=theirs").stdout.fnmatch_lines(["*host is theirs"])
 
 
-@whoever_is_first
-def test_without_one_locust_s_works(pytester: pytest.Pytester, run_apart: RunApart, first: str) -> None:
+@in_either_load_order
+def test_locust_s_host_option_works_by_default(pytester: pytest.Pytester, run_apart: RunApart, first: str) -> None:
     pytester.makepyfile(READS_THE_OPTION)
 
     run_apart("-p", first, "-s", "-H", "shop").stdout.fnmatch_lines(["*host is shop"])
 
 
-def test_who_does_not_want_locust_s_plugin_does_not_get_it(run_apart: RunApart) -> None:
+def test_locust_s_plugin_can_be_disabled(run_apart: RunApart) -> None:
     result = run_apart("-p", "no:locust", "--host=shop")
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
 
 
-# These two import Locust, which patches the interpreter: they need a new one.
+# These two import Locust, which monkey-patches the interpreter, so they need a subprocess.
 
 
 def test_another_plugin_s_session_wins(pytester: pytest.Pytester) -> None:
@@ -50,7 +50,7 @@ def test_another_plugin_s_session_wins(pytester: pytest.Pytester) -> None:
     result.stdout.fnmatch_lines(["*session of the database FastHttpSession"])
 
 
-def test_without_another_one_locust_s_session_works(pytester: pytest.Pytester) -> None:
+def test_locust_s_session_works_by_default(pytester: pytest.Pytester) -> None:
     pytester.makepyfile("def test_it(session):\n    print('session', type(session).__name__)")
 
     pytester.runpytest_subprocess("-s").stdout.fnmatch_lines(["*session HttpSession"])

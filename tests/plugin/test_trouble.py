@@ -1,4 +1,4 @@
-"""Docker, Podman and full disks in a pytest of its own: each is one sentence, wherever it strikes."""
+"""Docker errors, Podman and full disks in an inner pytest: each gives a one-line message in any phase."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def engine(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> Iterat
 
 @pytest.fixture
 def full_disk(tmp_path: Path) -> Iterator[Path]:
-    """A file system of its own without any room."""
+    """A separate file system with no free space."""
     folder = tmp_path / "full"
     folder.mkdir()
     options = ["-t", "tmpfs", "-o", "size=16k", "tmpfs", str(folder)]
@@ -39,7 +39,7 @@ def full_disk(tmp_path: Path) -> Iterator[Path]:
 
 @pytest.mark.parametrize("fixture", ["swarm_host", "swarm", "fresh_swarm"])
 @pytest.mark.parametrize(
-    ("version", "answer", "sentence"),
+    ("version", "response", "message"),
     [
         (
             PODMAN,
@@ -51,19 +51,19 @@ def full_disk(tmp_path: Path) -> Iterator[Path]:
     ],
     ids=["podman", "full", "gone"],
 )
-def test_an_engine_in_trouble_fails_the_test_with_one_sentence(
-    pytester: pytest.Pytester, engine: FakeEngine, fixture: str, version: Any, answer: Any, sentence: str
+def test_an_engine_error_fails_the_test_with_one_message(
+    pytester: pytest.Pytester, engine: FakeEngine, fixture: str, version: Any, response: Any, message: str
 ) -> None:
-    engine.answers = {"GET /version": version, ".*": answer}
+    engine.responses = {"GET /version": version, ".*": response}
     pytester.makepyfile(f"def test_it({fixture}): pass")
 
     result = pytester.runpytest_inprocess("--swarm-nodes=1")
 
     result.assert_outcomes(errors=1)
-    result.stdout.fnmatch_lines(["*ERROR at setup of test_it*", sentence, "=* summary*"], consecutive=True)
+    result.stdout.fnmatch_lines(["*ERROR at setup of test_it*", message, "=* summary*"], consecutive=True)
 
 
-def test_a_test_that_met_a_full_disk_names_its_line(pytester: pytest.Pytester) -> None:
+def test_a_test_that_hit_a_full_disk_names_its_line(pytester: pytest.Pytester) -> None:
     pytester.makeconftest(FAKE_CLUSTER)
     pytester.makepyfile(
         f"""
@@ -84,8 +84,8 @@ def test_a_test_that_met_a_full_disk_names_its_line(pytester: pytest.Pytester) -
     result.stdout.fnmatch_lines([">       raise APIError(*conflicts*"])
 
 
-def test_an_engine_that_is_gone_after_the_test_is_one_sentence(pytester: pytest.Pytester) -> None:
-    """Both while the cluster is made ready for the next test and while it is removed."""
+def test_an_engine_that_is_gone_after_the_test_is_one_message(pytester: pytest.Pytester) -> None:
+    """The error occurs both while the cluster is reset for the next test and while it is removed."""
     pytester.makeconftest(FAKE_CLUSTER)
     pytester.makepyfile(
         """
@@ -110,12 +110,12 @@ def test_an_engine_that_is_gone_after_the_test_is_one_sentence(pytester: pytest.
     result = pytester.runpytest_inprocess()
 
     result.assert_outcomes(passed=2, errors=2)
-    sentence = "the connection to the Docker Engine broke: Connection aborted; check that it is running *"
+    message = "the connection to the Docker Engine broke: Connection aborted; check that it is running *"
     for test in ("test_it", "test_last"):
-        result.stdout.fnmatch_lines([f"*ERROR at teardown of {test} *", sentence], consecutive=True)
+        result.stdout.fnmatch_lines([f"*ERROR at teardown of {test} *", message], consecutive=True)
 
 
-def test_a_report_that_finds_no_room_fails_the_session(pytester: pytest.Pytester, full_disk: Path) -> None:
+def test_a_report_on_a_full_disk_fails_the_session(pytester: pytest.Pytester, full_disk: Path) -> None:
     pytester.makeconftest(FAKE_CLUSTER)
     pytester.makepyfile("def test_it(swarm): pass")
 
@@ -123,7 +123,7 @@ def test_a_report_that_finds_no_room_fails_the_session(pytester: pytest.Pytester
 
     result.assert_outcomes(passed=1)
     assert result.ret == pytest.ExitCode.TESTS_FAILED
-    # A kept cluster is told all the same.
+    # A kept cluster is still reported.
     result.stdout.fnmatch_lines(
         [
             "and remove it with: swarm-rollout clean *",
@@ -133,11 +133,11 @@ def test_a_report_that_finds_no_room_fails_the_session(pytester: pytest.Pytester
     assert [path.name for path in full_disk.iterdir()] == ["filling"]
 
 
-def test_a_cache_without_room_is_named(
+def test_a_cache_on_a_full_disk_is_named(
     pytester: pytest.Pytester, engine: FakeEngine, full_disk: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(full_disk))
-    engine.answers |= {
+    engine.responses |= {
         "GET /info": {"Swarm": {"LocalNodeState": "inactive"}},
         "POST /containers/create": (404, {"message": "No such image"}),
     }

@@ -1,4 +1,4 @@
-"""The matrix covers what it says it does."""
+"""The scenario matrix has the coverage that it claims."""
 
 from __future__ import annotations
 
@@ -32,19 +32,19 @@ def test_every_pair_of_values_occurs_in_the_full_form() -> None:
         assert seen >= set(itertools.product(ones, others)), (one, other)
 
 
-def test_names_tell_scenarios_apart() -> None:
+def test_scenario_names_are_unique() -> None:
     names = [scenario.name for scenario in full()]
     assert len(set(names)) == len(names)
     assert Scenario(order="start-first", replicas=1).name == "update, start-first, 1 replicas"
 
 
-def test_clients_that_keep_connections_are_waited_for_no_longer_than_a_request_takes() -> None:
-    kept = Scenario(traffic=Traffic.KEEP_ALIVE, responds_after=0.1)
-    assert kept.drain_timeout == 4.0
+def test_keep_alive_scenarios_have_a_short_drain_timeout() -> None:
+    keep_alive = Scenario(traffic=Traffic.KEEP_ALIVE, responds_after=0.1)
+    assert keep_alive.drain_timeout == 4.0
     assert Scenario().drain_timeout is None
-    assert kept.name == "update, answers after 0.1 s, keep-alive, drain timeout 4 s"
+    assert keep_alive.name == "update, answers after 0.1 s, keep-alive, drain timeout 4 s"
     # The load lasts through the wait for each of the three tasks.
-    assert kept.requests * kept.responds_after / kept.users >= 3 * kept.drain_timeout
+    assert keep_alive.requests * keep_alive.responds_after / keep_alive.users >= 3 * keep_alive.drain_timeout
 
 
 def test_without_a_mesh_each_task_needs_a_node() -> None:

@@ -1,6 +1,6 @@
 """Calibration: the ledger finds exactly the few known faults among many requests.
 
-The small measure is for the gate, the large one for the soak; the open load has fewer requests, because it lasts as
+The small run is for the gate, the large one for the soak; the open load has fewer requests, because it lasts as
 long as its schedule. All four with 10,000, and what other clients count, are in tests/benchmarks/test_ruler.py.
 """
 
@@ -31,9 +31,9 @@ def test_the_ledger_finds_exactly_what_was_planted(
 ) -> None:
     ledger, sent_once = measure(tmp_path, requests, rate, keep_alive=keep_alive)
 
-    answered = requests - sum(CLASSES.values())
+    successful = requests - sum(CLASSES.values())
     found = {name: count for name, count in ledger.counts.items() if count}
-    assert found == {**CLASSES, "answered": answered}
+    assert found == {**CLASSES, "answered": successful}
     assert sent_once
     if not keep_alive:
         assert ledger.kinds == KINDS_ON_FRESH_CONNECTIONS

@@ -1,4 +1,4 @@
-"""Which ends of WebSockets an update is blamed for."""
+"""Which WebSocket disconnects an update is blamed for."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from swarm_loadgen.record import CUT, OPENED, WebSocketEvent
 
 
 def held(*lives: tuple[float, str], away: float = 0.1) -> WebSockets:
-    """One client, whose WebSockets last so long and end in these ways, one after another."""
+    """One client whose successive WebSockets have these lifetimes and close reasons."""
     events, now = [], 0.0
     for seconds, how in lives:
         events += [WebSocketEvent(0, now, OPENED), WebSocketEvent(0, now + seconds, CUT, how)]
@@ -15,14 +15,14 @@ def held(*lives: tuple[float, str], away: float = 0.1) -> WebSockets:
     return websockets_of([*events, WebSocketEvent(0, now, OPENED)], now + 1)
 
 
-def test_what_ends_at_the_same_age_in_the_same_way_as_before_is_usual() -> None:
+def test_a_disconnect_at_the_same_age_and_with_the_same_reason_as_before_is_periodic() -> None:
     found = held((3.0, "closed-4408"), (3.2, "closed-4408"), (1.0, "closed-4408"), (3.0, "closed-1001"))
-    told = found.without_periodic(began=5.0)
-    assert [round(cut.age, 3) for cut in told.by_itself] == [3.0, 3.2]
-    assert [(round(cut.age, 3), cut.how) for cut in told.cuts] == [(1.0, "closed-4408"), (3.0, "closed-1001")]
+    filtered = found.without_periodic(began=5.0)
+    assert [round(cut.age, 3) for cut in filtered.by_itself] == [3.0, 3.2]
+    assert [(round(cut.age, 3), cut.how) for cut in filtered.cuts] == [(1.0, "closed-4408"), (3.0, "closed-1001")]
 
 
-def test_two_updates_in_a_row_are_no_habit_of_the_server() -> None:
+def test_two_updates_in_a_row_are_not_periodic_disconnects() -> None:
     found = held((3.0, "closed-1001"), (3.0, "closed-1001"))
     assert found.without_periodic(began=2.0) == found
 

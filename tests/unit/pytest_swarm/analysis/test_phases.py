@@ -21,7 +21,7 @@ def test_a_run_without_operations_is_steady() -> None:
     assert [phase.name for phase in split_into_phases(0.0, 5.0, [])] == ["steady"]
 
 
-def test_operations_cut_a_run() -> None:
+def test_operations_split_a_run() -> None:
     up, down = Operation("scale 3 to 6", 1.0, 2.0), Operation("scale 6 to 2", 3.0, 4.0)
     phases = split_into_phases(0.0, 5.0, [down, up])
 
@@ -34,7 +34,7 @@ def test_operations_cut_a_run() -> None:
     ]
 
 
-def test_a_moment_outside_the_run_belongs_to_its_edge() -> None:
+def test_a_moment_outside_the_run_belongs_to_the_nearest_phase() -> None:
     phases = split_into_phases(1.0, 5.0, [Operation("update", 2.0, 3.0)])
 
     assert [phase_at(phases, moment).name for moment in (0.0, 2.0, 3.0, 9.0)] == ["before", "update", "after", "after"]
@@ -53,7 +53,7 @@ def test_slots_are_named_while_they_are_replaced() -> None:
     [({"new1": 5.0, "new2": 6.0}, ["slot 1", "slot 2"]), ({"new2": 3.0}, ["slot 1"]), ({}, ["slot 1", "slot 2"])],
 )
 def test_a_slot_is_replaced_until_its_new_task_serves(first_served: dict[str, float], refused: list[str]) -> None:
-    """A service that listens 3 s after it starts refuses what comes while the next slot is being replaced."""
+    """A task that listens 3 s after it starts refuses connections while the next slot is being replaced."""
     slots = (Replacement("slot 1", 1.0, 2.0, "new1"), Replacement("slot 2", 2.0, 3.0, "new2"))
     (update,) = with_first_served([Operation("update", 0.0, 9.0, slots)], first_served)
     phase = split_into_phases(0.0, 9.0, [update])[1]
@@ -105,7 +105,7 @@ def test_an_update_that_outlasts_the_run_leaves_an_empty_phase_after_it() -> Non
     ]
 
 
-def test_slots_are_named_while_a_fault_is_in_force_too() -> None:
+def test_slots_are_named_during_a_fault_too() -> None:
     update = Operation("update", 1.0, 9.0, (Replacement("slot 1", 2.0, 6.0),))
     phases = split_into_phases(0.0, 10.0, [update, _fault("n1 paused", 3.0)])
 

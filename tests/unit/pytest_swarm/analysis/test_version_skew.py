@@ -1,7 +1,7 @@
-"""Two versions that do not go together are told from all that looks like it, by who answered badly and when.
+"""Version skew is distinguished from similar failures by which task returned errors, and when.
 
-Each run is made by chance, from a fixed seed: an update of three tasks in which something goes wrong, and requests. Who
-answered them is known or, as behind a proxy, not.
+Each run is generated from a fixed seed: requests during an update of three tasks in which something fails. The task
+that served a request is either known or, as behind a proxy, unknown.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ class Rollout:
     new: tuple[TaskLifetime, ...]
 
     @classmethod
-    def by_chance(cls, chance: random.Random, begun: float = BEGAN, names: str = "ab") -> Rollout:
+    def generate(cls, chance: random.Random, begun: float = BEGAN, names: str = "ab") -> Rollout:
         old, new, moment = [], [], begun
         start_first = chance.random() < 0.5
         for slot in range(3):
@@ -132,17 +132,17 @@ def causes_of(
     error: str | None = None,
     path: Callable[[int], str] = one_path,
 ) -> Counter[Cause | None]:
-    """Update three tasks with this trouble, and count what the bad answers are put down to."""
+    """Update three tasks with this failure, and count the causes that the error responses are attributed to."""
     chance = random.Random(seed)
-    rollout = Rollout.by_chance(chance)
+    rollout = Rollout.generate(chance)
     update = Operation("update", BEGAN, rollout.ended, images=("shop:1", "shop:2"))
-    answers = Answers(chance, is_known, says, error, path)
-    return answers.causes([*rollout.old, *rollout.new], [update], lambda *asked: trouble(rollout, *asked))
+    responses = Responses(chance, is_known, says, error, path)
+    return responses.causes([*rollout.old, *rollout.new], [update], lambda *arguments: trouble(rollout, *arguments))
 
 
 @dataclasses.dataclass(frozen=True)
-class Answers:
-    """Twenty a second, until five seconds after the last operation."""
+class Responses:
+    """Twenty responses per second, until five seconds after the last operation."""
 
     chance: random.Random
     is_known: bool
@@ -193,10 +193,10 @@ class Answers:
         (broken_before, None),
     ],
 )
-def test_what_versions_do_to_each_other_is_distinguished_from_what_looks_like_it(
+def test_version_skew_is_distinguished_from_similar_failures(
     trouble: Trouble, cause: Cause | None, is_known: bool
 ) -> None:
-    # Behind a proxy, nothing may tell which of the two it was.
+    # Behind a proxy, it may be unknown which of the two versions failed.
     right = {cause} if is_known or cause not in WHILE_BOTH_RAN else {cause, Cause.VERSIONS_CLASH}
     if cause is None:
         right = NO_VERSIONS
@@ -214,24 +214,24 @@ def test_versions_are_diagnosed_where_each_request_has_another_path(path: str) -
         assert set(causes_of(trouble, 0, is_known=True, path=path_of)) == {cause}
 
 
-def test_a_service_that_has_too_much_to_do_is_no_clash_of_versions() -> None:
+def test_an_overloaded_service_is_not_version_skew() -> None:
     says = "FATAL: sorry, too many clients already"
 
     for seed in range(TIMES):
         assert set(causes_of(exhausted, seed, is_known=False, says=says)) == {Cause.OVERLOADED}
 
 
-def test_a_file_of_the_page_from_before_is_no_error_of_the_new_version() -> None:
+def test_a_missing_old_asset_is_no_error_of_the_new_version() -> None:
     assert set(causes_of(broken, 0, is_known=True, error=MISSING_OLD_ASSET)) == {Cause.FILE_UNKNOWN}
 
 
 @pytest.mark.parametrize("is_known", [True, False], ids=["tasks known", "behind a proxy"])
-@pytest.mark.parametrize("last", ["shop:1", "shop:3"], ids=["rolled back", "mended"])
+@pytest.mark.parametrize("last", ["shop:1", "shop:3"], ids=["rolled back", "fixed"])
 def test_a_broken_version_is_blamed_until_the_next_change_has_replaced_it(last: str, is_known: bool) -> None:
     for seed in range(TIMES):
         chance = random.Random(seed)
-        first = Rollout.by_chance(chance)
-        second = Rollout.by_chance(chance, begun=first.ended + 4, names="bc")
+        first = Rollout.generate(chance)
+        second = Rollout.generate(chance, begun=first.ended + 4, names="bc")
         broken_ones = [
             dataclasses.replace(began, finished=ended.finished, stop_requested=ended.stop_requested)
             for began, ended in zip(first.new, second.old, strict=True)
@@ -242,7 +242,7 @@ def test_a_broken_version_is_blamed_until_the_next_change_has_replaced_it(last: 
         ]
         lives = [*first.old, *broken_ones, *second.new]
 
-        found = Answers(chance, is_known).causes(lives, operations, lambda life, *_, bad=broken_ones: life in bad)
+        found = Responses(chance, is_known).causes(lives, operations, lambda life, *_, bad=broken_ones: life in bad)
 
         assert set(found) == {Cause.NEW_VERSION_BROKEN}, f"seed {seed}"
 
@@ -257,11 +257,13 @@ def test_an_update_that_was_paused_blames_no_old_task_for_the_new_one(is_known: 
     right = {Cause.NEW_VERSION_BROKEN} if is_known else {Cause.NEW_VERSION_BROKEN, Cause.UNEXPLAINED}
 
     for seed in range(TIMES):
-        found = Answers(random.Random(seed), is_known).causes([*old, new], [update], lambda life, *_: life.task == "b0")
+        found = Responses(random.Random(seed), is_known).causes(
+            [*old, new], [update], lambda life, *_: life.task == "b0"
+        )
         assert set(found) <= right, f"seed {seed}"
 
 
-def test_a_session_that_goes_with_its_task_is_no_matter_of_versions() -> None:
+def test_a_session_that_is_lost_with_its_task_is_not_version_skew() -> None:
     record = ClientRecord("r1", "n1:80", 3.0, 3.0, stage="done", status=200, request_class=HTTP_ERROR, error=SIGNED_OUT)
     record.finished = 3.1
     facts = dataclasses.replace(FACTS, has_session=True)
@@ -301,17 +303,17 @@ def test_failures_are_tied_to_a_migration_only_if_they_began_with_it(
     trouble: Trouble, cause: Cause | None, is_known: bool
 ) -> None:
     chance = random.Random(1)
-    rollout = Rollout.by_chance(chance, begun=7.0)
+    rollout = Rollout.generate(chance, begun=7.0)
     operations = [MIGRATION, Operation("update", 7.0, rollout.ended, images=("shop:1", "shop:2"))]
-    answers = Answers(chance, is_known)
+    responses = Responses(chance, is_known)
 
-    assert set(answers.causes([*rollout.old, *rollout.new], operations, lambda *at: trouble(rollout, *at))) == {cause}
+    assert set(responses.causes([*rollout.old, *rollout.new], operations, lambda *at: trouble(rollout, *at))) == {cause}
 
 
 def test_the_old_version_fails_after_the_migration_and_again_after_the_rollback() -> None:
     chance = random.Random(1)
-    update = Rollout.by_chance(chance, begun=7.0)
-    back = Rollout.by_chance(chance, begun=update.ended + 3, names="bc")
+    update = Rollout.generate(chance, begun=7.0)
+    back = Rollout.generate(chance, begun=update.ended + 3, names="bc")
     new = [
         dataclasses.replace(life, finished=end.finished, stop_requested=end.stop_requested)
         for life, end in zip(update.new, back.old, strict=True)
@@ -321,7 +323,7 @@ def test_the_old_version_fails_after_the_migration_and_again_after_the_rollback(
         Operation("update", 7.0, update.ended, images=("shop:1", "shop:2")),
         Operation("rollback", update.ended + 3, back.ended, images=("shop:2", "shop:1")),
     ]
-    causes = Answers(chance, True).causes(
+    causes = Responses(chance, True).causes(
         [*update.old, *new, *back.new], operations, lambda life, moment, _: life.task[0] != "b" and moment > 3.0
     )
 
@@ -332,6 +334,6 @@ def test_a_migration_that_fails_halfway_can_break_the_old_version() -> None:
     operations = [Operation("failed migration", 2.0, 4.0, has_failed=True)]
     lives = [TaskLifetime(1, -60.0, math.inf, task="a1")]
 
-    causes = Answers(random.Random(1), False).causes(lives, operations, lambda _, moment, __: moment > 3.0)
+    causes = Responses(random.Random(1), False).causes(lives, operations, lambda _, moment, __: moment > 3.0)
 
     assert set(causes) == {Cause.OLD_VERSION_MIGRATED}

@@ -1,4 +1,4 @@
-"""`swarm-rollout clean`: what it may remove, and what that gives back."""
+"""`swarm-rollout clean`: what it may remove, and how much space that frees."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ PARTS = Image("sha256:parts", ("swarm-rollout-dependencies:1",), ("a", "b", "c")
 NODE = Image("sha256:node", ("swarm-rollout-node:1",), ("a", "b", "c", "d"), 464, is_ours=True)
 
 
-def test_each_image_gives_back_what_no_other_has() -> None:
+def test_each_image_frees_only_its_unshared_layers() -> None:
     assert removable([DEBIAN, BASE, PARTS, NODE]) == [(NODE, 4), (PARTS, 60), (BASE, 320)]
     assert removable([BASE, PARTS]) == [(PARTS, 60), (BASE, 400)]
 
 
-def test_what_a_used_image_is_built_on_stays() -> None:
+def test_the_base_of_a_used_image_stays() -> None:
     used = dataclasses.replace(PARTS, is_used=True)
 
     assert removable([DEBIAN, BASE, used, NODE]) == [(NODE, 4)]
@@ -79,7 +79,7 @@ class Engine:
 
 @pytest.fixture
 def cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A cache of its own, with a folder, a file, the lock of the builds, and folders of a run and of clones."""
+    """A temporary cache, with a folder, a file, the build lock, and folders of a run and of clones."""
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     cache = tmp_path / "pytest-swarm-rollout"
     for folder in ("locust-1", "swarm-0badcafe", "environment-1"):
@@ -102,16 +102,16 @@ def names(folder: Path) -> list[str]:
     return sorted(path.name for path in folder.iterdir())
 
 
-def test_images_and_cache_go_and_their_size_is_printed(
+def test_images_and_cache_are_removed_and_their_size_is_printed(
     engine: Engine, cache: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main.main(["clean"]) == 0
 
     assert engine.removed == ["swarm-rollout-node:free", "images"]
     assert names(cache) == ["build.lock", "environment-1", "swarm-0badcafe"]
-    told = capsys.readouterr().out.splitlines()
-    assert told[1] == "image swarm-rollout-node:free: 467.0 MB"
-    assert told[-1] == "500.3 MB of images and cache were removed"
+    printed = capsys.readouterr().out.splitlines()
+    assert printed[1] == "image swarm-rollout-node:free: 467.0 MB"
+    assert printed[-1] == "500.3 MB of images and cache were removed"
 
 
 def test_a_named_run_is_all_that_is_removed(engine: Engine, cache: Path) -> None:
@@ -131,7 +131,7 @@ def test_a_dry_run_removes_nothing(engine: Engine, cache: Path, capsys: pytest.C
     assert capsys.readouterr().out.endswith("500.3 MB of images and cache would be removed\n")
 
 
-def test_while_a_run_goes_on_its_images_and_files_stay(
+def test_the_images_and_files_of_an_active_run_stay(
     engine: Engine, cache: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     alive = RunResources(Owner.current(), OwnerState.ALIVE)

@@ -1,4 +1,4 @@
-"""What `python -m pytest_swarm` refuses before it touches Docker, and with which message."""
+"""The arguments that `python -m pytest_swarm` rejects before it uses Docker, and its messages."""
 
 from __future__ import annotations
 
@@ -40,8 +40,8 @@ def test_a_wrong_argument_is_a_usage_error(words: str, complaint: str, capsys: p
     assert complaint in capsys.readouterr().err
 
 
-def test_a_check_does_not_wait_for_pytest() -> None:
-    """Its import takes as long as all others of the command together."""
+def test_a_check_does_not_import_pytest() -> None:
+    """Importing pytest takes as long as all other imports of the command together."""
     program = "import sys; from pytest_swarm.cli import check, main, watch; print('_pytest' in sys.modules)"
 
     printed = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout
@@ -91,13 +91,13 @@ def test_more_managers_than_nodes_are_refused(
 
 def test_a_missing_engine_is_one_line(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     def refuse() -> None:
-        raise DockerUnavailable("no Docker Engine answers here")
+        raise DockerUnavailable("no Docker Engine responds here")
 
     monkeypatch.setattr(entry_point, "connect_host", refuse)
 
     assert main.main(["cluster", "ls"]) == 1
 
-    assert capsys.readouterr().err == "no Docker Engine answers here\n"
+    assert capsys.readouterr().err == "no Docker Engine responds here\n"
 
 
 @pytest.mark.parametrize(
@@ -117,7 +117,7 @@ def test_a_missing_engine_is_one_line(monkeypatch: pytest.MonkeyPatch, capsys: p
     ],
 )
 @pytest.mark.parametrize("command_name", ["check", "advise"])
-def test_a_swarm_that_runs_needs_no_engine_here(
+def test_an_existing_swarm_needs_no_local_engine(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
     command_name: str,
@@ -126,7 +126,7 @@ def test_a_swarm_that_runs_needs_no_engine_here(
 ) -> None:
     monkeypatch.delattr("pytest_swarm.cli.deployment.connect_host")
 
-    # The last one may also be a swarm that is in trouble.
+    # The last one may also be an unhealthy swarm.
     status = 1 if "ssh" in words else 2
     assert main.main([command_name, "--update", "web=shop:2", *words.split()]) == status
 

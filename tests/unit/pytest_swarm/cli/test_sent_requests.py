@@ -131,7 +131,7 @@ def test_an_empty_file_is_posted() -> None:
         (["-H", "Content-Type: application/grpc"], "gRPC needs HTTP/2: install the extra http2"),
     ],
 )
-def test_what_cannot_be_sent_is_refused_in_one_line(
+def test_a_request_that_cannot_be_sent_is_refused_in_one_line(
     options: list[str], message: str, monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
     find = importlib.util.find_spec
@@ -144,7 +144,7 @@ def test_what_cannot_be_sent_is_refused_in_one_line(
     assert message in line
 
 
-def lines_for(is_kept: Callable[[int], bool], is_lost: Callable[[int], bool]) -> list[str]:
+def lines_for(is_keep_alive: Callable[[int], bool], is_lost: Callable[[int], bool]) -> list[str]:
     sent = [
         ClientRecord(
             f"r-{number:04d}",
@@ -152,7 +152,7 @@ def lines_for(is_kept: Callable[[int], bool], is_lost: Callable[[int], bool]) ->
             number / 40,
             number / 40,
             request_class="timed-out" if is_lost(number) else "answered",
-            keeps=is_kept(number),
+            keeps=is_keep_alive(number),
         )
         for number in range(600)
     ]

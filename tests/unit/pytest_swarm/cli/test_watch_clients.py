@@ -18,7 +18,7 @@ from tests.unit.pytest_swarm.scripted_server import scripted_server
 
 
 class Closing:
-    """Closes a few keep-alive connections so many seconds `after` a request has come."""
+    """Closes a few keep-alive connections `after` seconds after a request arrives."""
 
     def __init__(self, times: int, after: float) -> None:
         self._after = after
@@ -27,7 +27,7 @@ class Closing:
         self.closed: set[str] = set()
 
     def __call__(self, identity: str) -> str:
-        # A request's number does not tell: while all keep-alive clients are busy, it gets a new connection.
+        # The request number is no guide: while all keep-alive clients are busy, a request gets a new connection.
         is_kept, self._connection.is_used = hasattr(self._connection, "is_used"), True
         if not Path("begun").exists():
             return "ok"
@@ -40,9 +40,9 @@ class Closing:
 
 def watch(closing: Closing, *options: str) -> tuple[int, dict[str, Any], Counter[str]]:
     with scripted_server(closing) as server:
-        said = ["--after", "1s", "--rate", "40", *options]
+        arguments = ["--after", "1s", "--rate", "40", *options]
         url = f"http://127.0.0.1:{server.port}/"
-        status = main(["watch", url, *said, "--", "sh", "-c", "touch begun; sleep 1"])
+        status = main(["watch", url, *arguments, "--", "sh", "-c", "touch begun; sleep 1"])
     (run,) = json.loads(Path("swarm-report/summary.json").read_text())["runs"]
     return status, run, server.seen
 
@@ -51,7 +51,9 @@ def records() -> list[dict[str, Any]]:
     return [json.loads(line) for line in next(Path("swarm-report").rglob("requests.jsonl")).read_text().splitlines()]
 
 
-def test_a_request_that_meets_the_end_of_an_idle_connection_is_retried(capfd: pytest.CaptureFixture[str]) -> None:
+def test_a_request_that_races_with_the_close_of_an_idle_connection_is_retried(
+    capfd: pytest.CaptureFixture[str],
+) -> None:
     closing = Closing(times=5, after=0.0)
     status, run, seen = watch(closing)
 
@@ -65,7 +67,7 @@ def test_a_request_that_meets_the_end_of_an_idle_connection_is_retried(capfd: py
 
 
 def test_an_in_flight_request_on_a_keep_alive_connection_is_lost(capfd: pytest.CaptureFixture[str]) -> None:
-    # Fewer than there are clients that keep one.
+    # Fewer than the number of keep-alive clients.
     status, run, seen = watch(Closing(times=3, after=0.5))
 
     assert status == 1

@@ -90,7 +90,7 @@ def test_the_rate_follows_the_latency_within_bounds(seconds: float, rate: float)
     assert rate_for([record(n, seconds) for n in range(9)]) == pytest.approx(rate)
 
 
-def test_a_rate_that_an_address_or_this_machine_does_not_take_is_given_up() -> None:
+def test_a_rate_that_the_service_or_this_machine_cannot_sustain_is_lowered() -> None:
     slowly = [record(n / 20) for n in range(20)]
     assert settle_rate(250, slowly, [record(n / 250) for n in range(500)]) == (250, "")
     limited = [record(n / 250, fate=REFUSED if n % 5 == 0 else ANSWERED) for n in range(500)]
@@ -139,7 +139,7 @@ def test_losses_are_reported_by_kind_and_in_time() -> None:
 
 
 def test_a_new_text_alone_is_not_called_an_update() -> None:
-    """Such as news, which change by themselves."""
+    """For example, news that changes without a deploy."""
     records = [dataclasses.replace(record(n / 10), imprint=f"0.{n > 120}..") for n in range(250)]
     run = run_of(records)
     assert lines_of(run)[:3] == [
@@ -161,7 +161,7 @@ def test_higher_latency_alone_is_no_evidence_of_a_deploy() -> None:
     assert status_of(run) == 6
 
 
-def test_the_first_problems_are_what_went_wrong_with_the_undo() -> None:
+def test_undo_failures_are_the_first_problems() -> None:
     run = run_of(
         [record(n / 10) for n in range(250)],
         exit_status=3,
@@ -175,7 +175,7 @@ def test_the_first_problems_are_what_went_wrong_with_the_undo() -> None:
 
 
 def reconnecting(**fields: Any) -> list[ClientRecord]:
-    """Four clients keep their connections, and all have to open a new one during the command."""
+    """Four keep-alive clients, all of which must reconnect during the command."""
     return [
         dataclasses.replace(
             record(n / 10),
@@ -213,15 +213,15 @@ def test_a_new_server_with_the_old_version_is_not_called_an_update() -> None:
     assert conclusion_of(run).totals.startswith("0 of 250 lost. ")
 
 
-def test_a_request_that_was_open_when_the_command_began_was_lost_to_it() -> None:
+def test_a_request_in_flight_when_the_command_began_is_attributed_to_it() -> None:
     waited = [record(9.0, 1.3, fate=REFUSED), record(10.5, fate=REFUSED)]
-    answered = [record(n / 10) for n in range(250) if n not in (90, 105)]
-    run = run_of(sorted([*answered, *waited], key=lambda each: each.scheduled))
+    successful = [record(n / 10) for n in range(250) if n not in (90, 105)]
+    run = run_of(sorted([*successful, *waited], key=lambda each: each.scheduled))
     assert losses_of(run) == ["2 times /: connection refused, from 0.0 s to 0.5 s"]
 
 
 def test_losses_begin_when_the_first_lost_request_was_sent() -> None:
-    """Not when its client gave up."""
+    """Not when its client timed out."""
     records = [record(n / 10, *((5.0, TIMED_OUT) if 120 <= n < 130 and n % 2 else ())) for n in range(250)]
     assert losses_of(run_of(records)) == ["5 times /: connect timeout, from 2.1 s to 7.9 s"]
 
@@ -286,7 +286,7 @@ def test_versions_that_only_the_new_one_names_are_no_loss() -> None:
         ("KEY=opensesame", "the command"),
     ],
 )
-def test_a_command_is_shown_without_what_may_be_secret(command, name, monkeypatch) -> None:
+def test_a_command_is_shown_without_possible_secrets(command, name, monkeypatch) -> None:
     monkeypatch.setenv("DEPLOY_KEY", "opensesame")
     assert display_name(command.split()) == name
 
@@ -326,7 +326,7 @@ def test_an_invalid_setting_is_named_as_an_option(settings: dict[str, Any], mess
     assert message in message_of(caught.value, WATCH)
 
 
-def test_an_address_is_kept_as_long_as_the_name_has_it() -> None:
+def test_an_address_is_kept_while_dns_still_returns_it() -> None:
     assert choose_address(["10.0.0.2", "10.0.0.1"], "10.0.0.1") == "10.0.0.1"
     assert choose_address(["10.0.0.2"], "10.0.0.1") == "10.0.0.2"
     assert choose_address([], "10.0.0.1") == "10.0.0.1"

@@ -1,4 +1,4 @@
-"""The wait for nodes that start, and the order in which they join. The nodes are made up."""
+"""The wait for starting nodes, and the order in which they join. The nodes are fakes."""
 
 from __future__ import annotations
 
@@ -29,15 +29,15 @@ def test_a_node_that_has_ended_is_not_waited_for(tmp_path: Path) -> None:
     assert str(failure.value) == "API of n1: the node's container has exited; the node's log ends: no cgroups"
 
 
-def test_the_first_node_founds_the_swarm_while_the_others_still_start() -> None:
-    answers: list[Future[float]] = [Future() for _ in range(4)]
+def test_the_first_node_initialises_the_swarm_while_the_others_still_start() -> None:
+    starts: list[Future[float]] = [Future() for _ in range(4)]
     done: list[str] = []
 
     def node(name: str) -> Any:
         def init_swarm(**_: str) -> None:
             done.append(f"{name} founds")
-            for answer in reversed(answers[1:]):
-                answer.set_result(0.0)
+            for start in reversed(starts[1:]):
+                start.set_result(0.0)
 
         api = SimpleNamespace(
             init_swarm=init_swarm,
@@ -46,9 +46,9 @@ def test_the_first_node_founds_the_swarm_while_the_others_still_start() -> None:
         )
         return SimpleNamespace(name=name, address="10.0.0.1", client=SimpleNamespace(api=api))
 
-    answers[0].set_result(0.0)
+    starts[0].set_result(0.0)
     with ThreadPoolExecutor(4) as pool:
-        form_swarm([node(f"n{number}") for number in range(1, 5)], answers, 3, pool, Progress(None))
+        form_swarm([node(f"n{number}") for number in range(1, 5)], starts, 3, pool, Progress(None))
 
     assert done[0] == "n1 founds"
     assert [each for each in done[1:] if each.endswith("manager")] == ["n2 joins as manager", "n3 joins as manager"]
@@ -89,11 +89,11 @@ def test_a_boot_that_fails_waits_for_no_other_node(monkeypatch: pytest.MonkeyPat
     with pytest.raises(KeyboardInterrupt):
         module.boot(plan, Progress(None))
 
-    # No thread may use a node's client after it was closed: nobody would close its new connection.
+    # No thread may use a node's client after it was closed: its new connection would leak.
     assert events == ["n2 is given up", "n2 is closed", "n1 is closed"]
 
 
-def test_ctrl_c_comes_when_the_network_is_there_to_be_removed(tmp_path: Path) -> None:
+def test_ctrl_c_is_deferred_until_the_network_can_be_removed(tmp_path: Path) -> None:
     made: list[str] = []
 
     def create(name: str, **_: object) -> None:

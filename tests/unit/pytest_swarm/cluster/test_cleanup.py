@@ -1,4 +1,4 @@
-"""Removing what a run made while others are at it, with an engine that is nothing but its answers."""
+"""Removing a run's resources while other processes do the same, with a fake engine."""
 
 from __future__ import annotations
 
@@ -22,22 +22,22 @@ from pytest_swarm.host.ownership import LABEL, Owner, OwnerState
 from pytest_swarm.images.node import node_run_options
 from tests.cluster.run_resources import find_dead_owners
 
-# The id of a process that is there belongs to another one than before.
+# The process id exists, but another process has reused it.
 DEAD = dataclasses.replace(Owner.current(), run="0badcafe", process_id=1, start_ticks=7)
 ELSEWHERE = dataclasses.replace(DEAD, run="0cafe000", boot_id="another machine")
 
 
 @pytest.fixture(autouse=True)
-def folders_of_its_own(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """No test here sees, let alone removes, a folder of another run."""
+def isolated_folders(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """No test here may see or remove a folder of another run."""
     monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "cache"))
 
 
 class Engine:
-    """Has one container, one network and one volume of a dead run; `errors` are raised by what would remove them.
+    """Has one container, one network and one volume of a dead run; their removal raises `errors`.
 
-    Or it has nothing.
+    The engine can also be empty.
     """
 
     def __init__(self, *, is_empty: bool = False, **errors: Exception) -> None:
@@ -89,7 +89,7 @@ def refusal(status: int, explanation: str) -> APIError:
     return APIError("error", response=cast(Any, SimpleNamespace(status_code=status)), explanation=explanation)
 
 
-def test_what_others_have_removed_is_no_error() -> None:
+def test_a_resource_that_is_already_removed_is_no_error() -> None:
     gone = NotFound("404 Client Error")
     engine = Engine(container=gone, network=gone, volume=gone)
 
@@ -98,7 +98,7 @@ def test_what_others_have_removed_is_no_error() -> None:
     assert removed == ["container swarm-n1", "network swarm", "volume v"]
 
 
-def test_a_removal_by_others_is_waited_for() -> None:
+def test_a_concurrent_removal_is_awaited() -> None:
     engine = Engine(container=refusal(409, "removal of container c is already in progress"))
 
     cleanup.remove_owned(cast(docker.DockerClient, engine), DEAD)
@@ -118,7 +118,7 @@ def test_a_refusal_is_one_line(monkeypatch: pytest.MonkeyPatch, capsys: pytest.C
     assert engine.closed
 
 
-def test_the_storage_of_a_node_goes_once_its_container_is_gone(
+def test_the_storage_of_a_node_is_removed_once_its_container_is_gone(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """`docker rm -f` leaves it, and its label names no owner."""
@@ -135,8 +135,8 @@ def test_the_storage_of_a_node_goes_once_its_container_is_gone(
         assert len(engine.own_volumes) == left
 
     assert [each["Name"] for each in engine.own_volumes] == ["used", "images"]
-    said = "volume left of a node that is gone"
-    assert capsys.readouterr().out.splitlines() == [said, "nothing to clean up", said]
+    message = "volume left of a node that is gone"
+    assert capsys.readouterr().out.splitlines() == [message, "nothing to clean up", message]
 
 
 def test_the_folder_of_a_dead_run_is_found_without_other_resources(
@@ -208,7 +208,7 @@ def test_the_run_of_another_machine_is_listed_and_kept_unless_named(
     assert standing.exists()
 
 
-def test_a_run_whose_folder_is_held_stays_though_it_is_named(
+def test_a_run_whose_folder_is_locked_stays_though_it_is_named(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.setattr(entry_point, "connect_host", lambda: Engine(is_empty=True))
@@ -221,7 +221,7 @@ def test_a_run_whose_folder_is_held_stays_though_it_is_named(
     assert capsys.readouterr().err.startswith("run 0cafe000 is kept: a session uses it")
 
 
-def test_a_run_holds_its_folder_while_it_lasts() -> None:
+def test_a_run_locks_its_folder_while_it_lasts() -> None:
     engine = cast(docker.DockerClient, Engine(is_empty=True))
 
     with cleanup.owned_resources(engine, lambda _: None, keep=lambda: True) as (owner, folder):  # type: ignore[arg-type]
@@ -257,7 +257,7 @@ def test_a_folder_that_cannot_be_removed_is_reported(
     )
 
 
-def test_a_draft_goes_with_what_is_left_in_it() -> None:
+def test_a_staging_folder_is_removed_with_its_contents() -> None:
     with staging_folder(Owner.current(), cache_directory()) as draft:
         (draft / "packages").mkdir()
         (draft / "packages" / "half").touch()

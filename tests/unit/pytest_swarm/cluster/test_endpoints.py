@@ -1,4 +1,4 @@
-"""A manager is found as docker's own command finds it: by TLS and by ssh, from a context or an address."""
+"""A manager is found as the docker CLI finds it: by TLS and by ssh, from a context or an address."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ from pytest_swarm.host.transport import ssh_command
 
 
 class Api(http.server.BaseHTTPRequestHandler):
-    """As much of an engine as a client asks when it connects. Like Docker 29, it refuses versions before 1.44."""
+    """The endpoints that a client requests when it connects. Like Docker 29, it refuses versions before 1.44."""
 
     protocol_version = "HTTP/1.1"
 
@@ -51,7 +51,7 @@ class Api(http.server.BaseHTTPRequestHandler):
 
 
 class Server(http.server.ThreadingHTTPServer):
-    """Answers on 127.0.0.1; `connections` counts them."""
+    """Listens on 127.0.0.1; `connections` counts the accepted connections."""
 
     connections = 0
 
@@ -60,7 +60,7 @@ class Server(http.server.ThreadingHTTPServer):
         super().process_request(*arguments)
 
     def handle_error(self, *_: object) -> None:
-        """A client that is refused says so itself."""
+        """Stay silent: a rejected client reports the error itself."""
 
 
 @pytest.fixture
@@ -75,7 +75,7 @@ def server() -> Iterator[Server]:
 
 @pytest.fixture(scope="module")
 def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A folder as DOCKER_CERT_PATH names one; its certificate is its own authority, the server's and the client's."""
+    """A folder for DOCKER_CERT_PATH. One self-signed certificate serves as CA, server and client certificate."""
     folder = tmp_path_factory.mktemp("certificates")
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "staging")])
@@ -103,7 +103,7 @@ def certificates(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture
 def secure_url(server: Server, certificates: Path) -> str:
-    """The address of a server that wants a certificate from its clients."""
+    """The URL of a server that requires a client certificate."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=str(certificates / "ca.pem"))
     context.verify_mode = ssl.CERT_REQUIRED
     context.load_cert_chain(certificates / "cert.pem", certificates / "key.pem")
@@ -126,46 +126,46 @@ def context_with(folder: Path, url: str, certificates: Path | None, **more: obje
 
 @pytest.fixture(autouse=True)
 def other_authorities(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    """As in a company whose proxy has an authority of its own, which has nothing to do with engines."""
+    """Simulate a corporate proxy with its own CA, which must not apply to engines."""
     bundle = tmp_path / "company.pem"
     bundle.write_text("")
     monkeypatch.setenv("REQUESTS_CA_BUNDLE", str(bundle))
 
 
-def answer_of(endpoint: Endpoint) -> dict[str, Any]:
+def version_response(endpoint: Endpoint) -> dict[str, Any]:
     client = open_client(endpoint)
     try:
-        answer: dict[str, Any] = client.version()
-        return answer
+        response: dict[str, Any] = client.version()
+        return response
     finally:
         client.close()
 
 
-def test_tls_is_described_by_the_environment_as_for_docker(secure_url: str, certificates: Path) -> None:
+def test_tls_is_configured_by_the_environment_as_for_docker(secure_url: str, certificates: Path) -> None:
     environment = {"DOCKER_TLS_VERIFY": "1", "DOCKER_CERT_PATH": str(certificates)}
 
-    assert answer_of(endpoint_of_host(secure_url, environment))["Path"] == "/v1.45/version"
+    assert version_response(endpoint_of_host(secure_url, environment))["Path"] == "/v1.45/version"
 
 
-def test_tls_is_described_by_a_context(secure_url: str, certificates: Path, tmp_path: Path) -> None:
+def test_tls_is_configured_by_a_context(secure_url: str, certificates: Path, tmp_path: Path) -> None:
     endpoint = endpoint_of_context("staging", context_with(tmp_path, secure_url, certificates))
 
-    assert answer_of(endpoint)["Path"] == "/v1.45/version"
+    assert version_response(endpoint)["Path"] == "/v1.45/version"
 
 
 @pytest.mark.filterwarnings("ignore::urllib3.exceptions.InsecureRequestWarning")
 def test_a_context_may_skip_the_verification(secure_url: str, certificates: Path, tmp_path: Path) -> None:
-    strangers = tmp_path / "strangers"
-    strangers.mkdir()
+    untrusted = tmp_path / "untrusted"
+    untrusted.mkdir()
     for file in ("cert.pem", "key.pem"):
-        (strangers / file).symlink_to(certificates / file)
+        (untrusted / file).symlink_to(certificates / file)
 
-    endpoint = endpoint_of_context("staging", context_with(tmp_path, secure_url, strangers, SkipTLSVerify=True))
+    endpoint = endpoint_of_context("staging", context_with(tmp_path, secure_url, untrusted, SkipTLSVerify=True))
 
-    assert answer_of(endpoint)["Path"] == "/v1.45/version"
+    assert version_response(endpoint)["Path"] == "/v1.45/version"
 
 
-def test_a_server_that_wants_tls_is_named_as_such(secure_url: str) -> None:
+def test_a_server_that_requires_tls_is_named_as_such(secure_url: str) -> None:
     with pytest.raises(NoSwarm, match="DOCKER_TLS_VERIFY=1") as refused:
         open_client(endpoint_of_host(secure_url, {}))
 
@@ -179,12 +179,12 @@ if "nobody" in sys.argv:
     sys.exit("nobody@staging: Permission denied (publickey).")
 engine = socket.create_connection(("127.0.0.1", {port}))
 
-def answer():
+def relay():
     while data := engine.recv(65536):
         os.write(1, data)
     os._exit(0)
 
-threading.Thread(target=answer, daemon=True).start()
+threading.Thread(target=relay, daemon=True).start()
 while data := os.read(0, 65536):
     engine.sendall(data)
 """
@@ -192,7 +192,7 @@ while data := os.read(0, 65536):
 
 @pytest.fixture
 def logins(server: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """An ssh on the path that leads to the server; the file has the arguments of each login."""
+    """A fake ssh on PATH that connects to the server; the file has the arguments of each login."""
     log = tmp_path / "logins"
     command = tmp_path / "bin" / "ssh"
     command.parent.mkdir()
@@ -230,7 +230,7 @@ def test_a_host_keeps_its_capital_letters(url: str, host: str) -> None:
     assert ssh_command(url)[-2] == host
 
 
-def test_a_socket_of_the_other_machine_can_be_named() -> None:
+def test_a_remote_socket_can_be_named() -> None:
     assert ssh_command("ssh://staging/run/my docker.sock")[-2:] == [
         "staging",
         "docker --host=unix://'/run/my docker.sock' system dial-stdio",

@@ -1,4 +1,4 @@
-"""A cluster that is used again has nothing of the last stack, and all that somebody else has put there."""
+"""A reused cluster has nothing left of the last stack, and keeps all resources that others created."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from pytest_swarm.cluster.leftovers import STACK_LABELS, record_paths, record_st
 from pytest_swarm.host.engine_client import SERVICE_LABEL as SERVICE_ID_LABEL
 
 
-def test_all_that_a_stack_makes_is_marked() -> None:
+def test_all_resources_of_a_stack_are_labelled() -> None:
     written = {
         "services": {"web": {"image": "w:1", "deploy": {"labels": {"a": "b"}}}, "db": {"image": "d:1"}},
         "networks": {"front": {"labels": {"a": "b"}}, "traefik": {"external": True}},
@@ -33,7 +33,7 @@ def test_all_that_a_stack_makes_is_marked() -> None:
         "front": {"labels": {"a": "b", **STACK_LABELS}},
         "traefik": {"external": True},
     }
-    # Without a label, nobody would know whose the data is.
+    # Without a label, the owner of the data would be unknown.
     assert stack["volumes"] == {
         "data": {"labels": STACK_LABELS},
         "old": {"name": "old", "labels": STACK_LABELS},
@@ -43,8 +43,8 @@ def test_all_that_a_stack_makes_is_marked() -> None:
     assert written["volumes"]["data"] is None
 
 
-class Things:
-    """What an engine has of one kind. The first removal is refused: the things are still in use."""
+class Resources:
+    """An engine's resources of one kind. The first removal is refused because they are still in use."""
 
     def __init__(self, key: str, *names: str) -> None:
         self.key = key
@@ -71,7 +71,7 @@ class Machine:
         self.root = root
         (root / "var/lib").mkdir(parents=True)
         self.containers = {"1": "gone", "2": "staying"}
-        self.volumes = Things("Name", "shop_data")
+        self.volumes = Resources("Name", "shop_data")
         api = SimpleNamespace(
             containers=lambda all, filters: [
                 {"Id": key, "Labels": {SERVICE_ID_LABEL: service}} for key, service in self.containers.items()
@@ -91,7 +91,11 @@ def test_the_next_stack_finds_a_cluster_without_the_last_one(tmp_path: Path) -> 
     folder = tmp_path / "cluster"
     folder.mkdir()
     machine: Any = Machine(tmp_path)
-    networks, secrets, configs = Things("Id", "shop_front"), Things("ID", "shop_key"), Things("ID", "shop_site")
+    networks, secrets, configs = (
+        Resources("Id", "shop_front"),
+        Resources("ID", "shop_key"),
+        Resources("ID", "shop_site"),
+    )
     node = {"Version": {"Index": 7}, "Spec": {"Role": "manager", "Labels": {"disk": "ssd", "new": "1", "theirs": "1"}}}
     updates: list[Any] = []
     api = SimpleNamespace(
@@ -107,7 +111,7 @@ def test_the_next_stack_finds_a_cluster_without_the_last_one(tmp_path: Path) -> 
     )
     record_stack(folder, {})
     record_stack(folder, {"a1": {"disk": "hdd", "new": None}})
-    # A second stack finds the first one's.
+    # A second stack sees the labels that the first one set.
     record_stack(folder, {"a1": {"disk": "ssd"}})
 
     remove_stacks(api, [machine], folder)
@@ -115,7 +119,7 @@ def test_the_next_stack_finds_a_cluster_without_the_last_one(tmp_path: Path) -> 
     assert machine.containers == {"2": "staying"}
     assert not [*machine.volumes.names, *networks.names, *secrets.names, *configs.names]
     assert updates == [("a1", 7, {"Role": "manager", "Labels": {"disk": "hdd", "theirs": "1"}})]
-    # Without a stack there is nothing to ask for.
+    # Without a stack, no API call is needed.
     remove_stacks(None, [], folder)
 
 

@@ -1,4 +1,4 @@
-"""A change of a service gets through to a cluster that is changing its leader."""
+"""A change of a service succeeds while the cluster elects a new leader."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ REFUSED = APIError("400", explanation="invalid mount config")
 
 
 class Manager:
-    """A manager that answers changes of its one service with these errors first."""
+    """A manager that first responds to changes of its one service with these errors."""
 
     base_url, api_version, timeout = "http://manager", "1.45", 60.0
 
@@ -59,10 +59,10 @@ class Manager:
         try:
             self._change()
         except APIError as error:
-            return answer(int(error.args[0]), {"message": error.explanation})
+            return make_response(int(error.args[0]), {"message": error.explanation})
         self.sent = json
         self.image = json["TaskTemplate"]["ContainerSpec"]["Image"]
-        return answer(200, {"Warnings": None})
+        return make_response(200, {"Warnings": None})
 
     def remove_service(self, identity: str) -> None:
         self._change()
@@ -73,7 +73,7 @@ class Manager:
         self.changes += 1
 
 
-def answer(status: int, body: dict[str, Any]) -> Response:
+def make_response(status: int, body: dict[str, Any]) -> Response:
     response = Response()
     response.status_code = status
     response.raw = io.BytesIO(json.dumps(body).encode())
@@ -90,7 +90,7 @@ def service_of(manager: Manager, forgotten: list[Service] | None = None) -> Serv
 
 
 @pytest.mark.parametrize("error", [NO_LEADER, LATE, STALE, ConnectionRefusedError("the manager was killed")])
-def test_a_change_is_tried_again_while_it_may_pass(error: Exception) -> None:
+def test_a_change_is_retried_after_a_transient_error(error: Exception) -> None:
     manager = Manager(error, error)
 
     service_of(manager).scale(0)
@@ -98,7 +98,7 @@ def test_a_change_is_tried_again_while_it_may_pass(error: Exception) -> None:
     assert manager.changes == 1
 
 
-def test_a_change_that_is_refused_is_not_tried_again() -> None:
+def test_a_rejected_change_is_not_retried() -> None:
     manager = Manager(REFUSED)
 
     with pytest.raises(APIError, match="invalid mount config"):
@@ -108,7 +108,7 @@ def test_a_change_that_is_refused_is_not_tried_again() -> None:
 
 
 def test_only_the_requested_change_is_sent() -> None:
-    """A default that is filled in would be a change of every task to Docker's swarm mode."""
+    """Docker's swarm mode would treat a filled-in default as a change of every task."""
     manager = Manager()
 
     service_of(manager).scale(0)
@@ -122,7 +122,7 @@ def spec_of(image: str, replicas: int = 2, **more: Any) -> dict[str, Any]:
 
 
 def test_only_the_changes_of_a_check_are_reverted() -> None:
-    """Colleagues have scaled the service and given it a variable meanwhile."""
+    """Another client has scaled the service and added a variable meanwhile."""
     before = spec_of("web:1@sha256:00")
     changed = with_policy(with_image(before, "web:2"), "start-first", 2)
     now = {**changed, "Mode": {"Replicated": {"Replicas": 5}}, "Labels": {"team": "shop"}}
@@ -137,7 +137,7 @@ def test_only_the_changes_of_a_check_are_reverted() -> None:
     assert reverted(changed, before, changed) == reverted(before, before, changed) == before
 
 
-def test_a_service_that_others_have_updated_stays_theirs() -> None:
+def test_a_service_that_others_have_updated_is_not_reverted() -> None:
     before = spec_of("web:1")
     manager = Manager()
     manager.image = "web:3"
@@ -160,9 +160,9 @@ class FourTasks(Manager):
         return {"ID": identity, "Version": {"Index": 7}, "Spec": self.sent}
 
     def post(self, *arguments: Any, **more: Any) -> Response:
-        answer = super().post(*arguments, **more)
+        response = super().post(*arguments, **more)
         self.specs.append(self.sent)
-        return answer
+        return response
 
     def tasks(self, filters: dict[str, str]) -> list[dict[str, Any]]:
         config = self.sent["UpdateConfig"]
@@ -197,7 +197,7 @@ def test_an_update_can_be_held_while_half_of_the_tasks_are_new() -> None:
     assert operation.seconds >= 0.3
 
 
-def test_a_single_task_has_no_half() -> None:
+def test_a_single_task_cannot_be_held_halfway() -> None:
     with pytest.raises(ValueError, match=r"^hold needs two tasks or more, and web has 0: add replicas$"):
         service_of(Manager()).update("web:2", hold=1)
 
@@ -210,7 +210,7 @@ def test_two_versions_must_respond_only_if_the_image_changed() -> None:
     assert not service.scale(0).images
 
 
-def test_an_update_that_fails_is_an_operation_all_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_failed_update_is_still_recorded_as_an_operation(monkeypatch: pytest.MonkeyPatch) -> None:
     service = service_of(Manager())
 
     def fail(*_: object, **__: object) -> None:
@@ -247,34 +247,34 @@ def test_a_service_that_could_not_be_removed_is_not_forgotten() -> None:
 
 
 def test_waiting_does_not_slow_an_update_down(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each look at the tasks takes time from the managers, and what is asked for most is whether the update goes on."""
+    """Listing tasks is expensive for the managers, so most polls only check whether the update is in progress."""
     monkeypatch.setattr("pytest_swarm.cluster.service._TASK_POLL_SECONDS", 60.0)
-    asked: list[str] = []
+    calls: list[str] = []
 
     class Updating(Manager):
         def inspect_service(self, identity: str) -> dict[str, Any]:
-            asked.append("service")
-            state = "updating" if asked.count("service") < 4 else "completed"
+            calls.append("service")
+            state = "updating" if calls.count("service") < 4 else "completed"
             return {**super().inspect_service(identity), "UpdateStatus": {"State": state}}
 
         def nodes(self) -> list[dict[str, Any]]:
-            asked.append("nodes")
+            calls.append("nodes")
             return []
 
         def tasks(self, filters: dict[str, str]) -> list[dict[str, Any]]:
-            asked.append("tasks")
+            calls.append("tasks")
             return []
 
     service = service_of(Updating())
-    asked.clear()
+    calls.clear()
 
     service.wait_converged(timeout=120)
 
-    assert asked == ["service", "tasks", "service", "service", "service", "tasks"]
+    assert calls == ["service", "tasks", "service", "service", "service", "tasks"]
 
 
 class Failing(Manager):
-    """Its one task has failed, and gets no other attempt."""
+    """Its only task has failed and is not restarted."""
 
     def inspect_service(self, identity: str) -> dict[str, Any]:
         found = super().inspect_service(identity)

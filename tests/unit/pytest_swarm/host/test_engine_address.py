@@ -1,4 +1,4 @@
-"""The engine that hosts the clusters is the one of `docker ps`."""
+"""The engine that hosts the clusters is the one that `docker ps` uses."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def test_the_order_is_that_of_the_docker_command(
     assert engine_environment()["DOCKER_HOST"] == address.url
 
 
-def test_rootless_docker_is_found_where_it_is_alone(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_rootless_docker_is_found_if_there_is_no_other_engine(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     use(home, "")
     monkeypatch.setattr(module, "_SOCKET", home / "none.sock")
     assert engine_address().url == f"unix://{home}/none.sock"
@@ -82,10 +82,10 @@ def test_rootless_docker_is_found_where_it_is_alone(home: Path, monkeypatch: pyt
         ("6.12.54-linuxkit", "6.12.30", False),
     ],
 )
-def test_the_engine_of_a_virtual_machine_is_of_another_machine(
+def test_the_engine_of_a_virtual_machine_counts_as_remote(
     home: Path, monkeypatch: pytest.MonkeyPatch, kernel: str, release: str, is_here: bool
 ) -> None:
-    """As those of Docker Desktop and Colima are."""
+    """For example, the engines of Docker Desktop and Colima."""
     monkeypatch.setattr(module, "_SOCKET", Path("/var/run/docker.sock"))
     monkeypatch.setattr(module.os, "uname", lambda: SimpleNamespace(release=release))
     with engine_at(home / "colima.sock", DOCKER | {"KernelVersion": kernel}) as engine:
@@ -121,9 +121,7 @@ def test_a_context_that_is_gone_is_named(home: Path) -> None:
     assert refusal() == ("docker has no context 'rootless': it has colima, staging; choose one with docker context use")
 
 
-def test_a_context_of_another_machine_is_no_reason_to_do_without_an_engine_here(
-    home: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_remote_context_falls_back_to_the_local_engine(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     use(home, "staging")
     monkeypatch.setattr(module, "_SOCKET", home / "none.sock")
 
@@ -132,9 +130,9 @@ def test_a_context_of_another_machine_is_no_reason_to_do_without_an_engine_here(
 
 @pytest.mark.parametrize("api", ["1.40", "1.41"])
 def test_podman_is_recognised(home: Path, api: str) -> None:
-    """Versions 3 and 4 answer as an old and as a recent Docker."""
+    """Versions 3 and 4 respond like an old and like a recent Docker."""
     with engine_at(home / "colima.sock", PODMAN | {"ApiVersion": api}):
-        said = refusal()
+        message = refusal()
 
-    assert said.startswith(f"unix://{home}/colima.sock is Podman 5.4.2, which cannot run cluster nodes: ")
-    assert "install Docker Engine" in said
+    assert message.startswith(f"unix://{home}/colima.sock is Podman 5.4.2, which cannot run cluster nodes: ")
+    assert "install Docker Engine" in message

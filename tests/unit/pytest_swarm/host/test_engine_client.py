@@ -1,4 +1,4 @@
-"""Connecting to the host's engine: each way it can be unfit is one line that says what to do."""
+"""Connecting to the host's engine: each reason why it is unusable gives one line with the fix."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class Engine:
 
 @pytest.fixture
 def silent_socket(tmp_path: Path) -> Iterator[Path]:
-    """A socket that was left behind: the file is there, but nobody listens."""
+    """A stale socket: the file exists, but connections are refused."""
     path = tmp_path / "docker.sock"
     with socket.socket(socket.AF_UNIX) as left:
         left.bind(str(path))
@@ -62,7 +62,7 @@ def refusal() -> str:
     return message
 
 
-def test_an_engine_of_the_oldest_version_will_do(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_engine_of_the_oldest_version_is_accepted(monkeypatch: pytest.MonkeyPatch) -> None:
     engine = install(Engine(), monkeypatch)
 
     assert connect_host() is engine
@@ -108,7 +108,7 @@ def test_the_user_may_not_use_the_engine(monkeypatch: pytest.MonkeyPatch) -> Non
     )
 
 
-def test_what_listens_speaks_something_else(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_listener_speaks_another_protocol(monkeypatch: pytest.MonkeyPatch) -> None:
     def garble(**options: object) -> None:
         raise docker.errors.DockerException("Error while fetching\nserver API version: BadStatusLine('hello')")
 
@@ -118,7 +118,7 @@ def test_what_listens_speaks_something_else(monkeypatch: pytest.MonkeyPatch) -> 
     assert "check DOCKER_HOST and that the engine is running: Error while fetching server API version:" in refusal()
 
 
-def test_the_address_makes_no_sense(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_address_is_invalid(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKER_HOST", "nonsense")
 
     assert refusal().startswith("DOCKER_HOST is 'nonsense': ")
@@ -143,7 +143,7 @@ def test_no_cluster_boots_by_ssh(monkeypatch: pytest.MonkeyPatch) -> None:
         ({"Os": "windows"}, "Docker runs Windows containers here: switch it to Linux containers"),
     ],
 )
-def test_the_engine_is_of_no_use(monkeypatch: pytest.MonkeyPatch, version: dict[str, str], message: str) -> None:
+def test_the_engine_is_unsupported(monkeypatch: pytest.MonkeyPatch, version: dict[str, str], message: str) -> None:
     engine = install(Engine(**version), monkeypatch)
 
     assert refusal() == message
@@ -152,20 +152,20 @@ def test_the_engine_is_of_no_use(monkeypatch: pytest.MonkeyPatch, version: dict[
 
 def test_a_node_of_a_cluster_hosts_no_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
     """The address that `cluster env` has put into the shell."""
-    asked: list[str | None] = []
+    addresses: list[str | None] = []
     engine = Engine()
 
     def from_env(**options: Any) -> Engine:
-        asked.append(options["environment"].get("DOCKER_HOST"))
+        addresses.append(options["environment"].get("DOCKER_HOST"))
         return engine
 
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tempfile.gettempdir()}/swarm-0badcafe-x/n1/docker.sock")
-    monkeypatch.setattr(engine_client, "_probe", asked.append)
+    monkeypatch.setattr(engine_client, "_probe", addresses.append)
     monkeypatch.setattr(docker, "from_env", from_env)
 
     connect_host()
 
-    assert asked == ["/var/run/docker.sock", "unix:///var/run/docker.sock"]
+    assert addresses == ["/var/run/docker.sock", "unix:///var/run/docker.sock"]
 
 
 @pytest.mark.parametrize("context", [None, "tcp://127.0.0.1:1"], ids=["a-node", "a-context"])
@@ -191,7 +191,7 @@ def test_containers_and_networks_are_made_where_the_cluster_is(
     reason="it patches a method of testcontainers 4.15",
 )
 def test_the_reaper_of_the_user_s_own_containers_stays(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whoever uses testcontainers too has theirs removed, and ours left alone."""
+    """The user's own testcontainers are still reaped, and ours are left alone."""
     monkeypatch.setattr(testcontainers_config, "_ryuk_disabled", False)
     reapers: list[str] = []
     made: dict[str, dict[str, str]] = {}

@@ -1,4 +1,4 @@
-"""What containers install is locked, and fetching it fails in one line."""
+"""The packages that containers install are locked, and a failed download is reported in one line."""
 
 from __future__ import annotations
 
@@ -43,9 +43,9 @@ def test_every_dependency_is_locked_to_versions_it_allows(group: str) -> None:
     assert wrong == [], "run `make lock`"
 
 
-def test_a_failing_download_says_in_one_line_what_pip_said(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    answer = subprocess.CompletedProcess([], 1, b"", b"WARNING: first\nERROR: no matching distribution\n")
-    monkeypatch.setattr(container_packages.subprocess, "run", lambda *args, **kwargs: answer)
+def test_a_failed_download_quotes_pip_in_one_line(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    completed = subprocess.CompletedProcess([], 1, b"", b"WARNING: first\nERROR: no matching distribution\n")
+    monkeypatch.setattr(container_packages.subprocess, "run", lambda *args, **kwargs: completed)
 
     with pytest.raises(DownloadError, match=r"^pip could not fetch the packages: ERROR: no matching distribution$"):
         download(["aiohttp"], "amd64", tmp_path)
@@ -53,7 +53,7 @@ def test_a_failing_download_says_in_one_line_what_pip_said(tmp_path: Path, monke
 
 @pytest.mark.soak
 def test_an_environment_without_pip_gets_it_for_the_download(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """As the environments of uv are. Nothing is fetched here: pip gets as far as the file that is not there."""
+    """uv's environments have no pip. Nothing is downloaded here: pip stops at the missing file."""
     monkeypatch.setattr(importlib.util, "find_spec", lambda name: None)
 
     with pytest.raises(DownloadError, match=r"^pip could not fetch the packages: ERROR: "):

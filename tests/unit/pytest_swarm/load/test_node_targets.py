@@ -1,4 +1,4 @@
-"""Whom a load asks while tasks come and go."""
+"""Which nodes a load sends requests to while tasks start and stop."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def task(number: int, state: str = "running", desired: str = "running") -> dict[
 
 
 class Place:
-    """Three nodes and a service with these tasks; what follows it is told by the test."""
+    """Three nodes and a service with these tasks; the test notifies the service's followers."""
 
     def __init__(self, *tasks: dict[str, Any], mode: str = "host") -> None:
         self.nodes = [SimpleNamespace(name=name, address=f"10.0.0.{name[1]}") for name in NODES]
@@ -55,7 +55,7 @@ class Place:
         yield
         self.followers.remove(follower)
 
-    def tell(self, *tasks: dict[str, Any]) -> None:
+    def notify(self, *tasks: dict[str, Any]) -> None:
         for follower in self.followers:
             follower(tasks)
 
@@ -64,7 +64,7 @@ class Place:
     ("wanted", "hosts"),
     [("one-node", "1"), ("all-nodes", "123"), ("task-nodes", "2"), (("n3", "n1"), "31")],
 )
-def test_behind_a_mesh_nodes_are_asked_as_was_said(wanted: Wanted, hosts: str, tmp_path: Path) -> None:
+def test_behind_a_mesh_the_configured_nodes_are_the_targets(wanted: Wanted, hosts: str, tmp_path: Path) -> None:
     place = Place(task(2), mode="ingress")
     targets = place.targets(wanted)
     targets.start(tmp_path)
@@ -78,29 +78,29 @@ def test_on_host_ports_the_tasks_are_followed(tmp_path: Path) -> None:
     place = Place(task(1), task(2))
     targets = place.targets("all-nodes")
     targets.start(tmp_path)
-    asked = Targets(tmp_path / FILE_NAME)
-    assert [asked.next() for _ in range(3)] == [("10.0.0.1", 8080), ("10.0.0.2", 8080), ("10.0.0.1", 8080)]
+    rotation = Targets(tmp_path / FILE_NAME)
+    assert [rotation.next() for _ in range(3)] == [("10.0.0.1", 8080), ("10.0.0.2", 8080), ("10.0.0.1", 8080)]
 
     # One is about to be stopped, one is not running yet.
-    place.tell(task(1), task(2, desired="shutdown"), task(3, state="starting"))
-    assert {asked.next() for _ in range(4)} == {("10.0.0.1", 8080)}
+    place.notify(task(1), task(2, desired="shutdown"), task(3, state="starting"))
+    assert {rotation.next() for _ in range(4)} == {("10.0.0.1", 8080)}
 
-    place.tell(task(1), task(2, "shutdown", "shutdown"), task(3))
-    assert {asked.next() for _ in range(4)} == {("10.0.0.1", 8080), ("10.0.0.3", 8080)}
+    place.notify(task(1), task(2, "shutdown", "shutdown"), task(3))
+    assert {rotation.next() for _ in range(4)} == {("10.0.0.1", 8080), ("10.0.0.3", 8080)}
 
 
-def test_with_no_task_left_the_last_ones_are_asked_on(tmp_path: Path) -> None:
+def test_with_no_task_left_the_last_targets_remain(tmp_path: Path) -> None:
     place = Place(task(2))
     place.targets("all-nodes").start(tmp_path)
-    place.tell(task(2, "shutdown", "shutdown"))
+    place.notify(task(2, "shutdown", "shutdown"))
     assert (tmp_path / FILE_NAME).read_text() == "10.0.0.2:8080"
 
 
-def test_of_nodes_that_were_named_no_others_are_asked(tmp_path: Path) -> None:
+def test_only_the_named_nodes_are_targets(tmp_path: Path) -> None:
     place = Place(task(1), task(2))
     place.targets(("n1", "n3")).start(tmp_path)
     assert (tmp_path / FILE_NAME).read_text() == "10.0.0.1:8080"
-    place.tell(task(2), task(3))
+    place.notify(task(2), task(3))
     assert (tmp_path / FILE_NAME).read_text() == "10.0.0.3:8080"
 
 

@@ -26,7 +26,7 @@ from tests.unit.pytest_swarm.scripted_server import scripted_server
 
 
 class Shop(http.server.BaseHTTPRequestHandler):
-    """Keeps what it was sent, and answers with the status that the path says."""
+    """Records each request, and responds with the status that its path names."""
 
     protocol_version = "HTTP/1.1"
     seen: list[tuple[str, str, Mapping[str, str], bytes]]
@@ -60,7 +60,7 @@ def shop(certificate: Path | None = None) -> Iterator[tuple[int, type[Shop]]]:
 
 @pytest.fixture(scope="module")
 def certificate(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """One that the test has signed itself."""
+    """A self-signed certificate."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "shop")])
     now = datetime.datetime.now(datetime.UTC)
@@ -96,7 +96,7 @@ def test_body_headers_and_good_statuses_are_the_user_s(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("keep_alive", [False, True], ids=["fresh", "keep-alive"])
-def test_a_certificate_of_the_test_s_own_is_accepted(tmp_path: Path, certificate: Path, keep_alive: bool) -> None:
+def test_a_self_signed_certificate_is_accepted(tmp_path: Path, certificate: Path, keep_alive: bool) -> None:
     with shop(certificate) as (port, handler):
         records = send(tmp_path, port, scheme="https", keep_alive=keep_alive)
 
@@ -160,7 +160,7 @@ def test_a_response_without_the_text_is_a_loss_of_its_own_kind(charset: str, wan
 
 
 @pytest.mark.parametrize(("until", "kind"), [("ok", "answered"), ("done\n", "truncated-body")])
-def test_a_stream_that_a_stopped_task_ends_in_good_order_is_lost(until: str, kind: str) -> None:
+def test_a_stream_that_a_stopped_task_ends_cleanly_is_lost(until: str, kind: str) -> None:
     with scripted_server(lambda _: "ok") as server:
         outcome = SingleShotClient("u", Settings(until=until)).send("r1", "127.0.0.1", server.port)
 

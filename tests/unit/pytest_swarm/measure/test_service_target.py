@@ -21,9 +21,9 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded
 from swarm_loadgen.record import ClientRecord
 from tests.unit.pytest_swarm.measure.stage import Stage, behind_a_proxy
 
-ANSWERED_LINE = json.dumps(vars(ClientRecord("load1-000001", "n1:8080", 0.0, 0.0, request_class="answered"))) + "\n"
+SUCCESS_LINE = json.dumps(vars(ClientRecord("load1-000001", "n1:8080", 0.0, 0.0, request_class="answered"))) + "\n"
 ENDED = ["finished the logs", "stopped the container", "stopped the control target"]
-"""What has to be done at the end. The last two go on side by side, so either may come first."""
+"""The teardown steps. The last two run concurrently, so either may come first."""
 
 
 def test_the_copy_that_a_killed_run_left_is_replaced(stage: Stage) -> None:
@@ -37,11 +37,11 @@ def test_the_copy_that_a_killed_run_left_is_replaced(stage: Stage) -> None:
         assert not leftover.exists()
 
 
-def test_what_the_container_gets_needs_nothing_else_of_the_plugin(stage: Stage) -> None:
+def test_the_container_s_code_needs_nothing_else_of_the_plugin(stage: Stage) -> None:
     stage.end("answered")
     files = stage.results / "cluster" / "load-files" / "load1"
     source = "import swarm_loadgen.record_files as it; print(it.ClientRecord('1', 'n1:80', 0.0, 0.0).request_class)"
-    # Without the folder of installed packages, where this one is.
+    # Without site-packages, where the plugin is installed.
     command = [sys.executable, "-S", "-c", source]
 
     with stage.run:
@@ -51,13 +51,13 @@ def test_what_the_container_gets_needs_nothing_else_of_the_plugin(stage: Stage) 
 
 
 def test_no_two_loads_share_a_request_id(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A service of a wider scope, and one on a cluster that is used again, logs the requests of all its loads."""
+    """A service of a wider scope, or one on a reused cluster, logs the requests of all its loads."""
     prefixes = set()
     monkeypatch.setattr("pytest_swarm.load.launcher._write_config", lambda _, config: prefixes.add(config.run_id))
     for number in range(3):
         stage = Stage(tmp_path / str(number), monkeypatch)
         stage.results.mkdir()
-        (stage.results / "requests.jsonl").write_text(ANSWERED_LINE)
+        (stage.results / "requests.jsonl").write_text(SUCCESS_LINE)
         with contextlib.suppress(KeyError), stage.run:
             # It may have a query with a secret.
             assert list(stage.results.rglob(CONFIG_FILE)) == []
@@ -73,18 +73,18 @@ def test_a_load_that_cannot_start_leaves_nothing_running(stage: Stage) -> None:
     with pytest.raises(RuntimeError, match="no start today"), stage.run:
         pytest.fail("there is no load")
 
-    # These three go on side by side.
-    assert sorted(stage.deeds[:3]) == ["followed the logs", "started the container", "started the control target"]
-    assert sorted(stage.deeds[3:]) == ENDED
+    # These three run concurrently.
+    assert sorted(stage.actions[:3]) == ["followed the logs", "started the container", "started the control target"]
+    assert sorted(stage.actions[3:]) == ENDED
     assert [path for path in stage.results.rglob("*") if path.is_file()] == []
 
 
 @pytest.mark.parametrize(
-    ("fate", "status", "said"),
+    ("fate", "status", "message"),
     [("http-error", 307, "/ returns 307; use path="), ("refused", None, "connection refused by n1:8080; use port=")],
 )
-def test_a_load_that_gets_no_answer_stops_before_the_change(
-    stage: Stage, monkeypatch: pytest.MonkeyPatch, fate: str, status: int | None, said: str
+def test_a_load_that_gets_no_response_stops_before_the_change(
+    stage: Stage, monkeypatch: pytest.MonkeyPatch, fate: str, status: int | None, message: str
 ) -> None:
     monkeypatch.setattr(pytest_swarm.load.generator, "warm_up_timeout", lambda lines, has_locustfile: 0.2)
     stage.end(fate, status=status)
@@ -93,12 +93,12 @@ def test_a_load_that_gets_no_answer_stops_before_the_change(
     with pytest.raises(InvalidRun) as failure, stage.run:
         pytest.fail("the change has begun")
 
-    assert str(failure.value).startswith(f"no request succeeded before the update: {said}")
-    assert sorted(stage.deeds[-3:]) == ENDED
+    assert str(failure.value).startswith(f"no request succeeded before the update: {message}")
+    assert sorted(stage.actions[-3:]) == ENDED
 
 
 @pytest.mark.parametrize("status", ["running", "exited"])
-def test_a_locust_file_that_fails_is_told_by_its_own_line(
+def test_a_locust_file_that_fails_is_reported_with_its_own_line(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, status: str
 ) -> None:
     monkeypatch.setattr(pytest_swarm.load.generator, "_FILE_SECONDS", 0.2)
@@ -119,20 +119,20 @@ def test_a_load_that_never_warms_up_leaves_nothing_running(stage: Stage, monkeyp
     with pytest.raises(DeadlineExceeded, match="0 requests have ended"), stage.run:
         pytest.fail("there is no load")
 
-    assert sorted(stage.deeds[-3:]) == ENDED
+    assert sorted(stage.actions[-3:]) == ENDED
 
 
 def test_the_load_is_stopped_even_when_the_logs_fail(stage: Stage) -> None:
-    (stage.results / "requests.jsonl").write_text(ANSWERED_LINE)
+    (stage.results / "requests.jsonl").write_text(SUCCESS_LINE)
     stage.logs.fails = True
 
     with pytest.raises(RuntimeError, match="no logs today"), stage.run:
         raise ValueError("the test's own failure")
 
-    assert sorted(stage.deeds[-2:]) == ENDED[1:]
+    assert sorted(stage.actions[-2:]) == ENDED[1:]
 
 
-def test_nobody_waits_for_locust_s_own_reports(stage: Stage) -> None:
+def test_locust_s_own_reports_are_not_awaited(stage: Stage) -> None:
     stage.end("answered")
     stage.container.status = "running"
 
@@ -140,10 +140,10 @@ def test_nobody_waits_for_locust_s_own_reports(stage: Stage) -> None:
         pass
 
     assert stage.run.lost == 0
-    assert "stopped the container" not in stage.deeds
+    assert "stopped the container" not in stage.actions
     stage.container.status = "exited"
     stage.target.close()
-    assert "stopped the container" in stage.deeds
+    assert "stopped the container" in stage.actions
 
 
 @pytest.mark.parametrize(
@@ -169,7 +169,7 @@ def test_the_seconds_after_an_update_count_from_the_last_change_of_a_task(
     [
         ([], 1.0),
         ([each / 20 for each in range(400)], 1.0),
-        # Ten clients that began together, and whose answers take five seconds.
+        # Ten clients that started together, with a latency of five seconds.
         ([5.0 * (each // 10) for each in range(60)], 6.0),
         # A pause that is long past.
         ([0.0, *(30 + each / 20 for each in range(400))], 1.0),

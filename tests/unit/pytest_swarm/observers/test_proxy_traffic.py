@@ -1,4 +1,4 @@
-"""Whether a proxy still sends to tasks that have ended, by the nodes' tables of connections."""
+"""Whether a proxy still routes to stopped tasks, according to the nodes' conntrack tables."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ from pytest_swarm.observers.proxy_traffic import (
 )
 
 
-def line(state: str, source: str, address: str, answered_by: str, port: int = 40000, seconds: int = 118) -> str:
+def line(state: str, source: str, address: str, reply_source: str, port: int = 40000, seconds: int = 118) -> str:
     """As `conntrack -L` prints it."""
     return (
         f"tcp      6 {seconds} {state} src={source} dst={address} sport={port} dport=8080 "
-        f"src={answered_by} dst={source} sport=8080 dport={port} [ASSURED] mark=1392508929 use=1"
+        f"src={reply_source} dst={source} sport=8080 dport={port} [ASSURED] mark=1392508929 use=1"
     )
 
 
@@ -41,8 +41,8 @@ def test_an_address_that_a_new_task_has_is_not_stale() -> None:
     assert stale_addresses(tasks) == {"10.0.1.5"}
 
 
-def test_only_what_others_answer_counts() -> None:
-    """What the old task itself has answered says nothing of the time since."""
+def test_only_connections_that_another_task_serves_count() -> None:
+    """A connection that the old task itself served is no evidence for the time after its stop."""
     table = "\n".join(
         [
             line("TIME_WAIT", "10.0.1.2", "10.0.1.5", "10.0.1.5", port=1),
@@ -56,7 +56,7 @@ def test_only_what_others_answer_counts() -> None:
 
 
 def seen(moment: float, *connections: tuple[int, int], requests: int = 1000) -> Sample:
-    """A look at connections with these ports, each remembered for so many seconds."""
+    """A sample of connections, each with its port and its remaining conntrack timeout."""
     table = "\n".join(line("ESTABLISHED", "10.0.1.2", "10.0.1.5", "10.0.1.8", *each) for each in connections)
     return Sample(moment, requests, 0, stale_connections(table, {"10.0.1.5"}))
 
@@ -78,13 +78,13 @@ def seen(moment: float, *connections: tuple[int, int], requests: int = 1000) -> 
         "it is closed",
         "it is used all the time",
         "it is used now and then",
-        "it waits for an answer",
+        "it waits for a response",
         "there is another one",
-        "nobody asked for much meanwhile",
+        "few requests were sent meanwhile",
         "one request is enough to show it",
     ],
 )
-def test_a_proxy_that_has_noticed_begins_no_connection_and_uses_none(last: Sample, expected: bool | None) -> None:
+def test_an_up_to_date_proxy_neither_opens_nor_uses_a_stale_connection(last: Sample, expected: bool | None) -> None:
     assert is_used_between(seen(10.0, (1, 431999), requests=0), last) is expected
 
 
@@ -92,14 +92,18 @@ class Load:
     """A load behind a proxy, and the node that shows its connections."""
 
     def __init__(
-        self, monkeypatch: pytest.MonkeyPatch, rate: float, told: Callable[[float], str], seconds: float = math.inf
+        self,
+        monkeypatch: pytest.MonkeyPatch,
+        rate: float,
+        conntrack_output: Callable[[float], str],
+        seconds: float = math.inf,
     ) -> None:
         self.now = 0.0
         self.traffic: Any = SimpleNamespace(
             reader=SimpleNamespace(counts=lambda: Counter(answered=int(rate * min(self.now, seconds)))),
             has_ended=lambda: self.now >= seconds,
         )
-        node = SimpleNamespace(is_down=False, read_command=lambda command: told(self.now))
+        node = SimpleNamespace(is_down=False, read_command=lambda command: conntrack_output(self.now))
         self.cluster: Any = SimpleNamespace(network="own", nodes=[node], engine=SimpleNamespace(name="orchestrator"))
         self.service: Any = SimpleNamespace(tasks=lambda: [task("10.0.1.5", "shutdown")])
         clock = SimpleNamespace(monotonic=lambda: self.now, sleep=self._sleep)
@@ -115,18 +119,18 @@ class Load:
 def test_at_a_low_rate_a_moment_without_connections_proves_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
     """The proxy needs its next connection only when the next request comes."""
 
-    def told(now: float) -> str:
-        left = 299 if now % 4 else 431999  # every other look meets a request that waits for its answer
+    def conntrack_output(now: float) -> str:
+        left = 299 if now % 4 else 431999  # every other sample sees an in-flight request
         return line("ESTABLISHED", "10.0.1.2", "10.0.1.5", "10.0.1.8", seconds=left) if now else ""
 
-    load = Load(monkeypatch, 5.0, told)
+    load = Load(monkeypatch, 5.0, conntrack_output)
 
     assert load.wait() is True
     assert load.now >= STALE_TIMEOUT
 
 
 @pytest.mark.parametrize(("rate", "expected", "seconds"), [(20.0, False, 2.0), (1.0, False, 6.0), (0.1, None, 36.0)])
-def test_a_proxy_asks_no_ended_task_if_enough_requests_went_elsewhere(
+def test_a_proxy_has_no_stale_upstreams_if_enough_requests_went_elsewhere(
     monkeypatch: pytest.MonkeyPatch, rate: float, expected: bool | None, seconds: float
 ) -> None:
     load = Load(monkeypatch, rate, lambda now: "")
@@ -148,11 +152,11 @@ def test_a_proxy_that_fails_all_requests_may_return_to_its_stale_upstreams(
     assert (load.wait(), load.now) == (expected, seconds)
 
 
-def test_a_node_that_tells_nothing_is_no_sign_that_nobody_sends(monkeypatch: pytest.MonkeyPatch) -> None:
-    def told(now: float) -> str:
+def test_a_node_without_data_is_no_proof_that_the_proxy_stopped_sending(monkeypatch: pytest.MonkeyPatch) -> None:
+    def conntrack_output(now: float) -> str:
         raise RuntimeError("the node's shell is gone")
 
-    load = Load(monkeypatch, 20.0, told)
+    load = Load(monkeypatch, 20.0, conntrack_output)
 
     assert load.wait() is None
     load.cluster.engine.name = "docker"
@@ -169,14 +173,14 @@ def test_a_load_that_ends_by_itself_shows_what_it_can(
     load = Load(monkeypatch, 20.0, lambda now: used if is_used else "", seconds)
 
     assert load.wait() is expected
-    assert load.now <= min(seconds, STALE_TIMEOUT) + 1.0, "nobody waits for what it cannot show"
+    assert load.now <= min(seconds, STALE_TIMEOUT) + 1.0, "the wait ends when the load can show no more"
 
 
 @pytest.mark.parametrize(
     ("state", "seconds", "expected", "slept"),
     [("shutdown", math.inf, False, 36.0), ("shutdown", 9.0, None, 10.0), ("running", math.inf, False, 0.0)],
 )
-def test_where_no_node_can_be_asked_the_load_goes_on_until_losses_tell(
+def test_without_access_to_nodes_the_load_continues_until_losses_would_show(
     monkeypatch: pytest.MonkeyPatch, state: str, seconds: float, expected: bool | None, slept: float
 ) -> None:
     load = Load(monkeypatch, 20.0, lambda now: "", seconds)

@@ -1,4 +1,4 @@
-"""Somebody's swarm: tests change what they may, and every node is as it was afterwards."""
+"""An existing swarm: tests make only permitted changes, and every node is restored afterwards."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ class Engine:
         return SimpleNamespace(raise_for_status=lambda: None)
 
     def tasks(self, filters: object = None) -> list[dict[str, Any]]:
-        """One task; it is another one after its container was killed."""
+        """One task, which is replaced after its container is killed."""
         status = {"State": "running", "ContainerStatus": {"ContainerID": f"container{len(self.killed)}"}}
         node = f"id of {self.on}"
         task = {"ID": f"task{len(self.killed)}", "ServiceID": "web", "NodeID": node, "Slot": 1, "Spec": {}}
@@ -94,7 +94,7 @@ def test_every_docker_version_of_the_nodes_is_named() -> None:
     ],
     ids=["drain", "activate", "kill_task", "kill", "deploy", "remove"],
 )
-def test_what_disturbs_others_is_refused(act: Any, reason: str) -> None:
+def test_disruptive_operations_are_refused(act: Any, reason: str) -> None:
     engine = Engine()
 
     with swarm_of(engine, allow_faults=False) as swarm, pytest.raises(Refused, match=reason):
@@ -147,7 +147,7 @@ def test_a_failed_restore_reports_the_command_to_run(monkeypatch: pytest.MonkeyP
     assert engine.killed == ["the client"]
 
 
-def test_a_task_is_killed_where_its_engine_is_in_reach() -> None:
+def test_a_task_is_killed_if_its_engine_is_reachable() -> None:
     engine = Engine()
     with swarm_of(engine, allow_faults=True) as swarm:
         web = swarm.service("shop_web")
@@ -175,13 +175,13 @@ def test_a_task_that_has_ended_cannot_be_killed() -> None:
     assert engine.killed == ["the client"]
 
 
-def test_a_word_that_no_swarm_knows_is_a_mistake_of_the_test_s() -> None:
+def test_an_unknown_method_is_an_attribute_error() -> None:
     with swarm_of(Engine(), allow_faults=True) as swarm, pytest.raises(AttributeError, match="'dran'"):
         swarm.dran("n2")
 
 
 @pytest.mark.parametrize("is_wanted", [True, False])
-def test_the_nodes_get_the_login_for_the_image_s_registry_if_that_is_wanted(
+def test_the_nodes_get_the_registry_login_on_request(
     is_wanted: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Otherwise they use the one that the service has."""

@@ -13,13 +13,13 @@ from pytest_swarm.runtime.signals import defer_interrupts, sigterm_as_interrupt
 
 @pytest.fixture(autouse=True)
 def default_handler() -> Iterator[None]:
-    """Python's own start: a cluster of this session, or whoever started pytest, may have set another handler."""
+    """Install Python's default handler: a cluster of this session, or pytest's parent, may have set another."""
     before = signal.signal(signal.SIGTERM, signal.SIG_DFL)
     yield
     signal.signal(signal.SIGTERM, before)
 
 
-def test_the_signal_interrupts_inside_and_is_given_back() -> None:
+def test_the_signal_interrupts_inside_the_block_and_the_handler_is_restored() -> None:
     with pytest.raises(KeyboardInterrupt, match="received SIGTERM"), sigterm_as_interrupt():
         signal.raise_signal(signal.SIGTERM)
 
@@ -39,20 +39,20 @@ def test_another_handler_stays() -> None:
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_what_must_not_be_cut_short_ends_first(number: signal.Signals) -> None:
-    deeds: list[int] = []
+def test_an_uninterruptible_block_finishes_first(number: signal.Signals) -> None:
+    actions: list[int] = []
 
     def remove_everything(interrupts: int) -> None:
         with defer_interrupts():
             for _ in range(interrupts):
                 signal.raise_signal(number)
-            deeds.append(interrupts)
+            actions.append(interrupts)
 
     for interrupts in (1, 2):
         with pytest.raises(KeyboardInterrupt):
             remove_everything(interrupts)
 
-    assert deeds == [1]
+    assert actions == [1]
     assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
 
 

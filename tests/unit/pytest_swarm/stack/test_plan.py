@@ -1,4 +1,4 @@
-"""What a compose file needs on a fresh cluster, and the one line about what cannot be had."""
+"""What a compose file needs on a fresh cluster, and the one-line error if something is unavailable."""
 
 from __future__ import annotations
 
@@ -49,10 +49,10 @@ def test_images_and_builds() -> None:
 
     found = plan({"services": services})
 
-    # `docker compose build` names it so; older ones took an underscore.
+    # The name that `docker compose build` gives; older versions used an underscore.
     assert found.images == {"shop-web:latest": "shop-web", "db:3": "db:3", "job:1": "job:1"}
     assert found.other_names == {"shop-web:latest": ("shop_web",)}
-    # What needs more than every engine can is built by its own tool.
+    # A build that needs more than the legacy builder offers is left to its own tool.
     assert found.builds == {
         "shop-web:latest": Build(Path("/shop")),
         "job:1": Build(Path("/shop/job"), "Slim", {"A": "1"}, "x"),
@@ -60,7 +60,7 @@ def test_images_and_builds() -> None:
     assert found.configuration["services"]["web"] == {"image": "shop-web:latest"}
 
 
-def test_what_lies_around_the_compose_file_comes_along(tmp_path: Path) -> None:
+def test_local_files_of_the_compose_file_are_provided(tmp_path: Path) -> None:
     (tmp_path / "nginx.conf").write_text("")
     (tmp_path / "key").write_text("")
     volumes = [
@@ -91,7 +91,7 @@ def test_what_lies_around_the_compose_file_comes_along(tmp_path: Path) -> None:
         ({"services": {"web": {}}}, "service web has neither an image nor a build"),
     ],
 )
-def test_what_is_no_stack_is_one_line(configuration: dict[str, Any], message: str) -> None:
+def test_an_invalid_stack_is_one_line(configuration: dict[str, Any], message: str) -> None:
     with pytest.raises(BadStack, match=message):
         plan(configuration)
 
@@ -128,7 +128,7 @@ def test_an_external_secret_can_be_given(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("source", ["/srv/shop/data", "/var/lib/no-such-database", "/srv/www.example.com"])
-def test_data_that_servers_have_is_an_empty_folder_on_the_nodes(source: str) -> None:
+def test_a_data_folder_of_a_production_host_is_empty_on_the_nodes(source: str) -> None:
     found = mounting(source)
 
     assert [(str(each.path), each.is_file) for each in found.empty] == [(source, False)]
@@ -155,7 +155,7 @@ def test_a_file_that_a_service_writes_is_an_empty_file() -> None:
         "/dev/shm",
     ],
 )
-def test_what_every_linux_has_is_the_node_s_own(source: str) -> None:
+def test_standard_linux_paths_are_mounted_from_the_node(source: str) -> None:
     found = mounting(source)
 
     assert (found.mounts, found.notes, found.missing) == ((), (), ())
@@ -178,7 +178,7 @@ def test_a_folder_that_is_too_large_is_named_before_the_boot(tmp_path: Path) -> 
 
 
 def test_a_folder_that_cannot_be_read_is_named_before_the_boot(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Root may read everything, and so the refusal is played."""
+    """Root can read everything, so the permission error is simulated."""
 
     def refuse(path: str) -> None:
         raise PermissionError(errno.EACCES, "Permission denied", path)
@@ -190,7 +190,7 @@ def test_a_folder_that_cannot_be_read_is_named_before_the_boot(tmp_path: Path, m
     assert f"a volume of service web: {tmp_path} cannot be read: Permission denied" in problem
 
 
-def test_what_needs_other_machines_is_replaced() -> None:
+def test_settings_that_need_other_machines_are_replaced() -> None:
     networks = {"front": {"driver": "bridge", "driver_opts": {"x": "y"}}, "outside": {"external": True, "name": "host"}}
     volumes = {
         "films": {"driver_opts": {"type": "nfs", "o": "addr=10.0.0.1", "device": ":/films"}},
@@ -239,12 +239,12 @@ def test_docker_s_engine_without_ipvs_publishes_on_hosts(monkeypatch: pytest.Mon
     assert "web publishes in host mode" in found.notes[0]
 
 
-def test_a_stack_is_called_like_its_folder() -> None:
+def test_a_stack_is_named_after_its_folder() -> None:
     assert stack_name(Path("/home/My Shop (new)")) == "my-shop-new"
 
 
 @pytest.mark.parametrize(
-    ("said", "is_expected"),
+    ("service_keys", "is_expected"),
     [
         ({"command": ["--providers.docker=true"]}, True),
         ({"environment": {"TRAEFIK_PROVIDERS_DOCKER": "true"}}, True),
@@ -252,8 +252,8 @@ def test_a_stack_is_called_like_its_folder() -> None:
         ({"command": ["--providers.swarm=true"]}, False),
     ],
 )
-def test_a_traefik_with_the_docker_provider_gets_a_note(said: dict[str, Any], is_expected: bool) -> None:
-    found = plan({"services": {"edge": {"image": "traefik:3", **said}}})
+def test_a_traefik_with_the_docker_provider_gets_a_note(service_keys: dict[str, Any], is_expected: bool) -> None:
+    found = plan({"services": {"edge": {"image": "traefik:3", **service_keys}}})
 
     assert any("discovers containers, not swarm services" in note for note in found.notes) is is_expected
 

@@ -1,4 +1,4 @@
-"""What a cluster gets of a planned stack, and what is said before it boots."""
+"""What a cluster gets of a planned stack, and what is reported before it boots."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def test_what_docker_printed_is_not_interpolated_again(tmp_path: Path) -> None:
 
     stack = json.loads(archived(plan(version="3.1", services={"web": web}))["stack.json"])
 
-    # With the version, its own words would be refused: ports and external networks have forms that 3.1 does not know.
+    # With `version`, Docker would reject its own output: 3.1 lacks these forms of ports and external networks.
     assert stack == {
         "services": {
             "web": {
@@ -65,7 +65,7 @@ def test_what_docker_printed_is_not_interpolated_again(tmp_path: Path) -> None:
     }
 
 
-def test_secrets_and_configs_come_along(tmp_path: Path) -> None:
+def test_secrets_and_configs_are_included(tmp_path: Path) -> None:
     (tmp_path / "key").write_text("k")
     (tmp_path / "link").symlink_to("key")
     secrets = {"key": {"file": str(tmp_path / "link")}}
@@ -101,9 +101,9 @@ def test_everything_that_is_missing_is_one_line(tmp_path: Path) -> None:
     ]
 
 
-def test_a_port_that_nobody_serves_is_told_once() -> None:
+def test_a_port_that_no_task_serves_is_reported_once() -> None:
     def service(*tasks: tuple[str, str]) -> Any:
-        return SimpleNamespace(tasks=lambda: [{"Status": {"State": state, "Err": said}} for state, said in tasks])
+        return SimpleNamespace(tasks=lambda: [{"Status": {"State": state, "Err": error}} for state, error in tasks])
 
     dead = "nothing listens on published port 8443/tcp"
     stack = Stack("shop", {"web": service(("running", dead), ("running", dead), ("shutdown", "x")), "db": service()})

@@ -1,4 +1,4 @@
-"""Which files a page names for a browser, and whose they are."""
+"""Which assets a browser loads for a page, and which of them belong to its origin."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ PAGE = """
 """
 
 
-def files_of(page: str, address: str) -> list[str]:
+def assets_of(page: str, address: str) -> list[str]:
     return [each.path for each in find_assets(page, address).assets]
 
 
-def test_only_files_of_the_same_origin_that_a_browser_loads() -> None:
-    assert files_of(PAGE, "https://shop.example/orders/") == [
+def test_only_same_origin_assets_that_a_browser_loads() -> None:
+    assert assets_of(PAGE, "https://shop.example/orders/") == [
         "/site.css?v=2",
         "/orders/icon.png",
         "/orders/assets/app.3f2a.js",
@@ -38,9 +38,9 @@ def test_only_files_of_the_same_origin_that_a_browser_loads() -> None:
     ]
 
 
-def test_a_base_says_where_files_are() -> None:
-    assert files_of('<base href="/v2/"><img src=a.png>', "http://shop.example:8080/x") == ["/v2/a.png"]
-    assert files_of('<base href="https://cdn.example/"><img src=a.png>', "http://shop.example/") == []
+def test_a_base_element_resolves_asset_urls() -> None:
+    assert assets_of('<base href="/v2/"><img src=a.png>', "http://shop.example:8080/x") == ["/v2/a.png"]
+    assert assets_of('<base href="https://cdn.example/"><img src=a.png>', "http://shop.example/") == []
 
 
 def test_a_long_page_is_not_a_load_test() -> None:
@@ -100,10 +100,10 @@ def without_frame(page: bytes) -> bytes:
         ("identity", bytes),
         ("", bytes),
         ("br, gzip", lambda page: gzip.compress(brotli.compress(page))),
-        # Said, and not so.
+        # The header declares an encoding that the body does not have.
         ("gzip", bytes),
     ],
 )
-def test_a_page_is_read_as_it_comes(encoding: str, pack: Callable[[bytes], bytes]) -> None:
+def test_a_page_is_read_in_any_content_encoding(encoding: str, pack: Callable[[bytes], bytes]) -> None:
     assert decompress(pack(PAGE.encode()), encoding, 10_000).data.decode() == PAGE
     assert {each.strip() for each in encoding.lower().split(",")} <= {*READABLE_ENCODINGS, ""}

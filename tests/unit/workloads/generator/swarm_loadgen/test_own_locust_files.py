@@ -1,4 +1,4 @@
-"""Whatever Locust takes from a user's own file is taken, and what the file says at its end is heard."""
+"""Any file that Locust accepts is accepted, and its exit status and errors are reported."""
 
 from __future__ import annotations
 
@@ -106,8 +106,8 @@ ECHOED = """
 from locust import FastHttpUser, HttpUser, constant, task
 
 def visit(user):
-    with user.client.post("/", json={"pin": "otter-swims"}, headers={"X-Key": "wombat"}, catch_response=True) as answer:
-        answer.failure("\\x1b[2Jbad key wombat for otter-swims")
+    with user.client.post("/", json={"pin": "otter-swims"}, headers={"X-Key": "wombat"}, catch_response=True) as reply:
+        reply.failure("\\x1b[2Jbad key wombat for otter-swims")
 
 class Plain(HttpUser):
     tasks, wait_time = [visit], constant(0.5)
@@ -129,7 +129,7 @@ def run(
     return status, output, records_in(directory / "requests.jsonl")
 
 
-def test_each_event_that_locust_takes_is_on_record(tmp_path: Path) -> None:
+def test_each_event_that_locust_accepts_is_recorded(tmp_path: Path) -> None:
     keywords: dict[str, Any] = {"options": ["--shop", "7"], "env": {"SHOP": "8"}, "tags": "all"}
     status, output, records = run(tmp_path, "calls, all.py", EVENTS, **keywords)
 
@@ -137,14 +137,14 @@ def test_each_event_that_locust_takes_is_on_record(tmp_path: Path) -> None:
     paths = [json.loads(line)["path"] for line in (tmp_path / "requests.jsonl").read_text().splitlines()]
     assert paths == ["no exception", "a text", "an empty text", "no time", "7", "78calls, all.py"]
     assert Counter(record.request_class for record in records) == {"answered": 5, "http-error": 1}
-    # An event without a time makes no answer of 0 s.
+    # An event without a response time does not count as a latency of 0 s.
     ledger = balance(records, [], split_into_phases(0, 1, []), 6)
     assert ledger.percentile(1) == 0.005
-    # One that was begun before the load was measured by another clock.
+    # An event that started before the load was timed by another clock.
     assert max(record.scheduled for record in records) - min(record.scheduled for record in records) < 5.0
 
 
-def test_no_report_has_what_urls_keep_secret(tmp_path: Path) -> None:
+def test_no_report_contains_the_secrets_of_urls(tmp_path: Path) -> None:
     _, output, records = run(tmp_path, "visitors.py", PRIVATE)
 
     assert {record.path for record in records} == {"/pay", "/odata/Orders"}

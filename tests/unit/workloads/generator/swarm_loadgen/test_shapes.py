@@ -1,4 +1,4 @@
-"""What is read from an answer, so that clients' new answers can be compared with their old ones."""
+"""The shape that is extracted from a response, so that responses before and after a deploy can be compared."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from swarm_loadgen.shapes import shape_of
 PAGE = b"<html><TITLE lang=en> Log&nbsp;in \n &amp; go</title><input name=x type='password'></html>"
 
 
-def test_a_page_has_a_title_and_may_ask_to_log_in() -> None:
+def test_a_page_has_a_title_and_may_prompt_for_a_login() -> None:
     shape = shape_of("text/html; charset=utf-8", "", "", PAGE)
 
     assert shape == Shape(media_type="text/html", title="Log in & go", asks_to_log_in=True, elements=("input",))
@@ -24,23 +24,23 @@ def test_a_compressed_page_is_read_too() -> None:
     assert shape_of("text/html", "gzip", "", gzip.compress(PAGE)).title == "Log in & go"
 
 
-def test_a_page_that_php_gave_up_on_is_called_so() -> None:
+def test_a_php_fatal_error_becomes_the_title() -> None:
     body = b"<title>Shop</title><br />\n<b>Fatal error</b>:  Uncaught PDOException: refused in /var/www/html/db.php"
 
     assert shape_of("text/html", "", "", body).title == "Fatal error"
 
 
-def test_the_names_in_json_are_read_without_their_values() -> None:
-    answer = {"items": [{"id": 1, "owner": {"name": "x"}}, {"id": 2, "sold": True}], "next": None}
+def test_json_keys_are_read_without_their_values() -> None:
+    document = {"items": [{"id": 1, "owner": {"name": "x"}}, {"id": 2, "sold": True}], "next": None}
 
-    shape = shape_of("application/hal+json", "", "", json.dumps(answer).encode())
+    shape = shape_of("application/hal+json", "", "", json.dumps(document).encode())
 
     assert shape.keys == ("items", "items[].id", "items[].owner", "items[].owner.name", "items[].sold", "next")
     assert shape.types == "lnos--"
 
 
 @pytest.mark.parametrize(
-    ("answer", "failure"),
+    ("document", "failure"),
     [
         ({"success": False, "reason": "x"}, '"success": false'),
         ({"status": "error"}, '"status": "error"'),
@@ -48,14 +48,14 @@ def test_the_names_in_json_are_read_without_their_values() -> None:
         ([False], ""),
     ],
 )
-def test_json_may_report_a_failure(answer: object, failure: str) -> None:
-    assert shape_of("application/json", "", "", json.dumps(answer).encode()).failure == failure
+def test_json_may_report_a_failure(document: object, failure: str) -> None:
+    assert shape_of("application/json", "", "", json.dumps(document).encode()).failure == failure
 
 
 def test_an_empty_value_may_be_of_any_type() -> None:
-    answer = [{"a": [], "b": None, "c": 1, "d": 0}, {"a": {"x": 1}, "b": "x", "c": "1", "d": 1.5}]
+    document = [{"a": [], "b": None, "c": 1, "d": 0}, {"a": {"x": 1}, "b": "x", "c": "1", "d": 1.5}]
 
-    shape = shape_of("application/json", "", "", json.dumps(answer).encode())
+    shape = shape_of("application/json", "", "", json.dumps(document).encode())
 
     assert dict(zip(shape.keys or (), shape.types, strict=True)) == {
         "[].a": "o",
@@ -67,7 +67,7 @@ def test_an_empty_value_may_be_of_any_type() -> None:
 
 
 @pytest.mark.parametrize("body", [b"{", json.dumps({f"k{each}": 1 for each in range(500)}).encode(), b"[" * 100_000])
-def test_data_and_what_is_no_json_have_no_names(body: bytes) -> None:
+def test_data_and_invalid_json_have_no_keys(body: bytes) -> None:
     assert shape_of("application/json", "", "", body).keys is None
 
 
@@ -93,12 +93,12 @@ def test_a_failed_response_is_quoted(body: bytes, words: str) -> None:
         ({"user": "Ann"}, ""),
     ],
 )
-def test_of_bad_json_only_the_error_is_quoted(body: object, words: str) -> None:
+def test_only_the_error_of_a_failed_json_response_is_quoted(body: object, words: str) -> None:
     assert shape_of("application/json", "", "", json.dumps(body).encode(), is_good=False).first_words == words
 
 
 @pytest.mark.parametrize(
-    ("answer", "keys"),
+    ("document", "keys"),
     [
         ({"ann@shop.example": 1, "2026-12-24": 2, "@type": 3, "_id": 4}, ("*", "@type", "_id")),
         ({name: {"age": 1} for name in ("ann", "bob", "cas", "dan")}, ("*", "*.age")),
@@ -106,8 +106,8 @@ def test_of_bad_json_only_the_error_is_quoted(body: object, words: str) -> None:
     ],
     ids=["no names", "a table", "no error"],
 )
-def test_names_that_are_data_are_not_kept(answer: object, keys: tuple[str, ...]) -> None:
-    assert shape_of("application/json", "", "", json.dumps(answer).encode()).keys == keys
+def test_keys_that_are_data_are_not_kept(document: object, keys: tuple[str, ...]) -> None:
+    assert shape_of("application/json", "", "", json.dumps(document).encode()).keys == keys
 
 
 def test_a_redirect_is_recorded_without_its_query_and_its_ids() -> None:
