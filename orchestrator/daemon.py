@@ -28,7 +28,7 @@ from orchestrator.executor.container_rules import FILES_DIRECTORY
 from orchestrator.executor.docker_engine import DockerEngine
 from orchestrator.executor.engine_client import CALL_TIMEOUT_S, EngineClient, EngineError
 from orchestrator.executor.node_memory import NodeMemory
-from orchestrator.executor.task_files import MemoryTaskFiles, ResolverFiles
+from orchestrator.executor.task_files import MemoryTaskFiles, ResolvConfFiles
 from orchestrator.interfaces import Adapters
 from orchestrator.model.errors import Unavailable
 from orchestrator.model.resolver_settings import ResolverSettings
@@ -123,7 +123,7 @@ async def serving(config: Config, failing: FailingJobs | None = None) -> AsyncIt
         names = NameServer(Forwarder(lambda: resolver.settings().nameservers))
         stack.push_async_callback(names.close)
         resolvers = config.state_directory / "resolvers"
-        resolver_files = ResolverFiles(resolvers, resolver.settings)
+        resolver_files = ResolvConfFiles(resolvers, resolver.settings)
         networks = DockerBridgeNetworks(client)
         http_ingress = HttpIngress(HaproxyProcess(config.run_directory / "http"))
         stack.push_async_callback(http_ingress.close)
@@ -184,7 +184,7 @@ class _EngineGateway:
     def __init__(
         self,
         client: EngineClient,
-        resolver_files: ResolverFiles,
+        resolver_files: ResolvConfFiles,
         managed_mount_dirs: Sequence[str],
         warnings: Callable[[], list[str]],
     ) -> None:
@@ -193,7 +193,7 @@ class _EngineGateway:
         self._resolver_files = resolver_files
         self._warnings = warnings
 
-    async def resolver_file(self, settings: ResolverSettings) -> str:
+    async def resolv_conf(self, settings: ResolverSettings) -> str:
         """The path of a resolv.conf with these settings. Raises `Unavailable`."""
         try:
             return await self._resolver_files.write_shared(settings)

@@ -13,8 +13,8 @@ from orchestrator.api.wire import common
 from orchestrator.api.wire.service import Limit, ResourceRequirements
 from orchestrator.assignments.names import dns_records_of_service, zones_for_node
 from orchestrator.assignments.network_configuration import (
-    balanced_service,
     down_nodes,
+    load_balanced_service,
     node_local_configuration,
     peers,
     reachable_services,
@@ -28,8 +28,8 @@ from orchestrator.durable_files import sync_path
 from orchestrator.executor.container_rules import bridge_network_name
 from orchestrator.executor.engine_client import EngineClient
 from orchestrator.executor.image_puller import ImagePuller
-from orchestrator.model.names import DnsZone, TaskRecords
-from orchestrator.model.network import AttachedNetwork, BalancedService, Network, NetworkConfiguration, other_peers
+from orchestrator.model.dns_records import DnsZone, TaskRecords
+from orchestrator.model.network import AttachedNetwork, LoadBalancedService, Network, NetworkConfiguration, other_peers
 from orchestrator.model.node import Node
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import LogDriver, NetworkReference, Resources
@@ -54,7 +54,7 @@ async def pull_image(client: EngineClient, image: str, registry_auth: str = "") 
 
 def engine_name(network: AttachedNetwork) -> str:
     """Return the name that the network gets in the Docker Engine, unless another network has that name."""
-    return network.name if network.attachment_range else bridge_network_name(network.network_id)
+    return network.name if network.standalone_ip_range else bridge_network_name(network.network_id)
 
 
 def make_durable(path: Path) -> None:
@@ -86,7 +86,7 @@ CommonNames = Mapping[str, DnsZone]
 def configuration_for(
     state: ClusterState,
     node_id: str,
-    services: tuple[BalancedService, ...] | None = None,
+    services: tuple[LoadBalancedService, ...] | None = None,
     names: CommonNames | None = None,
 ) -> NetworkConfiguration:
     """Return the node's network configuration at the state's revision.
@@ -100,14 +100,14 @@ def configuration_for(
         revision=state.network_revision,
         peers=other_peers(peers(state), node_id, node.address if node else ""),
         services=balanced_services(state) if services is None else services,
-        names=names_for(state, node, names) if node else (),
+        dns_zones=names_for(state, node, names) if node else (),
         down=down_nodes(state),
     )
 
 
-def balanced_services(state: ClusterState) -> tuple[BalancedService, ...]:
+def balanced_services(state: ClusterState) -> tuple[LoadBalancedService, ...]:
     """Return the services that publish ports in the routing mesh, have a virtual IP or are draining, ordered by ID."""
-    found = (balanced_service(state, service.service_id) for service in reachable_services(state))
+    found = (load_balanced_service(state, service.service_id) for service in reachable_services(state))
     return tuple(service for service in found if service is not None)
 
 
@@ -132,7 +132,7 @@ def common_names(state: ClusterState) -> CommonNames:
     return {
         network_id: replace(
             found,
-            services=tuple(sorted(found.services, key=lambda named: named.name)),
+            services=tuple(sorted(found.services, key=lambda dns_record: dns_record.name)),
             tasks=tuple(task for _, task in sorted(tasks[network_id], key=lambda item: item[0])),
         )
         for network_id, found in names.items()

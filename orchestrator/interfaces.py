@@ -140,7 +140,7 @@ class Engine(Protocol):
     async def wait_exit(self, task: Task, *, watch_health: bool = True) -> TaskStatus:
         """Wait until the container has ended: COMPLETE for exit code 0, else FAILED with the code and a message.
 
-        An unhealthy container is FAILED immediately, with `still_runs`. It is stopped later, when it gets no
+        An unhealthy container is FAILED immediately, with `is_running_unhealthy`. It is stopped later, when it gets no
         more requests. With `watch_health=False`, only the container's end counts. Raises `TaskFailed` when there is no
         such container, and `OSError` when the engine does not respond.
         """

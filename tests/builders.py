@@ -34,7 +34,7 @@ from orchestrator.state.actions import (
 )
 from orchestrator.state.apply import apply
 from orchestrator.state.cluster_state import ClusterState
-from orchestrator.state.levels import LEVEL
+from orchestrator.state.levels import MAX_FEATURE_LEVEL
 
 
 def make_node(
@@ -103,7 +103,7 @@ class Scene:
     """A cluster state with a manual clock, which a test changes step by step."""
 
     def __init__(self, nodes: Sequence[Node] = (), spec: ClusterSpec | None = None, now: float = 1000.0) -> None:
-        self.state = ClusterState(LEVEL)
+        self.state = ClusterState(MAX_FEATURE_LEVEL)
         self.now = now
         self.observations: dict[str, NodeObservation] = {}
         self.leading_since = now
@@ -120,9 +120,9 @@ class Scene:
         self.apply(CreateService(service))
         return self.state.service(service.id)
 
-    def report(self, task_id: str, state: TaskState, *, still_runs: bool = False) -> None:
+    def report(self, task_id: str, state: TaskState, *, is_running_unhealthy: bool = False) -> None:
         """Report a task state, as the task's node would."""
-        self.apply(ReportTaskStatus(task_id, TaskStatus(state, at=self.now, still_runs=still_runs)))
+        self.apply(ReportTaskStatus(task_id, TaskStatus(state, at=self.now, is_running_unhealthy=is_running_unhealthy)))
 
     def start_task(self, task_id: str, node_id: str) -> None:
         """Bring a new task to RUNNING on the node."""

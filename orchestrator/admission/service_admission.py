@@ -13,7 +13,7 @@ from orchestrator.state.apply_files import check_files_exist
 from orchestrator.state.apply_network import check_networks_exist
 from orchestrator.state.apply_service import check_references
 from orchestrator.state.cluster_state import ClusterState
-from orchestrator.state.levels import SINCE
+from orchestrator.state.levels import ADDED_IN_LEVEL
 from orchestrator.state.ports import port_conflicts
 
 
@@ -61,15 +61,15 @@ def update_actions(state: ClusterState, service: Service, version: int, spec: Se
     """The batch that updates the service while keeping the last different version as the rollback target.
 
     In Docker, a rollback after a no-op update, such as a second `stack deploy`, is also a no-op. Here such an update is
-    marked as repeating the current version, so the state keeps the rollback target. A two-action batch is rejected with
+    marked as a redeploy, so the state keeps the rollback target. A two-action batch is rejected with
     `OutOfSequence` if another batch is committed first.
     """
     update = UpdateService(service.id, version, spec)
     previous = service.previous_spec
-    if previous is None or spec.is_job or not _is_same_version(service, spec):
+    if previous is None or spec.is_job or not _is_redeploy(service, spec):
         return (update,)
-    if state.level >= SINCE["UpdateService.repeats"]:
-        return (replace(update, repeats=True),)
+    if state.level >= ADDED_IN_LEVEL["UpdateService.repeats"]:
+        return (replace(update, is_redeploy=True),)
     if not _has_valid_references(state, service.id, previous):
         return (update,)
     # A manager below that level always makes the current spec the previous one. So the batch first restores the
@@ -77,7 +77,7 @@ def update_actions(state: ClusterState, service: Service, version: int, spec: Se
     return UpdateService(service.id, version, previous), replace(update, version=state.index + 1)
 
 
-def _is_same_version(service: Service, spec: ServiceSpec) -> bool:
+def _is_redeploy(service: Service, spec: ServiceSpec) -> bool:
     """Whether the spec equals the current one, or only retries an update that has not succeeded."""
     before, after = _normalized(service.spec), _normalized(spec)
     status = service.update_status

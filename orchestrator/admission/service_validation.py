@@ -25,7 +25,7 @@ from orchestrator.model.service import (
 )
 from orchestrator.model.task import Task
 from orchestrator.model.templates import expand_container
-from orchestrator.model.zero_loss import switches_of
+from orchestrator.model.zero_loss import zero_loss_settings
 
 MIN_NANO_CPUS = 1_000_000
 MIN_MEMORY_BYTES = 4 * 1024 * 1024
@@ -57,7 +57,7 @@ def validate_service(spec: ServiceSpec) -> None:
         _validate_update(spec.update)
         _validate_update(spec.rollback)
     _validate_endpoint(spec.endpoint)
-    switches_of(spec.labels)
+    zero_loss_settings(spec.labels)
     http_ports(spec.labels, ())
 
 

@@ -36,7 +36,7 @@ class Agent:
         address: str,
         adapters: Adapters,
         *,
-        data_path: str = "",
+        data_path_address: str = "",
         managers: Sequence[str],
         persist_managers: Callable[[tuple[str, ...]], Awaitable[None]],
         term: int,
@@ -47,7 +47,7 @@ class Agent:
         self._certificates = certificates
         self._node_id = node_id
         self._address = address
-        self._data_path = data_path
+        self._data_path = data_path_address
         self._engine = adapters.engine
         self._data_plane = adapters.data_plane
         self._failure_detector = adapters.failure_detector
@@ -164,7 +164,7 @@ class Agent:
             # While the engine hangs, its containers and the load balancers keep running, so the session must continue.
             if self._description is None:
                 raise
-        return replace(self._description, trust=self._certificates.trust, data_path=self._data_path)
+        return replace(self._description, trust=self._certificates.trust, data_path_address=self._data_path)
 
     async def _watch_description(self) -> None:
         """Reconnect to report a changed node description, such as after an engine restart with new labels."""
@@ -204,11 +204,11 @@ class Agent:
         if assignments.managers != self._managers:
             self._managers = assignments.managers
             await self._persist_managers(assignments.managers)
-        self._certificates.set_desired(assignments.certified_role, assignments.role, assignments.trust)
+        self._certificates.set_desired(assignments.certificate_role, assignments.role, assignments.trust)
         self._network.set_desired(assignments.network)
-        peers, in_use = assignments.network.peers, runs_or_routes_to_tasks(assignments)
+        peers, has_workload = assignments.network.peers, runs_or_routes_to_tasks(assignments)
         self._failure_detector.configure(
-            GossipConfiguration(self._node_id, self._address, assignments.keyring, peers, in_use)
+            GossipConfiguration(self._node_id, self._address, assignments.keyring, peers, has_workload)
         )
         await self._worker.assign(assignments.tasks, (*assignments.secrets, *assignments.configs))
 

@@ -45,7 +45,7 @@ def runs_or_routes_to_tasks(assignments: Assignments) -> bool:
     return (
         bool(assignments.tasks)
         or any(service.endpoints or service.draining for service in network.services)
-        or any(names.tasks for names in network.names)
+        or any(zone.tasks for zone in network.dns_zones)
     )
 
 
@@ -111,7 +111,7 @@ class TaskTable:
         status = first_status(task, found, self._now())
         machine = TaskStateMachine(task, status, now=self._now, report=lambda reported: self._report(task.id, reported))
         self.machines[task.id] = machine
-        if (status.state, status.still_runs) != (task.status.state, task.status.still_runs):
+        if (status.state, status.is_running_unhealthy) != (task.status.state, task.status.is_running_unhealthy):
             self._report(task.id, status)
         return machine
 

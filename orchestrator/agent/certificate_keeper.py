@@ -31,7 +31,7 @@ class RenewableCertificate(Protocol):
     """The node's certificate operations that `CertificateRenewer` uses."""
 
     @property
-    def certified_role(self) -> NodeRole:
+    def certificate_role(self) -> NodeRole:
         """The role in the current certificate."""
 
     @property
@@ -108,7 +108,7 @@ class CertificateRenewer:
         return clock.now() >= renew_at or clock.now() < issued_at - BACKDATE
 
     def _has_wrong_role(self) -> bool:
-        return self._desired_role is not None and self._desired_role is not self._membership.certified_role
+        return self._desired_role is not None and self._desired_role is not self._membership.certificate_role
 
     def _has_wrong_issuer(self) -> bool:
         desired = self._trust
@@ -120,7 +120,7 @@ class CertificateRenewer:
 
     def _must_become_voter(self) -> bool:
         is_promoted = self._desired_role is NodeRole.MANAGER and self._role is NodeRole.WORKER
-        return is_promoted and self._membership.certified_role is NodeRole.MANAGER
+        return is_promoted and self._membership.certificate_role is NodeRole.MANAGER
 
     def _next_renewal(self) -> float:
         issued_at, expires_at = self._membership.validity

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Mapping, Set
 
 from orchestrator.model.network import NetworkConfiguration
 from orchestrator.model.task import Task
-from orchestrator.model.zero_loss import DEFAULT_DRAIN_IDLE_S, switches_of
+from orchestrator.model.zero_loss import DEFAULT_DRAIN_IDLE_TIMEOUT_S, zero_loss_settings
 
 SCAN_INTERVAL_S = 0.5
 """Interval between scans of possible clients' connections. A scan takes about a millisecond per task."""
@@ -25,7 +25,7 @@ _SOCKETS = ("/var/run/docker.sock", "/run/docker.sock")
 
 def idle_after(task: Task | None) -> float:
     """Seconds of inactivity after which a connection to the task counts as idle."""
-    return switches_of(task.labels).drain_idle if task else DEFAULT_DRAIN_IDLE_S
+    return zero_loss_settings(task.labels).drain_idle_timeout if task else DEFAULT_DRAIN_IDLE_TIMEOUT_S
 
 
 def ingress_sockets(configuration: NetworkConfiguration, task_id: str) -> frozenset[tuple[str, int]]:
@@ -57,9 +57,9 @@ def possible_clients(configuration: NetworkConfiguration) -> frozenset[str]:
     shared_networks = {network_id for network_id, _ in _draining(configuration)}
     return frozenset(
         client.task_id
-        for names in configuration.names
-        if names.network_id in shared_networks
-        for client in names.clients
+        for zone in configuration.dns_zones
+        if zone.network_id in shared_networks
+        for client in zone.clients
     )
 
 
@@ -76,11 +76,11 @@ def clients_of_draining(
     for client_address, server in idle_connections:
         if server in addresses:
             found.setdefault(server, set()).add(client_address)
-    for names in configuration.names:
-        for client in names.clients:
+    for zone in configuration.dns_zones:
+        for client in zone.clients:
             if client.task_id in readers:
                 for network_id, address in draining:
-                    if network_id == names.network_id:
+                    if network_id == zone.network_id:
                         found.setdefault(address, set()).add(client.address)
     return {server: frozenset(clients) for server, clients in found.items()}
 

@@ -35,7 +35,7 @@ class NetworkProgress:
     @property
     def heartbeat(self) -> Heartbeat:
         """The applied revision, and the flows measured after it took effect."""
-        return Heartbeat(self._applied.revision if self._applied else 0, self._flows, resolved=self._resolved)
+        return Heartbeat(self._applied.revision if self._applied else 0, self._flows, recently_resolved=self._resolved)
 
     def set_desired(self, configuration: NetworkConfiguration) -> bool:
         """Set the desired configuration, and return whether it changed."""
@@ -66,8 +66,8 @@ class NetworkProgress:
     ) -> bool:
         """Record the applied configuration and its flows, and return whether the managers must be notified.
 
-        Both are recorded together, so a revision is only reported with flows measured after it took effect. `resolved`
-        has the ids of the tasks that a recent DNS response named.
+        Both are recorded together, so a revision is only reported with flows measured after it took effect.
+        `recently_resolved` has the ids of the tasks that a recent DNS response named.
         """
         before = self.heartbeat
         if configuration is not self._applied:

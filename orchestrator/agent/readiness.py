@@ -7,12 +7,12 @@ The gate waits for a published port as long as the task runs. The task may be sl
 stopping it would help in neither case. After `swarm.readiness-timeout` its status names the port, and its update stops.
 
 Some services publish ports on which nothing listens. If the managers report that no earlier task listened on a
-published port (`TaskStatus.unserved`), the wait is brief. The task then runs without the port, and its status names the
-port until a process listens on it. Older managers do not report this.
+published port (`TaskStatus.closed_ports`), the wait is brief. The task then runs without the port, and its status names
+the port until a process listens on it. Older managers do not report this.
 
 A service that publishes nothing can still be reached by name on its networks, on an unknown port. The gate waits until
-its tasks listen where earlier ones did (`TaskStatus.listens_on`), or for `swarm.readiness-timeout`. If no earlier task
-accepted connections, any port counts, and the wait is short: the service may be a worker that never listens.
+its tasks listen where earlier ones did (`TaskStatus.listening_ports`), or for `swarm.readiness-timeout`. If no earlier
+task accepted connections, any port counts, and the wait is short: the service may be a worker that never listens.
 
 A running task that does not listen on all ports is monitored, so that later tasks know which ports to expect.
 """
@@ -25,7 +25,7 @@ from collections.abc import AsyncIterator, Callable
 from orchestrator.agent.task_rules import format_ports
 from orchestrator.interfaces import Connections, Engine
 from orchestrator.model.task import Task, TaskStatus
-from orchestrator.model.zero_loss import ZeroLossSwitches, switches_of
+from orchestrator.model.zero_loss import ZeroLossSettings, zero_loss_settings
 from orchestrator.supervision import Backoff
 
 logger = logging.getLogger(__name__)
@@ -64,16 +64,16 @@ class ReadinessGate:
         or None if ports were not checked. A healthcheck defines its own timeout through its start period, interval and
         retries; after that, `TaskFailed` is raised.
         """
-        switches = switches_of(task.labels)
+        settings = zero_loss_settings(task.labels)
         if self._engine.has_healthcheck(task):
             await self._engine.wait_healthy(task)
             return None
-        if not switches.readiness or not _is_reachable(task):
+        if not settings.readiness or not _is_reachable(task):
             return None
-        if task.published_targets:
-            await self._wait_published(task, status, switches.readiness_timeout, report)
+        if task.tcp_target_ports:
+            await self._wait_published(task, status, settings.readiness_timeout, report)
         else:
-            await self._wait_unpublished(task, status.process_id, switches, status.listens_on)
+            await self._wait_unpublished(task, status.process_id, settings, status.listening_ports)
         return await self._connections.listening(status.process_id)
 
     async def watch(self, task: Task, process_id: int) -> AsyncIterator[tuple[int, ...]]:
@@ -82,7 +82,7 @@ class ReadinessGate:
         Tasks with a healthcheck are watched too, because later tasks may have none.
         """
         known: tuple[int, ...] = ()
-        missing = set(task.published_targets)
+        missing = set(task.tcp_target_ports)
         backoff = Backoff(FIRST_POLL_DELAY_S, MAX_POLL_DELAY_S)
         while _is_reachable(task) and (missing or not known):
             await asyncio.sleep(backoff.next())
@@ -93,8 +93,8 @@ class ReadinessGate:
                 yield ports
 
     async def _wait_published(self, task: Task, status: TaskStatus, timeout: float, report: WaitReporter) -> None:
-        process_id, published = status.process_id, task.published_targets
-        expected = [port for port in published if port not in status.unserved]
+        process_id, published = status.process_id, task.tcp_target_ports
+        expected = [port for port in published if port not in status.closed_ports]
         ports, at_least = (expected, len(expected)) if expected else (published, 1)
         short_wait = min(OTHER_PORTS_WAIT_S, timeout)
         if missing := await self._wait_ports(process_id, ports, at_least, short_wait):
@@ -122,9 +122,9 @@ class ReadinessGate:
         return missing
 
     async def _wait_unpublished(
-        self, task: Task, process_id: int, switches: ZeroLossSwitches, known: tuple[int, ...]
+        self, task: Task, process_id: int, settings: ZeroLossSettings, known: tuple[int, ...]
     ) -> None:
-        max_wait = switches.readiness_timeout
+        max_wait = settings.readiness_timeout
         try:
             async with asyncio.timeout(max_wait if known else min(UNPUBLISHED_WAIT_S, max_wait)):
                 await self._wait_listening(process_id)
@@ -143,4 +143,4 @@ class ReadinessGate:
 
 def _is_reachable(task: Task) -> bool:
     """Whether clients can reach the task, through a published port or by name on a network."""
-    return bool(task.published_targets or task.spec.networks)
+    return bool(task.tcp_target_ports or task.spec.networks)

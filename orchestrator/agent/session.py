@@ -22,10 +22,7 @@ from orchestrator.model.session import (
     REDIRECT_HEADER,
     AgentMessage,
     Assignments,
-    Attached,
-    AttachedRequest,
-    Certified,
-    Difference,
+    AssignmentsDelta,
     Heartbeat,
     Hello,
     LogCancel,
@@ -33,11 +30,14 @@ from orchestrator.model.session import (
     LogFrame,
     LogRequest,
     ManagerMessage,
+    StandaloneContainersRequest,
+    StandaloneContainersResponse,
     StatusReport,
+    TrustUpdate,
 )
 from orchestrator.model.task import TaskStatus
 from orchestrator.state.codec import decode_message, encode_message
-from orchestrator.state.levels import LEVEL
+from orchestrator.state.levels import MAX_FEATURE_LEVEL
 from orchestrator.supervision import cancel_and_wait, first_completed, wait_set
 
 logger = logging.getLogger(__name__)
@@ -122,7 +122,7 @@ class Session:
 
     def report_trust(self, trust: NodeTrust) -> None:
         """Send the node's root CA and certificate issuer; without a session the next `Hello` will carry them."""
-        self._send(Certified(trust))
+        self._send(TrustUpdate(trust))
 
     def avoid(self, hosts: frozenset[str]) -> None:
         """Avoid managers on these hosts, whose nodes are considered dead. Replaces the hosts of the previous call.
@@ -202,7 +202,7 @@ class Session:
     async def _run_session(self, socket: aiohttp.ClientWebSocketResponse, address: str) -> None:
         self._outbox = asyncio.Queue(OUTBOX_SIZE)
         self.connected_to = address
-        hello = replace(await self._parts.hello(), supports_deltas=True, level=LEVEL)
+        hello = replace(await self._parts.hello(), supports_deltas=True, level=MAX_FEATURE_LEVEL)
         self._assembler = AssignmentAssembler(hello.node_id, hello.address)
         await socket.send_bytes(encode_message(hello))
         try:
@@ -239,7 +239,7 @@ class Session:
             message = decode_message(received.data)
             if isinstance(message, ManagerMessage) and not await self._parts.accepts_leader(message.term):
                 return
-            if isinstance(message, Difference):
+            if isinstance(message, AssignmentsDelta):
                 message = self._assembler.apply(message)
             if isinstance(message, Assignments):
                 if message.heartbeat_period != self._period:
@@ -249,15 +249,15 @@ class Session:
                 await self._parts.apply_assignments(message)
             elif isinstance(message, LogRequest):
                 self._open_log(message)
-            elif isinstance(message, LogCredit) and message.number in self._credits:
+            elif isinstance(message, LogCredit) and message.request_id in self._credits:
                 for _ in range(message.frames):
-                    self._credits[message.number].release()
-            elif isinstance(message, LogCancel) and message.number in self._logs:
-                self._logs[message.number].cancel()
-            elif isinstance(message, AttachedRequest):
+                    self._credits[message.request_id].release()
+            elif isinstance(message, LogCancel) and message.request_id in self._logs:
+                self._logs[message.request_id].cancel()
+            elif isinstance(message, StandaloneContainersRequest):
                 self._attached_query = asyncio.create_task(self._report_attached(message, self._attached_query))
 
-    async def _report_attached(self, request: AttachedRequest, previous: asyncio.Task[None] | None) -> None:
+    async def _report_attached(self, request: StandaloneContainersRequest, previous: asyncio.Task[None] | None) -> None:
         """Respond to the request after the previous one has been served."""
         if previous is not None:
             await previous
@@ -267,21 +267,21 @@ class Session:
             # No response is safer than a guess, because the manager may remove a network based on it.
             logger.warning("could not get the networks' containers from the engine: %s", error)
         else:
-            self._send(Attached(request.number, tuple(sorted(found.items()))))
+            self._send(StandaloneContainersResponse(request.request_id, tuple(sorted(found.items()))))
 
     def _open_log(self, request: LogRequest) -> None:
         if len(self._logs) >= LOG_STREAMS_MAX:
             problem = f"task {request.task_id}: its node has reached the limit of {LOG_STREAMS_MAX} log streams"
-            self._send(LogFrame(request.number, end=True, error=problem))
+            self._send(LogFrame(request.request_id, end=True, error=problem))
             return
-        credit = self._credits[request.number] = asyncio.Semaphore(LOG_WINDOW_FRAMES)
+        credit = self._credits[request.request_id] = asyncio.Semaphore(LOG_WINDOW_FRAMES)
         stream = asyncio.create_task(self._stream_log(request, credit))
-        self._logs[request.number] = stream
-        stream.add_done_callback(lambda _: self._forget_log(request.number))
+        self._logs[request.request_id] = stream
+        stream.add_done_callback(lambda _: self._forget_log(request.request_id))
 
-    def _forget_log(self, number: int) -> None:
-        self._logs.pop(number, None)
-        self._credits.pop(number, None)
+    def _forget_log(self, request_id: int) -> None:
+        self._logs.pop(request_id, None)
+        self._credits.pop(request_id, None)
 
     async def _stream_log(self, request: LogRequest, credit: asyncio.Semaphore) -> None:
         async for frame in self._parts.logs(request):

@@ -14,7 +14,7 @@ from msgspec import Struct
 
 from orchestrator.model.replacing import replace
 from orchestrator.model.task import Task, TaskState, TaskStatus
-from orchestrator.model.zero_loss import switches_of
+from orchestrator.model.zero_loss import zero_loss_settings
 
 WITHDRAWAL_TIMEOUT_S = 20.0
 """How long a stop waits for this node's own load balancers, which the managers no longer wait for."""
@@ -29,12 +29,12 @@ def format_ports(ports: Sequence[int]) -> str:
     return f"port{'s' if len(ports) > 1 else ''} {', '.join(f'{port}/tcp' for port in ports)}"
 
 
-def _unserved_ports_error(task: Task, status: TaskStatus) -> str:
+def _closed_ports_error(task: Task, status: TaskStatus) -> str:
     """Describe the published ports on which a running task does not listen; empty if there are none."""
-    if not status.unserved or not switches_of(task.labels).readiness:
+    if not status.closed_ports or not zero_loss_settings(task.labels).readiness:
         return ""
-    listening = format_ports(status.listens_on) if status.listens_on else "no port"
-    return f"nothing listens on published {format_ports(status.unserved)}: the task listens on {listening}"
+    listening = format_ports(status.listening_ports) if status.listening_ports else "no port"
+    return f"nothing listens on published {format_ports(status.closed_ports)}: the task listens on {listening}"
 
 
 class Step(StrEnum):
@@ -98,12 +98,12 @@ def first_status(task: Task, found: TaskStatus | None, now: float) -> TaskStatus
     """Return an assigned task's initial status. `found` is what the engine reported when the agent started."""
     if task.status.state.is_terminal:
         # The container may still run: the daemon may have exited between reporting the failure and stopping the task.
-        return replace(task.status, still_runs=found is not None and found.state is _S.RUNNING)
+        return replace(task.status, is_running_unhealthy=found is not None and found.state is _S.RUNNING)
     state = resumed_state(task.status.state, found.state if found else None)
-    known = found.listening_on(task.status.listens_on, task.status.unserved) if found else task.status
+    known = found.with_listening_ports(task.status.listening_ports, task.status.closed_ports) if found else task.status
     if state is _S.FAILED and not known.state.is_terminal:
         return replace(known, state=state, message="finished", error="the container is gone", at=now)
-    # A running task's error, which lists its unserved ports, is still valid.
+    # A running task's error, which lists its closed ports, is still valid.
     return replace(known, state=state, error=task.status.error if state is _S.RUNNING else known.error)
 
 
@@ -171,7 +171,7 @@ class TaskStateMachine:
 
     def step(self) -> Operations:
         """Return the next step. It is safe to cancel: the next call restarts it."""
-        if self.status.still_runs:
+        if self.status.is_running_unhealthy:
             return self._stop_once_released()
         step = next_step(self.status.state, self.task.dispatched_state)
         if step is Step.PREPARE:
@@ -192,8 +192,10 @@ class TaskStateMachine:
 
     def record_ports(self, ports: tuple[int, ...]) -> None:
         """Record the task's listening ports for later tasks, and report published ports without a listener."""
-        status = self.status.listening_on(ports, [port for port in self.task.published_targets if port not in ports])
-        status = replace(status, error=_unserved_ports_error(self.task, status))
+        status = self.status.with_listening_ports(
+            ports, [port for port in self.task.tcp_target_ports if port not in ports]
+        )
+        status = replace(status, error=_closed_ports_error(self.task, status))
         if self.status.state is _S.RUNNING and status != self.status:
             self._set_status(status)
         self.status = status
@@ -204,7 +206,7 @@ class TaskStateMachine:
 
     def fail(self, state: TaskState, error: str) -> None:
         """Move the task to the terminal state that `state_after_failure` returned."""
-        self.status = replace(self.status, error=error, still_runs=False)
+        self.status = replace(self.status, error=error, is_running_unhealthy=False)
         self._observe(state, "preparing" if state is _S.REJECTED else "starting")
 
     def _prepare(self) -> Operations:
@@ -226,7 +228,7 @@ class TaskStateMachine:
     def _start(self) -> Operations:
         self._observe(_S.STARTING, "starting")
         started = (yield Operation(OperationKind.START)).status or self.status
-        started = started.listening_on(self.status.listens_on, self.status.unserved)
+        started = started.with_listening_ports(self.status.listening_ports, self.status.closed_ports)
         self._set_status(replace(started, state=_S.STARTING, message="starting", at=self._now()))
 
     def _await_readiness(self) -> Operations:
@@ -247,22 +249,22 @@ class TaskStateMachine:
 
     def _stop_once_released(self) -> Operations:
         """Stop a task that failed its healthcheck. It may still serve requests, so it is drained like any other."""
-        timeout_s = WITHDRAWAL_TIMEOUT_S + switches_of(self.task.labels).drain_timeout
+        timeout_s = WITHDRAWAL_TIMEOUT_S + zero_loss_settings(self.task.labels).drain_timeout
         yield Operation(OperationKind.AWAIT_END, timeout_s, self._is_released)
         yield from self._drain_and_stop()
-        self._set_status(replace(self.status.without_published_ports, still_runs=False, process_id=0))
+        self._set_status(replace(self.status.without_published_ports, is_running_unhealthy=False, process_id=0))
 
     def _drain_and_stop(self) -> Operations:
         """Run the last step of a withdrawal; `control/withdrawal.py` has the earlier steps."""
         # After a manager outage, one message may bring both the stop and the change to this node's load balancers.
         yield Operation(OperationKind.AWAIT_WITHDRAWAL, WITHDRAWAL_TIMEOUT_S)
-        # An idle connection may have received a request in the meantime. A deliberate cut-off skips this wait.
-        switches = switches_of(self.task.labels)
-        if self.status.process_id and not self.task.cut_off and switches.drain:
+        # An idle connection may have received a request in the meantime. A drain timeout skips this wait.
+        settings = zero_loss_settings(self.task.labels)
+        if self.status.process_id and not self.task.dropped_connections and settings.drain:
             # If clients retry, the managers have not waited for the most recent requests (`network_follower`).
             timeout_s = (
-                max(LAST_RESPONSES_TIMEOUT_S, switches.drain_timeout)
-                if switches.clients_retry
+                max(LAST_RESPONSES_TIMEOUT_S, settings.drain_timeout)
+                if settings.clients_retry
                 else LAST_RESPONSES_TIMEOUT_S
             )
             yield Operation(OperationKind.AWAIT_RESPONSES, timeout_s)
@@ -282,9 +284,12 @@ class TaskStateMachine:
 
     def _record_exit(self, exit_status: TaskStatus) -> None:
         self.status = replace(
-            self.status, error=exit_status.error, exit_code=exit_status.exit_code, still_runs=exit_status.still_runs
+            self.status,
+            error=exit_status.error,
+            exit_code=exit_status.exit_code,
+            is_running_unhealthy=exit_status.is_running_unhealthy,
         )
-        if not exit_status.still_runs:
+        if not exit_status.is_running_unhealthy:
             self.status = replace(self.status.without_published_ports, process_id=0)
         self._observe(exit_status.state, exit_status.message)
 

@@ -12,7 +12,7 @@ from orchestrator.agent.task_rules import Operation, OperationKind, Operations, 
 from orchestrator.interfaces import Connections, Engine, TaskFailed, TaskFiles, TaskRejected
 from orchestrator.model.files import FilePayload
 from orchestrator.model.task import Task, TaskState, TaskStatus
-from orchestrator.model.zero_loss import switches_of
+from orchestrator.model.zero_loss import zero_loss_settings
 from orchestrator.supervision import Backoff, cancel_and_wait, first_completed
 
 logger = logging.getLogger(__name__)
@@ -149,7 +149,7 @@ class TaskRunner:
 
     async def _await_responses(self) -> None:
         process_id = self._machine.status.process_id
-        must_block = switches_of(self._task.labels).clients_retry
+        must_block = zero_loss_settings(self._task.labels).clients_retry
         while await self._node.connections.open_count(process_id, idle_after=0.0):
             if must_block:
                 await self._node.connections.block_new_requests(process_id)

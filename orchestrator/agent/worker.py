@@ -65,7 +65,7 @@ class Worker:
         return {
             task_id: status.process_id
             for task_id, status in self._table.statuses
-            if status.process_id and (status.still_runs or not status.state.is_terminal)
+            if status.process_id and (status.is_running_unhealthy or not status.state.is_terminal)
         }
 
     def task(self, task_id: str) -> Task | None:

@@ -52,7 +52,7 @@ class Addresses(Struct, frozen=True, kw_only=True):
 
     listen: str
     advertise: str = ""
-    data_path: str = ""
+    data_path_address: str = ""
 
 
 class InitOptions(Struct, frozen=True, kw_only=True):
@@ -199,7 +199,7 @@ class ClusterBackend(Protocol):
         ...
 
     def logs(self, requests: Sequence[LogRequest]) -> AsyncIterator[LogFrame]:
-        """Stream the frames of all requested logs. Each frame has the `number` of its request.
+        """Stream the frames of all requested logs. Each frame has the `request_id` of its request.
 
         The iterator ends when every log has ended. Closing it cancels the remaining logs.
         """
@@ -239,7 +239,7 @@ class EngineClient(Protocol):
         """The directories of the files that `swarmd` itself mounts into containers."""
         ...
 
-    async def resolver_file(self, settings: ResolverSettings) -> str:
+    async def resolv_conf(self, settings: ResolverSettings) -> str:
         """Return the path, as the engine sees it, of a resolv.conf(5) with these settings. Raises `Unavailable`."""
         ...
 

@@ -85,12 +85,12 @@ def _visible_fields(node: Node) -> tuple[object, ...]:
 
 def _internal_fields(node: Node) -> tuple[object, ...]:
     """The fields that the cluster maintains internally."""
-    return (node.gateways, node.attachment_ranges, node.state)
+    return (node.gateways, node.standalone_ip_ranges, node.state)
 
 
 def _service_differences(before: Service, after: Service) -> tuple[tuple[str, str], ...] | None:
     is_same = (before.spec, before.update_status, before.ports) == (after.spec, after.update_status, after.ports)
-    if is_same and before.virtual_addresses != after.virtual_addresses:
+    if is_same and before.virtual_ips != after.virtual_ips:
         return None
     attributes = [*_pair("image", before.spec.task.container.image, after.spec.task.container.image)]
     if after.spec.mode is ServiceMode.REPLICATED:

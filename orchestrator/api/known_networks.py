@@ -18,7 +18,7 @@ from orchestrator.api.wire.common import JSONObject
 from orchestrator.assignments.network_configuration import reachable_services
 from orchestrator.model.docker import LABEL_NETWORK_ID
 from orchestrator.model.errors import NotSupported, Unavailable
-from orchestrator.model.network import BalancedService, Network
+from orchestrator.model.network import LoadBalancedService, Network
 
 _NODE_LOCAL = ("bridge", "host")
 """The node-local networks that services may join in Docker's swarm mode."""
@@ -127,7 +127,7 @@ class KnownNetworks(Struct, frozen=True):
         if containers:
             resource["Containers"] = containers
         addresses: dict[str, str] = {}
-        services: Iterable[BalancedService] = self.context.lifecycle.network_configuration.services
+        services: Iterable[LoadBalancedService] = self.context.lifecycle.network_configuration.services
         if self.cluster is not None:
             state = self.cluster.state
             addresses = {node.id: node.address for node in state.nodes.values()}

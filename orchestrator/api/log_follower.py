@@ -16,7 +16,7 @@ QUEUE_FRAMES = 64
 class LogFollower:
     """Follows one service until it is removed and its last log has ended, or until this manager loses leadership.
 
-    `opened` is called with the number and task of each log before its first frame.
+    `opened` is called with the request id and task of each log before its first frame.
     """
 
     def __init__(

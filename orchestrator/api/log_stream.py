@@ -57,23 +57,23 @@ class LogStream:
         self._partial: dict[tuple[int, int], bytearray] = {}
         self._errors: dict[str, None] = {}
 
-    def open(self, number: int, details: str, *, annotated: bool = False) -> None:
+    def open(self, request_id: int, details: str, *, annotated: bool = False) -> None:
         """Register a log. `annotated` means that its lines have their own details, after any timestamp."""
-        self._details[number] = details.encode()
+        self._details[request_id] = details.encode()
         if annotated:
-            self._annotated.add(number)
+            self._annotated.add(request_id)
 
     def feed(self, frame: LogFrame) -> bytes:
         """Return all lines that the frame completes and, at the end of a log, its unterminated last line."""
-        if frame.number not in self._details:
+        if frame.request_id not in self._details:
             return b""
         written = b""
         if frame.data:
-            partial = self._partial.setdefault((frame.number, frame.stream), bytearray())
+            partial = self._partial.setdefault((frame.request_id, frame.stream), bytearray())
             partial += frame.data.encode("latin-1", errors="replace")
-            written = b"".join(self._line(frame.number, frame.stream, line) for line in _take_lines(partial))
+            written = b"".join(self._line(frame.request_id, frame.stream, line) for line in _take_lines(partial))
         if frame.end:
-            written += self._flush(frame.number)
+            written += self._flush(frame.request_id)
         if frame.error:
             self._errors[" ".join(frame.error.split())] = None
         return written
@@ -86,19 +86,19 @@ class LogStream:
         text = f"Error grabbing logs: rpc error: code = Unknown desc = {_INCOMPLETE}: {reasons}\n".encode()
         return _HEADER.pack(_SYSTEM_ERROR, len(text)) + text if self._format.multiplexed else text
 
-    def _flush(self, number: int) -> bytes:
+    def _flush(self, request_id: int) -> bytes:
         written = b""
         for stream in (1, 2):
-            rest = self._partial.pop((number, stream), None)
+            rest = self._partial.pop((request_id, stream), None)
             if rest:
-                written += self._line(number, stream, bytes(rest))
+                written += self._line(request_id, stream, bytes(rest))
         return written
 
-    def _line(self, number: int, stream: int, line: bytes) -> bytes:
+    def _line(self, request_id: int, stream: int, line: bytes) -> bytes:
         if self._format.details:
             stamp, space, text = line.partition(b" ") if self._format.timestamps else (b"", b"", line)
-            details = self._details[number]
-            if number in self._annotated:
+            details = self._details[request_id]
+            if request_id in self._annotated:
                 own, _, text = text.partition(b" ")
                 details += b"," + own if own else b""
             line = stamp + space + details + b" " + text

@@ -5,7 +5,7 @@ import logging
 from collections.abc import Sequence
 
 from orchestrator.api.backend import ClusterBackend
-from orchestrator.model.errors import TransitionRefused, Unavailable
+from orchestrator.model.errors import InvalidTransition, Unavailable
 from orchestrator.state.actions import Action
 
 TIMEOUT_S = 20.0
@@ -26,7 +26,7 @@ async def propose(cluster: ClusterBackend, actions: Sequence[Action]) -> None:
             for attempt in range(1, MAX_ATTEMPTS + 1):
                 try:
                     return await cluster.propose(actions)
-                except TransitionRefused as error:
+                except InvalidTransition as error:
                     _logger.warning("proposal conflicted with a task transition: %s", error, extra={"attempt": attempt})
     except TimeoutError as error:
         raise Unavailable("rpc error: code = DeadlineExceeded desc = context deadline exceeded") from error

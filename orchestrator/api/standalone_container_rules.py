@@ -10,7 +10,7 @@ Pure: request body in, request body out.
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from orchestrator.model.docker import PREDEFINED_NETWORKS, RESOLVER_FILE
+from orchestrator.model.docker import PREDEFINED_NETWORKS, RESOLV_CONF
 from orchestrator.model.network import AttachedNetwork, is_ipv4, parse_subnet
 from orchestrator.model.resolver_settings import ResolverSettings, forwarding_options
 
@@ -45,7 +45,7 @@ def networks_joined(body: Mapping[str, Any], attached: Sequence[AttachedNetwork]
 
 def address_errors(body: Mapping[str, Any], networks: Sequence[AttachedNetwork]) -> list[str]:
     """The `address_error` errors for all static addresses in a container-create request."""
-    ranges = {name: network.attachment_range for network in networks for name in (network.name, network.network_id)}
+    ranges = {name: network.standalone_ip_range for network in networks for name in (network.name, network.network_id)}
     chosen = ((name, _object(_object(_endpoints(body), name), "IPAMConfig")) for name in _endpoints(body))
     found = (address_error(str(ipam.get("IPv4Address") or ""), ranges.get(name, "")) for name, ipam in chosen)
     return [problem for problem in found if problem]
@@ -66,13 +66,13 @@ def address_error(requested: str, address_range: str) -> str:
     return f"address {requested} is outside this node's range on the network: choose from {address_range}"
 
 
-def has_own_resolver(body: Mapping[str, Any]) -> bool:
+def mounts_resolv_conf(body: Mapping[str, Any]) -> bool:
     """Whether the user mounts a resolv.conf, which then takes precedence."""
     host = _object(body, "HostConfig")
     binds = [str(bind).split(":") for bind in _list(host, "Binds")]
     targets = [parts[1] for parts in binds if len(parts) > 1]
     targets += [str(mount.get("Target")) for mount in _list(host, "Mounts") if isinstance(mount, dict)]
-    return RESOLVER_FILE in targets
+    return RESOLV_CONF in targets
 
 
 def resolver_settings(body: Mapping[str, Any], networks: Sequence[AttachedNetwork]) -> ResolverSettings:
@@ -103,7 +103,7 @@ def ineffective_setting_warnings(body: Mapping[str, Any], networks: Sequence[Att
         and settings.get("Aliases")
         and any(text in (network.name, network.network_id) for network in networks)
     ]
-    if has_own_resolver(body):
+    if mounts_resolv_conf(body):
         return found
     joined = [network.name for network in networks]
     if servers := _list(_object(body, "HostConfig"), "Dns"):
@@ -120,13 +120,13 @@ def ineffective_setting_warnings(body: Mapping[str, Any], networks: Sequence[Att
     return found
 
 
-def with_resolver(body: Mapping[str, Any], path: str) -> dict[str, Any]:
+def with_resolv_conf(body: Mapping[str, Any], path: str) -> dict[str, Any]:
     """Mount the node's file at `path` as the container's resolv.conf.
 
     The mount is read-only, because other containers share the file.
     """
     host = dict(_object(body, "HostConfig"))
-    mount = {"Type": "bind", "Source": path, "Target": RESOLVER_FILE, "ReadOnly": True}
+    mount = {"Type": "bind", "Source": path, "Target": RESOLV_CONF, "ReadOnly": True}
     if isinstance(host.get("Mounts"), list | None):
         host["Mounts"] = [*_list(host, "Mounts"), mount]
     return {**body, "HostConfig": host}

@@ -8,8 +8,8 @@ before they can become healthy. The ingress network has no DNS names, as in swar
 
 from collections.abc import Iterable, Mapping
 
+from orchestrator.model.dns_records import DnsClient, DnsZone, ServiceRecords, TaskRecords
 from orchestrator.model.errors import InvalidArgument
-from orchestrator.model.names import DnsClient, DnsZone, ServiceRecords, TaskRecords
 from orchestrator.model.node import Node
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import EndpointMode, Service
@@ -21,9 +21,9 @@ _SHORT_ID_LENGTH = 12
 """The length of a container's short id, which is also its default hostname (moby's `pkg/stringid`)."""
 
 
-def zones_for_node(state: ClusterState, node: Node, names: Mapping[str, DnsZone]) -> tuple[DnsZone, ...]:
+def zones_for_node(state: ClusterState, node: Node, zones_by_network: Mapping[str, DnsZone]) -> tuple[DnsZone, ...]:
     """The DNS zones of the node's networks, ordered by network id, with the node's local tasks as their clients."""
-    zones = [names[network_id] for network_id, _ in sorted(node.gateways) if network_id in names]
+    zones = [zones_by_network[network_id] for network_id, _ in sorted(node.gateways) if network_id in zones_by_network]
     if not zones:
         return ()
     local = sorted(
@@ -46,7 +46,7 @@ def dns_records_of_service(
         for attachment in task.attachments
         if _has_names(state, attachment.network_id)
     ]
-    return [(network_id, named) for network_id, named in services if _has_names(state, network_id)], tasks
+    return [(network_id, dns_record) for network_id, dns_record in services if _has_names(state, network_id)], tasks
 
 
 def _has_names(state: ClusterState, network_id: str) -> bool:
@@ -54,15 +54,15 @@ def _has_names(state: ClusterState, network_id: str) -> bool:
     return network is not None and not network.ingress
 
 
-def _with_local_clients(names: DnsZone, local: list[tuple[Task, bool]]) -> DnsZone:
+def _with_local_clients(zone: DnsZone, local: list[tuple[Task, bool]]) -> DnsZone:
     """Add the DNS clients to a zone. `local` pairs each local task with whether all its networks are internal."""
     clients = (
-        DnsClient(task.id, attachment.address, _nameservers(task), is_confined)
-        for task, is_confined in local
+        DnsClient(task.id, attachment.address, _nameservers(task), is_internal_only)
+        for task, is_internal_only in local
         for attachment in task.attachments
-        if attachment.network_id == names.network_id
+        if attachment.network_id == zone.network_id
     )
-    return replace(names, clients=tuple(clients))
+    return replace(zone, clients=tuple(clients))
 
 
 def _named_services(state: ClusterState, service: Service) -> list[tuple[str, ServiceRecords]]:
@@ -73,7 +73,7 @@ def _named_services(state: ClusterState, service: Service) -> list[tuple[str, Se
         reference.network_id: starting.get(reference.network_id, []) for reference in service.spec.task.networks
     }
     addresses |= _addresses(task for task in tasks if _is_serving(state, task))
-    virtual = _virtual_addresses(service)
+    virtual = _virtual_ips(service)
     aliases = _service_aliases(service)
     return [
         (
@@ -101,7 +101,7 @@ def _named_task(state: ClusterState, task: Task, attachment: NetworkAttachment) 
     )
     hostnames = _hostnames(state, task)
     return TaskRecords(
-        task.container_name, attachment.address, aliases, hostnames, task.endpoint.is_leaving, task.node_id
+        task.container_name, attachment.address, aliases, hostnames, task.endpoint.is_withdrawn, task.node_id
     )
 
 
@@ -122,11 +122,11 @@ def _hostnames(state: ClusterState, task: Task) -> tuple[str, ...]:
     return tuple(name for name in names if name)
 
 
-def _virtual_addresses(service: Service) -> dict[str, str]:
+def _virtual_ips(service: Service) -> dict[str, str]:
     endpoint = service.spec.endpoint
     if endpoint is not None and endpoint.mode is EndpointMode.DNSRR:
         return {}
-    return {network_id: address.partition("/")[0] for network_id, address in service.virtual_addresses}
+    return {network_id: address.partition("/")[0] for network_id, address in service.virtual_ips}
 
 
 def _service_aliases(service: Service) -> dict[str, tuple[str, ...]]:

@@ -3,14 +3,14 @@
 from collections.abc import Iterator, Sequence
 
 from orchestrator.assignments.names import zones_for_node
+from orchestrator.model.dns_records import DnsZone
 from orchestrator.model.errors import InvalidArgument
 from orchestrator.model.http_ingress import HttpPort, http_ports
-from orchestrator.model.names import DnsZone
 from orchestrator.model.network import (
     DEFAULT_DATA_PATH_PORT,
     AttachedNetwork,
-    BalancedService,
     Endpoint,
+    LoadBalancedService,
     Network,
     NetworkConfiguration,
     Peer,
@@ -24,13 +24,13 @@ from orchestrator.state.cluster_state import ClusterState
 def node_local_configuration(state: ClusterState, node: Node) -> NetworkConfiguration:
     """The node-specific part of the configuration: the node's networks, and its tasks as DNS clients."""
     networks = _networks_of(state, node)
-    named = {network.network_id: DnsZone(network.network_id, network.name) for network in networks}
+    zones = {network.network_id: DnsZone(network.network_id, network.name) for network in networks}
     for network in networks:
         if network.ingress:
-            del named[network.network_id]
+            del zones[network.network_id]
     return NetworkConfiguration(
         networks=networks,
-        names=zones_for_node(state, node, named),
+        dns_zones=zones_for_node(state, node, zones),
         data_path_port=state.cluster.data_path_port if state.cluster else DEFAULT_DATA_PATH_PORT,
     )
 
@@ -45,46 +45,46 @@ def tasks_for(state: ClusterState, node_id: str) -> tuple[Task, ...]:
     return tuple(task for task in state.tasks_on_node(node_id) if task.status.state >= TaskState.ASSIGNED)
 
 
-def balanced_service(state: ClusterState, service_id: str) -> BalancedService | None:
+def load_balanced_service(state: ClusterState, service_id: str) -> LoadBalancedService | None:
     """The service's load balancer configuration; None unless it has ingress ports, a VIP or draining tasks."""
     service = _reachable_service(state, service_id)
     return service if service and _is_balanced(service) else None
 
 
-def reachable_services(state: ClusterState) -> Iterator[BalancedService]:
+def reachable_services(state: ClusterState) -> Iterator[LoadBalancedService]:
     """All services, ordered by id, including those whose tasks are reachable only through DNS."""
     leaving = (task.service_id for task in (*state.withdrawn_tasks, *state.stopping_tasks))
     found = (_reachable_service(state, service_id) for service_id in sorted({*state.services, *leaving}))
     return (service for service in found if service is not None)
 
 
-def _is_balanced(service: BalancedService) -> bool:
-    return bool(service.ports or service.virtual_addresses or service.draining or service.lingering)
+def _is_balanced(service: LoadBalancedService) -> bool:
+    return bool(service.ports or service.virtual_ips or service.draining or service.terminating)
 
 
-def _reachable_service(state: ClusterState, service_id: str) -> BalancedService | None:
+def _reachable_service(state: ClusterState, service_id: str) -> LoadBalancedService | None:
     """The service with the tasks that have or may receive connections; None if it is removed and has no such tasks."""
-    serving, draining, lingering = list[Task](), list[Task](), list[Task]()
+    serving, draining, terminating = list[Task](), list[Task](), list[Task]()
     for task in state.tasks_of_service(service_id):
-        if task.endpoint.is_leaving:
+        if task.endpoint.is_withdrawn:
             draining.append(task)
         elif task.endpoint is EndpointState.SERVING:
             # No new connections are routed to a task while its node is unresponsive.
-            (serving if state.is_on_ready_node(task) else lingering).append(task)
+            (serving if state.is_on_ready_node(task) else terminating).append(task)
         elif task.is_released and task.status.is_up:
-            lingering.append(task)
+            terminating.append(task)
     service = state.services.get(service_id)
-    if service is None and not (draining or lingering):
+    if service is None and not (draining or terminating):
         return None
     ports = tuple(port for port in service.ports if port.publish_mode is PublishMode.INGRESS) if service else ()
-    return BalancedService(
+    return LoadBalancedService(
         service_id,
-        service.name if service else (*draining, *lingering)[0].service_name,
+        service.name if service else (*draining, *terminating)[0].service_name,
         ports,
         _endpoints(state, serving, ports),
         _endpoints(state, draining, ports),
-        _virtual_addresses(state, service, (*serving, *draining)),
-        _endpoints(state, lingering, ports),
+        _virtual_ips(state, service, (*serving, *draining)),
+        _endpoints(state, terminating, ports),
         _http_ports(service, ports) if service else (),
     )
 
@@ -97,17 +97,15 @@ def _http_ports(service: Service, ports: tuple[PortConfig, ...]) -> tuple[HttpPo
         return ()
 
 
-def _virtual_addresses(
-    state: ClusterState, service: Service | None, tasks: Sequence[Task]
-) -> tuple[tuple[str, str], ...]:
+def _virtual_ips(state: ClusterState, service: Service | None, tasks: Sequence[Task]) -> tuple[tuple[str, str], ...]:
     """The service's current VIPs, and those through which its older tasks are still reachable."""
-    own = service.virtual_addresses if service else ()
+    own = service.virtual_ips if service else ()
     addresses = [(network_id, address.partition("/")[0]) for network_id, address in own]
     addresses += [
-        (attachment.network_id, attachment.virtual_address)
+        (attachment.network_id, attachment.virtual_ip)
         for task in tasks
         for attachment in task.attachments
-        if attachment.virtual_address
+        if attachment.virtual_ip
     ]
     # The ingress network has no DNS names, so no client uses a VIP on it.
     ingress_ids = [network.id for network in state.networks.values() if network.ingress]
@@ -122,10 +120,10 @@ def _endpoints(state: ClusterState, tasks: list[Task], ports: tuple[PortConfig, 
 def _endpoint(state: ClusterState, task: Task, ports: tuple[PortConfig, ...]) -> Endpoint:
     addresses = tuple((attachment.network_id, attachment.address) for attachment in task.attachments)
     ingress_address = dict(addresses).get(state.ingress.id, "") if state.ingress else ""
-    return Endpoint(task.id, task.name, task.node_id, ingress_address, addresses, _deviating_ports(task, ports))
+    return Endpoint(task.id, task.name, task.node_id, ingress_address, addresses, _target_port_overrides(task, ports))
 
 
-def _deviating_ports(task: Task, ports: tuple[PortConfig, ...]) -> tuple[tuple[str, int, int], ...]:
+def _target_port_overrides(task: Task, ports: tuple[PortConfig, ...]) -> tuple[tuple[str, int, int], ...]:
     targets = ((port, _target(task, port)) for port in ports)
     return tuple((port.protocol, port.published_port, target) for port, target in targets if target != port.target_port)
 
@@ -141,7 +139,7 @@ def _target(task: Task, port: PortConfig) -> int:
 
 
 def _networks_of(state: ClusterState, node: Node) -> tuple[AttachedNetwork, ...]:
-    ranges = dict(node.attachment_ranges)
+    ranges = dict(node.standalone_ip_ranges)
     return tuple(
         _attached(network, gateway, ranges.get(network_id, ""))
         for network_id, gateway in sorted(node.gateways)
@@ -149,7 +147,7 @@ def _networks_of(state: ClusterState, node: Node) -> tuple[AttachedNetwork, ...]
     )
 
 
-def _attached(network: Network, gateway: str, attachment_range: str) -> AttachedNetwork:
+def _attached(network: Network, gateway: str, standalone_ip_range: str) -> AttachedNetwork:
     return AttachedNetwork(
         network.id,
         network.name,
@@ -158,7 +156,7 @@ def _attached(network: Network, gateway: str, attachment_range: str) -> Attached
         gateway,
         internal=network.internal,
         attachable=network.attachable,
-        attachment_range=attachment_range,
+        standalone_ip_range=standalone_ip_range,
         ingress=network.ingress,
         labels=network.labels,
         options=network.options,
@@ -173,4 +171,4 @@ def peers(state: ClusterState) -> tuple[Peer, ...]:
     for node in sorted(members, key=lambda node: (node.is_ready, node.created_at)):
         by_address[node.address] = node
     found = sorted(by_address.values(), key=lambda node: node.id)
-    return tuple(Peer(node.id, node.address, node.description.data_path) for node in found)
+    return tuple(Peer(node.id, node.address, node.description.data_path_address) for node in found)

@@ -130,4 +130,4 @@ def _replacement(state: ClusterState, service: Service, slot: Slot, task: Task) 
 
 def _is_unschedulable(situation: Situation, task: Task) -> bool:
     """Whether the scheduler found no node for the task, and there is still no eligible node."""
-    return task.status.is_unplaceable and not would_fit(situation, task)
+    return task.status.is_unschedulable and not would_fit(situation, task)

@@ -17,7 +17,7 @@ from msgspec import Struct
 
 from orchestrator.control.overlap import is_interchangeable, may_still_run
 from orchestrator.control.plan import NOTHING, Plan, Situation, merged
-from orchestrator.control.withdrawal import switches_for
+from orchestrator.control.withdrawal import settings_for
 from orchestrator.model.service import Service, ServiceMode, UpdateOrder
 from orchestrator.model.task import EndpointState, Task, TaskState
 from orchestrator.state.actions import SetDesiredState
@@ -114,7 +114,7 @@ def _memory_needed(situation: Situation, replacements: Iterable[SlotReplacement]
 def _memory_of(situation: Situation, task: Task) -> float:
     observation = situation.observations.get(task.node_id)
     return (
-        dict(observation.memory.used).get(task.id, inf)
+        dict(observation.memory.used_by_task).get(task.id, inf)
         if observation is not None and observation.memory is not None
         else inf
     )
@@ -134,7 +134,7 @@ def _start(
         if (
             observation is None
             or observation.memory is None
-            or observation.memory.free < MEMORY_MARGIN * needed[each.new.node_id]
+            or observation.memory.available < MEMORY_MARGIN * needed[each.new.node_id]
         ):
             continue
         begins_at = max(each.old[0].confirmed_at + EARLY_START_DELAY_S, each.new.not_before)
@@ -154,4 +154,4 @@ def _may_start_early(state: ClusterState, replacement: SlotReplacement) -> bool:
     if old.endpoint is not EndpointState.DRAINING or old.status.state is not TaskState.RUNNING:
         return False
     both = (old, replacement.new)
-    return switches_for(state, old).early_start and all(is_interchangeable(state, task) for task in both)
+    return settings_for(state, old).early_start and all(is_interchangeable(state, task) for task in both)

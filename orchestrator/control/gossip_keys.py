@@ -44,13 +44,13 @@ def _next_step_at(cluster: Cluster) -> float:
     keys = cluster.gossip_keys
     if not keys:
         return 0.0
-    newest = max(key.made_at for key in keys)
-    return newest + (ROTATION_S if keys[0].made_at == newest else PROPAGATION_DELAY_S)
+    newest = max(key.created_at for key in keys)
+    return newest + (ROTATION_S if keys[0].created_at == newest else PROPAGATION_DELAY_S)
 
 
 def _rotated(situation: Situation, cluster: Cluster) -> tuple[GossipKey, ...]:
     keys = cluster.gossip_keys
-    has_staged_key = len(keys) > 1 and keys[1].made_at > keys[0].made_at
+    has_staged_key = len(keys) > 1 and keys[1].created_at > keys[0].created_at
     if has_staged_key:
         return (keys[1], keys[0])
     # Two ids of 136 bits each: enough entropy for a 256-bit key.

@@ -132,7 +132,7 @@ class _Converged(Struct, frozen=True):
         return (
             state is self.state
             and state.cluster is self.cluster
-            and state.changed_for_all_services <= self.mutations
+            and state.all_services_dirty_at <= self.mutations
             and situation.leading_since == self.leading_since
             and (self.full_scan_at is None or situation.now < self.full_scan_at)
         )

@@ -13,7 +13,7 @@ from orchestrator.model.cluster import Cluster
 from orchestrator.model.node import Node, NodeRole, NodeState, Reachability
 from orchestrator.model.session import HostProbe
 from orchestrator.model.task import EndpointState, Task, TaskState
-from orchestrator.state.actions import Action, LoseTask, SetNodeState, SetReachability
+from orchestrator.state.actions import Action, MarkTaskLost, SetNodeState, SetReachability
 from orchestrator.state.cluster_state import ClusterState
 
 GRACE_PERIODS = 3
@@ -185,14 +185,14 @@ def _handle_timeout(situation: Situation, node: Node) -> Plan:
     orphaned_at = node.updated_at + ORPHAN_AFTER_S
     running = [task for task in situation.state.tasks_on_node(node.id) if _may_run(task.status.state)]
     if running and situation.now >= orphaned_at:
-        actions.extend(LoseTask(task.id, TaskState.ORPHANED, "node is down for too long") for task in running)
+        actions.extend(MarkTaskLost(task.id, TaskState.ORPHANED, "node is down for too long") for task in running)
     return Plan(tuple(actions), orphaned_at if running and situation.now < orphaned_at else None)
 
 
 def _handle_departure(situation: Situation, node: Node) -> Plan:
     """Orphan the remaining tasks of a node that has left: it will never report on them."""
     remaining = [task for task in situation.state.tasks_on_node(node.id) if _may_run(task.status.state)]
-    return Plan(tuple(LoseTask(task.id, TaskState.ORPHANED, "node left the swarm") for task in remaining))
+    return Plan(tuple(MarkTaskLost(task.id, TaskState.ORPHANED, "node left the swarm") for task in remaining))
 
 
 def _may_run(state: TaskState) -> bool:
@@ -256,4 +256,4 @@ def _successor(state: ClusterState, task: Task) -> Task | None:
 def _is_starting(task: Task | None) -> bool:
     if task is None or not task.is_live or missed_readiness_timeout(task):
         return False
-    return task.status.state < TaskState.RUNNING and not task.status.is_unplaceable
+    return task.status.state < TaskState.RUNNING and not task.status.is_unschedulable

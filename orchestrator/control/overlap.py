@@ -7,7 +7,7 @@ user chose start-first, or if the service publishes ports and its slots do not e
 from orchestrator.control.slots import SlotKey
 from orchestrator.model.container import Mount
 from orchestrator.model.node import NodeState
-from orchestrator.model.service import Service, ServiceMode, UpdateOrder, default_update_config
+from orchestrator.model.service import Service, ServiceMode, UpdateOrder, update_config_or_default
 from orchestrator.model.task import Task, TaskState
 from orchestrator.state.cluster_state import ClusterState
 
@@ -16,7 +16,7 @@ def may_overlap(service: Service) -> bool:
     """Whether a replacement may start before the old task has ended."""
     if service.spec.is_job:
         return False
-    if default_update_config(service.spec.update).order is UpdateOrder.START_FIRST:
+    if update_config_or_default(service.spec.update).order is UpdateOrder.START_FIRST:
         return True
     return bool(service.spec.ports) and not _has_per_slot_volume(service)
 
@@ -54,7 +54,9 @@ def _is_persistent(mount: Mount) -> bool:
 
 def may_still_run(state: ClusterState, task: Task) -> bool:
     """Whether the task's container may be running, by the last report of a node that is not down."""
-    if task.status.state < TaskState.ASSIGNED or (task.status.state.is_terminal and not task.status.still_runs):
+    if task.status.state < TaskState.ASSIGNED or (
+        task.status.state.is_terminal and not task.status.is_running_unhealthy
+    ):
         return False
     node = state.nodes.get(task.node_id)
     return node is not None and node.state is not NodeState.DOWN

@@ -197,7 +197,7 @@ def _stop_blocking_old(situation: Situation, update: Update, progress: Progress)
     The new task's desired state may already be RUNNING, if it was created while the order was start-first.
     """
     new = progress.new
-    if new and new.status.is_unplaceable:
+    if new and new.status.is_unschedulable:
         leaving = frozenset(task.id for task in progress.old)
         if would_fit(situation, new, without=leaving):
             return _stop_old(situation, update, progress)
@@ -315,7 +315,7 @@ def _lacks_resources(situation: Situation, update: Update, item: Progress) -> bo
     Other slots do not wait for it. In swarm mode they do, so one full node blocks the update on all other nodes.
     """
     new = item.new
-    if not is_global(update.service) or not item.old or new is None or not new.status.is_unplaceable:
+    if not is_global(update.service) or not item.old or new is None or not new.status.is_unschedulable:
         return False
     leaving = frozenset(task.id for task in item.old)
     return not would_fit(situation, new, without=leaving)

@@ -10,7 +10,7 @@ from msgspec import Struct
 
 from orchestrator.model.node import NodeState
 from orchestrator.model.replacing import replace
-from orchestrator.model.service import PortConfig, RestartPolicy, Service, ServiceMode, default_restart_policy
+from orchestrator.model.service import PortConfig, RestartPolicy, Service, ServiceMode, restart_policy_or_default
 from orchestrator.model.task import EndpointState, Task, TaskState
 from orchestrator.state.actions import Action, CreateTask
 from orchestrator.state.cluster_state import ClusterState
@@ -92,7 +92,7 @@ def with_known_ports(state: ClusterState, actions: Sequence[Action]) -> tuple[Ac
     known = {service_id: _known_ports(state, service_id) for service_id in created}
 
     def with_ports(task: Task) -> Task:
-        return replace(task, status=task.status.listening_on(*known[task.service_id]))
+        return replace(task, status=task.status.with_listening_ports(*known[task.service_id]))
 
     return tuple(CreateTask(with_ports(each.task)) if isinstance(each, CreateTask) else each for each in actions)
 
@@ -112,16 +112,16 @@ def _known_ports(state: ClusterState, service_id: str) -> tuple[list[int], list[
 def _expected_after(last: Task, published: Iterable[PortConfig]) -> set[int]:
     """The target ports on which clients of `last` now expect a server: a published port's target may have changed."""
     # Older agents do not report published ports, but have waited for all of them.
-    listens_on = {*last.status.listens_on, *last.published_targets}.difference(last.status.unserved)
-    served = {(port.protocol, port.published_port) for port in last.ports if port.target_port in listens_on}
-    return listens_on.union(
+    listening_ports = {*last.status.listening_ports, *last.tcp_target_ports}.difference(last.status.closed_ports)
+    served = {(port.protocol, port.published_port) for port in last.ports if port.target_port in listening_ports}
+    return listening_ports.union(
         port.target_port for port in published if port.published_port and (port.protocol, port.published_port) in served
     )
 
 
 def restart_policy(task: Task) -> RestartPolicy:
     """The restart policy that the task was created with."""
-    return default_restart_policy(task.spec.restart)
+    return restart_policy_or_default(task.spec.restart)
 
 
 def is_serving(task: Task) -> bool:

@@ -6,7 +6,7 @@ from orchestrator.control.overlap import may_still_run
 from orchestrator.control.plan import Plan, Situation, planned
 from orchestrator.control.slots import by_slot
 from orchestrator.model.task import Task, TaskState
-from orchestrator.state.actions import Action, LoseTask, RemoveTask
+from orchestrator.state.actions import Action, MarkTaskLost, RemoveTask
 from orchestrator.state.cluster_state import ClusterState
 
 
@@ -23,7 +23,7 @@ def reconcile(situation: Situation) -> Plan:
 def _shut_down_unassigned(state: ClusterState) -> Iterator[Action]:
     for task in state.unassigned_tasks:
         if not task.is_desired:
-            yield LoseTask(task.id, TaskState.SHUTDOWN, "task was stopped before it had a node")
+            yield MarkTaskLost(task.id, TaskState.SHUTDOWN, "task was stopped before it had a node")
 
 
 def _orphan_on_removed_nodes(situation: Situation) -> Iterator[Action]:
@@ -32,7 +32,7 @@ def _orphan_on_removed_nodes(situation: Situation) -> Iterator[Action]:
         if node_id not in state.nodes:
             for task in state.tasks_on_node(node_id):
                 if TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING:
-                    yield LoseTask(task.id, TaskState.ORPHANED, "node was removed")
+                    yield MarkTaskLost(task.id, TaskState.ORPHANED, "node was removed")
 
 
 def _reap(state: ClusterState, tasks: list[Task], limit: int) -> Iterator[Action]:

@@ -108,7 +108,7 @@ def _is_completed_one_off(task: Task) -> bool:
     Swarm mode counts that as a failure. Here it is one only if the service's tasks have listened on a port, because
     clients then expect a server.
     """
-    may_end = restart_policy(task).condition is not RestartCondition.ANY and not task.status.listens_on
+    may_end = restart_policy(task).condition is not RestartCondition.ANY and not task.status.listening_ports
     return task.status.state is TaskState.COMPLETE and may_end
 
 
@@ -137,7 +137,7 @@ def _pause_or_roll_back(
         rollback_error = _rollback_error(state, previous, service.id)
         if rollback_error is None:
             between = (service.spec_version, service.previous_spec_version)
-            return RollbackService(service.id, between=between, message=f"update rolled back {reason}")
+            return RollbackService(service.id, expected_spec_versions=between, message=f"update rolled back {reason}")
         reason = f"{reason}; it cannot be rolled back: {rollback_error}"
     operation, paused = ("update", UpdateState.PAUSED) if is_update else ("rollback", UpdateState.ROLLBACK_PAUSED)
     return _status(

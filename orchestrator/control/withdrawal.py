@@ -29,10 +29,10 @@ from orchestrator.control.node_liveness import has_recent_heartbeat
 from orchestrator.control.overlap import may_overlap
 from orchestrator.control.plan import Plan, Situation, merged
 from orchestrator.control.slots import restart_policy
+from orchestrator.model.dns_records import DNS_CACHE_WAIT_S
 from orchestrator.model.errors import InvalidArgument
-from orchestrator.model.names import DNS_CACHE_WAIT_S
 from orchestrator.model.task import EndpointState, Task
-from orchestrator.model.zero_loss import ZeroLossSwitches, switches_of
+from orchestrator.model.zero_loss import ZeroLossSettings, zero_loss_settings
 from orchestrator.state.actions import ConfirmWithdrawal, ReleaseEndpoint
 from orchestrator.state.cluster_state import ClusterState
 
@@ -64,7 +64,7 @@ class _ReportSummary(Struct):
     flows: dict[str, tuple[int, str]] = field(default_factory=dict)
     """By task id: the highest connection count that any node reports, and that node. The task's own node sees all
     connections, other nodes only those that they forward."""
-    resolved: set[str] = field(default_factory=set)
+    recently_resolved: set[str] = field(default_factory=set)
     """Ids of the tasks that a client may just have resolved by DNS."""
     all_track_dns_clients: bool = True
     """Whether every node counts clients with a cached DNS response for the task (`Hello.tracks_dns_clients`)."""
@@ -87,8 +87,8 @@ def _summarize_reports(situation: Situation) -> _ReportSummary:
             summary.reported_revision = min(summary.reported_revision, observation.revision)
             for task_id, count in observation.flows:
                 summary.flows[task_id] = max(summary.flows.get(task_id, (0, "")), (count, node.id))
-                if count and (observation.resolved is None or task_id in observation.resolved):
-                    summary.resolved.add(task_id)
+                if count and (observation.recently_resolved is None or task_id in observation.recently_resolved):
+                    summary.recently_resolved.add(task_id)
         elif observation is not None and observation.still_routes_traffic:
             summary.reported_revision = min(summary.reported_revision, observation.revision)
     return summary
@@ -156,14 +156,14 @@ def _reports_connection(situation: Situation, node_id: str, task_id: str) -> boo
     )
 
 
-def switches_for(state: ClusterState, task: Task) -> ZeroLossSwitches:
+def settings_for(state: ClusterState, task: Task) -> ZeroLossSettings:
     """The task's safeguard settings: from its service's labels, or from its own once the service is removed."""
     service = state.services.get(task.service_id)
     try:
-        return switches_of(service.spec.labels if service else task.labels)
+        return zero_loss_settings(service.spec.labels if service else task.labels)
     except InvalidArgument:
         # The state accepts any labels. If they are invalid, all safeguards are enabled.
-        return ZeroLossSwitches()
+        return ZeroLossSettings()
 
 
 def effective_drain_timeout(state: ClusterState, task: Task) -> float:
@@ -172,73 +172,75 @@ def effective_drain_timeout(state: ClusterState, task: Task) -> float:
     If an unhealthy task's replacement must wait for it to terminate, clients have no task in the meantime. The timeout
     is then capped at the restart delay, which the replacement waits for anyway.
     """
-    timeout = switches_for(state, task).drain_timeout
+    timeout = settings_for(state, task).drain_timeout
     service = state.services.get(task.service_id)
-    if not task.status.still_runs or service is None or may_overlap(service):
+    if not task.status.is_running_unhealthy or service is None or may_overlap(service):
         return timeout
     return min(timeout, restart_policy(task).effective_delay)
 
 
 def _advance(situation: Situation, task: Task, reports: _Reports) -> Plan:
-    switches = switches_for(situation.state, task)
+    settings = settings_for(situation.state, task)
     if task.endpoint is EndpointState.WITHDRAWING:
-        return _confirm(situation, task, switches, reports)
+        return _confirm(situation, task, settings, reports)
     if task.node_id not in situation.state.nodes:
         return Plan((ReleaseEndpoint(task.id),))
-    cut_off = 0
-    if switches.drain and not _is_drained(situation, task, switches, reports):
+    dropped_connections = 0
+    if settings.drain and not _is_drained(situation, task, settings, reports):
         deadline = task.withdrawn_at + effective_drain_timeout(situation.state, task)
         if situation.now < deadline:
             return Plan(wake_at=deadline)
-        cut_off = reports.connections(task.id)
-    release_at = _selectable_until(situation.state, task, switches, reports)
+        dropped_connections = reports.connections(task.id)
+    release_at = _selectable_until(situation.state, task, settings, reports)
     if situation.now < release_at:
         return Plan(wake_at=release_at)
-    return Plan((ReleaseEndpoint(task.id, cut_off),))
+    return Plan((ReleaseEndpoint(task.id, dropped_connections),))
 
 
-def _selectable_until(state: ClusterState, task: Task, switches: ZeroLossSwitches, reports: _Reports) -> float:
+def _selectable_until(state: ClusterState, task: Task, settings: ZeroLossSettings, reports: _Reports) -> float:
     """Until when a client outside our load balancers may still choose the task, in seconds since the epoch."""
-    if not switches.withdraw:
+    if not settings.withdraw:
         return task.confirmed_at
-    notice = switches.host_port_notice if task.status.is_up and task.host_mode_ports else 0.0
-    dns_wait = DNS_CACHE_WAIT_S if _may_be_in_dns_cache(state, task, switches, reports) else 0.0
-    return max(task.withdrawn_at + notice, task.confirmed_at + dns_wait)
+    deregistration_delay = (
+        settings.host_port_deregistration_delay if task.status.is_up and task.host_mode_ports else 0.0
+    )
+    dns_wait = DNS_CACHE_WAIT_S if _may_be_in_dns_cache(state, task, settings, reports) else 0.0
+    return max(task.withdrawn_at + deregistration_delay, task.confirmed_at + dns_wait)
 
 
-def _may_be_in_dns_cache(state: ClusterState, task: Task, switches: ZeroLossSwitches, reports: _Reports) -> bool:
+def _may_be_in_dns_cache(state: ClusterState, task: Task, settings: ZeroLossSettings, reports: _Reports) -> bool:
     """Whether a client may still have a cached DNS response with the task's address.
 
     Nodes count clients with such a response as connections, so none is left if the drain has waited for all nodes. If
     clients retry requests, the drain has waited only for the task's own node, so the other nodes are checked here: only
     for DNS responses, because a busy client's connections through their load balancers never pause.
     """
-    if not state.is_on_named_network(task):
+    if not state.is_on_dns_network(task):
         return False
-    has_drained_clients = switches.drain and effective_drain_timeout(state, task) >= DNS_CACHE_WAIT_S
-    return not (has_drained_clients and _has_no_dns_clients(task, switches, reports))
+    has_drained_clients = settings.drain and effective_drain_timeout(state, task) >= DNS_CACHE_WAIT_S
+    return not (has_drained_clients and _has_no_dns_clients(task, settings, reports))
 
 
-def _has_no_dns_clients(task: Task, switches: ZeroLossSwitches, reports: _Reports) -> bool:
-    if switches.clients_retry:
-        return reports.summary.all_track_all_dns_clients and task.id not in reports.summary.resolved
+def _has_no_dns_clients(task: Task, settings: ZeroLossSettings, reports: _Reports) -> bool:
+    if settings.clients_retry:
+        return reports.summary.all_track_all_dns_clients and task.id not in reports.summary.recently_resolved
     return reports.summary.all_track_dns_clients
 
 
-def _confirm(situation: Situation, task: Task, switches: ZeroLossSwitches, reports: _Reports) -> Plan:
-    if not switches.withdraw:
+def _confirm(situation: Situation, task: Task, settings: ZeroLossSettings, reports: _Reports) -> Plan:
+    if not settings.withdraw:
         return Plan((ConfirmWithdrawal(task.id),))
     if reports.is_awaited(task.withdrawn_revision):
         return Plan()
     if reports.summary.live_revision == inf and has_recent_heartbeat(situation, task.node_id):
         # No node is READY to acknowledge, but the task's node reports. Partitioned nodes may still serve clients.
-        deadline = max(task.withdrawn_at, situation.leading_since) + switches.drain_timeout
+        deadline = max(task.withdrawn_at, situation.leading_since) + settings.drain_timeout
         if situation.now < deadline:
             return Plan(wake_at=deadline)
     return Plan((ConfirmWithdrawal(task.id),))
 
 
-def _is_drained(situation: Situation, task: Task, switches: ZeroLossSwitches, reports: _Reports) -> bool:
+def _is_drained(situation: Situation, task: Task, settings: ZeroLossSettings, reports: _Reports) -> bool:
     """Whether the task's node and all reporting nodes have applied the withdrawal and have no connection to the task.
 
     The state of the task's node is irrelevant: one that was marked DOWN for a late acknowledgement still serves. Nodes
@@ -249,11 +251,11 @@ def _is_drained(situation: Situation, task: Task, switches: ZeroLossSwitches, re
     """
     has_connections = (
         _reports_connection(situation, task.node_id, task.id)
-        if switches.clients_retry
+        if settings.clients_retry
         else reports.is_connected(task.id)
     )
     if has_connections or not has_recent_heartbeat(situation, task.node_id):
         return False
-    if not switches.withdraw:
+    if not settings.withdraw:
         return situation.observations[task.node_id].revision >= task.withdrawn_revision
     return min(reports.summary.live_revision, reports.summary.reported_revision) >= task.withdrawn_revision

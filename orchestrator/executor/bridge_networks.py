@@ -25,9 +25,9 @@ logger = logging.getLogger(__name__)
 def network_body(network: AttachedNetwork, bridge_name: str) -> dict[str, Any]:
     """The JSON body of `POST /networks/create`."""
     config = {"Subnet": network.subnet, "Gateway": network.gateway}
-    if network.attachment_range:
+    if network.standalone_ip_range:
         # The range from which the engine allocates addresses. Task addresses come from the whole subnet.
-        config["IPRange"] = network.attachment_range
+        config["IPRange"] = network.standalone_ip_range
     return {
         # The name is the same as in Docker: `docker ps --filter network=` and other tools use it.
         "Name": network.name,
@@ -67,7 +67,7 @@ class DockerBridgeNetworks(BridgeNetworks):
             has_name = existing["Name"] == body["Name"]
             if has_name or existing["Containers"] or await self._is_name_in_use(body["Name"]):
                 self._names[network.network_id] = existing["Name"]
-                return bool(has_name or not network.attachment_range)
+                return bool(has_name or not network.standalone_ip_range)
         if existing is not None:
             logger.warning(
                 "network configuration differs: recreating the network", extra={"network_id": network.network_id}
@@ -113,7 +113,7 @@ class DockerBridgeNetworks(BridgeNetworks):
                 raise NetworkRefused(f"network {network.name}: {error}") from error
             raise
         self._names[network.network_id] = body["Name"]
-        return bool(body["Name"] == name or not network.attachment_range)
+        return bool(body["Name"] == name or not network.standalone_ip_range)
 
     async def _is_name_in_use(self, name: str) -> bool:
         filters = json.dumps({"name": [f"^{re.escape(name)}$"]})

@@ -38,12 +38,12 @@ def create_body(
     task: Task,
     node: NodeDescription,
     nameservers: tuple[str, ...] = (),
-    resolver_file: str = "",
+    resolv_conf: str = "",
     network_name: Callable[[str], str] = bridge_network_name,
 ) -> JSONObject:
     """The JSON body of `POST /containers/create` for the task on that node.
 
-    `nameservers` come before those in the service's own DNS settings. `resolver_file` becomes the container's
+    `nameservers` come before those in the service's own DNS settings. `resolv_conf` becomes the container's
     /etc/resolv.conf; with "" the engine writes one. `network_name` returns the engine's name of a cluster network.
     Raises `InvalidArgument` when the task cannot be expressed: a bad template, malformed options.
     """
@@ -59,7 +59,7 @@ def create_body(
         "OpenStdin": container.open_stdin,
         "Labels": dict(container.labels) | _system_labels(task),
         "ExposedPorts": {_port_key(port): {} for port in host_ports},
-        "HostConfig": _host_config(task, container, host_ports, nameservers, resolver_file)
+        "HostConfig": _host_config(task, container, host_ports, nameservers, resolv_conf)
         | {"NetworkMode": network_name(task.attachments[0].network_id) if task.attachments else "default"},
         "NetworkingConfig": {"EndpointsConfig": _first_endpoint(task, network_name)},
     }
@@ -94,7 +94,7 @@ def endpoint_settings(attachment: NetworkAttachment, references: Sequence[Networ
 def _generic_resource_env(task: Task) -> list[str]:
     """Environment variables for the task's generic resources, as in swarmkit's `genericresource.EnvFormat`."""
     by_kind: dict[str, list[str]] = {}
-    for kind, value in task.claims:
+    for kind, value in task.assigned_generic_resources:
         by_kind.setdefault(kind, []).append(value)
     return [f"DOCKER_RESOURCE_{kind.upper()}={','.join(values)}" for kind, values in by_kind.items()]
 
@@ -115,14 +115,14 @@ def _host_config(
     container: ContainerSpec,
     host_ports: tuple[PortConfig, ...],
     nameservers: tuple[str, ...],
-    resolver_file: str,
+    resolv_conf: str,
 ) -> JSONObject:
     config: JSONObject = {
         "RestartPolicy": {"Name": "no"},
         "Mounts": [
             *(_mount(mount) for mount in container.mounts),
             *mounts_of(task, FILES_DIRECTORY),
-            *_resolver_mount(container, resolver_file),
+            *_resolver_mount(container, resolv_conf),
         ],
         "PortBindings": _port_bindings(host_ports),
         "CapAdd": list(container.capability_add),
@@ -222,10 +222,10 @@ def resolver_settings(task: Task, nameservers: tuple[str, ...]) -> ResolverSetti
     return ResolverSettings(nameservers, dns.search, dns.options)
 
 
-def _resolver_mount(container: ContainerSpec, resolver_file: str) -> list[JSONObject]:
-    if not resolver_file or any(mount.target == docker.RESOLVER_FILE for mount in container.mounts):
+def _resolver_mount(container: ContainerSpec, resolv_conf: str) -> list[JSONObject]:
+    if not resolv_conf or any(mount.target == docker.RESOLV_CONF for mount in container.mounts):
         return []
-    return [{"Type": "bind", "Source": resolver_file, "Target": docker.RESOLVER_FILE}]
+    return [{"Type": "bind", "Source": resolv_conf, "Target": docker.RESOLV_CONF}]
 
 
 def _extra_hosts(hosts: tuple[str, ...]) -> list[str]:

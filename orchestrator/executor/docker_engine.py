@@ -25,7 +25,7 @@ from orchestrator.executor.container_rules import (
 from orchestrator.executor.engine_client import CALL_TIMEOUT_S, EngineClient, EngineError, ignore_not_found
 from orchestrator.executor.image_puller import ImagePuller
 from orchestrator.executor.log_rules import MAX_FRAME_BYTES, Demultiplexer
-from orchestrator.executor.task_files import ResolverFiles
+from orchestrator.executor.task_files import ResolvConfFiles
 from orchestrator.interfaces import Engine, TaskFailed, TaskRejected
 from orchestrator.model.docker import LABEL_NETWORK_ID, LABEL_TASK_ID
 from orchestrator.model.errors import InvalidArgument
@@ -76,7 +76,7 @@ class DockerEngine(Engine):
         self,
         client: EngineClient,
         nameservers: Callable[[Task], tuple[str, ...]] = lambda _: (),
-        resolver_files: ResolverFiles | None = None,
+        resolver_files: ResolvConfFiles | None = None,
         network_name: Callable[[str], str] = bridge_network_name,
         prefers_offline_images: bool = True,
     ) -> None:
@@ -125,8 +125,8 @@ class DockerEngine(Engine):
         try:
             node = self._description or await self.describe()
             nameservers = self._nameservers(task)
-            resolver_file = await self._resolver_files.write(task, nameservers) if self._resolver_files else ""
-            body = create_body(task, node, nameservers, resolver_file, self._network_name)
+            resolv_conf = await self._resolver_files.write(task, nameservers) if self._resolver_files else ""
+            body = create_body(task, node, nameservers, resolv_conf, self._network_name)
             return await self._create(task, body)
         except (InvalidArgument, OSError) as error:
             raise TaskRejected(str(error)) from error
@@ -279,11 +279,11 @@ class DockerEngine(Engine):
                 demultiplexer = Demultiplexer(has_streams=not container["Config"]["Tty"])
                 async for chunk in content.iter_chunked(MAX_FRAME_BYTES):
                     for stream, data in demultiplexer.feed(chunk):
-                        yield LogFrame(number=request.number, stream=stream, data=data.decode("latin-1"))
+                        yield LogFrame(request_id=request.request_id, stream=stream, data=data.decode("latin-1"))
         except EngineError as error:
             logger.warning("task log stream was interrupted", extra={"task_id": request.task_id, "error": str(error)})
             problem = "" if error.is_not_found else f"task {request.task_id}: {error}"
-        yield LogFrame(number=request.number, end=True, error=problem)
+        yield LogFrame(request_id=request.request_id, end=True, error=problem)
 
     async def _create(self, task: Task, body: Mapping[str, Any]) -> str:
         try:

@@ -35,7 +35,7 @@ def exited_status(container: Mapping[str, Any], now: float, cause: str = "") -> 
         at=now,
         container_id=container["Id"],
         exit_code=exit_code,
-        still_runs=state["Status"] in _LIVE_STATES,
+        is_running_unhealthy=state["Status"] in _LIVE_STATES,
     )
 
 

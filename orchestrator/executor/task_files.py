@@ -21,7 +21,7 @@ from orchestrator.interfaces import TaskFiles, TaskRejected
 from orchestrator.model.errors import InvalidArgument
 from orchestrator.model.files import FilePayload
 from orchestrator.model.node import NodeDescription
-from orchestrator.model.resolver_settings import ResolverSettings, resolver_file
+from orchestrator.model.resolver_settings import ResolverSettings, render_resolv_conf
 from orchestrator.model.task import Task
 from orchestrator.model.templates import expand_payload
 
@@ -32,7 +32,7 @@ from orchestrator.model.templates import expand_payload
 # it forwards no queries (moby's `libnetwork/resolver.go`, since 26.0).
 
 
-class ResolverFiles:
+class ResolvConfFiles:
     """Writes one file per task, and shared files for standalone containers. The engine must see the same `directory`.
 
     `node_settings` returns the node's resolver settings. Containers without a search list or options inherit the
@@ -58,7 +58,7 @@ class ResolverFiles:
         await asyncio.to_thread((self._directory / task_id).unlink, missing_ok=True)
 
     def _write(self, task_id: str | None, settings: ResolverSettings) -> str:
-        text = resolver_file(settings, self._node_settings())
+        text = render_resolv_conf(settings, self._node_settings())
         self._directory.mkdir(parents=True, exist_ok=True)
         path = self._directory / (task_id or f"shared-{hashlib.sha256(text.encode()).hexdigest()[:16]}")
         if not path.exists() or path.read_text("utf-8") != text:

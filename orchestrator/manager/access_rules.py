@@ -35,7 +35,7 @@ def check_membership(state: ClusterState, node_id: str, path: str) -> None:
     # A node that has left may retry `/leave`, because the response may have been lost.
     if node is None or not (is_member(state, node_id) or path == "/leave"):
         raise Forbidden(f"node {node_id} is not a member of this swarm")
-    if path not in MEMBER_PATHS and node.certified_role is not NodeRole.MANAGER:
+    if path not in MEMBER_PATHS and node.certificate_role is not NodeRole.MANAGER:
         raise Forbidden(MANAGERS_ONLY)
 
 

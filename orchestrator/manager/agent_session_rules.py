@@ -12,8 +12,8 @@ from msgspec.structs import fields
 from orchestrator.assignments.network_configuration import tasks_for
 from orchestrator.manager.catalog_rules import Catalog, CatalogService
 from orchestrator.model.assembly import AssignmentAssembler
-from orchestrator.model.deltas import ServiceChange
-from orchestrator.model.session import Assignments, Difference, Hello
+from orchestrator.model.deltas import ServiceDelta
+from orchestrator.model.session import Assignments, AssignmentsDelta, Hello
 from orchestrator.model.task import Task
 from orchestrator.state.cluster_state import ClusterState
 
@@ -34,10 +34,10 @@ class AgentSession(Struct, eq=False):
     """The first and last network revision in which this node's configuration equals the one last sent."""
     _services: dict[str, int] = field(default_factory=dict)
     """The version last sent, by service id."""
-    _nodes: int = 0
+    _nodes_version: int = 0
     _tasks: dict[str, Task] = field(default_factory=dict)
     """The task last sent, by id."""
-    _rest: Assignments | None = None
+    _other_fields: Assignments | None = None
 
     @staticmethod
     def from_hello(hello: Hello) -> "AgentSession":
@@ -47,42 +47,47 @@ class AgentSession(Struct, eq=False):
         )
 
     def next(
-        self, catalog: Catalog, state: ClusterState, rest_for: Callable[[str], Assignments], *, is_heartbeat_due: bool
-    ) -> Difference | None:
+        self,
+        catalog: Catalog,
+        state: ClusterState,
+        other_fields_for: Callable[[str], Assignments],
+        *,
+        is_heartbeat_due: bool,
+    ) -> AssignmentsDelta | None:
         """The next delta; None if nothing has changed and no heartbeat is due.
 
-        `rest_for` returns the node's assignments without tasks, peers, services and other nodes' DNS names.
+        `other_fields_for` returns the node's assignments without tasks, peers, services and other nodes' DNS names.
         """
         if not catalog.is_consistent:
             return None
         tasks: tuple[Task, ...] = ()
         removed: tuple[str, ...] = ()
-        rest, before = None, self._rest
+        other_fields, before = None, self._other_fields
         if before is None or catalog.has_node_changed_since(self.node_id, self._version):
             tasks, removed = self._next_tasks(state)
-            rest = rest_for(self.node_id)
-            self._rest, rest = rest, None if rest == before else rest
-        have_networks_changed = rest is not None and (
-            before is None or rest.network.networks != before.network.networks
+            other_fields = other_fields_for(self.node_id)
+            self._other_fields, other_fields = other_fields, None if other_fields == before else other_fields
+        have_networks_changed = other_fields is not None and (
+            before is None or other_fields.network.networks != before.network.networks
         )
         services = self._next_services(catalog, have_networks_changed=have_networks_changed)
         nodes = None
-        if self._nodes != catalog.nodes.version:
-            nodes, self._nodes = catalog.nodes.change_since(self._nodes), catalog.nodes.version
+        if self._nodes_version != catalog.nodes.version:
+            nodes, self._nodes_version = catalog.nodes.delta_since(self._nodes_version), catalog.nodes.version
         self._version = catalog.version
         since = self.unchanged[0]
         # Before it stops a task, the agent waits for the revision that withdrew it.
         is_awaited = any(task.withdrawn_revision > since for task in self._tasks.values())
-        if tasks or removed or rest or services or nodes or is_awaited:
+        if tasks or removed or other_fields or services or nodes or is_awaited:
             self.unchanged = (catalog.revision, catalog.revision)
-            return Difference(catalog.revision, self._checksum, services, nodes, tasks, removed, rest)
+            return AssignmentsDelta(catalog.revision, self._checksum, services, nodes, tasks, removed, other_fields)
         self.unchanged = (since, catalog.revision)
         # A heartbeat repeats the revision that the agent has, so that it need not reprogram the kernel.
-        return Difference(since, self._checksum) if is_heartbeat_due else None
+        return AssignmentsDelta(since, self._checksum) if is_heartbeat_due else None
 
     @property
     def _checksum(self) -> int:
-        return self._nodes + sum(self._services.values()) + sum(task.version for task in self._tasks.values())
+        return self._nodes_version + sum(self._services.values()) + sum(task.version for task in self._tasks.values())
 
     def _next_tasks(self, state: ClusterState) -> tuple[tuple[Task, ...], tuple[str, ...]]:
         assigned = {task.id: task for task in tasks_for(state, self.node_id)}
@@ -93,7 +98,7 @@ class AgentSession(Struct, eq=False):
         self._tasks.update(updates)
         return tuple(updates.values()), removed
 
-    def _next_services(self, catalog: Catalog, *, have_networks_changed: bool) -> tuple[ServiceChange, ...]:
+    def _next_services(self, catalog: Catalog, *, have_networks_changed: bool) -> tuple[ServiceDelta, ...]:
         """The service deltas. If the node's set of networks has changed, every service is checked."""
         changed = None if have_networks_changed else catalog.services_changed_since(self._version)
         if changed is None:
@@ -103,15 +108,15 @@ class AgentSession(Struct, eq=False):
             service, known = catalog.services.get(service_id), self._services.get(service_id, 0)
             if service is not None and self._is_relevant(service):
                 if service.version != known:
-                    updates.append(service.change_since(known))
+                    updates.append(service.delta_since(known))
                     self._services[service_id] = service.version
             elif known:
-                updates.append(ServiceChange(service_id))
+                updates.append(ServiceDelta(service_id))
                 del self._services[service_id]
         return tuple(updates)
 
     def _is_relevant(self, service: CatalogService) -> bool:
-        attached = self._rest.network.networks if self._rest else ()
+        attached = self._other_fields.network.networks if self._other_fields else ()
         return service.is_published or any(network.network_id in service.networks for network in attached)
 
 

@@ -12,9 +12,9 @@ from itertools import takewhile
 from msgspec import Struct, field
 
 from orchestrator.assignments.names import dns_records_of_service
-from orchestrator.assignments.network_configuration import balanced_service, down_nodes, peers
+from orchestrator.assignments.network_configuration import down_nodes, load_balanced_service, peers
 from orchestrator.model.cluster import Cluster
-from orchestrator.model.deltas import NodesChange, Records, ServiceChange, compute_delta, networks_of, service_records
+from orchestrator.model.deltas import NodesDelta, Records, ServiceDelta, compute_delta, networks_of, service_records
 from orchestrator.model.network import Network, Peer
 from orchestrator.model.node import Node
 from orchestrator.model.replacing import VERSION_FIELDS, equal_except
@@ -38,22 +38,22 @@ class CatalogService(Struct):
     """Whether the service publishes ingress ports, and so is sent to every node."""
     networks: frozenset[str] = frozenset()
     _previous_version: int = 0
-    _change: ServiceChange | None = None
-    _full: ServiceChange | None = None
+    _delta: ServiceDelta | None = None
+    _full: ServiceDelta | None = None
 
     def update(self, records: Records, version: int, *, is_published: bool) -> None:
         """Store `records` as this version."""
         self._previous_version, self._full = self.version, None
-        self._change = (
+        self._delta = (
             compute_delta(self.service_id, version, records, self.records, self.version) if self.version else None
         )
         self.version, self.records = version, records
         self.is_published, self.networks = is_published, networks_of(records)
 
-    def change_since(self, version: int) -> ServiceChange:
+    def delta_since(self, version: int) -> ServiceDelta:
         """The change for a session that has this version; 0 means that it has none."""
-        if version and version == self._previous_version and self._change is not None:
-            return self._change
+        if version and version == self._previous_version and self._delta is not None:
+            return self._delta
         if self._full is None:
             self._full = compute_delta(self.service_id, self.version, self.records)
         return self._full
@@ -65,8 +65,8 @@ class CatalogNodes(Struct):
     version: int = 0
     peers: dict[str, Peer] = field(default_factory=dict)
     down: tuple[str, ...] = ()
-    _change: NodesChange = field(default_factory=lambda: NodesChange(0))
-    _full: NodesChange | None = None
+    _delta: NodesDelta = field(default_factory=lambda: NodesDelta(0))
+    _full: NodesDelta | None = None
 
     def update(self, found: dict[str, Peer], down: tuple[str, ...], version: int) -> bool:
         """Store the peers as this version if they have changed; returns whether they have."""
@@ -74,15 +74,15 @@ class CatalogNodes(Struct):
             return False
         updated = tuple(peer for node_id, peer in found.items() if self.peers.get(node_id) != peer)
         removed = tuple(node_id for node_id in self.peers if node_id not in found)
-        self._change, self._full = NodesChange(version, self.version, updated, removed, down), None
+        self._delta, self._full = NodesDelta(version, self.version, updated, removed, down), None
         self.version, self.peers, self.down = version, found, down
         return True
 
-    def change_since(self, version: int) -> NodesChange:
-        if version and version == self._change.since:
-            return self._change
+    def delta_since(self, version: int) -> NodesDelta:
+        if version and version == self._delta.base_version:
+            return self._delta
         if self._full is None:
-            self._full = NodesChange(self.version, 0, tuple(self.peers.values()), (), self.down)
+            self._full = NodesDelta(self.version, 0, tuple(self.peers.values()), (), self.down)
         return self._full
 
 
@@ -96,7 +96,7 @@ class Catalog:
         self.nodes = CatalogNodes()
         self._is_synced = False
         self._settings_version = 0
-        """The version of the last change to the settings that every node receives in `Difference.rest`."""
+        """The version at which the settings last changed that all nodes get in `AssignmentsDelta.other_fields`."""
         self._node_versions: dict[str, int] = {}
         """By node id: the version of the last change to the node or one of its tasks."""
         self.version = 0
@@ -208,7 +208,7 @@ class Catalog:
         self._known[service_id] = (service, tasks)
         if service is None and not tasks:
             del self._known[service_id]
-        balanced = balanced_service(state, service_id)
+        balanced = load_balanced_service(state, service_id)
         records = service_records(balanced, *dns_records_of_service(state, service_id))
         shared = self.services.get(service_id) or CatalogService(service_id)
         if records != shared.records:

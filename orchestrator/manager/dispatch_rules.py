@@ -18,16 +18,16 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.session import (
     AgentMessage,
     Assignments,
-    Certified,
-    Difference,
+    AssignmentsDelta,
     Heartbeat,
     Hello,
     HostProbe,
     NodeObservation,
     StatusReport,
+    TrustUpdate,
 )
 from orchestrator.model.task import TaskStatus
-from orchestrator.state.actions import Action, DescribeNode, NoteShutdown, ReportTaskStatus
+from orchestrator.state.actions import Action, ReportTaskStatus, SetNodeDescription, SetNodeShuttingDown
 from orchestrator.state.cluster_state import ClusterState
 from orchestrator.state.levels import SHUTDOWN_LEVEL
 
@@ -69,11 +69,11 @@ class Observations:
             flows=heartbeat.flows,
             period=period,
             memory=heartbeat.memory,
-            resolved=heartbeat.resolved,
+            recently_resolved=heartbeat.recently_resolved,
             host_probe=None,
             daemon_exited=False,
         )
-        if before is None or before.resolved != heartbeat.resolved:
+        if before is None or before.recently_resolved != heartbeat.recently_resolved:
             return True
         reported = (heartbeat.revision, heartbeat.flows, period, heartbeat.memory is None)
         return (before.revision, before.flows, before.period, before.memory is None) != reported
@@ -156,20 +156,22 @@ class Dispatch:
         """
         return self._catalog.sync(self._state())
 
-    def next_assignments(self, session: AgentSession, *, is_heartbeat_due: bool) -> Assignments | Difference | None:
+    def next_assignments(
+        self, session: AgentSession, *, is_heartbeat_due: bool
+    ) -> Assignments | AssignmentsDelta | None:
         """The message to send now: the changes, or a heartbeat once per period. None if nothing is due."""
-        difference = session.next(self._catalog, self._state(), self._rest_for, is_heartbeat_due=is_heartbeat_due)
+        delta = session.next(self._catalog, self._state(), self._other_fields_for, is_heartbeat_due=is_heartbeat_due)
         self._unchanged[session.node_id] = session.unchanged
         if self._observations.fast_forward(session.node_id, session.unchanged):
             self._wake_deciders()
-        if difference is None or session.assembler is None:
-            return difference
-        return session.assembler.apply(difference)
+        if delta is None or session.assembler is None:
+            return delta
+        return session.assembler.apply(delta)
 
     def register(self, node_id: str, hello: Hello) -> Proposals:
         """Register a session from its first message, which `is_valid_hello` has validated."""
         self._observations.record_level(node_id, hello.level)
-        yield (DescribeNode(node_id, hello.description, hello.address),)
+        yield (SetNodeDescription(node_id, hello.description, hello.address),)
         yield from self._record_shutdown(node_id, hello.is_shutting_down)
         yield from self._record_statuses(node_id, hello.statuses)
         # This comes last: a heartbeat can make the node READY, and its task statuses must be committed by then.
@@ -182,7 +184,7 @@ class Dispatch:
             self._handle_heartbeat(node_id, message)
         elif isinstance(message, StatusReport):
             yield from self._record_statuses(node_id, message.statuses)
-        elif isinstance(message, Certified):
+        elif isinstance(message, TrustUpdate):
             yield from self._record_trust(node_id, message.trust)
 
     def _handle_heartbeat(self, node_id: str, heartbeat: Heartbeat) -> None:
@@ -212,15 +214,15 @@ class Dispatch:
         state = self._state()
         node = state.nodes.get(node_id)
         if state.level >= SHUTDOWN_LEVEL and node is not None and node.is_shutting_down != is_shutting_down:
-            yield (NoteShutdown(node_id, is_shutting_down, SHUTTING_DOWN if is_shutting_down else ""),)
+            yield (SetNodeShuttingDown(node_id, is_shutting_down, SHUTTING_DOWN if is_shutting_down else ""),)
 
     def _record_trust(self, node_id: str, trust: NodeTrust) -> Proposals:
         node = self._state().nodes.get(node_id)
         if node is not None:
-            yield (DescribeNode(node_id, replace(node.description, trust=trust), node.address),)
+            yield (SetNodeDescription(node_id, replace(node.description, trust=trust), node.address),)
 
-    def _rest_for(self, node_id: str) -> Assignments:
-        """The node's assignments without the parts for which `Difference` has separate fields."""
+    def _other_fields_for(self, node_id: str) -> Assignments:
+        """The node's assignments without the parts for which `AssignmentsDelta` has separate fields."""
         state = self._state()
         node = state.nodes.get(node_id)
         assignments = Assignments(
@@ -228,7 +230,7 @@ class Dispatch:
             network=node_local_configuration(state, node) if node else NetworkConfiguration(),
             heartbeat_period=self.heartbeat_period,
             managers=(),
-            certified_role=node.certified_role if node else None,
+            certificate_role=node.certificate_role if node else None,
             role=node.role if node else None,
             keyring=keyring(state),
             may_shut_down=_may_shut_down(state, node) if state.level >= SHUTDOWN_LEVEL else None,
@@ -255,4 +257,6 @@ def is_valid_hello(node_id: str, message: object) -> bool:
     """Whether the message is this node's hello, with valid addresses: every node programs them into its kernel."""
     if not isinstance(message, Hello) or message.node_id != node_id:
         return False
-    return all(is_ipv4(address) for address in (message.address, message.description.data_path or message.address))
+    return all(
+        is_ipv4(address) for address in (message.address, message.description.data_path_address or message.address)
+    )

@@ -26,7 +26,14 @@ from orchestrator.manager.rounds import Outbox, Rounds
 from orchestrator.model.errors import Unavailable
 from orchestrator.model.limits import MAX_AGENT_MESSAGE_BYTES
 from orchestrator.model.replacing import replace
-from orchestrator.model.session import AgentMessage, Attached, Heartbeat, Hello, LogFrame, ManagerMessage
+from orchestrator.model.session import (
+    AgentMessage,
+    Heartbeat,
+    Hello,
+    LogFrame,
+    ManagerMessage,
+    StandaloneContainersResponse,
+)
 from orchestrator.state.codec import MessageEncoder, decode_message
 from orchestrator.supervision import cancel_and_wait
 
@@ -154,7 +161,7 @@ class Dispatcher:
             message = decode_message(received.data)
             if isinstance(message, LogFrame):
                 self.log_broker.deliver(connection.node_id, message)
-            elif isinstance(message, Attached):
+            elif isinstance(message, StandaloneContainersResponse):
                 self.attachment_broker.deliver(connection.node_id, message)
             elif isinstance(message, Heartbeat):
                 # A heartbeat commits nothing, so it bypasses the report queue.

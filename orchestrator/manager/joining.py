@@ -26,7 +26,7 @@ from orchestrator.model.node import Node, NodeRole, NodeSpec, Reachability
 from orchestrator.model.session import JoinReply, JoinRequest, RenewRequest
 from orchestrator.pki import authority
 from orchestrator.state.actions import AddNode, SetNodeRole
-from orchestrator.state.levels import FIRST_LEVEL
+from orchestrator.state.levels import MIN_FEATURE_LEVEL
 
 logger = logging.getLogger(__name__)
 
@@ -78,7 +78,7 @@ class Joining:
     async def handle_raft_member(self, request: web.Request) -> web.StreamResponse:
         """POST /raft: add the calling manager as a voter."""
         node_id = node_id_of(request)
-        check_version(self._store.state, int(await _read(request) or FIRST_LEVEL))
+        check_version(self._store.state, int(await _read(request) or MIN_FEATURE_LEVEL))
         node = self._store.state.node(node_id)
         if node.spec.role is not NodeRole.MANAGER:
             raise InvalidArgument(f"node {node_id} has not been promoted to manager")
@@ -95,7 +95,7 @@ class Joining:
         node_id = node_id_of(request)
         body = msgspec.json.decode(await _read(request), type=RenewRequest)
         cluster, node = self._cluster(), self._store.state.node(node_id)
-        role = node.certified_role
+        role = node.certificate_role
         certificate = authority.sign(cluster, body.certificate_request, node_id, role, clock.now())
         logger.info("certificate renewed node=%s role=%s", node_id, role)
         return _json(self._reply(cluster, node, role, certificate))
@@ -109,7 +109,7 @@ class Joining:
     async def _admit(self, body: JoinRequest, remote_address: str | None) -> JoinReply:
         cluster = self._cluster()
         role = authority.verify_token(cluster, body.token)
-        if not is_ipv4(body.address) or not is_ipv4(body.description.data_path or body.address):
+        if not is_ipv4(body.address) or not is_ipv4(body.description.data_path_address or body.address):
             # Every node programs this address into its kernel, so it is validated even with a valid token.
             raise InvalidArgument("the node's address is not an IPv4 address")
         node_id = authority.node_id_for(body.certificate_request)

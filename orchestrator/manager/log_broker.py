@@ -23,8 +23,8 @@ CREDIT_FRAMES = LOG_WINDOW_FRAMES // 2
 
 class _OpenLog(Struct):
     node_id: str
-    number: int
-    """The stream number that the reader chose."""
+    request_id: int
+    """The request id that the reader chose."""
     frames: asyncio.Queue[LogFrame]
     read_frames: int = 0
     """Frames read since the last credit grant."""
@@ -39,12 +39,12 @@ class LogBroker:
     def __init__(self, send: Callable[[str, ManagerMessage], Awaitable[bool]]) -> None:
         self._send = send
         self._logs: dict[int, _OpenLog] = {}
-        self._last_number = 0
+        self._last_request_id = 0
 
     async def logs(self, requests: Sequence[tuple[str, LogRequest]]) -> AsyncIterator[LogFrame]:
         """Merge the frames of several (node id, request) streams in order of arrival.
 
-        Each frame carries its request's number. A stream ends with an error frame if its node has no session,
+        Each frame carries its request id. A stream ends with an error frame if its node has no session,
         disconnects or times out.
         """
         # Room for every stream's credit window and end frames.
@@ -52,10 +52,10 @@ class LogBroker:
         opened: set[int] = set()
         try:
             for node_id, request in requests:
-                number = self._open(node_id, request, frames)
-                opened.add(number)
-                if not await self._send(node_id, replace(request, number=number)):
-                    self._end(number, f"node {node_id} is not available")
+                request_id = self._open(node_id, request, frames)
+                opened.add(request_id)
+                if not await self._send(node_id, replace(request, request_id=request_id)):
+                    self._end(request_id, f"node {node_id} is not available")
             idle_timeout = None if any(request.follow for _, request in requests) else IDLE_TIMEOUT_S
             active = set(opened)
             while active:
@@ -63,23 +63,23 @@ class LogBroker:
                     async with asyncio.timeout(idle_timeout):
                         frame = await frames.get()
                 except TimeoutError:
-                    for number in sorted(active):
-                        log = self._logs[number]
-                        yield LogFrame(log.number, end=True, error=f"node {log.node_id} is not responding")
+                    for request_id in sorted(active):
+                        log = self._logs[request_id]
+                        yield LogFrame(log.request_id, end=True, error=f"node {log.node_id} is not responding")
                     return
-                log = self._logs[frame.number]
+                log = self._logs[frame.request_id]
                 if frame.end:
-                    active.discard(frame.number)
+                    active.discard(frame.request_id)
                 else:
-                    await self._grant(frame.number, log)
-                yield replace(frame, number=log.number)
+                    await self._grant(frame.request_id, log)
+                yield replace(frame, request_id=log.request_id)
         finally:
-            for number in sorted(opened):
-                await self._send(self._logs.pop(number).node_id, LogCancel(number))
+            for request_id in sorted(opened):
+                await self._send(self._logs.pop(request_id).node_id, LogCancel(request_id))
 
     def deliver(self, node_id: str, frame: LogFrame) -> None:
         """Deliver a node's frame; drop it if the stream has no reader."""
-        log = self._logs.get(frame.number)
+        log = self._logs.get(frame.request_id)
         if log is None or log.node_id != node_id:
             return
         try:
@@ -89,20 +89,20 @@ class LogBroker:
 
     def node_disconnected(self, node_id: str) -> None:
         """End every log of a node whose session has ended."""
-        for number, log in list(self._logs.items()):
+        for request_id, log in list(self._logs.items()):
             if log.node_id == node_id:
-                self._end(number, f"node {node_id} disconnected unexpectedly")
+                self._end(request_id, f"node {node_id} disconnected unexpectedly")
 
     def _open(self, node_id: str, request: LogRequest, frames: asyncio.Queue[LogFrame]) -> int:
-        self._last_number += 1
-        self._logs[self._last_number] = _OpenLog(node_id, request.number, frames)
-        return self._last_number
+        self._last_request_id += 1
+        self._logs[self._last_request_id] = _OpenLog(node_id, request.request_id, frames)
+        return self._last_request_id
 
-    def _end(self, number: int, error: str) -> None:
-        self.deliver(self._logs[number].node_id, LogFrame(number, end=True, error=error))
+    def _end(self, request_id: int, error: str) -> None:
+        self.deliver(self._logs[request_id].node_id, LogFrame(request_id, end=True, error=error))
 
-    async def _grant(self, number: int, log: _OpenLog) -> None:
+    async def _grant(self, request_id: int, log: _OpenLog) -> None:
         log.read_frames += 1
         if log.read_frames >= CREDIT_FRAMES:
-            await self._send(log.node_id, LogCredit(number, log.read_frames))
+            await self._send(log.node_id, LogCredit(request_id, log.read_frames))
             log.read_frames = 0

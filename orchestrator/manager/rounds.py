@@ -10,7 +10,7 @@ import contextlib
 from collections.abc import Callable, Iterable, Iterator
 
 from orchestrator import clock
-from orchestrator.model.session import Assignments, Difference
+from orchestrator.model.session import Assignments, AssignmentsDelta
 from orchestrator.supervision import wait_set
 
 SENDS_PER_YIELD = 5
@@ -60,7 +60,7 @@ def pause_after(took: float, agents: int) -> float:
     return min(took, agents * PAUSE_PER_AGENT_S, MAX_PAUSE_S)
 
 
-AgentUpdate = Assignments | Difference
+AgentUpdate = Assignments | AssignmentsDelta
 
 
 class Outbox:

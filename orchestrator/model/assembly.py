@@ -7,11 +7,19 @@ from collections.abc import Mapping
 
 from msgspec import Struct, field
 
-from orchestrator.model.deltas import NAME, TASK, NodesChange, Records, ServiceChange, apply_delta, balanced_service_of
-from orchestrator.model.names import DnsZone, ServiceRecords, TaskRecords
-from orchestrator.model.network import BalancedService, NetworkConfiguration, Peer, other_peers
+from orchestrator.model.deltas import (
+    SERVICE_DNS,
+    TASK_DNS,
+    NodesDelta,
+    Records,
+    ServiceDelta,
+    apply_delta,
+    load_balanced_service_of,
+)
+from orchestrator.model.dns_records import DnsZone, ServiceRecords, TaskRecords
+from orchestrator.model.network import LoadBalancedService, NetworkConfiguration, Peer, other_peers
 from orchestrator.model.replacing import replace
-from orchestrator.model.session import Assignments, Difference
+from orchestrator.model.session import Assignments, AssignmentsDelta
 from orchestrator.model.task import Task
 
 
@@ -19,7 +27,7 @@ class MissedDelta(Exception):
     """The agent has missed a delta that the leader sent."""
 
 
-class _Names(Struct):
+class _DnsRecords(Struct):
     """The DNS records of one service on one network."""
 
     services: list[ServiceRecords] = field(default_factory=list)
@@ -30,8 +38,8 @@ class _Names(Struct):
 class _Service(Struct):
     version: int
     records: Records
-    balanced: BalancedService | None
-    names: Mapping[str, _Names]
+    balanced: LoadBalancedService | None
+    dns_records: Mapping[str, _DnsRecords]
     """Keyed by network id."""
 
 
@@ -41,60 +49,62 @@ class AssignmentAssembler(Struct, eq=False):
     node_id: str
     address: str
     _services: dict[str, _Service] = field(default_factory=dict)
-    _nodes: int = 0
+    _nodes_version: int = 0
     _peers: dict[str, Peer] = field(default_factory=dict)
     _others: tuple[Peer, ...] = ()
     _down: tuple[str, ...] = ()
     _tasks: dict[str, Task] = field(default_factory=dict)
-    _names: dict[str, DnsZone] = field(default_factory=dict)
+    _zones: dict[str, DnsZone] = field(default_factory=dict)
     """Cache of DNS zones by network id, without clients. An entry is invalidated when one of its services changes."""
-    _rest: Assignments | None = None
+    _other_fields: Assignments | None = None
 
-    def apply(self, difference: Difference) -> Assignments:
+    def apply(self, delta: AssignmentsDelta) -> Assignments:
         """Apply a delta and return the complete assignments. Raises `MissedDelta`, which requires a new session."""
-        for change in difference.services:
-            self._apply_service(change)
-        if difference.nodes is not None:
-            self._apply_nodes(difference.nodes)
-        for task_id in difference.gone_tasks:
+        for service_delta in delta.services:
+            self._apply_service(service_delta)
+        if delta.nodes is not None:
+            self._apply_nodes(delta.nodes)
+        for task_id in delta.removed_tasks:
             self._tasks.pop(task_id, None)
-        self._tasks.update((task.id, task) for task in difference.tasks)
-        self._rest = difference.rest or self._rest
-        if self._rest is None or self._checksum != difference.checksum:
-            raise MissedDelta(f"the assignments of revision {difference.revision} are incomplete")
+        self._tasks.update((task.id, task) for task in delta.tasks)
+        self._other_fields = delta.other_fields or self._other_fields
+        if self._other_fields is None or self._checksum != delta.checksum:
+            raise MissedDelta(f"the assignments of revision {delta.revision} are incomplete")
         return replace(
-            self._rest,
+            self._other_fields,
             tasks=tuple(self._tasks.values()),
-            network=self._network(difference.revision, self._rest.network),
-            term=difference.term,
+            network=self._network(delta.revision, self._other_fields.network),
+            term=delta.term,
         )
 
     @property
     def _checksum(self) -> int:
         services = sum(service.version for service in self._services.values())
-        return self._nodes + services + sum(task.version for task in self._tasks.values())
+        return self._nodes_version + services + sum(task.version for task in self._tasks.values())
 
-    def _apply_service(self, change: ServiceChange) -> None:
-        known = self._services.pop(change.service_id, None)
-        if change.since and (known is None or known.version != change.since):
-            raise MissedDelta(f"an earlier change of service {change.service_id} is missing")
-        names: Mapping[str, _Names] = {}
-        if change.version:
-            records = apply_delta(change, known.records if known else {})
-            names = _names_in(records)
-            self._services[change.service_id] = _Service(change.version, records, balanced_service_of(records), names)
-        for network_id in (*names, *(known.names if known else ())):
-            self._names.pop(network_id, None)
+    def _apply_service(self, delta: ServiceDelta) -> None:
+        known = self._services.pop(delta.service_id, None)
+        if delta.base_version and (known is None or known.version != delta.base_version):
+            raise MissedDelta(f"an earlier change of service {delta.service_id} is missing")
+        dns_records: Mapping[str, _DnsRecords] = {}
+        if delta.version:
+            records = apply_delta(delta, known.records if known else {})
+            dns_records = _dns_records_in(records)
+            self._services[delta.service_id] = _Service(
+                delta.version, records, load_balanced_service_of(records), dns_records
+            )
+        for network_id in (*dns_records, *(known.dns_records if known else ())):
+            self._zones.pop(network_id, None)
 
-    def _apply_nodes(self, change: NodesChange) -> None:
-        if change.since not in (0, self._nodes):
+    def _apply_nodes(self, delta: NodesDelta) -> None:
+        if delta.base_version not in (0, self._nodes_version):
             raise MissedDelta("an earlier change of the nodes is missing")
-        if not change.since:
+        if not delta.base_version:
             self._peers.clear()
-        for node_id in change.gone:
+        for node_id in delta.removed:
             self._peers.pop(node_id, None)
-        self._peers.update((peer.node_id, peer) for peer in change.peers)
-        self._nodes, self._down = change.version, change.down
+        self._peers.update((peer.node_id, peer) for peer in delta.peers)
+        self._nodes_version, self._down = delta.version, delta.down
         ordered = sorted(self._peers.values(), key=lambda peer: peer.node_id)
         self._others = other_peers(ordered, self.node_id, self.address)
 
@@ -105,29 +115,29 @@ class AssignmentAssembler(Struct, eq=False):
             revision=revision,
             peers=self._others,
             services=tuple(service for service in balanced if service is not None),
-            names=tuple(replace(self._zone_of(names), clients=names.clients) for names in own.names),
+            dns_zones=tuple(replace(self._zone_of(zone), clients=zone.clients) for zone in own.dns_zones),
             down=self._down,
         )
 
-    def _zone_of(self, names: DnsZone) -> DnsZone:
-        if names.network_id not in self._names:
-            on_network = [found for each in self._services.values() if (found := each.names.get(names.network_id))]
-            services = [named for found in on_network for named in found.services]
+    def _zone_of(self, zone: DnsZone) -> DnsZone:
+        if zone.network_id not in self._zones:
+            on_network = [found for each in self._services.values() if (found := each.dns_records.get(zone.network_id))]
+            services = [dns_record for found in on_network for dns_record in found.services]
             tasks = [item for found in on_network for item in found.tasks]
-            self._names[names.network_id] = replace(
-                names,
-                services=tuple(sorted(services, key=lambda named: named.name)),
-                tasks=tuple(named for _, named in sorted(tasks, key=lambda item: item[0])),
+            self._zones[zone.network_id] = replace(
+                zone,
+                services=tuple(sorted(services, key=lambda dns_record: dns_record.name)),
+                tasks=tuple(dns_record for _, dns_record in sorted(tasks, key=lambda item: item[0])),
                 clients=(),
             )
-        return self._names[names.network_id]
+        return self._zones[zone.network_id]
 
 
-def _names_in(records: Records) -> dict[str, _Names]:
-    found: dict[str, _Names] = {}
-    for key, fact in records.items():
-        if key[0] == NAME and isinstance(fact, ServiceRecords):
-            found.setdefault(key[1], _Names()).services.append(fact)
-        elif key[0] == TASK and isinstance(fact, TaskRecords):
-            found.setdefault(key[1], _Names()).tasks.append((key[2], fact))
+def _dns_records_in(records: Records) -> dict[str, _DnsRecords]:
+    found: dict[str, _DnsRecords] = {}
+    for key, record in records.items():
+        if key[0] == SERVICE_DNS and isinstance(record, ServiceRecords):
+            found.setdefault(key[1], _DnsRecords()).services.append(record)
+        elif key[0] == TASK_DNS and isinstance(record, TaskRecords):
+            found.setdefault(key[1], _DnsRecords()).tasks.append((key[2], record))
     return found

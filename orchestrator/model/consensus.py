@@ -21,7 +21,7 @@ class ConsensusStatus(Struct, frozen=True):
     """The Raft status of the local manager."""
 
     address: str
-    leads: bool
+    is_leader: bool = field(name="leads")
     leader: str
     """The leader's "address:port"; empty if no leader is known."""
     term: int
@@ -36,10 +36,10 @@ class ConsensusStatus(Struct, frozen=True):
     """A hash of the applied batches. Managers with the same `state_index` and different digests have diverged."""
     state_level: int
     """The feature level that all managers support (`state/levels.py`)."""
-    state_damage: str
+    state_corruption: str = field(name="state_damage")
     """Why the state is unusable; empty if it is intact."""
     is_ready: bool
     """Whether this manager has caught up with a leader at least once since it started."""
-    election_in: float
+    election_timeout_remaining: float = field(name="election_in")
     """Seconds until the election timeout expires."""
     peers: tuple[PeerStatus, ...]

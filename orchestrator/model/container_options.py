@@ -27,7 +27,7 @@ class VolumeOptions(Struct, frozen=True):
     no_copy: bool = False
     subpath: str = ""
 
-    def as_text(self) -> str:
+    def to_json(self) -> str:
         """Serialize to Docker's JSON, omitting empty fields."""
         driver = _without_empty(Name=self.driver, Options=dict(self.driver_options))
         options = _without_empty(

@@ -6,14 +6,14 @@ The leader computes each service's delta once for all nodes, and agents apply it
 
 from collections.abc import Iterable, Mapping
 
-from msgspec import Struct
+from msgspec import Struct, field
 
-from orchestrator.model.names import ServiceRecords, TaskRecords
-from orchestrator.model.network import BalancedService, Endpoint, Peer
+from orchestrator.model.dns_records import ServiceRecords, TaskRecords
+from orchestrator.model.network import Endpoint, LoadBalancedService, Peer
 from orchestrator.model.replacing import replace
 
 Key = tuple[str, ...]
-Record = BalancedService | Endpoint | ServiceRecords | TaskRecords
+Record = LoadBalancedService | Endpoint | ServiceRecords | TaskRecords
 Records = Mapping[Key, Record]
 """The records that nodes receive about one service, by key:
 
@@ -23,110 +23,111 @@ Records = Mapping[Key, Record]
 - ("task", network id, task id): a task's DNS record on that network
 """
 
-SERVICE, NAME, TASK = "service", "name", "task"
+SERVICE, SERVICE_DNS, TASK_DNS = "service", "name", "task"
 ENDPOINT_FIELDS = ("endpoints", "draining", "lingering")
-"""The fields of `BalancedService` that hold endpoints."""
+"""The serialized names of `LoadBalancedService.endpoints`, `draining` and `terminating`."""
 
 
-class ServiceChange(Struct, frozen=True):
+class ServiceDelta(Struct, frozen=True):
     """A delta of one service's records."""
 
     service_id: str
     version: int = 0
     """The version of the records after this delta. 0: the service is no longer relevant to the node."""
-    since: int = 0
+    base_version: int = field(default=0, name="since")
     """The base version that this delta applies to. 0: the delta is a full snapshot."""
-    service: BalancedService | None = None
+    service: LoadBalancedService | None = None
     """This field and the next three hold new or changed records. Records that are absent are unchanged."""
     endpoints: tuple[tuple[str, Endpoint], ...] = ()
-    names: tuple[tuple[str, ServiceRecords], ...] = ()
+    dns_records: tuple[tuple[str, ServiceRecords], ...] = field(default=(), name="names")
     tasks: tuple[tuple[str, str, TaskRecords], ...] = ()
-    gone: tuple[Key, ...] = ()
+    removed: tuple[Key, ...] = field(default=(), name="gone")
 
 
-class NodesChange(Struct, frozen=True):
+class NodesDelta(Struct, frozen=True):
     """A delta of the node list."""
 
     version: int
-    since: int = 0
-    """The base version, as in `ServiceChange`."""
+    base_version: int = field(default=0, name="since")
+    """The base version, as in `ServiceDelta`."""
     peers: tuple[Peer, ...] = ()
     """New and changed peers, including the receiving node."""
-    gone: tuple[str, ...] = ()
+    removed: tuple[str, ...] = field(default=(), name="gone")
     """Ids of nodes that are no longer peers."""
     down: tuple[str, ...] = ()
     """Sorted ids of all nodes that are down."""
 
 
 def service_records(
-    service: BalancedService | None,
-    names: Iterable[tuple[str, ServiceRecords]],
+    service: LoadBalancedService | None,
+    dns_records: Iterable[tuple[str, ServiceRecords]],
     tasks: Iterable[tuple[str, str, TaskRecords]],
 ) -> Records:
     """Build a service's records. `service` is None if no load balancer needs it."""
     records: dict[Key, Record] = {}
     if service is not None:
-        records[(SERVICE,)] = replace(service, endpoints=(), draining=(), lingering=())
-        for field in ENDPOINT_FIELDS:
-            records.update(((field, endpoint.task_id), endpoint) for endpoint in getattr(service, field))
-    records.update(((NAME, network_id), named) for network_id, named in names)
-    records.update(((TASK, network_id, task_id), named) for network_id, task_id, named in tasks)
+        records[(SERVICE,)] = replace(service, endpoints=(), draining=(), terminating=())
+        groups = (service.endpoints, service.draining, service.terminating)
+        for kind, endpoints in zip(ENDPOINT_FIELDS, groups, strict=True):
+            records.update(((kind, endpoint.task_id), endpoint) for endpoint in endpoints)
+    records.update(((SERVICE_DNS, network_id), dns_record) for network_id, dns_record in dns_records)
+    records.update(((TASK_DNS, network_id, task_id), dns_record) for network_id, task_id, dns_record in tasks)
     return records
 
 
 def networks_of(records: Records) -> frozenset[str]:
     """Ids of the networks on which the service or one of its tasks is reachable."""
     found: dict[str, None] = {}
-    for key, fact in records.items():
-        if isinstance(fact, BalancedService):
-            found.update((network_id, None) for network_id, _ in fact.virtual_addresses)
-        elif isinstance(fact, Endpoint):
-            found.update((network_id, None) for network_id, _ in fact.addresses)
+    for key, record in records.items():
+        if isinstance(record, LoadBalancedService):
+            found.update((network_id, None) for network_id, _ in record.virtual_ips)
+        elif isinstance(record, Endpoint):
+            found.update((network_id, None) for network_id, _ in record.addresses)
         else:
             found[key[1]] = None
     return frozenset(found)
 
 
 def compute_delta(
-    service_id: str, version: int, after: Records, before: Records | None = None, since: int = 0
-) -> ServiceChange:
-    """The delta from `before` (at version `since`) to `after`; without `before`, a full snapshot of `after`."""
+    service_id: str, version: int, after: Records, before: Records | None = None, base_version: int = 0
+) -> ServiceDelta:
+    """The delta from `before` (at `base_version`) to `after`; without `before`, a full snapshot of `after`."""
     known = before or {}
-    changed = {key: fact for key, fact in after.items() if known.get(key) != fact}
+    changed = {key: record for key, record in after.items() if known.get(key) != record}
     service = changed.get((SERVICE,))
-    return ServiceChange(
+    return ServiceDelta(
         service_id,
         version,
-        since,
-        service if isinstance(service, BalancedService) else None,
-        tuple((key[0], fact) for key, fact in changed.items() if isinstance(fact, Endpoint)),
-        tuple((key[1], fact) for key, fact in changed.items() if isinstance(fact, ServiceRecords)),
-        tuple((key[1], key[2], fact) for key, fact in changed.items() if isinstance(fact, TaskRecords)),
+        base_version,
+        service if isinstance(service, LoadBalancedService) else None,
+        tuple((key[0], record) for key, record in changed.items() if isinstance(record, Endpoint)),
+        tuple((key[1], record) for key, record in changed.items() if isinstance(record, ServiceRecords)),
+        tuple((key[1], key[2], record) for key, record in changed.items() if isinstance(record, TaskRecords)),
         tuple(key for key in known if key not in after),
     )
 
 
-def apply_delta(change: ServiceChange, before: Records) -> Records:
+def apply_delta(delta: ServiceDelta, before: Records) -> Records:
     """Apply a delta and return the resulting records."""
-    records = {key: fact for key, fact in before.items() if key not in change.gone} if change.since else {}
-    if change.service is not None:
-        records[(SERVICE,)] = change.service
-    records.update(((field, endpoint.task_id), endpoint) for field, endpoint in change.endpoints)
-    records.update(((NAME, network_id), named) for network_id, named in change.names)
-    records.update(((TASK, network_id, task_id), named) for network_id, task_id, named in change.tasks)
+    records = {key: record for key, record in before.items() if key not in delta.removed} if delta.base_version else {}
+    if delta.service is not None:
+        records[(SERVICE,)] = delta.service
+    records.update(((kind, endpoint.task_id), endpoint) for kind, endpoint in delta.endpoints)
+    records.update(((SERVICE_DNS, network_id), dns_record) for network_id, dns_record in delta.dns_records)
+    records.update(((TASK_DNS, network_id, task_id), dns_record) for network_id, task_id, dns_record in delta.tasks)
     return records
 
 
-def balanced_service_of(records: Records) -> BalancedService | None:
+def load_balanced_service_of(records: Records) -> LoadBalancedService | None:
     """Rebuild the load-balanced service from its records, with its endpoints sorted by task id."""
     service = records.get((SERVICE,))
-    if not isinstance(service, BalancedService):
+    if not isinstance(service, LoadBalancedService):
         return None
-    found: dict[str, list[Endpoint]] = {field: [] for field in ENDPOINT_FIELDS}
-    for key, fact in records.items():
-        if isinstance(fact, Endpoint):
-            found[key[0]].append(fact)
-    serving, draining, lingering = (
-        tuple(sorted(found[field], key=lambda each: each.task_id)) for field in ENDPOINT_FIELDS
+    found: dict[str, list[Endpoint]] = {kind: [] for kind in ENDPOINT_FIELDS}
+    for key, record in records.items():
+        if isinstance(record, Endpoint):
+            found[key[0]].append(record)
+    serving, draining, terminating = (
+        tuple(sorted(found[kind], key=lambda each: each.task_id)) for kind in ENDPOINT_FIELDS
     )
-    return replace(service, endpoints=serving, draining=draining, lingering=lingering)
+    return replace(service, endpoints=serving, draining=draining, terminating=terminating)

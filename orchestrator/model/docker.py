@@ -23,7 +23,7 @@ OVERLAY_MTU_BYTES = 1450
 """1500 less the 50 bytes of a VXLAN header over IPv4 (RFC 7348, section 5)."""
 PREDEFINED_NETWORKS = ("bridge", "host", "none", "default")
 """Network names that every engine reserves."""
-RESOLVER_FILE = "/etc/resolv.conf"
+RESOLV_CONF = "/etc/resolv.conf"
 """The path of a container's resolver configuration."""
 
 # Error messages --------------------------------------------------------------------------------------------

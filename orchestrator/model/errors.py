@@ -75,5 +75,5 @@ class LostLeadership(Unavailable):
         super().__init__("raft: failed to process the request: node lost leader status")
 
 
-class TransitionRefused(ClusterError):
+class InvalidTransition(ClusterError):
     """The transition table does not allow a proposed change. The whole batch is rejected."""

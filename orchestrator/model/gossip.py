@@ -1,6 +1,6 @@
 """The inputs of gossip: the members, and the keys that encrypt their datagrams."""
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from orchestrator.model.network import Peer
 
@@ -13,7 +13,7 @@ class GossipKey(Struct, frozen=True):
 
     secret: str
     """At least 256 random bits as text, from which the encryption key is derived."""
-    made_at: float
+    created_at: float = field(name="made_at")
     """Creation time, in seconds since the epoch."""
 
 
@@ -34,5 +34,5 @@ class GossipConfiguration(Struct, frozen=True):
     keyring: Keyring
     members: tuple[Peer, ...]
     """All other nodes of the cluster."""
-    in_use: bool = True
+    has_workload: bool = True
     """Whether this node runs a task or routes traffic to one. Fast failure detection matters only in that case."""

@@ -6,9 +6,9 @@ from ipaddress import AddressValueError, IPv4Address, IPv4Network
 
 from msgspec import Struct, field
 
+from orchestrator.model.dns_records import DnsZone
 from orchestrator.model.http_ingress import HttpPort
 from orchestrator.model.labels import Labels
-from orchestrator.model.names import DnsZone
 from orchestrator.model.service import PortConfig
 
 # Arithmetic on IPv4 subnets in CIDR notation: "10.0.1.0/24". Pure.
@@ -60,7 +60,7 @@ class Network(Struct, frozen=True):
     gateway: str = ""
     """The gateway that the user requested. It is displayed but never allocated; each node has its own gateway."""
     address_range: str = ""
-    """The range from which task and virtual addresses are allocated; empty = the whole subnet."""
+    """The range from which task addresses and virtual IPs are allocated; empty = the whole subnet."""
     reserved_addresses: Labels = ()
     """(hostname, address) pairs from `--aux-address`. They are displayed but never allocated."""
     last_address: str = ""
@@ -83,7 +83,7 @@ class Endpoint(Struct, frozen=True):
     """The task's address on the ingress network; empty if it is not attached to that network."""
     addresses: tuple[tuple[str, str], ...] = ()
     """(network id, address) for each of the task's networks, including the ingress network."""
-    deviating_ports: tuple[tuple[str, int, int], ...] = ()
+    target_port_overrides: tuple[tuple[str, int, int], ...] = field(default=(), name="deviating_ports")
     """(protocol, published port, target port) for ports whose target on this task differs from the service's current
     target. Target 0 = the task does not have the port. All other ports equal the service's."""
 
@@ -99,13 +99,13 @@ class Endpoint(Struct, frozen=True):
 
     def target_of(self, port: PortConfig) -> int | None:
         """The task's target port for the service's published port; None if the task does not have it."""
-        for protocol, published, target in self.deviating_ports:
+        for protocol, published, target in self.target_port_overrides:
             if (protocol, published) == (port.protocol, port.published_port):
                 return target or None
         return port.target_port
 
 
-class BalancedService(Struct, frozen=True):
+class LoadBalancedService(Struct, frozen=True):
     """A service's load balancer configuration."""
 
     service_id: str
@@ -117,11 +117,11 @@ class BalancedService(Struct, frozen=True):
     draining: tuple[Endpoint, ...] = ()
     """Withdrawn endpoints that still run. They receive no new connections, and the conntrack entries of their closed
     connections must be deleted."""
-    virtual_addresses: tuple[tuple[str, str], ...] = ()
+    virtual_ips: tuple[tuple[str, str], ...] = field(default=(), name="virtual_addresses")
     """Sorted (network id, VIP) pairs: what the service name resolves to on each network. A VIP that only draining tasks
     still use is retained until they finish draining."""
-    lingering: tuple[Endpoint, ...] = ()
-    """Endpoints that receive no new connections and are not being drained: they were ordered to stop and are not known
+    terminating: tuple[Endpoint, ...] = field(default=(), name="lingering")
+    """Endpoints that receive no new connections and are not being drained: they were released and are not known
     to have terminated, or their node is unresponsive. Their responses may still arrive. A task in none of the three
     lists has terminated, and its flows have ended."""
     http_ports: tuple[HttpPort, ...] = ()
@@ -139,7 +139,7 @@ class AttachedNetwork(Struct, frozen=True):
     """The address of this node's bridge on the network."""
     internal: bool = False
     attachable: bool = False
-    attachment_range: str = ""
+    standalone_ip_range: str = field(default="", name="attachment_range")
     """Attachable networks only: the address range ("10.0.1.248/29") for standalone containers on this node."""
     ingress: bool = False
     labels: Labels = ()
@@ -152,7 +152,7 @@ class Peer(Struct, frozen=True):
 
     node_id: str
     address: str
-    data_path: str = ""
+    data_path_address: str = field(default="", name="data_path")
     """The peer's data path address, which tunnels use; empty = `address`."""
 
 
@@ -168,8 +168,8 @@ class NetworkConfiguration(Struct, frozen=True):
     networks: tuple[AttachedNetwork, ...] = ()
     peers: tuple[Peer, ...] = ()
     """All other nodes of the cluster, ordered by node id."""
-    services: tuple[BalancedService, ...] = field(default=())
-    names: tuple[DnsZone, ...] = ()
+    services: tuple[LoadBalancedService, ...] = field(default=())
+    dns_zones: tuple[DnsZone, ...] = field(default=(), name="names")
     """The DNS zones of the node's networks, except the ingress network, ordered by network id."""
     data_path_port: int = DEFAULT_DATA_PATH_PORT
     """UDP port of the tunnels, the same on every node."""

@@ -67,7 +67,7 @@ class NodeDescription(Struct, frozen=True):
     plugins: tuple[tuple[str, str], ...] = ()
     """(type, name) of the engine's plugins, for example ("Log", "json-file")."""
     trust: NodeTrust = NodeTrust()
-    data_path: str = ""
+    data_path_address: str = field(default="", name="data_path")
     """The IPv4 address for overlay network traffic; empty = the advertised address."""
 
 
@@ -102,7 +102,7 @@ class Node(Struct, frozen=True):
     """Whether the node's host is shutting down or temporarily off. It receives no tasks until its agent reconnects."""
     gateways: tuple[tuple[str, str], ...] = ()
     """(network id, address of this node's bridge on that network)."""
-    attachment_ranges: tuple[tuple[str, str], ...] = ()
+    standalone_ip_ranges: tuple[tuple[str, str], ...] = field(default=(), name="attachment_ranges")
     """(network id, subnet) for attachable networks: the address ranges that this node's engine allocates from."""
     created_at: float = 0.0
     updated_at: float = 0.0
@@ -118,7 +118,7 @@ class Node(Struct, frozen=True):
         return replace(
             self,
             gateways=tuple(pair for pair in self.gateways if pair[0] != network_id),
-            attachment_ranges=tuple(pair for pair in self.attachment_ranges if pair[0] != network_id),
+            standalone_ip_ranges=tuple(pair for pair in self.standalone_ip_ranges if pair[0] != network_id),
         )
 
     @property
@@ -147,6 +147,6 @@ class Node(Struct, frozen=True):
         return NodeState.DOWN if self.is_shutting_down else self.state
 
     @property
-    def certified_role(self) -> NodeRole:
+    def certificate_role(self) -> NodeRole:
         """The role in the node's certificate: manager from the start of a promotion to the end of a demotion."""
         return NodeRole.MANAGER if NodeRole.MANAGER in (self.spec.role, self.role) else NodeRole.WORKER

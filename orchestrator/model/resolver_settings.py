@@ -19,7 +19,7 @@ class ResolverSettings(Struct, frozen=True):
     options: tuple[str, ...] = ()
 
 
-def read_resolver_file(text: str) -> ResolverSettings:
+def parse_resolv_conf(text: str) -> ResolverSettings:
     """Parse a resolv.conf, keeping the first three name servers that are IP addresses and the last search list."""
     nameservers: list[str] = []
     search: tuple[str, ...] = ()
@@ -35,7 +35,7 @@ def read_resolver_file(text: str) -> ResolverSettings:
     return ResolverSettings(tuple(nameservers[:MAX_NAMESERVERS]), search, tuple(options))
 
 
-def resolver_file(own: ResolverSettings, node: ResolverSettings) -> str:
+def render_resolv_conf(own: ResolverSettings, node: ResolverSettings) -> str:
     """Render the resolv.conf of a container that queries `own.nameservers`.
 
     As with the engine, a container without its own search list or options inherits the node's, and `web` is looked up

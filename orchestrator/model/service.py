@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Iterable
 from enum import StrEnum
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from orchestrator.model.container import ContainerSpec, DNSConfig
 from orchestrator.model.labels import Labels
@@ -265,7 +265,7 @@ class Service(Struct, frozen=True):
     update_status: UpdateStatus | None = None
     ports: tuple[PortConfig, ...] = ()
     """Published ports with the allocated numbers filled in."""
-    virtual_addresses: tuple[tuple[str, str], ...] = ()
+    virtual_ips: tuple[tuple[str, str], ...] = field(default=(), name="virtual_addresses")
     """(network id, "address/prefix length") per network in VIP mode."""
     job_iteration: int = 0
     """Jobs only: incremented by every update, each of which reruns the job."""
@@ -275,7 +275,7 @@ class Service(Struct, frozen=True):
     updated_at: float = 0.0
     version: int = 0
     """Incremented only by user changes, so that the cluster's own status writes never put an update out of sequence."""
-    repeated_spec: ServiceSpec | None = None
+    spec_before_redeploy: ServiceSpec | None = field(default=None, name="repeated_spec")
     """The spec before the last update, if that update redeployed the same version."""
 
     @property
@@ -296,20 +296,20 @@ class Service(Struct, frozen=True):
     def effective_update_config(self) -> UpdateConfig:
         """The config that governs the current update or rollback."""
         is_rollback = self.update_status is not None and self.update_status.state is UpdateState.ROLLBACK_STARTED
-        return default_update_config(self.spec.rollback if is_rollback else self.spec.update)
+        return update_config_or_default(self.spec.rollback if is_rollback else self.spec.update)
 
     @property
     def last_spec(self) -> ServiceSpec | None:
         """The spec before the last update, even a no-op update: Docker's `PreviousSpec`."""
-        return self.repeated_spec or self.previous_spec
+        return self.spec_before_redeploy or self.previous_spec
 
 
-def default_update_config(config: UpdateConfig | None) -> UpdateConfig:
+def update_config_or_default(config: UpdateConfig | None) -> UpdateConfig:
     """The effective config: swarm mode's defaults unless the user set one."""
     return config if config is not None else UpdateConfig()
 
 
-def default_restart_policy(policy: RestartPolicy | None) -> RestartPolicy:
+def restart_policy_or_default(policy: RestartPolicy | None) -> RestartPolicy:
     """The effective policy: swarm mode's defaults unless the user set one."""
     return policy if policy is not None else RestartPolicy()
 
@@ -324,8 +324,8 @@ def with_defaults(spec: ServiceSpec) -> ServiceSpec:
     task = spec.task
     container = task.container
     grace = container.effective_stop_grace_period
-    restart = default_restart_policy(task.restart)
-    update, rollback = default_update_config(spec.update), default_update_config(spec.rollback)
+    restart = restart_policy_or_default(task.restart)
+    update, rollback = update_config_or_default(spec.update), update_config_or_default(spec.rollback)
     return replace(
         spec,
         task=replace(

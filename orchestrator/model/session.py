@@ -1,10 +1,11 @@
 """The messages between an agent and its manager, and the session state that managers derive from them."""
 
 from enum import Enum, auto
+from typing import ClassVar
 
 from msgspec import Struct, field
 
-from orchestrator.model.deltas import NodesChange, ServiceChange
+from orchestrator.model.deltas import NodesDelta, ServiceDelta
 from orchestrator.model.files import FilePayload
 from orchestrator.model.gossip import Keyring
 from orchestrator.model.network import NetworkConfiguration
@@ -70,9 +71,9 @@ Flows = tuple[tuple[str, int], ...]
 class MemoryUse(Struct, frozen=True):
     """The memory usage that a node reports while tasks are withdrawn, in bytes."""
 
-    free: int
+    available: int = field(name="free")
     """The memory available to other processes."""
-    used: Flows = ()
+    used_by_task: tuple[tuple[str, int], ...] = field(default=(), name="used")
     """(task id, memory) of the node's local withdrawn tasks."""
 
 
@@ -87,7 +88,7 @@ class Hello(Struct, frozen=True):
     statuses: tuple[tuple[str, TaskStatus], ...] = ()
     """(task id, status) of all tasks that the agent still tracks, because a new leader may have missed reports."""
     supports_deltas: bool = field(default=False, name="takes_differences")
-    """Whether the agent supports deltas (`Difference`). Older agents receive only full `Assignments`."""
+    """Whether the agent supports deltas (`AssignmentsDelta`). Older agents receive only full `Assignments`."""
     subnets: tuple[str, ...] = ()
     """The subnets of the node's interfaces, excluding cluster networks: "192.168.1.0/24"."""
     level: int = 1
@@ -112,7 +113,7 @@ class Heartbeat(Struct, frozen=True):
     """Measured after `revision` was applied."""
     memory: MemoryUse | None = None
     """Set only while tasks are withdrawn."""
-    resolved: tuple[str, ...] | None = None
+    recently_resolved: tuple[str, ...] | None = field(default=None, name="resolved")
     """Sorted ids of the tasks in `flows` that appeared in a recent DNS response. None = unknown, so possibly all."""
 
 
@@ -122,8 +123,10 @@ class StatusReport(Struct, frozen=True):
     statuses: tuple[tuple[str, TaskStatus], ...]
 
 
-class Certified(Struct, frozen=True):
+class TrustUpdate(Struct, frozen=True):
     """Reports that the node has a new certificate or trusts a different root CA."""
+
+    wire_name: ClassVar[str] = "Certified"
 
     trust: NodeTrust
 
@@ -137,7 +140,7 @@ class Assignments(Struct, frozen=True):
     heartbeat_period: float
     managers: tuple[str, ...]
     """Addresses ("10.1.2.3:2377") of all managers, to connect to when this session ends."""
-    certified_role: NodeRole | None = None
+    certificate_role: NodeRole | None = field(default=None, name="certified_role")
     """The role for the node's certificate; None = unchanged."""
     role: NodeRole | None = None
     """The node's current role. A node is a manager only once it has joined the Raft group."""
@@ -156,32 +159,34 @@ class Assignments(Struct, frozen=True):
     tasks for a shutdown."""
 
 
-class Difference(Struct, frozen=True):
+class AssignmentsDelta(Struct, frozen=True):
     """A delta of a node's assignments since the session's previous message. The first delta is a full snapshot.
 
     It includes only services that are reachable on one of the node's networks or on a published port.
     """
+
+    wire_name: ClassVar[str] = "Difference"
 
     revision: int
     """The network revision, as in `NetworkConfiguration`."""
     checksum: int
     """The sum of the versions of the agent's services, tasks and node list after this delta. A mismatch means that a
     delta was lost: the agent then opens a new session, and receives a full snapshot."""
-    services: tuple[ServiceChange, ...] = ()
-    nodes: NodesChange | None = None
+    services: tuple[ServiceDelta, ...] = ()
+    nodes: NodesDelta | None = None
     tasks: tuple[Task, ...] = ()
     """The node's new and changed tasks. A change of status alone is not sent, because the agent reported it."""
-    gone_tasks: tuple[str, ...] = ()
+    removed_tasks: tuple[str, ...] = field(default=(), name="gone_tasks")
     """Ids of tasks to remove."""
-    rest: Assignments | None = None
+    other_fields: Assignments | None = field(default=None, name="rest")
     """The remaining fields of the assignments, if any of them changed."""
     term: int = 0
 
 
 class LogRequest(Struct, frozen=True):
-    """Requests a task's log from the agent, which responds with `LogFrame`s that have the same `number`."""
+    """Requests a task's log from the agent, which responds with `LogFrame`s that have the same `request_id`."""
 
-    number: int
+    request_id: int = field(name="number")
     task_id: str
     follow: bool = False
     stdout: bool = True
@@ -202,7 +207,7 @@ costs."""
 class LogCredit(Struct, frozen=True):
     """Flow-control credit for more frames of a log, so that a slow reader does not block the session."""
 
-    number: int
+    request_id: int = field(name="number")
     frames: int
     term: int = 0
 
@@ -210,14 +215,14 @@ class LogCredit(Struct, frozen=True):
 class LogCancel(Struct, frozen=True):
     """Cancels a log that no longer has a reader."""
 
-    number: int
+    request_id: int = field(name="number")
     term: int = 0
 
 
 class LogFrame(Struct, frozen=True):
     """A chunk of a task's log."""
 
-    number: int
+    request_id: int = field(name="number")
     stream: int = 1
     """1 = stdout, 2 = stderr, as in Docker's multiplexed streams."""
     data: str = ""
@@ -227,23 +232,27 @@ class LogFrame(Struct, frozen=True):
     """Set only with `end`: why some or all of the log could not be read."""
 
 
-class AttachedRequest(Struct, frozen=True):
-    """Requests the networks that have standalone containers. The response is `Attached` with the same `number`."""
+class StandaloneContainersRequest(Struct, frozen=True):
+    """Requests the networks that have standalone containers. The response has the same `request_id`."""
 
-    number: int
+    wire_name: ClassVar[str] = "AttachedRequest"
+
+    request_id: int = field(name="number")
     term: int = 0
 
 
-class Attached(Struct, frozen=True):
+class StandaloneContainersResponse(Struct, frozen=True):
     """The standalone containers that are attached to the node's networks."""
 
-    number: int
+    wire_name: ClassVar[str] = "Attached"
+
+    request_id: int = field(name="number")
     containers: tuple[tuple[str, str], ...] = ()
     """(network id, name of one such container), for each network that has any, ordered by network id."""
 
 
-AgentMessage = Hello | Heartbeat | StatusReport | Certified | LogFrame | Attached
-ManagerMessage = Assignments | Difference | LogRequest | LogCredit | LogCancel | AttachedRequest
+AgentMessage = Hello | Heartbeat | StatusReport | TrustUpdate | LogFrame | StandaloneContainersResponse
+ManagerMessage = Assignments | AssignmentsDelta | LogRequest | LogCredit | LogCancel | StandaloneContainersRequest
 
 
 class HostProbe(Enum):
@@ -278,7 +287,7 @@ class NodeObservation(Struct, frozen=True):
     """From the node's last `Hello`."""
     memory: MemoryUse | None = None
     """From the node's last heartbeat."""
-    resolved: tuple[str, ...] | None = None
+    recently_resolved: tuple[str, ...] | None = None
     """From the node's last heartbeat."""
 
     @property

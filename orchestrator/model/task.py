@@ -34,7 +34,7 @@ class TaskState(IntEnum):
 
     @property
     def is_terminal(self) -> bool:
-        """Whether the task has terminated. Its container may still be about to stop: see `TaskStatus.still_runs`."""
+        """Whether the task has terminated. Its container may still run: see `TaskStatus.is_running_unhealthy`."""
         return self > TaskState.RUNNING
 
 
@@ -57,12 +57,12 @@ class EndpointState(StrEnum):
     stopped."""
 
     @property
-    def is_leaving(self) -> bool:
+    def is_withdrawn(self) -> bool:
         """Whether the task receives no new connections, while existing ones may still be open."""
         return self in (EndpointState.WITHDRAWING, EndpointState.DRAINING)
 
 
-UNSERVED = "none"
+NOT_LISTENING = "none"
 """The placeholder protocol in `TaskStatus.host_ports` for a port on which nothing listens.
 
 Earlier versions treat such a port as one on which previous tasks listened, so they still wait for it.
@@ -82,42 +82,46 @@ class TaskStatus(Struct, frozen=True):
     exit_code: int | None = None
     host_ports: tuple[tuple[str, int, int], ...] = ()
     """Host-mode ports in use on the node: (protocol, target port, published port). Published port 0 marks an entry for
-    a port on which the task listens (`listens_on`) or, with the protocol `UNSERVED`, does not (`unserved`)."""
-    still_runs: bool = False
+    a port on which the task listens (`listening_ports`) or, with the protocol `NOT_LISTENING`, does not
+    (`closed_ports`)."""
+    is_running_unhealthy: bool = field(default=False, name="still_runs")
     """Whether the task failed its healthcheck while its container still runs and serves requests."""
 
     @property
-    def is_unplaceable(self) -> bool:
+    def is_unschedulable(self) -> bool:
         """Whether the scheduler found no suitable node for the task."""
         return self.state is TaskState.PENDING and bool(self.error)
 
     @property
     def is_up(self) -> bool:
         """Whether the task's container was running at the node's last report."""
-        return self.state is TaskState.RUNNING or self.still_runs
+        return self.state is TaskState.RUNNING or self.is_running_unhealthy
 
     @property
     def is_active_on_node(self) -> bool:
         """Whether the node has yet to stop the task. An unhealthy task has failed, but may have in-flight requests."""
-        return self.still_runs or TaskState.ASSIGNED <= self.state <= TaskState.RUNNING
+        return self.is_running_unhealthy or TaskState.ASSIGNED <= self.state <= TaskState.RUNNING
 
     @property
-    def listens_on(self) -> tuple[int, ...]:
+    def listening_ports(self) -> tuple[int, ...]:
         """The TCP ports on which the task listens; until it is ready, those of its predecessors."""
-        return tuple(port for protocol, port, published in self.host_ports if not published and protocol != UNSERVED)
+        return tuple(
+            port for protocol, port, published in self.host_ports if not published and protocol != NOT_LISTENING
+        )
 
     @property
-    def unserved(self) -> tuple[int, ...]:
+    def closed_ports(self) -> tuple[int, ...]:
         """Published TCP ports on which the task does not listen; until it is ready, those on which no predecessor did.
 
-        A published port that is neither here nor in `listens_on` is in an unknown state: clients may expect a server.
+        A published port that is neither here nor in `listening_ports` is in an unknown state: clients may expect a
+        server.
         """
-        return tuple(port for protocol, port, _ in self.host_ports if protocol == UNSERVED)
+        return tuple(port for protocol, port, _ in self.host_ports if protocol == NOT_LISTENING)
 
-    def listening_on(self, ports: Iterable[int], unserved: Iterable[int] = ()) -> "TaskStatus":
-        """A copy of the status with new values for `listens_on` and `unserved`."""
+    def with_listening_ports(self, ports: Iterable[int], closed_ports: Iterable[int] = ()) -> "TaskStatus":
+        """A copy of the status with new values for `listening_ports` and `closed_ports`."""
         published = (port for port in self.host_ports if port[2])
-        found = (*(("tcp", port, 0) for port in ports), *((UNSERVED, port, 0) for port in unserved))
+        found = (*(("tcp", port, 0) for port in ports), *((NOT_LISTENING, port, 0) for port in closed_ports))
         return replace(self, host_ports=(*published, *found))
 
     @property
@@ -133,7 +137,7 @@ class NetworkAttachment(Struct, frozen=True):
     address: str
     """IPv4 address without prefix, for example "10.0.0.7"."""
     aliases: tuple[str, ...] = ()
-    virtual_address: str = ""
+    virtual_ip: str = field(default="", name="virtual_address")
     """The service's VIP on the network, without prefix. Clients may use it until the task terminates, even if the
     service has left the network or was removed."""
 
@@ -159,13 +163,13 @@ class Task(Struct, frozen=True):
     """When the withdrawal began, seconds since the epoch."""
     confirmed_at: float = 0.0
     """When the last live node acknowledged the withdrawal, seconds since the epoch."""
-    cut_off: int = 0
+    dropped_connections: int = field(default=0, name="cut_off")
     """The number of connections that were still open when the drain timed out."""
     labels: Labels = ()
     """The service's labels when the task was created, including the `swarm.*` settings."""
     ports: tuple[PortConfig, ...] = ()
     """The service's published ports when the task was created."""
-    claims: tuple[tuple[str, str], ...] = ()
+    assigned_generic_resources: tuple[tuple[str, str], ...] = field(default=(), name="claims")
     """(kind, name or count) of the node's generic resources that are assigned to this task."""
     job_iteration: int | None = None
     """Jobs: the iteration that this task belongs to."""
@@ -209,7 +213,7 @@ class Task(Struct, frozen=True):
         return f"{self.name}.{self.id}"
 
     @property
-    def published_targets(self) -> list[int]:
+    def tcp_target_ports(self) -> list[int]:
         """The sorted target ports of the task's published TCP ports."""
         return sorted({port.target_port for port in self.ports if port.protocol == "tcp"})
 

@@ -6,7 +6,7 @@ Follows swarmkit's `design/tla/Tasks.tla`: no transition goes backwards, and eac
 
 from enum import StrEnum
 
-from orchestrator.model.errors import TransitionRefused
+from orchestrator.model.errors import InvalidTransition
 from orchestrator.model.task import TaskState
 
 
@@ -46,7 +46,7 @@ _BY_LIVENESS = {
 
 
 def check_transition(before: TaskState, after: TaskState, owner: Owner) -> None:
-    """Raise `TransitionRefused` unless `owner` may move a task from `before` to `after`.
+    """Raise `InvalidTransition` unless `owner` may move a task from `before` to `after`.
 
     The agent may also report the same state again, with a new message.
     """
@@ -55,4 +55,4 @@ def check_transition(before: TaskState, after: TaskState, owner: Owner) -> None:
     if owner is Owner.AGENT and before == after and before >= TaskState.ASSIGNED:
         return
     if TRANSITIONS.get(before, {}).get(after) is not owner:
-        raise TransitionRefused(f"task: {owner} may not move {before.name.lower()} to {after.name.lower()}")
+        raise InvalidTransition(f"task: {owner} may not move {before.name.lower()} to {after.name.lower()}")

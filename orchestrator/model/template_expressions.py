@@ -25,7 +25,7 @@ _SPACE = " \t\r\n"
 # Each alternative is unambiguous, so matching takes linear time.
 _TOKEN = re.compile(
     r"""(?P<space>[ \t\r\n]+)|(?P<quoted>"(?:[^"\\\n]|\\.)*")|`(?P<raw>[^`]*)`"""
-    r"""|(?P<field>(?:\.[A-Za-z_]\w*)+)|(?P<name>[A-Za-z_]\w*)|(?P<sign>[()|])"""
+    r"""|(?P<field>(?:\.[A-Za-z_]\w*)+)|(?P<name>[A-Za-z_]\w*)|(?P<punctuation>[()|])"""
 )
 _COMMENT = re.compile(r"[ \t\r\n]?/\*.*?\*/(?:(?=}})|[ \t\r\n](?=-}}))", re.DOTALL)
 _ESCAPE = re.compile(r"""\\(?:x([0-9a-fA-F]{2})|u([0-9a-fA-F]{4})|(.))""")
@@ -103,14 +103,14 @@ class _Evaluator(Struct):
     def _field(self, name: str) -> Value:
         if name in self.values:
             return self.values[name]
-        holder, _, key = name.rpartition(".")
-        labels = self.values[holder]
+        parent, _, key = name.rpartition(".")
+        labels = self.values[parent]
         if isinstance(labels, str):
             raise LookupError(name)
         return labels.get(key, "")
 
-    def _is_next(self, sign: str) -> bool:
-        return self.tokens[self.position : self.position + 1] == (("sign", sign),)
+    def _is_next(self, punctuation: str) -> bool:
+        return self.tokens[self.position : self.position + 1] == (("punctuation", punctuation),)
 
 
 def split_template(text: str) -> Iterator[tuple[str, Placeholder | None]]:
@@ -156,10 +156,10 @@ def _ends_at(text: str, position: int) -> bool:
 
 def _token(found: re.Match[str]) -> tuple[str, str]:
     kind = found.lastgroup or ""
-    written = found[kind]
+    lexeme = found[kind]
     if kind == "quoted":
-        return "text", _ESCAPE.sub(_unescaped, written[1:-1])
-    return ("text" if kind == "raw" else kind), written
+        return "text", _ESCAPE.sub(_unescaped, lexeme[1:-1])
+    return ("text" if kind == "raw" else kind), lexeme
 
 
 def _unescaped(found: re.Match[str]) -> str:

@@ -108,7 +108,7 @@ def _expand_mount(mount: Mount, task: Task, node: NodeDescription) -> Mount:
             volume,
             labels=_expand_values(volume.labels, task, node),
             driver_options=_expand_values(volume.driver_options, task, node),
-        ).as_text()
+        ).to_json()
     return replace(
         mount,
         source=expand_template(mount.source, task, node),

@@ -11,9 +11,9 @@ from orchestrator.model.errors import InvalidArgument
 from orchestrator.model.labels import Labels
 
 DEFAULT_DRAIN_TIMEOUT_S = 60.0
-DEFAULT_DRAIN_IDLE_S = 5.0
+DEFAULT_DRAIN_IDLE_TIMEOUT_S = 5.0
 DEFAULT_READINESS_TIMEOUT_S = 120.0
-DEFAULT_HOST_PORT_NOTICE_S = 1.0
+DEFAULT_DEREGISTRATION_DELAY_S = 1.0
 
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)(ms|s|m|h)")
 _MAX_DURATION_LENGTH = 64
@@ -21,7 +21,7 @@ _MAX_DURATION_LENGTH = 64
 _UNIT_SECONDS = {"ms": 0.001, "s": 1.0, "m": 60.0, "h": 3600.0}
 
 
-class ZeroLossSwitches(Struct, frozen=True):
+class ZeroLossSettings(Struct, frozen=True):
     """The safeguards of a service. All are on by default."""
 
     readiness: bool = True
@@ -35,17 +35,17 @@ class ZeroLossSwitches(Struct, frozen=True):
     readiness_timeout: float = DEFAULT_READINESS_TIMEOUT_S
     """`swarm.readiness-timeout`: how many seconds a started task may take to accept connections. The task then reports
     what it is waiting for, and its update pauses or rolls back."""
-    drain_idle: float = DEFAULT_DRAIN_IDLE_S
+    drain_idle_timeout: float = DEFAULT_DRAIN_IDLE_TIMEOUT_S
     """`swarm.drain-idle`: idle seconds after a response, after which a connection no longer keeps a task running."""
     early_start: bool = True
     """`swarm.early-start`: a stop-first update may start a task while the old one is only waiting for its clients."""
-    host_port_notice: float = DEFAULT_HOST_PORT_NOTICE_S
+    host_port_deregistration_delay: float = DEFAULT_DEREGISTRATION_DELAY_S
     """`swarm.host-port-notice`: seconds that an external load balancer gets to stop routing to a host-mode port."""
 
     @property
     def clients_retry(self) -> bool:
         """Whether the service's clients retry a request whose connection was closed without a response."""
-        return not self.drain_idle
+        return not self.drain_idle_timeout
 
 
 def parse_duration(text: str) -> float:
@@ -70,16 +70,16 @@ def _seconds(labels: dict[str, str], name: str, default: float) -> float:
     return parse_duration(labels[name]) if name in labels else default
 
 
-def switches_of(labels: Labels) -> ZeroLossSwitches:
+def zero_loss_settings(labels: Labels) -> ZeroLossSettings:
     """The safeguards that a service's labels configure. Raises `InvalidArgument` for a malformed value."""
     given = dict(labels)
-    return ZeroLossSwitches(
+    return ZeroLossSettings(
         readiness=_is_on(given, "swarm.readiness"),
         withdraw=_is_on(given, "swarm.withdraw"),
         drain=_is_on(given, "swarm.drain"),
         drain_timeout=_seconds(given, "swarm.drain-timeout", DEFAULT_DRAIN_TIMEOUT_S),
         readiness_timeout=_seconds(given, "swarm.readiness-timeout", DEFAULT_READINESS_TIMEOUT_S),
-        drain_idle=_seconds(given, "swarm.drain-idle", DEFAULT_DRAIN_IDLE_S),
+        drain_idle_timeout=_seconds(given, "swarm.drain-idle", DEFAULT_DRAIN_IDLE_TIMEOUT_S),
         early_start=_is_on(given, "swarm.early-start"),
-        host_port_notice=_seconds(given, "swarm.host-port-notice", DEFAULT_HOST_PORT_NOTICE_S),
+        host_port_deregistration_delay=_seconds(given, "swarm.host-port-notice", DEFAULT_DEREGISTRATION_DELAY_S),
     )

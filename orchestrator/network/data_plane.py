@@ -4,7 +4,7 @@
 1. networks and tunnels, so that every endpoint of a balancer can be reached;
 2. the neighbour tables, because the address of a new endpoint may have belonged to another container;
 3. haproxy's servers, before connections are redirected to it;
-4. the balancers, in one transaction, and the wait for packets that may have seen the old ones. A virtual address is on
+4. the balancers, in one transaction, and the wait for packets that may have seen the old ones. A virtual IP is on
    its bridge only while there are rules for it: it is removed before them, and added after them;
 5. the DNS records, because now all that they resolve to can be reached;
 6. the addresses of exited tasks, which this node temporarily takes over for its own tasks;
@@ -28,7 +28,7 @@ from orchestrator.network.balancing.avoidance_rules import without_nodes
 from orchestrator.network.balancing.conntrack import Conntrack
 from orchestrator.network.balancing.flow_table import FlowTable
 from orchestrator.network.balancing.ingress import Ingress, uses_nftables
-from orchestrator.network.balancing.ingress_rules import ingress_script, virtual_addresses
+from orchestrator.network.balancing.ingress_rules import ingress_script, virtual_ips
 from orchestrator.network.balancing.port_claims import PortClaims
 from orchestrator.network.http.http_ingress import HttpIngress
 from orchestrator.network.names.server import NameServer
@@ -103,7 +103,7 @@ class KernelDataPlane(DataPlane):
     async def _apply(self, configuration: NetworkConfiguration) -> frozenset[str]:
         endpoints = (endpoint for service in configuration.services for endpoint in service.endpoints)
         serving = frozenset(address for endpoint in endpoints for address in endpoint.all_addresses)
-        desired = virtual_addresses(configuration)
+        desired = virtual_ips(configuration)
         released = self._released.update(configuration, asyncio.get_running_loop().time())
         await asyncio.to_thread(kernel_settings.set_node_settings)
         await self._tunnel_guard.load(guard_rules.tunnels_script(configuration))
@@ -210,7 +210,7 @@ class KernelDataPlane(DataPlane):
             return ""
         if not await self._overlay.is_intact(configuration):
             return "bridges and tunnels"
-        desired = virtual_addresses(configuration)
+        desired = virtual_ips(configuration)
         if not await asyncio.to_thread(lambda: self._addresses.has(desired)):
             return "addresses"
         self._verified = configuration

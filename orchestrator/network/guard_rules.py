@@ -64,7 +64,9 @@ table ip swarm_names {
 
 def tunnels_script(configuration: NetworkConfiguration) -> str:
     """The `nft -f` script that guards the VXLAN tunnels of the configuration's networks."""
-    nodes = sorted({address for peer in configuration.peers for address in (peer.address, peer.data_path) if address})
+    nodes = sorted(
+        {address for peer in configuration.peers for address in (peer.address, peer.data_path_address) if address}
+    )
     port = configuration.data_path_port
     guards = [
         f'    iifname != "lo" udp dport {port} {_VNI} {vni} fib daddr type local jump guard\n'
@@ -78,7 +80,7 @@ def tunnels_script(configuration: NetworkConfiguration) -> str:
 
 def names_script(configuration: NetworkConfiguration) -> str:
     """The `nft -f` script that guards port 53 at the gateways of networks with DNS."""
-    with_dns = {names.network_id for names in configuration.names}
+    with_dns = {zone.network_id for zone in configuration.dns_zones}
     networks = [network for network in configuration.networks if network.network_id in with_dns and network.gateway]
     untracked = [
         f"ip {end} {network.gateway} {_PORTS} {port} 53 notrack"

@@ -21,7 +21,7 @@ _NODE_SETTINGS = {
     "netfilter/nf_conntrack_tcp_be_liberal": "1",
     # This matches the sockets' TIME_WAIT (60 s, include/net/tcp.h). A longer timeout only ties up masquerading ports.
     "netfilter/nf_conntrack_tcp_timeout_time_wait": "60",
-    # A task's packets to a virtual address are routed back over the same bridge. After an ICMP redirect, the task would
+    # A task's packets to a virtual IP are routed back over the same bridge. After an ICMP redirect, the task would
     # send all traffic for that address to the first backend that it was balanced to.
     "ipv4/conf/all/send_redirects": "0",
 }

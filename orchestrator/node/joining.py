@@ -13,7 +13,7 @@ import msgspec
 from orchestrator.model.errors import InvalidArgument, JoinRefused, Unavailable
 from orchestrator.model.session import REDIRECT_HEADER, JoinReply, JoinRequest, RenewRequest
 from orchestrator.pki.authority import INVALID_TOKEN, TOKEN, digest_of
-from orchestrator.state.levels import LEVEL
+from orchestrator.state.levels import MAX_FEATURE_LEVEL
 
 logger = logging.getLogger(__name__)
 
@@ -39,7 +39,7 @@ async def join(request: JoinRequest, managers: Sequence[str], tls: ssl.SSLContex
 
 async def become_raft_member(managers: Sequence[str], tls: ssl.SSLContext, timeout_s: float) -> None:
     """Request to become a voter, once this manager's Raft transport listens. Raises as `join` does."""
-    await _post(managers, "/raft", str(LEVEL).encode(), tls, timeout_s)
+    await _post(managers, "/raft", str(MAX_FEATURE_LEVEL).encode(), tls, timeout_s)
 
 
 async def renew(request: RenewRequest, managers: Sequence[str], tls: ssl.SSLContext, timeout_s: float) -> JoinReply:

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, field
 
 from orchestrator.durable_files import remove, temporary_path, write_atomically
 from orchestrator.model.node import MANAGEMENT_PORT, NodeRole
@@ -48,7 +48,7 @@ class MemberSettings(Struct, frozen=True):
     """The highest leader term that this node has accepted. It fences off leaders of earlier terms."""
     management_port: int = MANAGEMENT_PORT
     """The port on which this node listens as a manager."""
-    data_path: str = ""
+    data_path_address: str = field(default="", name="data_path")
     """The address that overlay networks use to reach this node; empty = `address`."""
 
     @property

@@ -33,7 +33,7 @@ class NodeCertificate:
         self._membership_lock = membership_lock
 
     @property
-    def certified_role(self) -> NodeRole:
+    def certificate_role(self) -> NodeRole:
         return self._storage.identity.role if self._storage.identity else NodeRole.WORKER
 
     @property
@@ -115,7 +115,7 @@ class NodeCertificate:
         """The cluster with the root's key, if this node is a manager in its own copy of the state."""
         identity, store = self._storage.identity, self._parts.store
         node = store.state.nodes.get(identity.node_id) if identity is not None and store is not None else None
-        if store is None or node is None or node.certified_role is not NodeRole.MANAGER:
+        if store is None or node is None or node.certificate_role is not NodeRole.MANAGER:
             return None
         return store.state.cluster
 

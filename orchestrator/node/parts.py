@@ -24,7 +24,7 @@ from orchestrator.node import store_waits
 from orchestrator.node.membership_storage import LOG, MemberSettings, MembershipStorage
 from orchestrator.pki import authority
 from orchestrator.pki.authority import NodeIdentity
-from orchestrator.state.actions import LeapRevisions
+from orchestrator.state.actions import BumpRevisions
 from orchestrator.supervision import CRASHED
 
 if TYPE_CHECKING:
@@ -100,7 +100,7 @@ class NodeComponents:
             node_id,
             settings.address,
             self._adapters,
-            data_path=settings.data_path,
+            data_path_address=settings.data_path_address,
             managers=settings.managers,
             persist_managers=self._storage.save_managers,
             term=settings.term,
@@ -192,7 +192,7 @@ class NodeComponents:
             await store_waits.wait_recovered_leader(store)
             index = store.state.index
             others = demotions_of_others(store.state.nodes.values(), identity.node_id)
-            await store.propose((LeapRevisions(recovery.next_unused(index) - index), *others))
+            await store.propose((BumpRevisions(recovery.next_unused(index) - index), *others))
         except Unavailable as error:
             kind = DamagedData if store.damage else OSError
             raise kind(f"this manager cannot become the only manager: {store.damage or error}") from error

@@ -3,7 +3,7 @@
 import logging
 from pathlib import Path
 
-from orchestrator.model.resolver_settings import ResolverSettings, read_resolver_file
+from orchestrator.model.resolver_settings import ResolverSettings, parse_resolv_conf
 
 logger = logging.getLogger(__name__)
 
@@ -21,7 +21,7 @@ class NodeResolver:
         try:
             changed_at = self._path.stat().st_mtime_ns
             if changed_at != self._changed_at:
-                self._settings = read_resolver_file(self._path.read_text("utf-8", "replace"))
+                self._settings = parse_resolv_conf(self._path.read_text("utf-8", "replace"))
                 self._changed_at = changed_at
         except OSError as error:
             logger.warning("the resolver settings of this node cannot be read: %s", error)

@@ -27,7 +27,7 @@ from orchestrator.node.parts import NodeComponents
 from orchestrator.pki import authority, key_locker
 from orchestrator.pki.authority import NodeIdentity
 from orchestrator.state.actions import AddNode, CreateCluster
-from orchestrator.state.levels import LEVEL
+from orchestrator.state.levels import MAX_FEATURE_LEVEL
 from orchestrator.supervision import cancel_and_wait, report_failure, start_supervised
 
 if TYPE_CHECKING:
@@ -126,13 +126,14 @@ class SwarmNode:
             await addresses.ensure_listening(requested.listen)
             port = addresses.management_port(requested.listen, requested.advertise)
             address = await addresses.choose_advertised(requested.advertise)
-            data_path = await addresses.choose_data_path(requested.data_path)
+            data_path_address = await addresses.choose_data_path(requested.data_path_address)
             cluster = _new_cluster(options)
             node_identity = authority.issue(cluster, identity.new_id(), NodeRole.MANAGER, clock.now())
             managers = (f"{address}:{port}",)
             key = secret_vault.new_key()
             self._storage.save(
-                node_identity, MemberSettings(address, managers, key, management_port=port, data_path=data_path)
+                node_identity,
+                MemberSettings(address, managers, key, management_port=port, data_path_address=data_path_address),
             )
             try:
                 await self._parts.start()
@@ -152,7 +153,7 @@ class SwarmNode:
         node = Node(
             id=node_identity.node_id,
             spec=NodeSpec(role=NodeRole.MANAGER, availability=availability),
-            description=replace(await self._engine.describe(), data_path=settings.data_path),
+            description=replace(await self._engine.describe(), data_path_address=settings.data_path_address),
             address=settings.address,
             management_port=settings.management_port,
             role=NodeRole.MANAGER,
@@ -193,13 +194,15 @@ class SwarmNode:
             await addresses.ensure_listening(requested.listen)
             port = addresses.management_port(requested.listen, requested.advertise)
             address = await addresses.choose_advertised(requested.advertise)
-            data_path = await addresses.choose_data_path(requested.data_path)
+            data_path_address = await addresses.choose_data_path(requested.data_path_address)
             remotes = [remote if ":" in remote else f"{remote}:{MANAGEMENT_PORT}" for remote in options.remote_managers]
             ca_certificate = await joining.download_root_ca(remotes, options.token, ROOT_TIMEOUT_S)
             key, request = authority.certificate_request()
-            description = replace(await self._engine.describe(), data_path=data_path)
+            description = replace(await self._engine.describe(), data_path_address=data_path_address)
             reply = await joining.join(
-                JoinRequest(options.token, request, description, address, options.availability, port, LEVEL),
+                JoinRequest(
+                    options.token, request, description, address, options.availability, port, MAX_FEATURE_LEVEL
+                ),
                 remotes,
                 authority.anonymous_context(ca_certificate),
                 SWARM_CONNECT_TIMEOUT_S,
@@ -218,7 +221,7 @@ class SwarmNode:
                 reply.secrets_key,
                 reply.raft_peers,
                 management_port=port,
-                data_path=data_path,
+                data_path_address=data_path_address,
             )
             self._storage.save(node_identity, settings)
             try:

@@ -31,10 +31,10 @@ class DrainTimeouts(Struct):
         self.seen_until = state.mutations
         for service_id in changed:
             for task in state.tasks_of_service(service_id):
-                if task.cut_off and task.id not in self.counted:
+                if task.dropped_connections and task.id not in self.counted:
                     self.counted |= {task.id}
                     self.timeouts += 1
-                    self.connections += task.cut_off
+                    self.connections += task.dropped_connections
         self.counted = frozenset(task_id for task_id in sorted(self.counted) if task_id in state.tasks)
 
 

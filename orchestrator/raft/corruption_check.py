@@ -15,7 +15,7 @@ import logging
 from orchestrator.raft.entry_cipher import KeyMismatch
 from orchestrator.raft.replica_base import Message, ReplicaBase
 from orchestrator.raft.stable_node import StableNode
-from orchestrator.state.levels import LEVEL, UnsupportedFeature
+from orchestrator.state.levels import MAX_FEATURE_LEVEL, UnsupportedFeature
 from orchestrator.supervision import Backoff
 
 logger = logging.getLogger(__name__)
@@ -60,7 +60,7 @@ class CorruptionCheck:
 
     def record_digest(self, index: int) -> None:
         """Record the state's digest after the entry at `index`."""
-        if self._replica.state.level == LEVEL:
+        if self._replica.state.level == MAX_FEATURE_LEVEL:
             self._digests[index] = self._replica.state.digest
             if len(self._digests) > DIGESTS_MAX:
                 del self._digests[next(iter(self._digests))]
@@ -68,7 +68,7 @@ class CorruptionCheck:
     @property
     def latest(self) -> tuple[int, str] | None:
         """The last applied entry and the digest after it, for the leader; None if it cannot be compared."""
-        if self.damage or not self._digests or self._replica.state.level != LEVEL:
+        if self.damage or not self._digests or self._replica.state.level != MAX_FEATURE_LEVEL:
             return None
         return next(reversed(self._digests.items()))
 

@@ -259,7 +259,7 @@ class RaftStore(Store):
         return self._driver.replica
 
     def _has_address(self, node_id: str, address: str, is_request_source: bool) -> bool:
-        return self.state.has_node_at(node_id, address, is_request_source=is_request_source)
+        return self.state.may_use_address(node_id, address, is_request_source=is_request_source)
 
     # Driver callbacks --------------------------------------------------------------------------------------
 
@@ -314,7 +314,7 @@ def status_of(replica: Replica, since: float) -> ConsensusStatus:
     """The replica's status, for troubleshooting. Only responses after `since`, on the replica's clock, count."""
     return ConsensusStatus(
         address=replica.own_id,
-        leads=replica.is_leader,
+        is_leader=replica.is_leader,
         leader=replica.leader_id or "",
         term=replica.term,
         commit_index=replica.commit_index,
@@ -324,8 +324,8 @@ def status_of(replica: Replica, since: float) -> ConsensusStatus:
         state_index=replica.state.index,
         state_digest=replica.state.digest,
         state_level=replica.state.level,
-        state_damage=replica.corruption.damage,
+        state_corruption=replica.corruption.damage,
         is_ready=bool(replica.isReady()),
-        election_in=round(replica.election_deadline - replica.now, 3),
+        election_timeout_remaining=round(replica.election_deadline - replica.now, 3),
         peers=tuple(replica.peer_status(peer, since) for peer in replica.peer_ids),
     )

@@ -15,7 +15,7 @@ from orchestrator.state.actions import Batch
 from orchestrator.state.apply import dry_run
 from orchestrator.state.cluster_state import ClusterState
 from orchestrator.state.codec import decode_batch, encode_batch
-from orchestrator.state.levels import LEVEL, reject_unsupported
+from orchestrator.state.levels import MAX_FEATURE_LEVEL, reject_unsupported
 
 logger = logging.getLogger(__name__)
 
@@ -36,7 +36,7 @@ def validate_and_encode(batch: Batch, state: ClusterState) -> bytes:
     limited to a few milliseconds of work. Raises `FailedPrecondition` if some manager does not yet support one of its
     actions, enum values or fields.
     """
-    if state.level < LEVEL:
+    if state.level < MAX_FEATURE_LEVEL:
         reject_unsupported(batch.actions, state.level)
     try:
         dry_run(state, decode_batch(encode_batch(replace(batch, actions=batch.actions[:DRY_RUN_ACTIONS_MAX]))))

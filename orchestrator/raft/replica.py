@@ -27,7 +27,7 @@ from orchestrator.state.actions import Batch, RaiseLevel
 from orchestrator.state.apply import apply
 from orchestrator.state.cluster_state import ClusterState
 from orchestrator.state.codec import decode_batch, encode_batch
-from orchestrator.state.levels import FIRST_LEVEL, LEVEL, UnsupportedFeature
+from orchestrator.state.levels import MAX_FEATURE_LEVEL, MIN_FEATURE_LEVEL, UnsupportedFeature
 
 logger = logging.getLogger(__name__)
 
@@ -117,13 +117,13 @@ class Replica(ReplicaBase):
         Followers report their level in responses. Versions that predate levels report none, and count as the first
         level.
         """
-        if self.state.level >= LEVEL or not self.is_leader or not self.has_committed_in_term:
+        if self.state.level >= MAX_FEATURE_LEVEL or not self.is_leader or not self.has_committed_in_term:
             return
         if self._raised_level_in == self.term:
             return
-        if all(self._peer_levels.get(peer, FIRST_LEVEL) >= LEVEL for peer in self.peer_ids):
+        if all(self._peer_levels.get(peer, MIN_FEATURE_LEVEL) >= MAX_FEATURE_LEVEL for peer in self.peer_ids):
             self._raised_level_in = self.term
-            batch = Batch(self.options.clock.now(), (RaiseLevel(LEVEL),))
+            batch = Batch(self.options.clock.now(), (RaiseLevel(MAX_FEATURE_LEVEL),))
             self.apply_batch(self.options.cipher.seal(encode_batch(batch)))
 
     @property
@@ -169,7 +169,13 @@ class Replica(ReplicaBase):
                 # Otherwise the leader would keep sending a snapshot that this version cannot read.
                 message = log_matching.HEARTBEAT_RESPONSE
             defaults = {"has_room": self.disk_space.is_enough_to_lead}
-            return {**defaults, **message, "term": self.term, "level": LEVEL, "digest": self.corruption.latest}
+            return {
+                **defaults,
+                **message,
+                "term": self.term,
+                "level": MAX_FEATURE_LEVEL,
+                "digest": self.corruption.latest,
+            }
         if message["type"] == "request_vote":
             return {**message, "by_order": self.elections.is_transfer_election}
         if message["type"] == "append_entries":
@@ -215,7 +221,7 @@ class Replica(ReplicaBase):
         """
         peer = str(node.id)
         self.disk_space.on_response(peer, message)
-        self._peer_levels[peer] = message.get("level", FIRST_LEVEL)
+        self._peer_levels[peer] = message.get("level", MIN_FEATURE_LEVEL)
         self.corruption.on_response(node, message)
         if message["success"]:
             self._mismatches.pop((self.term, peer), None)

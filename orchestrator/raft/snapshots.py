@@ -16,7 +16,7 @@ from msgspec import Struct
 
 from orchestrator.durable_files import write_atomically
 from orchestrator.raft.journal import DamagedData, DurableJournal, LogEntry
-from orchestrator.state.levels import FIRST_LEVEL, LEVEL
+from orchestrator.state.levels import MAX_FEATURE_LEVEL, MIN_FEATURE_LEVEL
 
 logger = logging.getLogger(__name__)
 
@@ -35,7 +35,7 @@ class Dump(Struct, frozen=True):
     entry_before: LogEntry
     members: tuple[str, ...]
     """"address:port" of every manager, including this one."""
-    level: int = FIRST_LEVEL
+    level: int = MIN_FEATURE_LEVEL
     """The state's feature level: see `state/levels.py`."""
 
 
@@ -62,7 +62,7 @@ def decode_dump(data: bytes, path: Path) -> Dump:
 def open_journal(path: Path, dump_path: Path) -> DurableJournal:
     """Open the journal, truncated to match the snapshot. Raises `DamagedData` when either is damaged or too new."""
     dump = read_dump(dump_path) if dump_path.exists() else None
-    if dump is not None and dump.level > LEVEL:
+    if dump is not None and dump.level > MAX_FEATURE_LEVEL:
         raise DamagedData(f"the snapshot {dump_path} was written by a later version of swarmd: upgrade this node")
     journal = DurableJournal(path)
     if dump is not None:

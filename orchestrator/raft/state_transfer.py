@@ -129,7 +129,7 @@ class StateTransfer:
                 # PySyncObj would continue without the snapshot.
                 self._corruption.mark_damaged(dump.last_entry[1], error)
             raise
-        self._options.clock.advance_to(state.latest_time)
+        self._options.clock.advance_to(state.last_write_time)
         self._replica.state = state
         self._corruption.restored()
         # The dump's member list may be outdated and lack the leader, and a follower accepts no entries from an unknown

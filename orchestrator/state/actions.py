@@ -5,7 +5,9 @@ by id and carries what the proposer decided. `apply` derives the rest (versions,
 on every manager.
 """
 
-from msgspec import Struct
+from typing import ClassVar
+
+from msgspec import Struct, field
 
 from orchestrator.model.cluster import Cluster, ClusterSpec, RootRotation
 from orchestrator.model.files import ConfigObject, Secret
@@ -73,18 +75,20 @@ class FinishRootRotation(Action, frozen=True):
 
 
 class RotateGossipKeys(Action, frozen=True):
-    """Replace the gossip encryption keys; rejected unless the current keys equal `before`."""
+    """Replace the gossip encryption keys; rejected unless the current keys equal `expected_keys`."""
 
-    before: tuple[GossipKey, ...]
+    expected_keys: tuple[GossipKey, ...] = field(name="before")
     keys: tuple[GossipKey, ...]
 
 
-class LeapRevisions(Action, frozen=True):
+class BumpRevisions(Action, frozen=True):
     """Advance versions and revisions by `by`, starting with this batch. Must be the batch's first action.
 
     A manager that forces a new cluster may lack the latest changes, whose revisions nodes have already seen. A node's
     acknowledgement of a lost revision must not count for a new revision with the same number.
     """
+
+    wire_name: ClassVar[str] = "LeapRevisions"
 
     by: int
 
@@ -112,8 +116,10 @@ class UpdateNodeSpec(Action, frozen=True):
     spec: NodeSpec
 
 
-class DescribeNode(Action, frozen=True):
+class SetNodeDescription(Action, frozen=True):
     """Record the description and address that a node registered with."""
+
+    wire_name: ClassVar[str] = "DescribeNode"
 
     node_id: str
     description: NodeDescription
@@ -148,7 +154,7 @@ class SetNodeGateway(Action, frozen=True):
     node_id: str
     network_id: str
     address: str
-    attachment_range: str = ""
+    standalone_ip_range: str = field(default="", name="attachment_range")
     """For attachable networks: the subnet from which the node's engine allocates addresses."""
 
 
@@ -165,8 +171,10 @@ class BeginLeaving(Action, frozen=True):
     node_id: str
 
 
-class NoteShutdown(Action, frozen=True):
+class SetNodeShuttingDown(Action, frozen=True):
     """Record that the node's host is shutting down, which drains the node, or that it has booted again."""
+
+    wire_name: ClassVar[str] = "NoteShutdown"
 
     node_id: str
     is_shutting_down: bool
@@ -253,16 +261,16 @@ class UpdateService(Action, frozen=True):
     service_id: str
     version: int
     spec: ServiceSpec
-    repeats: bool = False
+    is_redeploy: bool = field(default=False, name="repeats")
     """Whether the update redeploys the current version. If so, the rollback target does not change."""
 
 
 class RollbackService(Action, frozen=True):
-    """Roll back to the previous spec, at the request of a user (`version` is set) or the updater (`between` is set)."""
+    """Roll back to the previous spec, for a user (who sets `version`) or the updater (`expected_spec_versions`)."""
 
     service_id: str
     version: int | None = None
-    between: tuple[int, int] | None = None
+    expected_spec_versions: tuple[int, int] | None = field(default=None, name="between")
     """(current spec version, previous spec version) as the updater read them; the action is rejected on a mismatch."""
     message: str = "rollback in progress"
 
@@ -281,7 +289,7 @@ class AllocateService(Action, frozen=True):
 
     service_id: str
     ports: tuple[PortConfig, ...]
-    virtual_addresses: tuple[tuple[str, str], ...] = ()
+    virtual_ips: tuple[tuple[str, str], ...] = field(default=(), name="virtual_addresses")
 
 
 class RemoveService(Action, frozen=True):
@@ -311,12 +319,14 @@ class AssignTask(Action, frozen=True):
 
     task_id: str
     node_id: str
-    claims: tuple[tuple[str, str], ...] = ()
+    assigned_generic_resources: tuple[tuple[str, str], ...] = field(default=(), name="claims")
     """(kind, name or count) of the node's generic resources that are assigned to the task."""
 
 
-class ExplainPending(Action, frozen=True):
+class SetPendingReason(Action, frozen=True):
     """Record why the allocator found no address, or the scheduler no node, for a task."""
+
+    wire_name: ClassVar[str] = "ExplainPending"
 
     task_id: str
     error: str
@@ -336,8 +346,10 @@ class ReportTaskStatus(Action, frozen=True):
     status: TaskStatus
 
 
-class LoseTask(Action, frozen=True):
+class MarkTaskLost(Action, frozen=True):
     """Mark a task as terminal when no agent can: it was never assigned, or its node is permanently gone."""
+
+    wire_name: ClassVar[str] = "LoseTask"
 
     task_id: str
     state: TaskState
@@ -354,7 +366,7 @@ class ReleaseEndpoint(Action, frozen=True):
     """The task has no connections left, or the drain timeout has expired: draining -> released."""
 
     task_id: str
-    cut_off: int = 0
+    dropped_connections: int = field(default=0, name="cut_off")
     """The number of connections that were still open at the timeout."""
 
 

@@ -9,9 +9,9 @@ from typing import Any
 
 from orchestrator.state import actions as act
 from orchestrator.state import apply_cluster, apply_files, apply_network, apply_node, apply_service, apply_task
-from orchestrator.state.cluster_state import Change, ClusterState
+from orchestrator.state.cluster_state import ApplyContext, ClusterState
 
-HANDLERS: dict[type, Callable[[Change, Any], None]] = {
+HANDLERS: dict[type, Callable[[ApplyContext, Any], None]] = {
     act.CreateCluster: apply_cluster.create_cluster,
     act.UpdateClusterSpec: apply_cluster.update_cluster_spec,
     act.RotateJoinTokens: apply_cluster.rotate_join_tokens,
@@ -20,18 +20,18 @@ HANDLERS: dict[type, Callable[[Change, Any], None]] = {
     act.AbortRootRotation: apply_cluster.abort_root_rotation,
     act.FinishRootRotation: apply_cluster.finish_root_rotation,
     act.RotateGossipKeys: apply_cluster.rotate_gossip_keys,
-    act.LeapRevisions: apply_cluster.leap_revisions,
+    act.BumpRevisions: apply_cluster.bump_revisions,
     act.RaiseLevel: apply_cluster.raise_level,
     act.AddNode: apply_node.add_node,
     act.UpdateNodeSpec: apply_node.update_node_spec,
-    act.DescribeNode: apply_node.describe_node,
+    act.SetNodeDescription: apply_node.set_node_description,
     act.SetNodeState: apply_node.set_node_state,
     act.SetNodeRole: apply_node.set_node_role,
     act.SetReachability: apply_node.set_reachability,
     act.SetNodeGateway: apply_node.set_node_gateway,
     act.RemoveNodeGateway: apply_node.remove_node_gateway,
     act.BeginLeaving: apply_node.begin_leaving,
-    act.NoteShutdown: apply_node.note_shutdown,
+    act.SetNodeShuttingDown: apply_node.set_node_shutting_down,
     act.RemoveNode: apply_node.remove_node,
     act.CreateNetwork: apply_network.create_network,
     act.RemoveNetwork: apply_network.remove_network,
@@ -50,10 +50,10 @@ HANDLERS: dict[type, Callable[[Change, Any], None]] = {
     act.CreateTask: apply_task.create_task,
     act.AllocateTask: apply_task.allocate_task,
     act.AssignTask: apply_task.assign_task,
-    act.ExplainPending: apply_task.explain_pending,
+    act.SetPendingReason: apply_task.set_pending_reason,
     act.SetDesiredState: apply_task.set_desired_state,
     act.ReportTaskStatus: apply_task.report_task_status,
-    act.LoseTask: apply_task.lose_task,
+    act.MarkTaskLost: apply_task.mark_task_lost,
     act.ConfirmWithdrawal: apply_task.confirm_withdrawal,
     act.ReleaseEndpoint: apply_task.release_endpoint,
     act.RemoveTask: apply_task.remove_task,
@@ -80,6 +80,6 @@ def dry_run(state: ClusterState, batch: act.Batch) -> None:
 
 def _apply_actions(state: ClusterState, batch: act.Batch) -> None:
     state.index += 1
-    change = Change(state=state, at=batch.at, index=state.index)
+    context = ApplyContext(state=state, at=batch.at, index=state.index)
     for action in batch.actions:
-        HANDLERS[type(action)](change, action)
+        HANDLERS[type(action)](context, action)

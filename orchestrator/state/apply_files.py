@@ -7,33 +7,33 @@ from orchestrator.model.errors import AlreadyExists, InvalidArgument, OutOfSeque
 from orchestrator.model.files import ConfigObject, FileKind, Secret
 from orchestrator.model.service import ServiceSpec
 from orchestrator.state import actions as act
-from orchestrator.state.cluster_state import Change, ClusterState
+from orchestrator.state.cluster_state import ApplyContext, ClusterState
 
 _File = Secret | ConfigObject
 
 
-def create_secret(change: Change, action: act.CreateSecret) -> None:
-    _create(change, FileKind.SECRET, change.state.secrets, action.secret)
+def create_secret(context: ApplyContext, action: act.CreateSecret) -> None:
+    _create(context, FileKind.SECRET, context.state.secrets, action.secret)
 
 
-def update_secret_labels(change: Change, action: act.UpdateSecretLabels) -> None:
-    _relabel(change, change.state.secret(action.secret_id), action)
+def update_secret_labels(context: ApplyContext, action: act.UpdateSecretLabels) -> None:
+    _relabel(context, context.state.secret(action.secret_id), action)
 
 
-def remove_secret(change: Change, action: act.RemoveSecret) -> None:
-    _remove(change, FileKind.SECRET, change.state.secret(action.secret_id), lambda container: container.secrets)
+def remove_secret(context: ApplyContext, action: act.RemoveSecret) -> None:
+    _remove(context, FileKind.SECRET, context.state.secret(action.secret_id), lambda container: container.secrets)
 
 
-def create_config(change: Change, action: act.CreateConfig) -> None:
-    _create(change, FileKind.CONFIG, change.state.configs, action.config)
+def create_config(context: ApplyContext, action: act.CreateConfig) -> None:
+    _create(context, FileKind.CONFIG, context.state.configs, action.config)
 
 
-def update_config_labels(change: Change, action: act.UpdateConfigLabels) -> None:
-    _relabel(change, change.state.config(action.config_id), action)
+def update_config_labels(context: ApplyContext, action: act.UpdateConfigLabels) -> None:
+    _relabel(context, context.state.config(action.config_id), action)
 
 
-def remove_config(change: Change, action: act.RemoveConfig) -> None:
-    _remove(change, FileKind.CONFIG, change.state.config(action.config_id), lambda container: container.configs)
+def remove_config(context: ApplyContext, action: act.RemoveConfig) -> None:
+    _remove(context, FileKind.CONFIG, context.state.config(action.config_id), lambda container: container.configs)
 
 
 def check_files_exist(state: ClusterState, spec: ServiceSpec) -> None:
@@ -50,27 +50,30 @@ def _check_exist(kind: FileKind, known: Mapping[str, _File], references: Iterabl
         raise InvalidArgument(f"{kind}{plural} not found: {', '.join(missing)}")
 
 
-def _create(change: Change, kind: FileKind, known: Mapping[str, _File], item: _File) -> None:
+def _create(context: ApplyContext, kind: FileKind, known: Mapping[str, _File], item: _File) -> None:
     if any(other.name == item.name for other in known.values()):
         raise AlreadyExists(f"{kind} {item.name} already exists")
-    change.put(item, created_at=change.at)
+    context.put(item, created_at=context.at)
 
 
-def _relabel(change: Change, item: _File, action: act.UpdateSecretLabels | act.UpdateConfigLabels) -> None:
+def _relabel(context: ApplyContext, item: _File, action: act.UpdateSecretLabels | act.UpdateConfigLabels) -> None:
     if item.version != action.version:
         raise OutOfSequence
-    change.put(item, labels=action.labels)
+    context.put(item, labels=action.labels)
 
 
 def _remove(
-    change: Change, kind: FileKind, item: _File, references_of: Callable[[ContainerSpec], Iterable[FileReference]]
+    context: ApplyContext,
+    kind: FileKind,
+    item: _File,
+    references_of: Callable[[ContainerSpec], Iterable[FileReference]],
 ) -> None:
     users = [
         service.name
-        for service in change.state.services.values()
+        for service in context.state.services.values()
         if any(reference.object_id == item.id for reference in references_of(service.spec.task.container))
     ]
     if users:
         plural = "s" if len(users) > 1 else ""
         raise InvalidArgument(f"{kind} '{item.name}' is in use by the following service{plural}: {', '.join(users)}")
-    change.state.delete(item)
+    context.state.delete(item)

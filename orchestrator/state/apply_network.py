@@ -6,13 +6,13 @@ from orchestrator.model.network import Network, overlaps
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import PublishMode, ServiceSpec
 from orchestrator.state import actions as act
-from orchestrator.state.cluster_state import Change, ClusterState
+from orchestrator.state.cluster_state import ApplyContext, ClusterState
 
 
-def create_network(change: Change, action: act.CreateNetwork) -> None:
+def create_network(context: ApplyContext, action: act.CreateNetwork) -> None:
     """Add a network. Its name, subnet and VNI must be unused, and there can be only one ingress network."""
     network = action.network
-    state = change.state
+    state = context.state
     if state.network_named(network.name) is not None:
         raise AlreadyExists(f"network with name {network.name} already exists")
     if network.ingress and (other := state.ingress) is not None:
@@ -21,33 +21,33 @@ def create_network(change: Change, action: act.CreateNetwork) -> None:
         raise Forbidden(POOL_OVERLAPS)
     if any(network.vni == other.vni for other in state.networks.values()):
         raise FailedPrecondition(f"VXLAN network identifier {network.vni} is in use")
-    change.put(network, created_at=change.at)
+    context.put(network, created_at=context.at)
     if network.ingress and state.cluster is not None:
         state.cluster = replace(state.cluster, has_had_ingress=True)
-    change.touch_network()
+    context.bump_network_revision()
 
 
-def remove_network(change: Change, action: act.RemoveNetwork) -> None:
+def remove_network(context: ApplyContext, action: act.RemoveNetwork) -> None:
     """Remove an unused network.
 
     As in swarm mode, tasks that are shutting down do not block the removal. Nodes stay attached until they terminate.
     """
-    network = change.state.network(action.network_id)
-    for service in change.state.services.values():
+    network = context.state.network(action.network_id)
+    for service in context.state.services.values():
         _check_unused(network, service.spec, service.id)
     attached = [
         task
-        for task in change.state.tasks.values()
+        for task in context.state.tasks.values()
         if not task.is_reapable and any(attachment.network_id == network.id for attachment in task.attachments)
     ]
     for task in attached:
         if task.is_live:
             raise FailedPrecondition(f"network {network.id} is in use by task {task.id}")
     if attached:
-        change.state.put(replace(network, removing=True, version=change.index))
+        context.state.put(replace(network, removing=True, version=context.index))
     else:
-        _delete(change, network)
-    change.touch_network()
+        _delete(context, network)
+    context.bump_network_revision()
 
 
 def check_networks_exist(state: ClusterState, spec: ServiceSpec) -> None:
@@ -65,8 +65,8 @@ def _check_unused(network: Network, spec: ServiceSpec, service_id: str) -> None:
         raise FailedPrecondition(f"ingress network cannot be removed because service {service_id} depends on it")
 
 
-def _delete(change: Change, network: Network) -> None:
-    change.state.delete(network)
-    for node in list(change.state.nodes.values()):
+def _delete(context: ApplyContext, network: Network) -> None:
+    context.state.delete(network)
+    for node in list(context.state.nodes.values()):
         if network.id in dict(node.gateways):
-            change.state.put(replace(node.without_network(network.id), version=change.index))
+            context.state.put(replace(node.without_network(network.id), version=context.index))

@@ -18,55 +18,58 @@ from orchestrator.state import actions as act
 from orchestrator.state.apply_files import check_files_exist
 from orchestrator.state.apply_network import check_networks_exist
 from orchestrator.state.apply_task import advance_desired_state
-from orchestrator.state.cluster_state import Change, ClusterState
+from orchestrator.state.cluster_state import ApplyContext, ClusterState
 from orchestrator.state.levels import STABLE_VERSIONS_LEVEL
 from orchestrator.state.ports import port_conflicts
 
 
-def create_service(change: Change, action: act.CreateService) -> None:
+def create_service(context: ApplyContext, action: act.CreateService) -> None:
     service = action.service
-    if change.state.service_named(service.name) is not None:
+    if context.state.service_named(service.name) is not None:
         raise AlreadyExists(f"name conflicts with an existing object: service {service.name} already exists")
-    check_references(change.state, service.spec, service.id)
-    change.put(service, spec_version=change.index, created_at=change.at)
-    change.touch_network()
+    check_references(context.state, service.spec, service.id)
+    context.put(service, spec_version=context.index, created_at=context.at)
+    context.bump_network_revision()
 
 
-def update_service(change: Change, action: act.UpdateService) -> None:
+def update_service(context: ApplyContext, action: act.UpdateService) -> None:
     """Replace the service's spec, and start an update if its tasks no longer match it."""
-    service = change.state.service(action.service_id)
+    service = context.state.service(action.service_id)
     if service.version != action.version:
         raise OutOfSequence
     if action.spec.name != service.spec.name:
         raise InvalidArgument("renaming services is not supported")
     if action.spec.mode is not service.spec.mode:
         raise InvalidArgument("service mode change is not allowed")
-    check_references(change.state, action.spec, service.id)
+    check_references(context.state, action.spec, service.id)
     updated = replace(
         service,
         spec=action.spec,
-        spec_version=_version_of_template(change, service, action.spec),
-        repeated_spec=service.spec if action.repeats else None,
+        spec_version=_version_of_template(context, service, action.spec),
+        spec_before_redeploy=service.spec if action.is_redeploy else None,
     )
-    if not action.repeats:
+    if not action.is_redeploy:
         updated = replace(updated, previous_spec=service.spec, previous_spec_version=service.spec_version)
     if action.spec.is_job:
-        change.put(_next_iteration(change, updated))
+        context.put(_next_iteration(context, updated))
     else:
-        change.put(updated, update_status=_initial_update_status(change, updated, UpdateState.UPDATING))
-    change.touch_network()
+        context.put(updated, update_status=_initial_update_status(context, updated, UpdateState.UPDATING))
+    context.bump_network_revision()
 
 
-def rollback_service(change: Change, action: act.RollbackService) -> None:
+def rollback_service(context: ApplyContext, action: act.RollbackService) -> None:
     """Restore the previous spec; tasks that were created from it are up to date again."""
-    service = change.state.service(action.service_id)
+    service = context.state.service(action.service_id)
     if action.version is not None and service.version != action.version:
         raise OutOfSequence
-    if action.between is not None and action.between != (service.spec_version, service.previous_spec_version):
+    if action.expected_spec_versions is not None and action.expected_spec_versions != (
+        service.spec_version,
+        service.previous_spec_version,
+    ):
         raise OutOfSequence
     if service.previous_spec is None:
         raise FailedPrecondition(f"service {service.name} does not have a previous spec")
-    check_references(change.state, service.previous_spec, service.id)
+    check_references(context.state, service.previous_spec, service.id)
     by_user = action.version is not None
     restored = replace(
         service,
@@ -75,56 +78,56 @@ def rollback_service(change: Change, action: act.RollbackService) -> None:
         # A user can undo a rollback with another rollback. The updater never restores the spec that failed.
         previous_spec=service.spec if by_user else None,
         previous_spec_version=service.spec_version if by_user else 0,
-        repeated_spec=None,
+        spec_before_redeploy=None,
     )
-    status = UpdateStatus(UpdateState.ROLLBACK_STARTED, change.at, message=action.message)
+    status = UpdateStatus(UpdateState.ROLLBACK_STARTED, context.at, message=action.message)
     is_job = restored.spec.is_job
-    change.put(_next_iteration(change, restored) if is_job else replace(restored, update_status=status))
-    change.touch_network()
+    context.put(_next_iteration(context, restored) if is_job else replace(restored, update_status=status))
+    context.bump_network_revision()
 
 
-def set_update_status(change: Change, action: act.SetUpdateStatus) -> None:
+def set_update_status(context: ApplyContext, action: act.SetUpdateStatus) -> None:
     """Record the progress of the running update, or the start of a new one."""
-    service = change.state.service(action.service_id)
+    service = context.state.service(action.service_id)
     before = service.update_status
     active_since = before.started_at if before is not None and before.state.is_active else None
     begins = active_since is None and action.status.state is UpdateState.UPDATING
     if service.spec_version != action.spec_version or not (begins or action.status.started_at == active_since):
         raise OutOfSequence
-    _put_keeping_version(change, replace(service, update_status=action.status))
+    _put_keeping_version(context, replace(service, update_status=action.status))
 
 
-def allocate_service(change: Change, action: act.AllocateService) -> None:
-    service = change.state.service(action.service_id)
-    _put_keeping_version(change, replace(service, ports=action.ports, virtual_addresses=action.virtual_addresses))
-    _propagate_virtual_addresses(change, service.id, dict(action.virtual_addresses))
-    for network_id, address in action.virtual_addresses:
-        network = change.state.networks.get(network_id)
-        if network is not None and (network_id, address) not in service.virtual_addresses:
-            change.state.put(replace(network, last_address=address.partition("/")[0]))
-    change.touch_network()
+def allocate_service(context: ApplyContext, action: act.AllocateService) -> None:
+    service = context.state.service(action.service_id)
+    _put_keeping_version(context, replace(service, ports=action.ports, virtual_ips=action.virtual_ips))
+    _propagate_virtual_ips(context, service.id, dict(action.virtual_ips))
+    for network_id, address in action.virtual_ips:
+        network = context.state.networks.get(network_id)
+        if network is not None and (network_id, address) not in service.virtual_ips:
+            context.state.put(replace(network, last_address=address.partition("/")[0]))
+    context.bump_network_revision()
 
 
-def _propagate_virtual_addresses(change: Change, service_id: str, virtual_addresses: Mapping[str, str]) -> None:
+def _propagate_virtual_ips(context: ApplyContext, service_id: str, virtual_ips: Mapping[str, str]) -> None:
     """Add the service's virtual IPs to tasks that were allocated before the service had them."""
-    for task in change.state.tasks_of_service(service_id):
+    for task in context.state.tasks_of_service(service_id):
         attachments = tuple(
             attachment
-            if attachment.virtual_address
-            else replace(attachment, virtual_address=virtual_addresses.get(attachment.network_id, "").partition("/")[0])
+            if attachment.virtual_ip
+            else replace(attachment, virtual_ip=virtual_ips.get(attachment.network_id, "").partition("/")[0])
             for attachment in task.attachments
         )
         if attachments != task.attachments:
-            change.put(task, attachments=attachments)
+            context.put(task, attachments=attachments)
 
 
-def remove_service(change: Change, action: act.RemoveService) -> None:
+def remove_service(context: ApplyContext, action: act.RemoveService) -> None:
     """Remove the service and mark its tasks for removal. Each task is withdrawn and drained before it stops."""
-    service = change.state.service(action.service_id)
-    for task in change.state.tasks_of_service(service.id):
-        advance_desired_state(change, task, TaskState.REMOVE)
-    change.state.delete(service)
-    change.touch_network()
+    service = context.state.service(action.service_id)
+    for task in context.state.tasks_of_service(service.id):
+        advance_desired_state(context, task, TaskState.REMOVE)
+    context.state.delete(service)
+    context.bump_network_revision()
 
 
 def check_references(state: ClusterState, spec: ServiceSpec, service_id: str) -> None:
@@ -148,20 +151,20 @@ def _check_ports_free(state: ClusterState, spec: ServiceSpec, service_id: str) -
             )
 
 
-def _put_keeping_version(change: Change, service: Service) -> None:
+def _put_keeping_version(context: ApplyContext, service: Service) -> None:
     """Store a change made by the orchestrator. The version is kept, so that it does not conflict with user updates."""
-    if change.state.level < STABLE_VERSIONS_LEVEL:
-        change.put(service)
+    if context.state.level < STABLE_VERSIONS_LEVEL:
+        context.put(service)
     else:
-        change.state.put(replace(service, updated_at=change.at))
+        context.state.put(replace(service, updated_at=context.at))
 
 
-def _next_iteration(change: Change, job: Service) -> Service:
+def _next_iteration(context: ApplyContext, job: Service) -> Service:
     """Start the job's next iteration, as every update of a job does (swarmkit's `JobStatus`)."""
-    return replace(job, job_iteration=job.job_iteration + 1, job_executed_at=change.at, update_status=None)
+    return replace(job, job_iteration=job.job_iteration + 1, job_executed_at=context.at, update_status=None)
 
 
-def _version_of_template(change: Change, service: Service, spec: ServiceSpec) -> int:
+def _version_of_template(context: ApplyContext, service: Service, spec: ServiceSpec) -> int:
     """The spec version for new tasks: a new one, unless the task template equals the current or the previous one.
 
     If a user reverts an update with another update, the tasks that were not replaced yet are thus up to date again.
@@ -170,7 +173,7 @@ def _version_of_template(change: Change, service: Service, spec: ServiceSpec) ->
         return service.spec_version
     if service.previous_spec is not None and _same_template(service.previous_spec, spec):
         return service.previous_spec_version
-    return change.index
+    return context.index
 
 
 def _same_template(before: ServiceSpec, after: ServiceSpec) -> bool:
@@ -187,10 +190,10 @@ def template_of(spec: ServiceSpec) -> TaskSpec:
     return replace(task, container=replace(task.container, registry_auth=""))
 
 
-def _initial_update_status(change: Change, service: Service, state: UpdateState) -> UpdateStatus | None:
-    tasks = change.state.tasks_of_service(service.id)
+def _initial_update_status(context: ApplyContext, service: Service, state: UpdateState) -> UpdateStatus | None:
+    tasks = context.state.tasks_of_service(service.id)
     # Tasks are ordered oldest first, so this keeps each slot's latest task, even one that will not be restarted.
     latest = {(task.slot, "" if task.slot else task.node_id): task for task in tasks}
     candidates = (*(task for task in tasks if task.is_desired), *latest.values())
     outdated = any(t.spec_version != service.spec_version and t.desired_state < TaskState.REMOVE for t in candidates)
-    return UpdateStatus(state, change.at, message="update in progress") if outdated else None
+    return UpdateStatus(state, context.at, message="update in progress") if outdated else None

@@ -18,15 +18,15 @@ from orchestrator.model.replacing import VERSION_FIELDS, equal_except, replace
 from orchestrator.model.service import Service
 from orchestrator.model.task import Task
 from orchestrator.state.history import HISTORY_LENGTH, EventObject, ObjectChange, digest_after, without_payload
-from orchestrator.state.levels import FIRST_LEVEL
+from orchestrator.state.levels import MIN_FEATURE_LEVEL
 from orchestrator.state.objects import CONDITION, DELAYED, GLOBAL, NODE, SERVICE, UPDATING, ClusterObjects, Stored
-from orchestrator.state.table import Identified, Item, RecentChanges, Table
+from orchestrator.state.table import DirtySet, Identified, Item, Table
 
 
 class MaterializedView(Protocol):
     """A materialized view of the state, maintained incrementally.
 
-    `ClusterState.derived` creates it empty, and passes it every existing object and then every write. It is neither
+    `ClusterState.view` creates it empty, and passes it every existing object and then every write. It is neither
     replicated nor persisted.
     """
 
@@ -48,7 +48,7 @@ View = TypeVar("View", bound=MaterializedView)
 class ClusterState(ClusterObjects):
     """The cluster's objects, with versioning and change tracking."""
 
-    def __init__(self, level: int = FIRST_LEVEL) -> None:
+    def __init__(self, level: int = MIN_FEATURE_LEVEL) -> None:
         super().__init__()
         self.index = 0
         """Incremented by every applied batch; the `version` of the objects that the batch wrote."""
@@ -63,11 +63,11 @@ class ClusterState(ClusterObjects):
 
         A level change reseeds it from the whole state, because managers of two versions may hash different fields.
         """
-        self.changed_for_all_services = 0
+        self.all_services_dirty_at = 0
         """`mutations` at the last write that may affect every service: the removal of a node, or a change to a network
         that all nodes are attached to."""
-        self._changed_services = RecentChanges()
-        self._changed_nodes = RecentChanges()
+        self._changed_services = DirtySet()
+        self._changed_nodes = DirtySet()
         self._undo: list[Callable[[], object]] | None = None
         self._written: dict[str, tuple[Identified | None, Identified | None]] = {}
         self._cluster_before: Cluster | None = None
@@ -75,7 +75,7 @@ class ClusterState(ClusterObjects):
         self._changes = 0
         self.history: deque[ObjectChange] = deque(maxlen=HISTORY_LENGTH)
         """The recent changes for `docker events`, oldest first. Not replicated."""
-        self._derived: dict[type, MaterializedView] = {}
+        self._views: dict[type, MaterializedView] = {}
         self._parent: ClusterState | None = None
         """The parent state, if this is a draft."""
         self._draft_writes: list[tuple[Identified | None, Identified | None]] = []
@@ -104,11 +104,11 @@ class ClusterState(ClusterObjects):
         """The committed state below a draft; `self` if this is not a draft."""
         return self if self._parent is None else self._parent.base
 
-    def derived(self, kind: type[View]) -> View:
+    def view(self, kind: type[View]) -> View:
         """The materialized view of this type, built on first use and then maintained incrementally."""
-        view = self._derived.get(kind)
+        view = self._views.get(kind)
         if view is None and self._parent is not None:
-            view = self._parent.derived(kind).draft()
+            view = self._parent.view(kind).draft()
             for before, after in self._draft_writes:
                 view.on_write(before, after)
         elif view is None:
@@ -116,7 +116,7 @@ class ClusterState(ClusterObjects):
             for table in (self.nodes, self.networks, self.services, self.tasks):
                 for item in table.values():
                     view.on_write(None, item)
-        self._derived[kind] = view
+        self._views[kind] = view
         view.refresh(self)
         return cast(View, view)
 
@@ -128,7 +128,7 @@ class ClusterState(ClusterObjects):
         draft._nodes, draft._services, draft._tasks = self._nodes.draft(), self._services.draft(), self._tasks.draft()
         draft._networks, draft._secrets = self._networks.draft(), self._secrets.draft()
         draft._configs = self._configs.draft()
-        draft.mutations, draft.changed_for_all_services = self.mutations, self.changed_for_all_services
+        draft.mutations, draft.all_services_dirty_at = self.mutations, self.all_services_dirty_at
         draft._changed_services, draft._changed_nodes = self._changed_services.draft(), self._changed_nodes.draft()
         draft._parent = self
         return draft
@@ -216,15 +216,15 @@ class ClusterState(ClusterObjects):
             self._changed_nodes.mark(item.id, self.mutations)
             if after is None:
                 # The node's addresses are now available to any service.
-                self.changed_for_all_services = self.mutations
-            elif not equal_except(before, after, "gateways", "attachment_ranges", *VERSION_FIELDS):
+                self.all_services_dirty_at = self.mutations
+            elif not equal_except(before, after, "gateways", "standalone_ip_ranges", *VERSION_FIELDS):
                 service_ids = (task.service_id for task in self.tasks_on_node(item.id))
                 for service_id in (*service_ids, *self._services.ids(CONDITION, GLOBAL)):
                     self._changed_services.mark(service_id, self.mutations)
         elif isinstance(item, Network):
             is_on_all_nodes = item.ingress or item.attachable
             if is_on_all_nodes and not equal_except(before, after, "last_address", *VERSION_FIELDS):
-                self.changed_for_all_services = self.mutations
+                self.all_services_dirty_at = self.mutations
 
     def _replace(self, item_id: str, after: Stored | None, kind: type[Stored]) -> Stored | None:
         if self._undo is None:
@@ -239,14 +239,14 @@ class ClusterState(ClusterObjects):
 
     def _swap(self, table: Table[Item], item_id: str, after: Item | None) -> Item | None:
         before = table.replace(item_id, after)
-        for derived in self._derived.values():
-            derived.on_write(before, after)
+        for view in self._views.values():
+            view.on_write(before, after)
         if self._parent is not None:
             self._draft_writes.append((before, after))
         return before
 
 
-class Change(Struct):
+class ApplyContext(Struct):
     """The context of one batch's handlers: the state to modify, and the batch's version and time."""
 
     state: ClusterState
@@ -259,7 +259,7 @@ class Change(Struct):
         """Store the object with these fields, and with the batch's version and time."""
         self.state.put(replace(item, **fields, version=self.index, updated_at=self.at))
 
-    def touch_network(self) -> int:
+    def bump_network_revision(self) -> int:
         """Record a change to some node's data plane. Returns the revision that contains the change.
 
         All changes of a batch share one revision, so a node that drops the old endpoint has the new one.

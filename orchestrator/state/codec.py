@@ -1,7 +1,7 @@
 """Serializes the state, batches and session messages.
 
-The format is JSON, typed by msgspec from the objects' classes. Union members are tagged with their class name, so old
-journals stay readable as long as the classes keep their names.
+The format is JSON, typed by msgspec from the objects' classes. Actions and messages are tagged with their class name. A
+renamed class keeps its tag in `wire_name`, so that old Raft logs stay readable and older nodes understand it.
 """
 
 from collections.abc import Mapping
@@ -20,16 +20,16 @@ from orchestrator.model.task import Task
 from orchestrator.state.actions import Action, Batch
 from orchestrator.state.apply import HANDLERS
 from orchestrator.state.cluster_state import ClusterState
-from orchestrator.state.levels import FIRST_LEVEL, UnsupportedFeature, check_level
+from orchestrator.state.levels import MIN_FEATURE_LEVEL, UnsupportedFeature, check_level, wire_name
 
 Message = TypeVar("Message")
 
-_ACTIONS: Mapping[str, type[Action]] = {kind.__name__: kind for kind in HANDLERS}
+_ACTIONS: Mapping[str, type[Action]] = {wire_name(kind): kind for kind in HANDLERS}
 _MESSAGES: Mapping[str, type] = {
-    kind.__name__: kind for kind in get_args(session.AgentMessage | session.ManagerMessage)
+    wire_name(kind): kind for kind in get_args(session.AgentMessage | session.ManagerMessage)
 }
 CACHE_SIZE = 1000
-"""Size of the cache of encoded changes: more than can be pending for agents."""
+"""Size of the cache of encoded deltas: more than can be pending for agents."""
 
 _TABLES: Mapping[str, Any] = {
     "nodes": list[Node],
@@ -42,8 +42,8 @@ _TABLES: Mapping[str, Any] = {
 
 
 def encode_batch(batch: Batch) -> bytes:
-    """A batch as JSON: {"at": seconds, "actions": [[class name, fields], ...]}."""
-    named = [[type(action).__name__, action] for action in batch.actions]
+    """A batch as JSON: {"at": seconds, "actions": [[tag, fields], ...]}."""
+    named = [[wire_name(type(action)), action] for action in batch.actions]
     return msgspec.json.encode({"at": batch.at, "actions": named})
 
 
@@ -66,8 +66,8 @@ def _decode_action(name: str, fields: Any) -> Action:
 
 
 def encode_message(message: session.AgentMessage | session.ManagerMessage) -> bytes:
-    """A session message as JSON: [class name, fields]."""
-    return msgspec.json.encode([type(message).__name__, message])
+    """A session message as JSON: [tag, fields]."""
+    return msgspec.json.encode([wire_name(type(message)), message])
 
 
 class MessageEncoder:
@@ -75,22 +75,22 @@ class MessageEncoder:
 
     def __init__(self) -> None:
         self._encoded: dict[int, tuple[object, msgspec.Raw]] = {}
-        """Keyed by `id(change)`. The entry references the change, so that its id cannot be reused."""
+        """Keyed by `id(delta)`. The entry references the delta, so that its id cannot be reused."""
 
     def encode(self, message: session.ManagerMessage) -> bytes:
         """Return the same bytes as `encode_message`."""
-        if isinstance(message, session.Difference) and (message.services or message.nodes):
+        if isinstance(message, session.AssignmentsDelta) and (message.services or message.nodes):
             services: Any = tuple(map(self._encode_cached, message.services))
             nodes: Any = self._encode_cached(message.nodes) if message.nodes else None
             message = replace(message, services=services, nodes=nodes)
         return encode_message(message)
 
-    def _encode_cached(self, change: object) -> msgspec.Raw:
-        cached = self._encoded.get(id(change))
+    def _encode_cached(self, delta: object) -> msgspec.Raw:
+        cached = self._encoded.get(id(delta))
         if cached is None:
             if len(self._encoded) >= CACHE_SIZE:
                 del self._encoded[next(iter(self._encoded))]
-            cached = self._encoded[id(change)] = (change, msgspec.Raw(msgspec.json.encode(change)))
+            cached = self._encoded[id(delta)] = (delta, msgspec.Raw(msgspec.json.encode(delta)))
         return cached[1]
 
 
@@ -128,7 +128,7 @@ def decode_state(data: bytes) -> ClusterState:
     """
     # Snapshots of versions without secrets and configs lack both tables.
     raw = {"secrets": [], "configs": [], **msgspec.json.decode(data)}
-    level = raw.get("level", FIRST_LEVEL)
+    level = raw.get("level", MIN_FEATURE_LEVEL)
     check_level(level)
     state = ClusterState()
     with state.transaction():

@@ -5,9 +5,9 @@ field, so the replicated state has a level. The leader raises it when every mana
 one (`raft/replica.py`), and until then nothing of that level is proposed. The level never decreases, and a manager that
 does not support it cannot join. etcd's cluster version works like this.
 
-To add a stored action, field or enum value: list it in `SINCE` with the next level, and raise `LEVEL` to that level. If
-a release already has that level, start a new one. Handlers and proposers check `ClusterState.level` before using the
-addition, as does a handler whose behaviour changes at a level.
+To add a stored action, field or enum value: list it in `ADDED_IN_LEVEL` with the next level, and raise
+`MAX_FEATURE_LEVEL` to that level. If a release already has that level, start a new one. Handlers and proposers check
+`ClusterState.level` before using the addition, as does a handler whose behaviour changes at a level.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -19,12 +19,12 @@ from msgspec.structs import FieldInfo, fields
 
 from orchestrator.model.errors import FailedPrecondition
 
-FIRST_LEVEL = 1
+MIN_FEATURE_LEVEL = 1
 """The level of a manager that does not report one."""
-LEVEL = 3
+MAX_FEATURE_LEVEL = 3
 """The highest level that this version supports."""
 
-SINCE: Mapping[str, int] = {
+ADDED_IN_LEVEL: Mapping[str, int] = {
     "RaiseLevel": 2,
     "Service.repeated_spec": 2,
     "UpdateService.repeats": 2,
@@ -33,8 +33,8 @@ SINCE: Mapping[str, int] = {
 }
 """The level that added a class ("RaiseLevel"), a field ("Service.labels") or an enum value ("ServiceMode=global").
 
-Unlisted names belong to the first level. A class entry covers its fields. `tests/unit/state/test_levels.py` checks this
-table against the classes.
+The names are the serialized ones. Unlisted names belong to the first level. A class entry covers its fields.
+`tests/unit/state/test_levels.py` checks this table against the classes.
 """
 
 
@@ -48,15 +48,22 @@ class UnsupportedFeature(ValueError):
     """The managers have committed something that this version does not support; `str(error)` names it."""
 
 
+def wire_name(kind: type) -> str:
+    """The name under which a class is stored and sent: its own, unless it was renamed and has a `wire_name`."""
+    return getattr(kind, "wire_name", kind.__name__)
+
+
 def check_level(level: int) -> None:
     """Raise `UnsupportedFeature` if this version does not support the level."""
-    if level > LEVEL:
-        raise UnsupportedFeature(f"changes of level {level} (it supports levels up to {LEVEL})")
+    if level > MAX_FEATURE_LEVEL:
+        raise UnsupportedFeature(f"changes of level {level} (it supports levels up to {MAX_FEATURE_LEVEL})")
 
 
-def reject_unsupported(actions: Iterable[object], level: int, since: Mapping[str, int] = SINCE) -> None:
+def reject_unsupported(
+    actions: Iterable[object], level: int, added_in_level: Mapping[str, int] = ADDED_IN_LEVEL
+) -> None:
     """Raise `FailedPrecondition` if an action uses a feature that was added after `level`."""
-    newer = {name for name, added_in in since.items() if added_in > level}
+    newer = {name for name, added_in in added_in_level.items() if added_in > level}
     if not newer:
         return
     found = next((name for action in actions for name in _names_in(action) if name in newer), None)
@@ -69,12 +76,12 @@ def _names_in(value: Any) -> Iterator[str]:
     if isinstance(value, Enum):
         yield f"{type(value).__name__}={value.value}"
     elif isinstance(value, Struct):
-        kind = type(value).__name__
+        kind = wire_name(type(value))
         yield kind
         for field in fields(value):
             content = getattr(value, field.name)
             if content != _default_of(field):
-                yield f"{kind}.{field.name}"
+                yield f"{kind}.{field.encode_name}"
                 yield from _names_in(content)
     elif isinstance(value, tuple):
         for item in value:

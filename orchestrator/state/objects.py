@@ -15,9 +15,9 @@ from orchestrator.state.table import Item, Table
 
 SERVICE, NODE, NAME, PORT, CONDITION = "service", "node", "name", "port", "condition"
 """Index names. `CONDITION` indexes the few objects that need reconciling, under these keys:"""
-UNASSIGNED, DELAYED, WITHDRAWN, STOPPING = "waiting", "resting", "leaving", "stopping"
-UPDATING, GLOBAL = "updating", "everywhere"
-EVICTING = "shedding"
+UNASSIGNED, DELAYED, WITHDRAWN, STOPPING = "unassigned", "delayed", "withdrawn", "stopping"
+UPDATING, GLOBAL = "updating", "global"
+EVICTING = "evicting"
 
 Stored = EventObject | Task
 """The object types that have a table."""
@@ -96,7 +96,7 @@ class ClusterObjects:
         """The cluster's spec, or the defaults before the cluster is initialized."""
         return self.cluster.spec if self.cluster else ClusterSpec()
 
-    def has_node_at(self, node_id: str, address: str, *, is_request_source: bool = False) -> bool:
+    def may_use_address(self, node_id: str, address: str, *, is_request_source: bool = False) -> bool:
         """Whether the node may use the address: a known node only its own, an unknown node any unused one.
 
         `is_request_source` means that the node has connected from that address. An unknown node may then even use
@@ -123,7 +123,7 @@ class ClusterObjects:
         """The network with exactly this name, unless it is being removed."""
         return next((n for n in self.networks.values() if n.name == name and not n.removing), None)
 
-    def is_on_named_network(self, task: Task) -> bool:
+    def is_on_dns_network(self, task: Task) -> bool:
         """Whether clients may have resolved the task by DNS, which every network but ingress provides."""
         return any(not network.ingress for network in self.networks_of(task))
 
@@ -187,7 +187,7 @@ class ClusterObjects:
         return next(found, f"{address}:{MANAGEMENT_PORT}")
 
     @property
-    def latest_time(self) -> float:
+    def last_write_time(self) -> float:
         """The time of the last write to any object, in seconds since the epoch by the leader's clock; 0 if empty."""
         return max((item.updated_at for table in self._tables.values() for item in table.items.values()), default=0.0)
 
@@ -217,7 +217,7 @@ def _task_conditions(task: Task) -> tuple[str, ...]:
         conditions += (UNASSIGNED,)
     if task.not_before and task.desired_state is TaskState.READY:
         conditions += (DELAYED,)
-    if task.endpoint.is_leaving:
+    if task.endpoint.is_withdrawn:
         conditions += (WITHDRAWN,)
     elif task.is_released and task.status.is_up:
         conditions += (STOPPING,)

@@ -10,7 +10,7 @@ def other_holders(state: ClusterState, port: PortConfig, service_id: str) -> Ite
     """(port, service) for every other service that publishes the same port."""
     for holder in state.services_on_port(port.key):
         if holder.id != service_id:
-            yield from ((held, holder) for held in holder.reserved_ports if held.key == port.key)
+            yield from ((reserved, holder) for reserved in holder.reserved_ports if reserved.key == port.key)
 
 
 def port_conflicts(
@@ -22,6 +22,6 @@ def port_conflicts(
     """
     for port in requested:
         if port.published_port:
-            for held, holder in other_holders(state, port, service_id):
-                if PublishMode.INGRESS in (port.publish_mode, held.publish_mode):
-                    yield held, holder
+            for reserved, holder in other_holders(state, port, service_id):
+                if PublishMode.INGRESS in (port.publish_mode, reserved.publish_mode):
+                    yield reserved, holder

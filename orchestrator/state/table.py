@@ -5,7 +5,7 @@ from typing import Generic, Protocol, TypeVar
 
 from msgspec import Struct, field
 
-from orchestrator.state.layer import Layer, Ordered, writable
+from orchestrator.state.copy_on_write import CopyOnWriteDict, Ordered, writable
 
 NO_IDS: Collection[str] = ()
 
@@ -60,7 +60,7 @@ class Table(Generic[Item]):
     def draft(self) -> "Table[Item]":
         """A copy-on-write copy. It takes constant time to create, and is valid until this table changes."""
         draft: Table[Item] = Table()
-        draft.items = Layer(self.items)
+        draft.items = CopyOnWriteDict(self.items)
         draft._indexes = {name: index.draft() for name, index in self._indexes.items()}
         return draft
 
@@ -87,34 +87,34 @@ class _Index(Struct, Generic[Item]):
                 del self.ids[key]
 
     def draft(self) -> "_Index[Item]":
-        return _Index(self.keys_of, Layer(self.ids))
+        return _Index(self.keys_of, CopyOnWriteDict(self.ids))
 
 
-class RecentChanges:
+class DirtySet:
     """A dirty set: ids with the write counter of their last change, most recent last.
 
     It is not replicated, and a rollback does not clear its marks: a spurious mark costs time, never correctness.
     """
 
     def __init__(self) -> None:
-        self._writes: Ordered[int] = {}
+        self._marked_at: Ordered[int] = {}
 
-    def mark(self, item_id: str, writes: int) -> None:
+    def mark(self, item_id: str, mutations: int) -> None:
         self.discard(item_id)
-        self._writes[item_id] = writes
+        self._marked_at[item_id] = mutations
 
     def discard(self, item_id: str) -> None:
-        self._writes.pop(item_id, None)
+        self._marked_at.pop(item_id, None)
 
-    def since(self, writes: int) -> Iterator[str]:
-        """The ids that were marked after `writes`, most recent first."""
-        for item_id in reversed(self._writes):
-            if self._writes[item_id] <= writes:
+    def since(self, mutations: int) -> Iterator[str]:
+        """The ids that were marked after `mutations`, most recent first."""
+        for item_id in reversed(self._marked_at):
+            if self._marked_at[item_id] <= mutations:
                 return
             yield item_id
 
-    def draft(self) -> "RecentChanges":
+    def draft(self) -> "DirtySet":
         """A copy-on-write copy for a draft of the state, valid until this set changes."""
-        draft = RecentChanges()
-        draft._writes = Layer(self._writes)
+        draft = DirtySet()
+        draft._marked_at = CopyOnWriteDict(self._marked_at)
         return draft

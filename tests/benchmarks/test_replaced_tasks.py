@@ -20,7 +20,7 @@ from orchestrator.manager.dispatch_rules import Dispatch, Observations
 from orchestrator.model.network import FIRST_VNI, Network
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import NetworkReference, UpdateConfig, UpdateOrder
-from orchestrator.model.session import Assignments, Difference, Heartbeat, Hello, StatusReport
+from orchestrator.model.session import Assignments, AssignmentsDelta, Heartbeat, Hello, StatusReport
 from orchestrator.model.task import Task, TaskState, TaskStatus
 from orchestrator.state.actions import Action, CreateNetwork, UpdateService
 from tests.benchmarks.book import print_past_capture
@@ -54,7 +54,7 @@ class Leader:
         self._reconcile = Reconciler()
         self._ids = count(1)
         self._wake_at: float | None = None
-        self._sent: deque[tuple[str, Assignments | Difference]] = deque()
+        self._sent: deque[tuple[str, Assignments | AssignmentsDelta]] = deque()
         self._sessions = {
             node.id: AgentSession.from_hello(Hello(node.id, node.description, node.address, supports_deltas=True))
             for node in self.scene.state.nodes.values()
@@ -120,8 +120,8 @@ class Leader:
                 if told is not None:
                     self._sent.append((node_id, told))
 
-    def _answer(self, node_id: str, told: Assignments | Difference) -> None:
-        assert isinstance(told, Difference)
+    def _answer(self, node_id: str, told: Assignments | AssignmentsDelta) -> None:
+        assert isinstance(told, AssignmentsDelta)
         reached = tuple(
             (task.id, TaskStatus(state, at=self.scene.now)) for task in told.tasks if (state := obeyed(task))
         )

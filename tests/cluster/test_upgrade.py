@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from orchestrator.state.levels import LEVEL
+from orchestrator.state.levels import MAX_FEATURE_LEVEL
 from pytest_swarm import Load
 from pytest_swarm.cluster import persistent
 from pytest_swarm.cluster.node import Node
@@ -221,7 +221,7 @@ def wait_for_one_state(swarm: Cluster) -> None:
         states = {
             tuple(each[f"state_{key}"] for key in ("level", "damage", "index", "digest")) for each in found.values()
         }
-        is_one = len(states) == 1 and next(iter(states))[:2] == (LEVEL, "")
+        is_one = len(states) == 1 and next(iter(states))[:2] == (MAX_FEATURE_LEVEL, "")
         return Done(None) if is_one else NotYet(f"{found}")
 
     wait_until(attempt, what="all managers to have one state", timeout=AGREEMENT_SECONDS)

@@ -28,7 +28,7 @@ from orchestrator.model.session import LogFrame, LogRequest
 from orchestrator.state import actions as act
 from orchestrator.state.apply import apply
 from orchestrator.state.cluster_state import ClusterState
-from orchestrator.state.levels import LEVEL
+from orchestrator.state.levels import MAX_FEATURE_LEVEL
 
 START = 1_795_459_831.5
 """The initial time of the fake clock: 2026-11-23T18:50:31.5Z."""
@@ -53,7 +53,7 @@ class FakeVault:
 class FakeClusterBackend:
     """A manager that applies proposals immediately, or raises the errors in `failures`."""
 
-    state: ClusterState = field(default_factory=lambda: ClusterState(LEVEL))
+    state: ClusterState = field(default_factory=lambda: ClusterState(MAX_FEATURE_LEVEL))
     is_leader: bool = True
     has_recent_quorum: bool = False
     has_leader: bool = True
@@ -142,8 +142,8 @@ class FakeClusterBackend:
         """Yield the frames of `log_frames` for each request, followed by an end frame."""
         for request in requests:
             for frame in self.log_frames(request):
-                yield replace(frame, number=request.number)
-            yield LogFrame(number=request.number, end=True)
+                yield replace(frame, request_id=request.request_id)
+            yield LogFrame(request_id=request.request_id, end=True)
 
 
 @dataclass
@@ -244,7 +244,7 @@ class FakeEngineClient:
             return []
         raise EngineResponseError(HTTPStatus.NOT_FOUND, f"network {path.split('/')[2]} not found")
 
-    async def resolver_file(self, settings: ResolverSettings) -> str:
+    async def resolv_conf(self, settings: ResolverSettings) -> str:
         """Record the settings and return the path of their resolv.conf."""
         path = f"/resolv.conf.{len(self.resolver_files)}"
         self.resolver_files[path] = settings

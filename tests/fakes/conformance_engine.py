@@ -148,12 +148,12 @@ async def ends_unhealthy_tasks(bed: EngineBed) -> None:
     health = asyncio.ensure_future(_fails(bed.engine.wait_healthy(task), ""))
     status = await bed.engine.wait_exit(task)
     await health
-    assert (status.state, status.still_runs) == (TaskState.FAILED, True)
+    assert (status.state, status.is_running_unhealthy) == (TaskState.FAILED, True)
     assert "unhealthy container" in status.error
     assert _states(await bed.engine.tasks(), task) == [TaskState.RUNNING]
     end = asyncio.ensure_future(bed.engine.wait_exit(task, watch_health=False))
     await bed.engine.stop(task)
-    assert not (await end).still_runs
+    assert not (await end).is_running_unhealthy
 
 
 async def stops(bed: EngineBed) -> None:
@@ -193,17 +193,17 @@ async def streams_the_log(bed: EngineBed) -> None:
     task, _ = await _started(bed, Behaviour.WRITES_LOG)
     await bed.engine.wait_exit(task)
     for streams in ((1, 2), (1,), (2,)):
-        request = LogRequest(number=7, task_id=task.id, stdout=1 in streams, stderr=2 in streams)
+        request = LogRequest(request_id=7, task_id=task.id, stdout=1 in streams, stderr=2 in streams)
         *frames, last = [frame async for frame in bed.engine.logs(request)]
         assert last.end
-        assert {frame.number for frame in (*frames, last)} == {7}
+        assert {frame.request_id for frame in (*frames, last)} == {7}
         assert sorted((frame.stream, frame.data) for frame in frames) == [line for line in LOG if line[0] in streams]
 
 
 async def follows_the_log_to_the_end(bed: EngineBed) -> None:
     """A followed log ends when its container exits."""
     task, _ = await _started(bed, Behaviour.RUNS)
-    frames = bed.engine.logs(LogRequest(number=1, task_id=task.id, follow=True))
+    frames = bed.engine.logs(LogRequest(request_id=1, task_id=task.id, follow=True))
     last = asyncio.ensure_future(anext(aiter(frames)))
     await bed.engine.stop(task)
     assert (await last).end
@@ -212,7 +212,7 @@ async def follows_the_log_to_the_end(bed: EngineBed) -> None:
 async def returns_an_empty_log_without_a_container(bed: EngineBed) -> None:
     """A task without a container has an empty log."""
     task = bed.task(Behaviour.RUNS)
-    assert [frame.end async for frame in bed.engine.logs(LogRequest(number=1, task_id=task.id))] == [True]
+    assert [frame.end async for frame in bed.engine.logs(LogRequest(request_id=1, task_id=task.id))] == [True]
 
 
 CHECKS: tuple[Check, ...] = (

@@ -143,7 +143,7 @@ class FakeEngine:
             )
         if container.state != "exited":
             unhealthy = _with_state(self._status(container), TaskState.FAILED, "started", error=UNHEALTHY)
-            return replace(unhealthy, still_runs=True)
+            return replace(unhealthy, is_running_unhealthy=True)
         return self._status(container)
 
     async def stop(self, task: Task) -> None:
@@ -173,11 +173,11 @@ class FakeEngine:
             requested = {1: request.stdout, 2: request.stderr}
             for stream, data in container.script.log:
                 if requested[stream]:
-                    yield LogFrame(request.number, stream, data.decode("latin-1"))
+                    yield LogFrame(request.request_id, stream, data.decode("latin-1"))
             if request.follow:
                 async with container.changed:
                     await container.changed.wait_for(lambda: container.state == "exited")
-        yield LogFrame(request.number, end=True)
+        yield LogFrame(request.request_id, end=True)
 
     def fail_next(self, method: str, times: int = 1) -> None:
         """Make the next calls of `stop`, `remove` or `wait_exit` raise `OSError`, as for an unresponsive engine."""

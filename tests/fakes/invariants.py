@@ -8,11 +8,11 @@ from ipaddress import IPv4Address
 from orchestrator.control.loop import reconcile
 from orchestrator.control.overlap import may_overlap, may_still_run
 from orchestrator.control.plan import Plan, Situation
-from orchestrator.control.withdrawal import effective_drain_timeout, switches_for
-from orchestrator.model.network import BalancedService, NetworkConfiguration, overlaps, parse_subnet
+from orchestrator.control.withdrawal import effective_drain_timeout, settings_for
+from orchestrator.model.network import LoadBalancedService, NetworkConfiguration, overlaps, parse_subnet
 from orchestrator.model.node import NodeState
 from orchestrator.model.replacing import replace
-from orchestrator.model.service import UpdateOrder, default_update_config
+from orchestrator.model.service import UpdateOrder, update_config_or_default
 from orchestrator.model.session import Assignments
 from orchestrator.model.task import EndpointState, Task, TaskState
 from orchestrator.state import actions as act
@@ -113,16 +113,16 @@ class Invariants:
     def before_stop(self, task: Task) -> None:
         """Check that no traffic depends on the task's container, which its node is about to stop."""
         known = self._state.tasks.get(task.id)
-        switches = switches_for(self._state, task)
+        settings = settings_for(self._state, task)
         for agent in self._agents.values():
             node = self._state.nodes.get(agent.node_id)
             if node is None or not node.is_ready or not agent.alive:
                 continue
-            if switches.withdraw and task.id in agent.routes:
+            if settings.withdraw and task.id in agent.routes:
                 raise InvariantBroken(f"{task.container_name} stops while {node.id} sends to it")
-            if known is None or not switches.drain or not self._must_drain_node(node.id, task.id):
+            if known is None or not settings.drain or not self._must_drain_node(node.id, task.id):
                 continue
-            if not switches.withdraw and node.id != task.node_id:
+            if not settings.withdraw and node.id != task.node_id:
                 # Without withdrawal the leader does not wait for other nodes, so their connections are unknown.
                 continue
             in_time = self._clock.now < known.withdrawn_at + effective_drain_timeout(self._state, known)
@@ -181,25 +181,25 @@ class Invariants:
         for node in self._state.nodes.values():
             yield from ((node.id, network_id, address) for network_id, address in node.gateways)
         for service in self._state.services.values():
-            for network_id, address in service.virtual_addresses:
+            for network_id, address in service.virtual_ips:
                 yield service.id, network_id, address.partition("/")[0]
         for task in self._state.tasks.values():
             if not task.is_reapable:
                 for attachment in task.attachments:
                     yield task.id, attachment.network_id, attachment.address
-                    if attachment.virtual_address:
-                        yield task.service_id, attachment.network_id, attachment.virtual_address
+                    if attachment.virtual_ip:
+                        yield task.service_id, attachment.network_id, attachment.virtual_ip
 
     def _check_attachment_ranges(self) -> None:
         """The attachment range from which a node's engine allocates addresses must be exclusive to that node."""
         for node in self._state.nodes.values():
-            for shared, block in node.attachment_ranges:
+            for shared, block in node.standalone_ip_ranges:
                 subnet = parse_subnet(block)
                 for holder, network_id, address in self._addresses():
                     if network_id == shared and IPv4Address(address) in subnet:
                         raise InvariantBroken(f"{holder} has {address}, which is in the attachment range of {node.id}")
                 for other in self._state.nodes.values():
-                    blocks = [text for key, text in other.attachment_ranges if key == shared and other is not node]
+                    blocks = [text for key, text in other.standalone_ip_ranges if key == shared and other is not node]
                     if any(overlaps(block, text) for text in blocks):
                         raise InvariantBroken(f"{node.id} and {other.id} share {block}")
 
@@ -241,7 +241,7 @@ class Invariants:
         """
         for service in self._state.services.values():
             configs = (service.spec.update, service.spec.rollback)
-            if any(default_update_config(config).order is UpdateOrder.START_FIRST for config in configs):
+            if any(update_config_or_default(config).order is UpdateOrder.START_FIRST for config in configs):
                 self._overlapping[service.id] = None
             if service.id in self._overlapping or may_overlap(service):
                 continue
@@ -267,9 +267,9 @@ def _relevant_part(configuration: NetworkConfiguration) -> NetworkConfiguration:
     """The configuration without its revision, reduced to the services that are reachable on its node."""
     network_ids = [network.network_id for network in configuration.networks]
 
-    def is_relevant(service: BalancedService) -> bool:
-        endpoints = (*service.endpoints, *service.draining, *service.lingering)
-        reached = [*service.virtual_addresses, *(place for endpoint in endpoints for place in endpoint.addresses)]
+    def is_relevant(service: LoadBalancedService) -> bool:
+        endpoints = (*service.endpoints, *service.draining, *service.terminating)
+        reached = [*service.virtual_ips, *(place for endpoint in endpoints for place in endpoint.addresses)]
         return bool(service.ports) or any(network_id in network_ids for network_id, _ in reached)
 
     return replace(configuration, revision=0, services=tuple(filter(is_relevant, configuration.services)))
@@ -286,7 +286,7 @@ def leaked(state: ClusterState) -> list[str]:
     left = [f"network {network.name}" for network in state.networks.values() if not network.ingress]
     ingress_ids = [network.id for network in state.networks.values() if network.ingress]
     for node in state.nodes.values():
-        held = (*node.gateways, *node.attachment_ranges)
+        held = (*node.gateways, *node.standalone_ip_ranges)
         left.extend(f"{node.id} has {text}" for network_id, text in held if network_id not in ingress_ids)
     return left
 

@@ -95,7 +95,7 @@ class StaticCertificate:
     """`RenewableCertificate` of a node whose certificate is never renewed."""
 
     def __init__(self, identity: NodeIdentity) -> None:
-        self.certified_role = identity.role
+        self.certificate_role = identity.role
         self.validity = (clock.now(), clock.now() + 90 * 24 * 3600.0)
         self.trust: NodeTrust = roots.trust_of(identity.certificate_pem, identity.ca_pem)
 

@@ -7,7 +7,7 @@ from orchestrator.model.errors import NoLeader, Unavailable
 from orchestrator.state.actions import Action, Batch
 from orchestrator.state.apply import apply
 from orchestrator.state.cluster_state import ClusterState
-from orchestrator.state.levels import LEVEL
+from orchestrator.state.levels import MAX_FEATURE_LEVEL
 
 
 class MemoryStore:
@@ -16,7 +16,7 @@ class MemoryStore:
     def __init__(self, address: str = "10.1.0.1", clock: Callable[[], float] = lambda: 0.0) -> None:
         self._address = address
         self._clock = clock
-        self._state = ClusterState(LEVEL)
+        self._state = ClusterState(MAX_FEATURE_LEVEL)
         self._is_leader = True
         self._term = 1
         self._subscribers: list[Callable[[], None]] = []

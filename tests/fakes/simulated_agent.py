@@ -18,7 +18,7 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.session import (
     AgentMessage,
     Assignments,
-    Difference,
+    AssignmentsDelta,
     Flows,
     Heartbeat,
     Hello,
@@ -172,13 +172,13 @@ class SimulatedAgent:
         """Whether clients have connections to the task through this node."""
         return self._kernel.has_connections(task_id)
 
-    def receive(self, message: Assignments | Difference, term: int) -> bool:
+    def receive(self, message: Assignments | AssignmentsDelta, term: int) -> bool:
         """Apply assignments from the leader of `term`. Returns False if that leader is fenced off."""
         admits = self._fence.admits_leader(term)
         self._persisted_term = self._fence.term
         if not admits:
             return False
-        assignments = self._assembler.apply(message) if isinstance(message, Difference) else message
+        assignments = self._assembler.apply(message) if isinstance(message, AssignmentsDelta) else message
         self.assignments = assignments
         if self._fence.admits(assignments):
             if self._network.set_desired(assignments.network):
@@ -314,7 +314,7 @@ class SimulatedAgent:
 
     def _exit(self, runner: _TaskRunner, container: Container) -> None:
         ending = container.ending
-        if ending is not None and not ending.still_runs:
+        if ending is not None and not ending.is_running_unhealthy:
             container.state = ending.state
         self._advance(runner, Result(ending))
 
@@ -340,7 +340,12 @@ class SimulatedAgent:
     def _container_status(self, container: Container) -> TaskStatus:
         """The container's status as the engine reports it."""
         ending = container.ending
-        if container.runs and ending is not None and not ending.still_runs and container.ends_at <= self._clock.now:
+        if (
+            container.runs
+            and ending is not None
+            and not ending.is_running_unhealthy
+            and container.ends_at <= self._clock.now
+        ):
             container.state = ending.state
         return TaskStatus(container.state, container_id=container.task.id)
 

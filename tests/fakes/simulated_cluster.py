@@ -26,11 +26,11 @@ from orchestrator.model.errors import ClusterError
 from orchestrator.model.node import Node, NodeDescription, NodeRole, NodeSpec
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import Resources
-from orchestrator.model.session import AgentMessage, Assignments, Difference, Hello, HostProbe
+from orchestrator.model.session import AgentMessage, Assignments, AssignmentsDelta, Hello, HostProbe
 from orchestrator.state.actions import Action, AddNode, Batch, CreateCluster
 from orchestrator.state.apply import apply
 from orchestrator.state.cluster_state import ClusterState
-from orchestrator.state.levels import LEVEL
+from orchestrator.state.levels import MAX_FEATURE_LEVEL
 from tests.fakes.invariants import Invariants
 from tests.fakes.simulated_agent import Conditions, SimulatedAgent
 from tests.fakes.simulated_clock import SimulatedClock
@@ -60,7 +60,7 @@ class SimulatedCluster:
     def __init__(self, seed: int, nodes: int = 4) -> None:
         self.random = Random(seed)
         self.clock = SimulatedClock()
-        self.state = ClusterState(LEVEL)
+        self.state = ClusterState(MAX_FEATURE_LEVEL)
         self.conditions = Conditions()
         self.message_loss = 0.0
         """The probability that a message is lost, which ends its session."""
@@ -338,7 +338,7 @@ class SimulatedCluster:
             expected = Assignments(tasks_for(self.state, node_id), configuration_for(self.state, node_id), 0.0, ())
             self.clock.call_at(session.last_arrival_at_agent, lambda: self._deliver(session, assignments, expected))
 
-    def _deliver(self, session: _Session, assignments: Assignments | Difference, expected: Assignments) -> None:
+    def _deliver(self, session: _Session, assignments: Assignments | AssignmentsDelta, expected: Assignments) -> None:
         if not self._is_delivered(session):
             return
         if session.agent.receive(assignments, session.term):

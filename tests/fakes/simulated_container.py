@@ -36,7 +36,7 @@ class Container:
         if self.task.spec.container.image == CRASHING_IMAGE:
             lifetime = random.uniform(0.1, 3.0)
         elif random.random() < failure:
-            self.ending = TaskStatus(TaskState.FAILED, "failed", still_runs=random.random() < 0.5)
+            self.ending = TaskStatus(TaskState.FAILED, "failed", is_running_unhealthy=random.random() < 0.5)
             lifetime = random.uniform(0.1, 60.0)
         elif self.task.job_iteration is not None or self.task.spec.container.image.startswith(ENDING_IMAGE):
             self.ending = TaskStatus(TaskState.COMPLETE, "finished")

@@ -98,7 +98,7 @@ class SimulatedGossip:
         return outcome
 
     def _configure(self, name: str) -> None:
-        self.nodes[name].set_members(self.now, self.names, in_use=name not in self.idle)
+        self.nodes[name].set_members(self.now, self.names, has_workload=name not in self.idle)
         self._schedule_tick(name)
 
     def _schedule_tick(self, name: str) -> None:

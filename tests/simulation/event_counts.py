@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from orchestrator.state.actions import (
     Action,
     CreateService,
-    ExplainPending,
-    NoteShutdown,
     RollbackService,
+    SetNodeShuttingDown,
+    SetPendingReason,
     SetUpdateStatus,
     UpdateNodeSpec,
 )
@@ -28,14 +28,14 @@ def count_events(log: Iterable[tuple[float, Action]]) -> EventCounts:
         match action:
             case CreateService(service=service):
                 counts[f"{service.spec.mode} service"] += 1
-            case RollbackService(between=between):
+            case RollbackService(expected_spec_versions=between):
                 counts["manual rollback" if between is None else "automatic rollback"] += 1
             case SetUpdateStatus(status=status):
                 counts[f"update {status.state}"] += 1
             case UpdateNodeSpec(spec=spec):
                 counts[f"node {spec.availability}"] += 1
-            case NoteShutdown(is_shutting_down=True):
+            case SetNodeShuttingDown(is_shutting_down=True):
                 counts["node shutdown"] += 1
-            case ExplainPending(error=error):
+            case SetPendingReason(error=error):
                 counts.update(reason for reason in PENDING_REASONS if reason in error)
     return counts

@@ -27,7 +27,7 @@ from orchestrator.model.service import (
     TaskSpec,
     UpdateConfig,
     UpdateOrder,
-    default_update_config,
+    update_config_or_default,
 )
 from orchestrator.state.actions import (
     CreateNetwork,
@@ -229,7 +229,7 @@ class History:
         service = self._pick()
         if service is not None and service.spec.mode is ServiceMode.REPLICATED:
             replicas = self.random.randint(0, 6)
-            self._set_min_ready(service, replicas, default_update_config(service.spec.update))
+            self._set_min_ready(service, replicas, update_config_or_default(service.spec.update))
             self._propose_update(service, replace(service.spec, replicas=replicas))
 
     def _update(self, service: Service | None = None) -> None:
@@ -244,7 +244,7 @@ class History:
             spec = replace(spec, update=self._update_config())
         if spec.task.placement is not None and spec.task.placement.constraints:
             self._constrained.add(service.id)
-        self._set_min_ready(service, spec.desired_replicas, default_update_config(spec.update))
+        self._set_min_ready(service, spec.desired_replicas, update_config_or_default(spec.update))
         self._propose_update(service, spec)
 
     def _propose_update(self, service: Service, spec: ServiceSpec) -> None:
@@ -254,7 +254,7 @@ class History:
         service = service or self._pick()
         if service is not None and service.previous_spec is not None:
             previous = service.previous_spec
-            self._set_min_ready(service, previous.desired_replicas, default_update_config(previous.rollback))
+            self._set_min_ready(service, previous.desired_replicas, update_config_or_default(previous.rollback))
             self.cluster.propose((RollbackService(service.id, service.version),))
 
     def _remove(self) -> None:

@@ -10,7 +10,7 @@ from orchestrator.model.node import Node, NodeDescription, NodeSpec
 from orchestrator.raft.journal import LogEntry
 from orchestrator.state.actions import Action, AddNode, Batch, CreateCluster
 from orchestrator.state.codec import encode_batch, encode_state
-from orchestrator.state.levels import FIRST_LEVEL, LEVEL
+from orchestrator.state.levels import MAX_FEATURE_LEVEL, MIN_FEATURE_LEVEL
 from tests.fakes.simulated_raft import SimulatedManagers
 
 PROPOSE_PERIOD = 0.01
@@ -62,7 +62,7 @@ class SafetyChecker:
             if self.index_of.get(name) != index:
                 self.index_of[name] = index
                 # Below the current feature level, managers of different versions hash different fields.
-                is_own_level = getattr(replica.state, "level", FIRST_LEVEL) == LEVEL
+                is_own_level = getattr(replica.state, "level", MIN_FEATURE_LEVEL) == MAX_FEATURE_LEVEL
                 seen = replica.state.digest if is_own_level else ",".join(replica.state.nodes)
                 assert self.seen_at_index.setdefault(index, seen) == seen, f"managers differ at {index}"
             self._check_committed(name)

@@ -13,7 +13,7 @@ from orchestrator.model.service import (
     ServiceSpec,
     UpdateOrder,
     UpdateState,
-    default_update_config,
+    update_config_or_default,
 )
 from orchestrator.state.actions import Action, RemoveNetwork, RemoveNode, RemoveService, UpdateNodeSpec, UpdateService
 from tests.fakes.invariants import InvariantBroken, leaked
@@ -146,7 +146,7 @@ class Recovery:
             )
             spec = replace(spec, replicas=min(spec.desired_replicas, eligible * placement.max_replicas))
         update, rollback = (
-            replace(default_update_config(config), order=UpdateOrder.STOP_FIRST)
+            replace(update_config_or_default(config), order=UpdateOrder.STOP_FIRST)
             for config in (spec.update, spec.rollback)
         )
         return replace(spec, update=update, rollback=rollback)

@@ -16,7 +16,7 @@ from orchestrator.raft.options import RaftTiming
 from orchestrator.state.actions import CreateConfig, UpdateConfigLabels
 from orchestrator.state.apply import HANDLERS
 from orchestrator.state.apply_files import update_config_labels
-from orchestrator.state.cluster_state import Change
+from orchestrator.state.cluster_state import ApplyContext
 from tests.consistency.checker import Verdict
 from tests.consistency.history import Outcome, tally
 from tests.consistency.nemesis import FAST_TIMING, FAULTS, FaultTiming, Role, plan
@@ -124,9 +124,9 @@ def test_unsynced_journal_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.soak
 def test_accepted_update_of_a_stale_version_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
-    def ignore_version(change: Change, action: UpdateConfigLabels) -> None:
-        current = change.state.config(action.config_id).version
-        update_config_labels(change, replace(action, version=current))
+    def ignore_version(context: ApplyContext, action: UpdateConfigLabels) -> None:
+        current = context.state.config(action.config_id).version
+        update_config_labels(context, replace(action, version=current))
 
     monkeypatch.setitem(HANDLERS, UpdateConfigLabels, ignore_version)
     assert Verdict.BROKEN in verdicts(1, "clock ahead")
@@ -134,8 +134,8 @@ def test_accepted_update_of_a_stale_version_is_detected(monkeypatch: pytest.Monk
 
 @pytest.mark.soak
 def test_duplicate_name_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
-    def create(change: Change, action: CreateConfig) -> None:
-        change.state.put(replace(action.config, version=change.index))
+    def create(context: ApplyContext, action: CreateConfig) -> None:
+        context.state.put(replace(action.config, version=context.index))
 
     monkeypatch.setitem(HANDLERS, CreateConfig, create)
     assert verdicts(1, "clock ahead") & {Verdict.BROKEN, Verdict.INVALID_READ}
@@ -146,9 +146,9 @@ def test_diverging_state_machine_is_detected(monkeypatch: pytest.MonkeyPatch) ->
     """The digests reveal it even if no client observed the difference."""
     applied = count()
 
-    def update(change: Change, action: UpdateConfigLabels) -> None:
+    def update(context: ApplyContext, action: UpdateConfigLabels) -> None:
         labels = (*action.labels, ("applied", "early" if next(applied) % 7 else "late"))
-        update_config_labels(change, replace(action, labels=labels))
+        update_config_labels(context, replace(action, labels=labels))
 
     monkeypatch.setitem(HANDLERS, UpdateConfigLabels, update)
     # Disable the managers' own digest comparison, which would detect it first.

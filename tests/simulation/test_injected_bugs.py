@@ -16,15 +16,15 @@ from orchestrator.manager.agent_session_rules import AgentSession
 from orchestrator.manager.catalog_rules import CatalogService
 from orchestrator.manager.dispatch_rules import Dispatch
 from orchestrator.model import deltas
-from orchestrator.model.deltas import ServiceChange
+from orchestrator.model.deltas import ServiceDelta
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import UpdateOrder
-from orchestrator.model.session import Assignments, Difference, Heartbeat
+from orchestrator.model.session import Assignments, AssignmentsDelta, Heartbeat
 from orchestrator.model.task import EndpointState, Task, TaskState
 from orchestrator.state import apply_task
 from orchestrator.state.actions import CreateTask, ReportTaskStatus
 from orchestrator.state.apply import HANDLERS
-from orchestrator.state.cluster_state import Change
+from orchestrator.state.cluster_state import ApplyContext
 from tests.simulation.histories import failure_of_seed
 
 HISTORIES = 60
@@ -62,11 +62,11 @@ def ignore_open_connections(patch: pytest.MonkeyPatch) -> None:
 def serve_before_ready(patch: pytest.MonkeyPatch) -> None:
     report = apply_task.report_task_status
 
-    def report_and_serve(change: Change, action: ReportTaskStatus) -> None:
-        report(change, action)
-        task = change.state.task(action.task_id)
+    def report_and_serve(context: ApplyContext, action: ReportTaskStatus) -> None:
+        report(context, action)
+        task = context.state.task(action.task_id)
         if task.status.state is TaskState.STARTING and task.endpoint is EndpointState.ABSENT:
-            change.put(task, endpoint=EndpointState.SERVING)
+            context.put(task, endpoint=EndpointState.SERVING)
 
     patch.setitem(HANDLERS, ReportTaskStatus, report_and_serve)
 
@@ -82,11 +82,11 @@ def stop_old_task_before_new_one_serves(patch: pytest.MonkeyPatch) -> None:
 def release_unhealthy_task_immediately(patch: pytest.MonkeyPatch) -> None:
     report = apply_task.report_task_status
 
-    def report_as_ended(change: Change, action: ReportTaskStatus) -> None:
-        report(change, action)
-        task = change.state.task(action.task_id)
-        if action.status.still_runs:
-            change.put(task, endpoint=EndpointState.RELEASED)
+    def report_as_ended(context: ApplyContext, action: ReportTaskStatus) -> None:
+        report(context, action)
+        task = context.state.task(action.task_id)
+        if action.status.is_running_unhealthy:
+            context.put(task, endpoint=EndpointState.RELEASED)
 
     patch.setitem(HANDLERS, ReportTaskStatus, report_as_ended)
 
@@ -95,11 +95,11 @@ def accept_task_with_outdated_spec(patch: pytest.MonkeyPatch) -> None:
     """The task was planned just before the user's update, so no update would ever replace it."""
     create = apply_task.create_task
 
-    def create_unchecked(change: Change, action: CreateTask) -> None:
-        version = change.state.service(action.task.service_id).spec_version
-        create(change, CreateTask(replace(action.task, spec_version=version)))
-        task = change.state.task(action.task.id)
-        change.put(task, spec_version=action.task.spec_version)
+    def create_unchecked(context: ApplyContext, action: CreateTask) -> None:
+        version = context.state.service(action.task.service_id).spec_version
+        create(context, CreateTask(replace(action.task, spec_version=version)))
+        task = context.state.task(action.task.id)
+        context.put(task, spec_version=action.task.spec_version)
 
     patch.setitem(HANDLERS, CreateTask, create_unchecked)
 
@@ -133,7 +133,7 @@ def send_assignments_only_once(patch: pytest.MonkeyPatch) -> None:
 
     def next_assignments(
         dispatch: Dispatch, session: AgentSession, *, is_heartbeat_due: bool
-    ) -> Assignments | Difference | None:
+    ) -> Assignments | AssignmentsDelta | None:
         if session in served:
             return None
         served.add(session)
@@ -145,22 +145,22 @@ def send_assignments_only_once(patch: pytest.MonkeyPatch) -> None:
 def omit_removed_endpoints_from_changes(patch: pytest.MonkeyPatch) -> None:
     """A withdrawn task would stay in the load balancers of every node that receives incremental assignments."""
 
-    def compute_delta(*arguments: Any) -> ServiceChange:
-        return replace(deltas.compute_delta(*arguments), gone=())
+    def compute_delta(*arguments: Any) -> ServiceDelta:
+        return replace(deltas.compute_delta(*arguments), removed=())
 
     patch.setattr(catalog_rules, "compute_delta", compute_delta)
 
 
 def send_change_to_only_one_node(patch: pytest.MonkeyPatch) -> None:
     """The other nodes never receive the change, but acknowledge its revision."""
-    change_since = CatalogService.change_since
+    delta_since = CatalogService.delta_since
 
-    def once(service: CatalogService, version: int) -> ServiceChange:
-        change = change_since(service, version)
-        service._change = service._full = ServiceChange(service.service_id, change.version, version)
-        return change
+    def once(service: CatalogService, version: int) -> ServiceDelta:
+        delta = delta_since(service, version)
+        service._delta = service._full = ServiceDelta(service.service_id, delta.version, version)
+        return delta
 
-    patch.setattr(CatalogService, "change_since", once)
+    patch.setattr(CatalogService, "delta_since", once)
 
 
 BUGS: list[tuple[Callable[[pytest.MonkeyPatch], None], str, int]] = [

@@ -15,7 +15,7 @@ from orchestrator.raft.options import StartMode
 from orchestrator.raft.replica import Replica
 from orchestrator.state.actions import AddNode, Batch
 from orchestrator.state.codec import encode_batch
-from orchestrator.state.levels import FIRST_LEVEL, LEVEL, UnsupportedFeature
+from orchestrator.state.levels import MAX_FEATURE_LEVEL, MIN_FEATURE_LEVEL, UnsupportedFeature
 from tests import earlier_code
 from tests.fakes.simulated_raft import SimulatedManagers
 from tests.simulation.raft_safety import SafetyChecker, one_leader, quiesce
@@ -54,7 +54,9 @@ def test_mixed_versions_keep_the_same_state_during_an_upgrade(
         start_earlier(group, earlier, name, [other for other in names if other != name], tmp_path)
     assert group.run(5.0, lambda: len(checker.acknowledged) > 3)
     for name in names:
-        assert {getattr(replica.state, "level", FIRST_LEVEL) for replica in group.replicas.values()} == {FIRST_LEVEL}
+        assert {getattr(replica.state, "level", MIN_FEATURE_LEVEL) for replica in group.replicas.values()} == {
+            MIN_FEATURE_LEVEL
+        }
         group.replicas[name].forceLogCompaction()
         group.run(0.5)
         group.kill(name)
@@ -62,7 +64,7 @@ def test_mixed_versions_keep_the_same_state_during_an_upgrade(
         group.start(name, [other for other in names if other != name], StartMode.RESTARTING, tmp_path)
         count = len(checker.acknowledged)
         assert group.run(10.0, lambda count=count: one_leader(group) and len(checker.acknowledged) > count + 3)
-    assert group.run(5.0, lambda: {replica.state.level for replica in group.replicas.values()} == {LEVEL})
+    assert group.run(5.0, lambda: {replica.state.level for replica in group.replicas.values()} == {MAX_FEATURE_LEVEL})
     quiesce(checker)
     assert [replica.corruption.damage for replica in group.replicas.values()] == ["", "", ""]
 

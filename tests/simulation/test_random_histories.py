@@ -13,7 +13,7 @@ REQUIRED_EVENTS = (
     *("replicated service", "global service", "replicated-job service", "global-job service"),
     *("update completed", "update paused", "update rollback_completed", "manual rollback", "automatic rollback"),
     *("node drain", "node pause", "node shutdown", "insufficient resources", "scheduling constraints"),
-    *("RemoveService", "LoseTask", "early start"),
+    *("RemoveService", "MarkTaskLost", "early start"),
 )
 """The events that the invariants are about. Each must occur at least once per twenty histories."""
 

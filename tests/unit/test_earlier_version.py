@@ -23,7 +23,7 @@ from orchestrator.pki.authority import NodeIdentity
 from orchestrator.raft import snapshots
 from orchestrator.state import codec
 from orchestrator.state.actions import Batch, CreateConfig, CreateService, CreateTask, UpdateService
-from orchestrator.state.levels import FIRST_LEVEL
+from orchestrator.state.levels import MIN_FEATURE_LEVEL
 from tests import earlier_code
 from tests.builders import Scene, make_node, make_running_task, make_service, make_spec
 
@@ -48,7 +48,11 @@ def a_full_spec(image: str) -> ServiceSpec:
     return replace(spec, task=replace(spec.task, container=replace(CONTAINER, image=image)))
 
 
-LEVELS = {earlier_code.OLDEST: FIRST_LEVEL, earlier_code.FIRST_LEVEL: FIRST_LEVEL, earlier_code.THIRD_LEVEL: 3}
+LEVELS = {
+    earlier_code.OLDEST: MIN_FEATURE_LEVEL,
+    earlier_code.FIRST_LEVEL: MIN_FEATURE_LEVEL,
+    earlier_code.THIRD_LEVEL: 3,
+}
 """Which changes each version understands."""
 
 
@@ -87,14 +91,14 @@ def through_earlier_version(earlier: str, tmp_path: Path) -> Callable[[Path], Pa
 
 def test_an_earlier_version_has_a_port_waited_for_that_nobody_served(tmp_path: Path) -> None:
     """Its managers pass on what nodes report, its nodes report what they were told and have waited for."""
-    status = TaskStatus().listening_on([8080], unserved=[8443])
+    status = TaskStatus().with_listening_ports([8080], closed_ports=[8443])
     with earlier_code.imported(earlier_code.unpack(earlier_code.THIRD_LEVEL, tmp_path)):
         from orchestrator.model import task
 
         assert str(tmp_path) in str(task.__file__)
     read = msgspec.json.decode(msgspec.json.encode(status), type=task.TaskStatus)
     returned = msgspec.json.encode(task.TaskStatus().listening_on(read.listens_on))
-    assert msgspec.json.decode(returned, type=TaskStatus) == TaskStatus().listening_on([8080, 8443])
+    assert msgspec.json.decode(returned, type=TaskStatus) == TaskStatus().with_listening_ports([8080, 8443])
 
 
 def test_an_earlier_leader_takes_a_heartbeat_that_tells_of_memory(tmp_path: Path) -> None:
@@ -160,7 +164,7 @@ def test_both_versions_read_what_the_other_wrote(
     assert (
         refusal
         == {
-            FIRST_LEVEL: f"DamagedData: the snapshot {given / 'later-dump'} is damaged",
+            MIN_FEATURE_LEVEL: f"DamagedData: the snapshot {given / 'later-dump'} is damaged",
             3: "NotUnderstood: changes of level 4, and this version knows those up to 3",
         }[level]
     )

@@ -30,7 +30,7 @@ def container_from_wire(container: wire.ContainerSpec) -> ContainerSpec:
     return convert_struct(
         container,
         ContainerSpec,
-        privileges=_as_text(map_optional(_checked_privileges, container.privileges)),
+        privileges=_to_json(map_optional(_checked_privileges, container.privileges)),
         mounts=tuple(_mount_from_wire(mount) for mount in container.mounts),
         secrets=tuple(_secret_from_wire(secret) for secret in container.secrets),
         configs=tuple(_config_from_wire(config) for config in container.configs),
@@ -43,7 +43,7 @@ def container_to_wire(container: ContainerSpec) -> wire.ContainerSpec:
     return convert_struct(
         container,
         wire.ContainerSpec,
-        privileges=_as_object(container.privileges, wire.Privileges),
+        privileges=_from_json(container.privileges, wire.Privileges),
         mounts=tuple(_mount_to_wire(mount) for mount in container.mounts),
         secrets=tuple(
             convert_struct(secret, wire.SecretReference, file=convert_struct(secret, wire.FileTarget))
@@ -54,12 +54,12 @@ def container_to_wire(container: ContainerSpec) -> wire.ContainerSpec:
     )
 
 
-def _as_text(value: Any) -> str:
+def _to_json(value: Any) -> str:
     # Keys are sorted so that equal settings serialize identically, because task templates are compared as text.
     return "" if value is None else json.dumps(msgspec.to_builtins(value), sort_keys=True, separators=(",", ":"))
 
 
-def _as_object(text: str, kind: Any) -> Any:
+def _from_json(text: str, kind: Any) -> Any:
     return msgspec.convert(json.loads(text), kind) if text else None
 
 
@@ -89,12 +89,12 @@ def _mount_from_wire(mount: wire.Mount) -> Mount:
         if given is not None:
             name = docker_name(f"{other}_options")
             raise BadRequest(f"invalid mount config for type {kind!r}: {name} must not be specified")
-    return convert_struct(mount, Mount, type=kind, options=_as_text(own))
+    return convert_struct(mount, Mount, type=kind, options=_to_json(own))
 
 
 def _mount_to_wire(mount: Mount) -> wire.Mount:
     kind = _MOUNT_OPTIONS.get(mount.type)
-    options = {f"{mount.type}_options": _as_object(mount.options, kind)} if kind else {}
+    options = {f"{mount.type}_options": _from_json(mount.options, kind)} if kind else {}
     return convert_struct(mount, wire.Mount, **options)
 
 

@@ -8,7 +8,7 @@ from orchestrator.api.errors import BadRequest
 from orchestrator.api.wire.common import JSONObject, docker_object
 from orchestrator.api.wire.swarm import IPAMConfig, NetworkCreate
 from orchestrator.model.docker import OPTION_VNI
-from orchestrator.model.network import AttachedNetwork, BalancedService, Network, parse_subnet
+from orchestrator.model.network import AttachedNetwork, LoadBalancedService, Network, parse_subnet
 from orchestrator.state.cluster_state import ClusterState
 
 
@@ -103,7 +103,7 @@ def peers_of(network_id: str, state: ClusterState) -> list[JSONObject]:
     ]
 
 
-def services_on(network_id: str, services: Iterable[BalancedService], addresses: Mapping[str, str]) -> JSONObject:
+def services_on(network_id: str, services: Iterable[LoadBalancedService], addresses: Mapping[str, str]) -> JSONObject:
     """Service name -> its VIP, ports and tasks on the network. `addresses` maps node ids to addresses."""
     found = {}
     for service in services:
@@ -117,7 +117,7 @@ def services_on(network_id: str, services: Iterable[BalancedService], addresses:
             for endpoint in sorted(service.endpoints, key=lambda endpoint: endpoint.task_name)
             if (address := endpoint.address_on(network_id)) is not None
         ]
-        virtual = dict(service.virtual_addresses).get(network_id)
+        virtual = dict(service.virtual_ips).get(network_id)
         if tasks or virtual is not None:
             found[service.service_name] = {
                 "VIP": virtual or "",

@@ -53,7 +53,7 @@ def service_to_wire(service: Service, status: JSONObject | None = None) -> JSONO
         endpoint=docker_object(
             spec=spec.endpoint or {},
             ports=[convert_struct(port, common.PortConfig) for port in service.ports],
-            virtual_ips=[docker_object(network_id=network, addr=addr) for network, addr in service.virtual_addresses],
+            virtual_ips=[docker_object(network_id=network, addr=addr) for network, addr in service.virtual_ips],
         ),
         update_status=map_optional(_status_to_wire, service.update_status),
         service_status=status,
@@ -195,11 +195,11 @@ def resources_to_wire(resources: Resources) -> common.Resources:
     return convert_struct(resources, common.Resources, generic_resources=generic)
 
 
-def claims_to_wire(claims: tuple[tuple[str, str], ...]) -> common.GenericResources:
+def assigned_resources_to_wire(assigned_generic_resources: tuple[tuple[str, str], ...]) -> common.GenericResources:
     """Convert a task's assigned generic resources. As in the engine, a number is an amount, never a name."""
     return tuple(
         _amount((kind, int(value))) if value.isascii() and value.isdigit() else _name((kind, value))
-        for kind, value in claims
+        for kind, value in assigned_generic_resources
     )
 
 

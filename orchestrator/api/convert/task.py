@@ -1,7 +1,7 @@
 """Converts tasks to Docker's JSON."""
 
 from orchestrator.api.convert.network import network_to_wire
-from orchestrator.api.convert.service import claims_to_wire, template_to_wire
+from orchestrator.api.convert.service import assigned_resources_to_wire, template_to_wire
 from orchestrator.api.convert.units import cluster_object, timestamp
 from orchestrator.api.wire.common import JSONObject, docker_object
 from orchestrator.model.network import parse_subnet
@@ -22,7 +22,7 @@ def task_to_wire(task: Task, state: ClusterState) -> JSONObject:
         slot=task.slot if task.job_iteration is None else max(task.slot - 1, 0),
         node_id=task.node_id,
         desired_state=state_name(task.desired_state),
-        assigned_generic_resources=claims_to_wire(task.claims),
+        assigned_generic_resources=assigned_resources_to_wire(task.assigned_generic_resources),
         networks_attachments=[
             _attachment_to_wire(attachment, state)
             for attachment in task.attachments
@@ -60,9 +60,9 @@ def _status_to_wire(task: Task) -> JSONObject:
 
 def _error(task: Task) -> str:
     """The task's error. Swarm mode does not drain connections, so the drain timeout message is not Docker's."""
-    if not task.cut_off:
+    if not task.dropped_connections:
         return task.status.error
-    connections = "1 connection" if task.cut_off == 1 else f"{task.cut_off} connections"
+    connections = "1 connection" if task.dropped_connections == 1 else f"{task.dropped_connections} connections"
     message = f"drain timeout: {connections} cut off"
     return f"{task.status.error}; {message}" if task.status.error else message
 

@@ -12,14 +12,14 @@ from orchestrator.api.known_networks import wait_for_networks
 from orchestrator.api.requests import json_response
 from orchestrator.api.standalone_container_rules import (
     address_errors,
-    has_own_resolver,
     ineffective_setting_warnings,
+    mounts_resolv_conf,
     networks_joined,
     requested_networks,
     resolver_settings,
     with_dns_servers,
     with_network_names,
-    with_resolver,
+    with_resolv_conf,
 )
 
 TIMEOUT_S = 900.0
@@ -57,8 +57,8 @@ async def create(request: web.Request) -> web.StreamResponse:
     for problem in address_errors(body, networks):
         raise BadRequest(problem)
     warnings = ineffective_setting_warnings(body, networks) if networks else []
-    if networks and not has_own_resolver(body):
-        body = with_resolver(body, await context.engine.resolver_file(resolver_settings(body, networks)))
+    if networks and not mounts_resolv_conf(body):
+        body = with_resolv_conf(body, await context.engine.resolv_conf(resolver_settings(body, networks)))
     if networks:
         body = with_dns_servers(body, networks)
     response = await context.engine.request("POST", "/containers/create", dict(request.query), body, TIMEOUT_S)

@@ -30,7 +30,7 @@ async def service_logs(request: web.Request, cluster: ClusterBackend) -> web.Str
     if log.options.follow:
         return await log.send(LogFollower(cluster, service.id, log.options, log.open).frames())
     tasks = [task for task in cluster.state.tasks_of_service(service.id) if task.node_id]
-    return await log.send(cluster.logs([log.open(number, task) for number, task in enumerate(tasks)]))
+    return await log.send(cluster.logs([log.open(request_id, task) for request_id, task in enumerate(tasks)]))
 
 
 async def task_logs(request: web.Request, cluster: ClusterBackend) -> web.StreamResponse:
@@ -51,11 +51,11 @@ class _Log:
         )
         self._stream = LogStream(self._format)
 
-    def open(self, number: int, task: Task) -> LogRequest:
-        """Register the task's log under `number`, and return the request for its agent."""
+    def open(self, request_id: int, task: Task) -> LogRequest:
+        """Register the task's log under `request_id`, and return the request for its agent."""
         annotated = self._format.details and has_own_details(task.spec.log_driver)
-        self._stream.open(number, context_details(task.node_id, task.service_id, task.id), annotated=annotated)
-        return replace(self.options, number=number, task_id=task.id, details=annotated)
+        self._stream.open(request_id, context_details(task.node_id, task.service_id, task.id), annotated=annotated)
+        return replace(self.options, request_id=request_id, task_id=task.id, details=annotated)
 
     async def send(self, frames: AsyncIterator[LogFrame]) -> web.StreamResponse:
         """Stream the frames to the client. Raises `NotAvailable` if too many clients follow logs."""
@@ -98,7 +98,7 @@ def _options(request: web.Request) -> LogRequest:
     if not stdout and not stderr:
         raise BadRequest("Bad parameters: you must choose at least one stream")
     return LogRequest(
-        number=0,
+        request_id=0,
         task_id="",
         follow=requests.flag(request, "follow"),
         stdout=stdout,

@@ -218,7 +218,7 @@ def _check_address(name: str, address: str) -> None:
 
 
 def _addresses(body: wire.InitRequest | wire.JoinRequest) -> Addresses:
-    return Addresses(listen=body.listen_addr, advertise=body.advertise_addr, data_path=body.data_path_addr)
+    return Addresses(listen=body.listen_addr, advertise=body.advertise_addr, data_path_address=body.data_path_addr)
 
 
 def _check_network_defaults(body: wire.InitRequest) -> None:

@@ -24,7 +24,7 @@ class AddressPool:
         self._start = int(ip_range.network_address) - self._first
         self._count = ip_range.num_addresses
         self._last = self._offset(network.last_address) if network.last_address else self._start
-        in_use = state.derived(AddressesInUse)
+        in_use = state.view(AddressesInUse)
         self._held = tuple(in_use.on(network.id, use) for use in (Use.VIRTUAL, Use.TASK, Use.GATEWAY))
         self._ranges = in_use.on(network.id, Use.RANGE)
         self._range_lengths = Counter(int(subnet.partition("/")[2]) for subnet in self._ranges)

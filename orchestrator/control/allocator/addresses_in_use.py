@@ -7,7 +7,7 @@ from typing import Self
 from orchestrator.model.node import Node
 from orchestrator.model.service import Service
 from orchestrator.model.task import Task
-from orchestrator.state.layer import Layer, Ordered, writable
+from orchestrator.state.copy_on_write import CopyOnWriteDict, Ordered, writable
 from orchestrator.state.objects import ClusterObjects
 from orchestrator.state.table import Identified
 
@@ -25,7 +25,7 @@ class Use(Enum):
 
 
 class AddressesInUse:
-    """A materialized view (`ClusterState.derived`) of the allocated addresses."""
+    """A materialized view (`ClusterState.view`) of the allocated addresses."""
 
     def __init__(self) -> None:
         self._holders: Ordered[Ordered[int]] = {}
@@ -57,7 +57,7 @@ class AddressesInUse:
 
     def draft(self) -> Self:
         draft = type(self)()
-        draft._holders = Layer(self._holders)
+        draft._holders = CopyOnWriteDict(self._holders)
         return draft
 
 
@@ -71,14 +71,14 @@ def _held(item: Identified | None) -> Iterator[tuple[str, str]]:
     if isinstance(item, Task) and not item.is_reapable:
         for attachment in item.attachments:
             yield _group(attachment.network_id, Use.TASK), attachment.address
-            if attachment.virtual_address:
-                yield _group(attachment.network_id, Use.VIRTUAL), attachment.virtual_address
+            if attachment.virtual_ip:
+                yield _group(attachment.network_id, Use.VIRTUAL), attachment.virtual_ip
     elif isinstance(item, Service):
-        for network_id, address in item.virtual_addresses:
+        for network_id, address in item.virtual_ips:
             yield _group(network_id, Use.VIRTUAL), address.partition("/")[0]
     elif isinstance(item, Node):
         yield from ((_group(network_id, Use.GATEWAY), address) for network_id, address in item.gateways)
-        yield from ((_group(network_id, Use.RANGE), subnet) for network_id, subnet in item.attachment_ranges)
+        yield from ((_group(network_id, Use.RANGE), subnet) for network_id, subnet in item.standalone_ip_ranges)
 
 
 def _group(network_id: str, use: Use) -> str:

@@ -19,7 +19,7 @@ from orchestrator.model.network import Network
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import EndpointMode, PortConfig, PublishMode, Service
 from orchestrator.model.task import NetworkAttachment, Task, TaskState
-from orchestrator.state.actions import Action, AllocateService, AllocateTask, ExplainPending
+from orchestrator.state.actions import Action, AllocateService, AllocateTask, SetPendingReason
 from orchestrator.state.cluster_state import ClusterState
 
 RETRY_S = 60.0
@@ -106,7 +106,7 @@ def _is_allocated(state: ClusterState, service: Service) -> bool:
         return False
     if any(port.publish_mode is PublishMode.INGRESS and not port.published_port for port in allocated):
         return False
-    return [network_id for network_id, _ in service.virtual_addresses] == _virtual_networks(state, service)
+    return [network_id for network_id, _ in service.virtual_ips] == _virtual_networks(state, service)
 
 
 def _allocate_service(pools: Pools, service: Service, allocated: set[str]) -> Iterator[Action]:
@@ -114,21 +114,21 @@ def _allocate_service(pools: Pools, service: Service, allocated: set[str]) -> It
     if ports is None:
         # The port range is exhausted: the service keeps its allocation until another service releases a port.
         return
-    virtual = tuple(_virtual_addresses(pools, service))
-    if ports != service.ports or virtual != service.virtual_addresses:
+    virtual = tuple(_virtual_ips(pools, service))
+    if ports != service.ports or virtual != service.virtual_ips:
         yield AllocateService(service.id, ports, virtual)
 
 
-def _virtual_addresses(pools: Pools, service: Service) -> Iterator[tuple[str, str]]:
+def _virtual_ips(pools: Pools, service: Service) -> Iterator[tuple[str, str]]:
     """One virtual IP for each network that needs one; an exhausted network yields none."""
-    existing = dict(service.virtual_addresses)
+    existing = dict(service.virtual_ips)
     for task in pools.state.tasks_of_service(service.id):
         # The service may have left and rejoined the network while old tasks remain. Clients still use their VIP.
         if not task.is_reapable:
             for attachment in task.attachments:
                 network = pools.state.networks.get(attachment.network_id)
-                if network is not None and attachment.virtual_address:
-                    existing.setdefault(network.id, _with_prefix(attachment.virtual_address, network))
+                if network is not None and attachment.virtual_ip:
+                    existing.setdefault(network.id, _with_prefix(attachment.virtual_ip, network))
     for network_id in _virtual_networks(pools.state, service):
         if network_id in existing:
             yield network_id, existing[network_id]
@@ -158,7 +158,7 @@ def _allocate_task(pools: Pools, task: Task) -> Iterator[Action]:
     if pools.state.ingress is not None and _is_in_mesh(task.ports):
         requested.setdefault(pools.state.ingress.id, ())
     service = pools.state.services.get(task.service_id)
-    virtual = dict(service.virtual_addresses) if service is not None else {}
+    virtual = dict(service.virtual_ips) if service is not None else {}
     attachments: list[NetworkAttachment] = []
     for network_id, aliases in requested.items():
         address = pools.next_address(network_id)
@@ -167,8 +167,8 @@ def _allocate_task(pools: Pools, task: Task) -> Iterator[Action]:
             problem = "could not find an available IP address" if pools.of(network_id) else "network not found"
             yield from _explain(task, f"{problem} while allocating network {network_id}")
             return
-        virtual_address = virtual.get(network_id, "").partition("/")[0]
-        attachments.append(NetworkAttachment(network_id, address, aliases, virtual_address))
+        virtual_ip = virtual.get(network_id, "").partition("/")[0]
+        attachments.append(NetworkAttachment(network_id, address, aliases, virtual_ip))
     yield AllocateTask(task.id, tuple(attachments))
 
 
@@ -181,4 +181,4 @@ def _release(pools: Pools, attachments: list[NetworkAttachment]) -> None:
 
 def _explain(task: Task, error: str) -> Iterator[Action]:
     if task.status.error != error:
-        yield ExplainPending(task.id, error)
+        yield SetPendingReason(task.id, error)

@@ -148,7 +148,7 @@ def missing_ingress(
 def removed_networks(state: ClusterState) -> Iterator[Action]:
     """Finish removing networks whose last task has terminated."""
     for network in state.networks.values():
-        if network.removing and not state.derived(AddressesInUse).on(network.id, Use.TASK):
+        if network.removing and not state.view(AddressesInUse).on(network.id, Use.TASK):
             yield RemoveNetwork(network.id)
 
 

@@ -23,7 +23,7 @@ def allocated_ports(state: ClusterState, service: Service, allocated: set[str]) 
         return (
             port.key in own
             or port.key in allocated
-            or any(_is_ingress(held) for held, _ in other_holders(state, port, service.id))
+            or any(_is_ingress(reserved) for reserved, _ in other_holders(state, port, service.id))
         )
 
     existing = {replace(port, published_port=0): port for port in service.ports}

@@ -47,7 +47,7 @@ class NodeLoad(Struct):
             self.reserved_memory_bytes += reserved.memory_bytes
             for kind, count in reserved.generic:
                 self.reserved_generic[kind] = self.reserved_generic.get(kind, 0) + count
-            self.claimed.update(task.claims)
+            self.claimed.update(task.assigned_generic_resources)
         if task.ports:
             self.host_ports.update(host_ports(task))
 
@@ -63,13 +63,13 @@ class NodeLoad(Struct):
 
     def place(self, task: Task) -> AssignTask:
         """Assign the task to this node, with the first free generic resources that satisfy its reservation."""
-        claims = tuple(
+        assigned_generic_resources = tuple(
             claim
             for kind, count in (task.spec.reservations or Resources()).generic
             for claim in self._claim(kind, count)
         )
-        self.add(replace(task, claims=claims))
-        return AssignTask(task.id, self.node.id, claims)
+        self.add(replace(task, assigned_generic_resources=assigned_generic_resources))
+        return AssignTask(task.id, self.node.id, assigned_generic_resources)
 
     def has_room_for(self, task: Task) -> bool:
         """Whether CPU, memory and generic resources suffice for what the task reserves."""

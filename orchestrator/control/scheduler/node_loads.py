@@ -8,7 +8,7 @@ from orchestrator.control.scheduler.node_load import NodeLoad, load_of
 from orchestrator.model.node import Node
 from orchestrator.model.task import Task
 from orchestrator.state.actions import AssignTask
-from orchestrator.state.layer import Layer, Ordered
+from orchestrator.state.copy_on_write import CopyOnWriteDict, Ordered
 from orchestrator.state.objects import ClusterObjects
 from orchestrator.state.table import Identified
 
@@ -17,7 +17,7 @@ SortKey = tuple[int, int, str]
 
 
 class NodeLoads:
-    """A materialized view (`ClusterState.derived`) of every node's load, with the nodes sorted by task count.
+    """A materialized view (`ClusterState.view`) of every node's load, with the nodes sorted by task count.
 
     Place tasks only on a draft.
     """
@@ -54,7 +54,7 @@ class NodeLoads:
 
     def draft(self) -> Self:
         draft = type(self)()
-        draft._loads, draft._order = Layer(self._loads), list(self._order)
+        draft._loads, draft._order = CopyOnWriteDict(self._loads), list(self._order)
         draft._changed, draft._joined, draft.mutations = dict(self._changed), self._joined, self.mutations
         return draft
 

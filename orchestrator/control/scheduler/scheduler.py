@@ -12,7 +12,7 @@ from orchestrator.control.scheduler.node_load import NodeLoad, load_of
 from orchestrator.control.scheduler.node_loads import NodeLoads
 from orchestrator.control.scheduler.ranking import Candidates, branches_of, least_loaded_branch
 from orchestrator.model.task import Task, TaskState
-from orchestrator.state.actions import Action, AssignTask, ExplainPending
+from orchestrator.state.actions import Action, AssignTask, SetPendingReason
 
 
 def reconcile(situation: Situation) -> Plan:
@@ -21,7 +21,7 @@ def reconcile(situation: Situation) -> Plan:
     pending = [task for task in state.unassigned_tasks if task.status.state is TaskState.PENDING and task.is_desired]
     if not pending:
         return NOTHING
-    loads = state.derived(NodeLoads)
+    loads = state.view(NodeLoads)
     if situation.since is not None and loads.mutations <= situation.since:
         # No node has changed, so the tasks that were unschedulable still are.
         pending = [task for task in pending if not task.status.error]
@@ -50,7 +50,7 @@ def reconcile(situation: Situation) -> Plan:
 def would_fit(situation: Situation, task: Task, without: frozenset[str] = frozenset()) -> bool:
     """Whether any node would be eligible for the task if the tasks in `without` were gone."""
     state = situation.state
-    loads = state.derived(NodeLoads)
+    loads = state.view(NodeLoads)
     vacated = {state.tasks[task_id].node_id for task_id in without if task_id in state.tasks}
 
     def is_eligible(load: NodeLoad) -> bool:
@@ -134,4 +134,4 @@ def _eligible(loads: Iterable[NodeLoad], task: Task) -> Iterator[NodeLoad]:
 
 def _explain(error: str, task: Task) -> Iterator[Action]:
     if error != task.status.error:
-        yield ExplainPending(task.id, error)
+        yield SetPendingReason(task.id, error)

@@ -15,8 +15,8 @@ Pure.
 
 from collections.abc import Sequence, Set
 
-from orchestrator.model.names import DnsZone, ServiceRecords, TaskRecords
-from orchestrator.model.network import BalancedService, Endpoint, NetworkConfiguration
+from orchestrator.model.dns_records import DnsZone, ServiceRecords, TaskRecords
+from orchestrator.model.network import Endpoint, LoadBalancedService, NetworkConfiguration
 from orchestrator.model.replacing import replace
 
 
@@ -33,45 +33,45 @@ def without_nodes(configuration: NetworkConfiguration, dead: Set[str]) -> Networ
         services=tuple(
             _without_down(_without_dead_endpoints(service, dead), down) for service in configuration.services
         ),
-        names=tuple(_without_dead_names(names, dead) for names in configuration.names),
+        dns_zones=tuple(_without_dead_names(zone, dead) for zone in configuration.dns_zones),
     )
 
 
-def _without_dead_endpoints(service: BalancedService, dead: Set[str]) -> BalancedService:
+def _without_dead_endpoints(service: LoadBalancedService, dead: Set[str]) -> LoadBalancedService:
     remaining = tuple(endpoint for endpoint in service.endpoints if endpoint.node_id not in dead)
     if len(remaining) == len(service.endpoints) or _coverage(service, remaining) != _coverage(
         service, service.endpoints
     ):
         return service
     avoided = tuple(endpoint for endpoint in service.endpoints if endpoint.node_id in dead)
-    return replace(service, endpoints=remaining, lingering=(*service.lingering, *avoided))
+    return replace(service, endpoints=remaining, terminating=(*service.terminating, *avoided))
 
 
-def _without_down(service: BalancedService, down: Set[str]) -> BalancedService:
-    draining, lingering = (
+def _without_down(service: LoadBalancedService, down: Set[str]) -> LoadBalancedService:
+    draining, terminating = (
         tuple(endpoint for endpoint in endpoints if endpoint.node_id not in down)
-        for endpoints in (service.draining, service.lingering)
+        for endpoints in (service.draining, service.terminating)
     )
-    return replace(service, draining=draining, lingering=lingering)
+    return replace(service, draining=draining, terminating=terminating)
 
 
-def _coverage(service: BalancedService, endpoints: Sequence[Endpoint]) -> tuple[list[bool], list[str]]:
+def _coverage(service: LoadBalancedService, endpoints: Sequence[Endpoint]) -> tuple[list[bool], list[str]]:
     """For each port of the service, whether an endpoint serves it; and the networks that have an endpoint."""
     on_mesh = [endpoint for endpoint in endpoints if endpoint.address]
     ports = [any(endpoint.target_of(port) is not None for endpoint in on_mesh) for port in service.ports]
     return ports, sorted({network_id for endpoint in endpoints for network_id, _ in endpoint.addresses})
 
 
-def _without_dead_names(names: DnsZone, dead: Set[str]) -> DnsZone:
-    dead_addresses = {task.address for task in names.tasks if task.node_id in dead}
+def _without_dead_names(zone: DnsZone, dead: Set[str]) -> DnsZone:
+    dead_addresses = {task.address for task in zone.tasks if task.node_id in dead}
     if not dead_addresses:
-        return names
-    alive = [task for task in names.tasks if task.node_id not in dead]
+        return zone
+    alive = [task for task in zone.tasks if task.node_id not in dead]
     served = {name for task in alive for name in (*task.aliases, *task.hostnames)}
     return replace(
-        names,
-        services=tuple(_without_addresses(service, dead_addresses) for service in names.services),
-        tasks=tuple(_without_shared(task, served) if task.node_id in dead else task for task in names.tasks),
+        zone,
+        services=tuple(_without_addresses(service, dead_addresses) for service in zone.services),
+        tasks=tuple(_without_shared(task, served) if task.node_id in dead else task for task in zone.tasks),
     )
 
 

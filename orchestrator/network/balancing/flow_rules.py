@@ -88,11 +88,11 @@ class TcpState(IntEnum):
 
 
 class Phase(Enum):
-    """The stage of an endpoint's life cycle, as the lists of a `BalancedService` define it."""
+    """The stage of an endpoint's life cycle, as the lists of a `LoadBalancedService` define it."""
 
     SERVING = auto()
     DRAINING = auto()
-    LINGERING = auto()
+    TERMINATING = auto()
     TERMINATED = auto()
 
 
@@ -160,7 +160,7 @@ def action_for_withdrawn(flow: Flow, withdrawn_for: float) -> FlowAction:
     return FlowAction.OPEN
 
 
-def action_for_lingering(flow: Flow) -> FlowAction:
+def action_for_terminating(flow: Flow) -> FlowAction:
     """The action for a flow whose endpoint is stopping, or whose node is unreachable.
 
     The next SYN of a client that is still connecting is balanced again. Established connections stay: a stopping server
@@ -179,8 +179,8 @@ def classify(
     for flow in flows:
         if phase is Phase.TERMINATED or (is_local and flow.is_long_closed):
             action = FlowAction.DELETE
-        elif phase is Phase.LINGERING:
-            action = action_for_lingering(flow)
+        elif phase is Phase.TERMINATING:
+            action = action_for_terminating(flow)
         else:
             action = action_for_withdrawn(flow, withdrawn_for)
         groups[action].append(flow)

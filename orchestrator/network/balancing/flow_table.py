@@ -133,7 +133,7 @@ def _backends_of(configuration: NetworkConfiguration, now: float) -> dict[str, _
     """Return new records by address. If endpoints share an address, the earliest phase applies."""
     peers = {peer.node_id for peer in configuration.peers}
     phases = (
-        *((Phase.LINGERING, service.lingering) for service in configuration.services),
+        *((Phase.TERMINATING, service.terminating) for service in configuration.services),
         *((Phase.DRAINING, service.draining) for service in configuration.services),
         *((Phase.SERVING, service.endpoints) for service in configuration.services),
     )

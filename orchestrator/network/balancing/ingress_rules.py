@@ -1,4 +1,4 @@
-"""The routing mesh and the virtual addresses as one nftables script: which connections go to which task.
+"""The routing mesh and the virtual IPs as one nftables script: which connections go to which task.
 
 Design of the rules (kernel sources: net/netfilter/nf_tables_api.c, nf_tables_core.c):
 
@@ -23,7 +23,7 @@ Design of the rules (kernel sources: net/netfilter/nf_tables_api.c, nf_tables_co
   ports in TIME_WAIT, which acknowledges and never resets: the client would wait forever.
 * Connections to a port of the HTTP ingress go to the node's haproxy, even without an endpoint: there, requests wait.
 
-Every node's bridge on the network has the service's virtual address (`virtual_addresses`). So each node balances the
+Every node's bridge on the network has the service's virtual IP (`virtual_ips`). So each node balances the
 requests of its own tasks, and only those:
 
 * The address works for the network's members and the node itself, and is unreachable from elsewhere.
@@ -42,7 +42,7 @@ Pure: text in, text out.
 from collections.abc import Iterable, Iterator, Sequence, Set
 from ipaddress import IPv4Address
 
-from orchestrator.model.network import BalancedService, NetworkConfiguration
+from orchestrator.model.network import LoadBalancedService, NetworkConfiguration
 from orchestrator.model.service import PortConfig, PublishMode
 from orchestrator.network.http.settings_rules import PORT as HTTP_PORT
 from orchestrator.network.overlay.overlay_rules import BRIDGE_PREFIX, TUNNEL_PREFIX, bridge_name
@@ -61,7 +61,7 @@ _DNAT_PRIORITY = -100 - _BEFORE_DOCKER
 _SNAT_PRIORITY = 100 - _BEFORE_DOCKER
 _FILTER_BEFORE_DOCKER = -_BEFORE_DOCKER
 _PROTOCOLS = ("tcp", "udp")
-"""The protocols that virtual addresses are balanced for, on all ports."""
+"""The protocols that virtual IPs are balanced for, on all ports."""
 _FIRST_PACKET = {"tcp": " tcp flags & (fin | syn | rst | ack) == syn", "udp": ""}
 """The match for a connection's first packet, by protocol."""
 _IS_OURS = f"ct mark & {MARK_MASK:#010x} == {MARK:#010x}"
@@ -175,7 +175,7 @@ def ingress_script(
                 balanced += _balance(f"{port.protocol} dport {port.published_port}", port.protocol, backends)
             if not backends or port.protocol == "tcp":
                 refused.append(_reject(port))
-    addresses = (*virtual_addresses(configuration), *bridge_addresses_of(released))
+    addresses = (*virtual_ips(configuration), *bridge_addresses_of(released))
     arriving = (*_drop_arp("iifname", addresses), *_drop_syns(stopping))
     return _TEMPLATE % {
         "balanced": _indented(balanced),
@@ -191,15 +191,15 @@ def ingress_script(
     }
 
 
-def virtual_addresses(configuration: NetworkConfiguration) -> tuple[tuple[str, str], ...]:
-    """The sorted (bridge, address) pairs of all virtual addresses that this node's bridges must have."""
+def virtual_ips(configuration: NetworkConfiguration) -> tuple[tuple[str, str], ...]:
+    """The sorted (bridge, address) pairs of all virtual IPs that this node's bridges must have."""
     local_networks = {network.network_id for network in configuration.networks}
     return tuple(
         sorted(
             {
                 (bridge_name(network_id), address)
                 for service in configuration.services
-                for network_id, address in service.virtual_addresses
+                for network_id, address in service.virtual_ips
                 if network_id in local_networks
             }
         )
@@ -230,7 +230,7 @@ def _balance_virtual(configuration: NetworkConfiguration) -> Iterator[str]:
     for network in configuration.networks:
         for service in configuration.services:
             backends = _backends_on(service, network.network_id)
-            for network_id, virtual in service.virtual_addresses if backends else ():
+            for network_id, virtual in service.virtual_ips if backends else ():
                 if network_id == network.network_id:
                     for protocol in _PROTOCOLS:
                         yield from _balance(f"ip daddr {virtual} meta l4proto {protocol}", protocol, backends)
@@ -238,24 +238,24 @@ def _balance_virtual(configuration: NetworkConfiguration) -> Iterator[str]:
 
 def _members(configuration: NetworkConfiguration, released: Sequence[ReleasedAddress]) -> Iterator[str]:
     """Traffic from a network's bridge is balanced on that network only."""
-    balanced = {network_id for service in configuration.services for network_id, _ in service.virtual_addresses}
+    balanced = {network_id for service in configuration.services for network_id, _ in service.virtual_ips}
     balanced.update(address.network_id for address in released)
     for network in configuration.networks:
         if network.network_id in balanced:
             yield f'iifname "{bridge_name(network.network_id)}" ip daddr {network.subnet} jump virtual'
 
 
-def _backends_on(service: BalancedService, network_id: str) -> list[Backend]:
+def _backends_on(service: LoadBalancedService, network_id: str) -> list[Backend]:
     found = (endpoint.address_on(network_id) for endpoint in service.endpoints)
     return [(address, address) for address in found if address is not None]
 
 
 def _redirect_released(configuration: NetworkConfiguration, released: Sequence[ReleasedAddress]) -> Iterator[str]:
-    """Redirect clients of an exited task to another task, if a virtual address shows that tasks are interchangeable."""
+    """Redirect clients of an exited task to another task, if a virtual IP shows that tasks are interchangeable."""
     services = {service.service_id: service for service in configuration.services}
     for old in released:
         service = services.get(old.service_id)
-        if service is None or not old.clients or old.network_id not in dict(service.virtual_addresses):
+        if service is None or not old.clients or old.network_id not in dict(service.virtual_ips):
             continue
         if backends := _backends_on(service, old.network_id):
             match = f"ip saddr {{ {', '.join(old.clients)} }} ip daddr {old.address} meta l4proto tcp"

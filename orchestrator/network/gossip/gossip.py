@@ -132,7 +132,7 @@ class _Socket(asyncio.DatagramProtocol):
             self._node_id = configuration.node_id
         self._addresses = {peer.node_id: peer.address for peer in configuration.members}
         self._sources = frozenset(self._addresses.values())
-        self.gossip.set_members(clock.monotonic(), tuple(self._addresses), in_use=configuration.in_use)
+        self.gossip.set_members(clock.monotonic(), tuple(self._addresses), has_workload=configuration.has_workload)
         # A node that is no longer a member does not count as dead any more.
         self._changed.set()
         self._set_timer()

@@ -132,13 +132,13 @@ class Gossip:
         """When to call `tick` next; infinite without other members."""
         return self._next_deadline() + self._stalled_s
 
-    def set_members(self, now: float, member_ids: Sequence[str], *, in_use: bool = True) -> None:
+    def set_members(self, now: float, member_ids: Sequence[str], *, has_workload: bool = True) -> None:
         """Set the members to probe. This node may be among them, and is ignored.
 
-        `in_use` is whether this node runs or routes to any task.
+        `has_workload` is whether this node runs or routes to any task.
         """
         time = self._advance(now)
-        self._in_use = in_use
+        self._in_use = has_workload
         self._members.set_members(member_ids)
         members = self._members.by_id
         self._probes = {number: probe for number, probe in self._probes.items() if probe.target in members}
@@ -167,7 +167,7 @@ class Gossip:
             self._handshake(sender, message, time)
             return self._outcome(time, dropped="" if message.kind is Kind.PING else "unproven")
         sender.guard.record(message.session, message.number)
-        sender.has_responded, sender.in_use = True, message.in_use
+        sender.has_responded, sender.has_workload = True, message.has_workload
         self._merge_updates((Update(sender.id, MemberState.ALIVE, message.incarnation), *message.updates), time)
         self._handle_message(sender, message, time)
         return self._outcome(time)

@@ -111,7 +111,7 @@ class Member(Struct):
     incarnation: int = 0
     has_responded: bool = False
     """Whether the member has ever responded to this node. Until then it is not suspected: it may not be running yet."""
-    in_use: bool = True
+    has_workload: bool = True
     """Whether the member's last message said that it runs or routes to any task; assumed before the first message."""
     suspicion: Suspicion | None = None
     guard: ReplayGuard = field(default_factory=ReplayGuard)
@@ -153,7 +153,7 @@ class MemberList:
     def is_idle(self) -> bool:
         """Whether no live member is suspected, runs a task or routes to one."""
         return not any(
-            member.state is MemberState.SUSPECT or (member.in_use and member.state is not MemberState.DEAD)
+            member.state is MemberState.SUSPECT or (member.has_workload and member.state is not MemberState.DEAD)
             for member in self.by_id.values()
         )
 

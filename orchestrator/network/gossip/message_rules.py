@@ -59,7 +59,7 @@ class Message(Struct, frozen=True):
     """The sequence number of the ping that this message is or responds to; unused in `GOSSIP`."""
     target: str = ""
     updates: tuple[Update, ...] = ()
-    in_use: bool = True
+    has_workload: bool = field(default=True, name="in_use")
     """Whether the sender runs or routes to any task. Versions without this field always probe at the fast rate."""
 
 

@@ -17,7 +17,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from msgspec import Struct
 
 from orchestrator.model.http_ingress import HttpPort
-from orchestrator.model.network import BalancedService, NetworkConfiguration
+from orchestrator.model.network import LoadBalancedService, NetworkConfiguration
 from orchestrator.model.service import PortConfig
 from orchestrator.network.http.settings_rules import (
     FIXED_SERVERS,
@@ -102,10 +102,10 @@ def desired_state(configuration: NetworkConfiguration, observed: Observed) -> De
             used.add(backend)
             backends[port.published_port] = backend
             servers.update({(backend, name): address for name, address in _servers(service, port)})
-    leaving = (endpoint for each in configuration.services for endpoint in (*each.draining, *each.lingering))
+    leaving = (endpoint for each in configuration.services for endpoint in (*each.draining, *each.terminating))
     http_ports = [port for service in configuration.services for port in service.http_ports]
-    retrying = frozenset(port.published_port for port in http_ports if port.retries_safe)
-    reusing = frozenset(port.published_port for port in http_ports if port.reuses_safe)
+    retrying = frozenset(port.published_port for port in http_ports if port.retry_safe_methods)
+    reusing = frozenset(port.published_port for port in http_ports if port.keep_alive_safe_methods)
     remaining = frozenset(endpoint.task_id for endpoint in leaving)
     return Desired(backends, servers, remaining, retrying & backends.keys(), reusing & backends.keys())
 
@@ -130,7 +130,7 @@ def _backend(port: int, requested: HttpPort | None, observed: Observed, used: se
     current = observed.backends.get(port)
     if requested is None:
         return current
-    candidates = backends_for(requested.hold)
+    candidates = backends_for(requested.queue_timeout)
     if current in candidates:
         return current
     # A request may still be queued in a backend whose port was removed, and would reach the next port that uses the
@@ -139,7 +139,7 @@ def _backend(port: int, requested: HttpPort | None, observed: Observed, used: se
     return next((name for name in (*candidates[first:], *candidates[:first]) if name not in used), None)
 
 
-def _servers(service: BalancedService, port: PortConfig) -> Iterator[tuple[str, str]]:
+def _servers(service: LoadBalancedService, port: PortConfig) -> Iterator[tuple[str, str]]:
     for endpoint in service.endpoints:
         target = endpoint.target_of(port)
         if endpoint.address and target is not None:

@@ -15,7 +15,7 @@ A service can opt in to two features:
 Pure.
 """
 
-from orchestrator.model.http_ingress import DEFAULT_HOLD_S
+from orchestrator.model.http_ingress import DEFAULT_QUEUE_TIMEOUT_S
 
 PORT = 7947
 """haproxy's port, on all addresses. The kernel redirects connections to published ports there. Only the port is
@@ -54,8 +54,8 @@ the window is part of its pool name. So no connection is reused after a longer i
 early. `pool-low-conn` admits new connections to the pool before the old ones are closed."""
 
 _INNER = "abns@swarm-ingress"
-_BACKENDS = {5: 20, 10: 20, int(DEFAULT_HOLD_S): 200, 60: 20}
-"""The number of backends for each hold time, in seconds."""
+_BACKENDS = {5: 20, 10: 20, int(DEFAULT_QUEUE_TIMEOUT_S): 200, 60: 20}
+"""The number of backends for each queue timeout, in seconds."""
 
 _TEMPLATE = f"""\
 global
@@ -160,12 +160,12 @@ def settings(control_socket: str, key: str) -> str:
     return _TEMPLATE.replace("SOCKET", control_socket).replace("KEY", key) + "".join(
         f"backend {name} from common\n"
         f"    balance leastconn\n"
-        f"    retries {hold}\n"
+        f"    retries {queue_timeout}\n"
         f"    http-request deny deny_status 503 if {{ be_conn gt {MAX_REQUESTS} }}\n"
         f"    http-after-response add-header Server-Timing held;dur=%[req.timer.queue] if {{ txn.conn_retries gt 0 }}\n"
         f"    server {HOLD_SERVER} 127.0.0.1:1 backup\n"
-        for hold in _BACKENDS
-        for name in _names(hold)
+        for queue_timeout in _BACKENDS
+        for name in _names(queue_timeout)
     )
 
 
@@ -174,10 +174,10 @@ def redirected_to(settings: str) -> str:
     return f"{_EARLIER_ADDRESS if f'bind {_EARLIER_ADDRESS}:' in settings else ''}:{PORT}"
 
 
-def backends_for(hold: float) -> tuple[str, ...]:
-    """The names of the backends whose hold time is `hold` seconds, or the next longer one."""
-    return _names(min(offered for offered in _BACKENDS if offered >= hold))
+def backends_for(queue_timeout: float) -> tuple[str, ...]:
+    """The names of the backends whose queue timeout is `queue_timeout` seconds, or the next longer one."""
+    return _names(min(offered for offered in _BACKENDS if offered >= queue_timeout))
 
 
-def _names(hold: int) -> tuple[str, ...]:
-    return tuple(f"hold{hold}-{number}" for number in range(_BACKENDS[hold]))
+def _names(queue_timeout: int) -> tuple[str, ...]:
+    return tuple(f"hold{queue_timeout}-{number}" for number in range(_BACKENDS[queue_timeout]))

@@ -3,10 +3,10 @@
 The response depends on the client. A task sees the networks that it is on; any other container of the node sees the
 network whose gateway it queried. Names, in lookup order, alone or followed by `.<network name>`:
 
-* `web`, or an alias of the service: its virtual address, or in dnsrr mode its serving tasks;
+* `web`, or an alias of the service: its virtual IP, or in dnsrr mode its serving tasks;
 * `tasks.web`, also with an alias: every serving task;
 * `web.1.<task id>`, an alias of the task, or its container's own name: the task;
-* and in reverse: a task's address has the name `web.1.<task id>.<network>`; a virtual address has none.
+* and in reverse: a task's address has the name `web.1.<task id>.<network>`; a virtual IP has none.
 
 A service's name exists as long as the service. Without tasks it has no addresses, but still exists. Some names belong
 only to the cluster, and do not exist if they are unknown here: single-label names, `tasks.<label>`, names that end in a
@@ -23,7 +23,7 @@ from enum import Enum, auto
 
 from msgspec import Struct
 
-from orchestrator.model.names import DNS_CACHE_WAIT_S, DnsZone, ServiceRecords
+from orchestrator.model.dns_records import DNS_CACHE_WAIT_S, DnsZone, ServiceRecords
 from orchestrator.model.network import NetworkConfiguration
 
 _REVERSE_SUFFIX = ".in-addr.arpa"
@@ -64,7 +64,7 @@ class ClientSettings(Struct, frozen=True):
     """The client's networks, in search order."""
     nameservers: tuple[str, ...] = ()
     """The client's own resolvers for external names; empty = the node's."""
-    is_confined: bool = False
+    is_internal_only: bool = False
     """Whether the client is only on internal networks."""
 
 
@@ -76,25 +76,25 @@ _NO_SUCH_NAME = Answer(Outcome.NO_SUCH_NAME)
 class _Zone:
     """One network's names, ready to be looked up."""
 
-    def __init__(self, names: DnsZone) -> None:
-        self.name = names.network_name.lower()
+    def __init__(self, zone: DnsZone) -> None:
+        self.name = zone.network_name.lower()
         self.addresses: dict[str, tuple[str, ...]] = {}
         self.pointers: dict[str, str] = {}
-        for service in names.services:
+        for service in zone.services:
             self._add(service.name, _service_addresses(service))
             self._add(f"tasks.{service.name}", service.addresses)
-        for task in names.tasks:
-            self.pointers[task.address] = f"{task.name}.{names.network_name}"
+        for task in zone.tasks:
+            self.pointers[task.address] = f"{task.name}.{zone.network_name}"
         self._add_shared(
             (f"{prefix}{alias}", resolved)
-            for service in names.services
+            for service in zone.services
             for alias in service.aliases
             for prefix, resolved in (("", _service_addresses(service)), ("tasks.", service.addresses))
         )
-        self._add_shared((task.name, (task.address,)) for task in names.tasks if not task.is_leaving)
-        self._add_shared((alias, (task.address,)) for task in names.tasks for alias in task.aliases)
+        self._add_shared((task.name, (task.address,)) for task in zone.tasks if not task.is_withdrawn)
+        self._add_shared((alias, (task.address,)) for task in zone.tasks for alias in task.aliases)
         self._add_shared(
-            (hostname, (task.address,)) for task in names.tasks if not task.is_leaving for hostname in task.hostnames
+            (hostname, (task.address,)) for task in zone.tasks if not task.is_withdrawn for hostname in task.hostnames
         )
 
     def _add(self, name: str, addresses: tuple[str, ...]) -> None:
@@ -113,10 +113,10 @@ class NameTable:
     """All names that a node's server knows at one revision. `NameTable(NetworkConfiguration())` is empty."""
 
     def __init__(self, configuration: NetworkConfiguration) -> None:
-        self._zones = {names.network_id: _Zone(names) for names in configuration.names}
+        self._zones = {zone.network_id: _Zone(zone) for zone in configuration.dns_zones}
         self._subnets = [ipaddress.IPv4Network(network.subnet) for network in configuration.networks]
         self._internal = {network.network_id for network in configuration.networks if network.internal}
-        self._clients = _clients(configuration.names)
+        self._clients = _clients(configuration.dns_zones)
         self.gateways = {
             network.network_id: network.gateway
             for network in configuration.networks
@@ -126,12 +126,12 @@ class NameTable:
 
     def client(self, source: str, network_id: str) -> ClientSettings:
         """Identify the client with this source address that queried this network's gateway."""
-        return self._clients.get(source) or ClientSettings((network_id,), is_confined=network_id in self._internal)
+        return self._clients.get(source) or ClientSettings((network_id,), is_internal_only=network_id in self._internal)
 
     def resolve(self, client: ClientSettings, name: str, record_type: RecordType) -> Answer:
         """Resolve the name for the client. `name` has no trailing dot. The order of addresses is not significant."""
         answer = self._resolve(client, name.lower(), record_type)
-        return _EXTERNAL_BLOCKED if answer.outcome is Outcome.EXTERNAL and client.is_confined else answer
+        return _EXTERNAL_BLOCKED if answer.outcome is Outcome.EXTERNAL and client.is_internal_only else answer
 
     def _resolve(self, client: ClientSettings, name: str, record_type: RecordType) -> Answer:
         zones = [self._zones[network_id] for network_id in client.network_ids if network_id in self._zones]
@@ -156,7 +156,7 @@ class RecentResponses:
     """Tracks whether a client may still hold a withdrawn task's address from this node's DNS server.
 
     Such a task must keep running briefly, because the client may be about to connect. Most tasks are reached at a
-    virtual address or a published port; no client has resolved their own addresses, so they need not wait. After a
+    virtual IP or a published port; no client has resolved their own addresses, so they need not wait. After a
     start, any address may have been returned before. All times are seconds on one monotonic clock.
     """
 
@@ -170,9 +170,9 @@ class RecentResponses:
         """Record that a response contained these addresses."""
         self._returned_at.update(dict.fromkeys(addresses, now))
 
-    def set_zones(self, all_names: tuple[DnsZone, ...], now: float) -> None:
+    def set_zones(self, zones: tuple[DnsZone, ...], now: float) -> None:
         """Record the active names. From now on no response contains a withdrawn task's address."""
-        withdrawn = {task.address for names in all_names for task in names.tasks if task.is_leaving}
+        withdrawn = {task.address for zone in zones for task in zone.tasks if task.is_withdrawn}
         self._used_until = {
             address: self._used_until.get(address) or self._returned_at.get(address, self._started) + DNS_CACHE_WAIT_S
             for address in withdrawn
@@ -185,21 +185,21 @@ class RecentResponses:
 
 
 def _service_addresses(service: ServiceRecords) -> tuple[str, ...]:
-    return (service.virtual_address,) if service.virtual_address else service.addresses
+    return (service.virtual_ip,) if service.virtual_ip else service.addresses
 
 
-def _clients(all_names: Sequence[DnsZone]) -> dict[str, ClientSettings]:
+def _clients(zones: Sequence[DnsZone]) -> dict[str, ClientSettings]:
     """Map addresses to clients. A task on several networks sees all of them, starting with the one that it queried."""
     networks: dict[str, list[str]] = {}
-    for names in all_names:
-        for client in names.clients:
-            networks.setdefault(client.task_id, []).append(names.network_id)
+    for zone in zones:
+        for client in zone.clients:
+            networks.setdefault(client.task_id, []).append(zone.network_id)
     return {
         client.address: ClientSettings(
-            tuple(_first(networks[client.task_id], names.network_id)), client.nameservers, client.is_confined
+            tuple(_first(networks[client.task_id], zone.network_id)), client.nameservers, client.is_internal_only
         )
-        for names in all_names
-        for client in names.clients
+        for zone in zones
+        for client in zone.clients
     }
 
 

@@ -17,7 +17,7 @@ import dns.rdatatype
 import dns.rrset
 from msgspec import Struct
 
-from orchestrator.model.names import TTL_S
+from orchestrator.model.dns_records import TTL_S
 from orchestrator.network.names.dns_rules import Answer, Outcome, RecordType
 
 MAX_QUERY_BYTES = 4096

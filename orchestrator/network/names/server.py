@@ -57,7 +57,7 @@ class NameServer:
     async def apply(self, configuration: NetworkConfiguration, *, unavailable: Collection[str] = ()) -> None:
         """Switch to this configuration, and listen at its gateways, except on the networks in `unavailable`."""
         self._table = NameTable(configuration)
-        self._recent_responses.set_zones(configuration.names, clock.monotonic())
+        self._recent_responses.set_zones(configuration.dns_zones, clock.monotonic())
         self._gateways = {
             network_id: gateway for network_id, gateway in self._table.gateways.items() if network_id not in unavailable
         }

@@ -1,8 +1,8 @@
-"""Adds virtual addresses to this node's bridges, so that the node responds at them, but only to its own tasks.
+"""Adds virtual IPs to this node's bridges, so that the node responds at them, but only to its own tasks.
 
 The addresses of tasks that have just exited are added temporarily too (`released_addresses_rules`).
 
-Blocking, over netlink. `ingress_rules.virtual_addresses` lists the desired addresses. The balancing rules for an
+Blocking, over netlink. `ingress_rules.virtual_ips` lists the desired addresses. The balancing rules for an
 address must be active before it is added to its bridge, and as long as it is there.
 
 Containers cache an IPv4 address's MAC address for up to a minute, and would keep sending to a stale one, so changes are
@@ -31,10 +31,10 @@ _REQUEST, _REPLY = 1, 2
 
 
 class BridgeAddresses:
-    """The virtual addresses in the network namespace of the calling thread. Methods raise `OSError`."""
+    """The virtual IPs in the network namespace of the calling thread. Methods raise `OSError`."""
 
     def remove_others(self, desired: Collection[BridgeAddress]) -> None:
-        """Remove every virtual address that is not in `desired` from its bridge."""
+        """Remove every virtual IP that is not in `desired` from its bridge."""
         bridges = indexes(BRIDGE, BRIDGE_PREFIX)
         for bridge, address in sorted(_present(bridges).difference(desired)):
             rtnetlink.remove_address(bridges[bridge], address)

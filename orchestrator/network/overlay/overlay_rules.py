@@ -56,7 +56,7 @@ def tunnel_name(network_id: str) -> str:
 
 def desired_tunnels(configuration: NetworkConfiguration) -> tuple[Tunnel, ...]:
     port = configuration.data_path_port
-    peers = tuple(sorted({peer.data_path or peer.address for peer in configuration.peers if peer.address}))
+    peers = tuple(sorted({peer.data_path_address or peer.address for peer in configuration.peers if peer.address}))
     return tuple(
         Tunnel(tunnel_name(network.network_id), network.vni, port, bridge_name(network.network_id), peers)
         for network in configuration.networks

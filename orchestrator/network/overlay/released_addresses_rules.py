@@ -25,7 +25,7 @@ from collections.abc import Iterator, Mapping, Sequence, Set
 
 from msgspec import Struct
 
-from orchestrator.model.network import BalancedService, Endpoint, NetworkConfiguration
+from orchestrator.model.network import Endpoint, LoadBalancedService, NetworkConfiguration
 from orchestrator.network.overlay.overlay_rules import bridge_name
 
 TAKEOVER_S = 30.0
@@ -53,11 +53,11 @@ def stopping_addresses(configuration: NetworkConfiguration) -> tuple[str, ...]:
         sorted(
             address
             for service in configuration.services
-            for task in service.lingering
+            for task in service.terminating
             # Tasks on unreachable nodes may still be serving.
             if task.node_id not in configuration.down
             for network_id, address in task.addresses
-            if network_id in dict(service.virtual_addresses)
+            if network_id in dict(service.virtual_ips)
             and any(other.address_on(network_id) for other in service.endpoints)
         )
     )
@@ -68,10 +68,10 @@ def bridge_addresses_of(released: Sequence[ReleasedAddress]) -> tuple[tuple[str,
     return tuple((bridge_name(address.network_id), address.address) for address in released)
 
 
-def tasks_in(configuration: NetworkConfiguration) -> Iterator[tuple[BalancedService, Endpoint]]:
+def tasks_in(configuration: NetworkConfiguration) -> Iterator[tuple[LoadBalancedService, Endpoint]]:
     """The tasks that may have a container, each with its service."""
     for service in configuration.services:
-        for task in (*service.endpoints, *service.draining, *service.lingering):
+        for task in (*service.endpoints, *service.draining, *service.terminating):
             yield service, task
 
 
@@ -79,8 +79,8 @@ def _addresses_in_use(configuration: NetworkConfiguration) -> Iterator[tuple[str
     """Yield (network id, address) pairs. The DNS records also cover tasks that are still starting."""
     for _, task in tasks_in(configuration):
         yield from task.addresses
-    for names in configuration.names:
-        yield from ((names.network_id, task.address) for task in names.tasks)
+    for zone in configuration.dns_zones:
+        yield from ((zone.network_id, task.address) for task in zone.tasks)
 
 
 class ReleasedAddresses:
@@ -114,7 +114,7 @@ class ReleasedAddresses:
         leaving = {
             address
             for service in configuration.services
-            for task in (*service.draining, *service.lingering)
+            for task in (*service.draining, *service.terminating)
             for address in task.all_addresses
         }
         self._clients = {address: clients for address, clients in self._clients.items() if address in leaving}
@@ -123,7 +123,7 @@ class ReleasedAddresses:
     def _released_after(self, configuration: NetworkConfiguration, now: float) -> tuple[ReleasedAddress, ...]:
         """Compute the released addresses after the change to this configuration."""
         in_use = set(_addresses_in_use(configuration))
-        with_dns = {names.network_id for names in configuration.names}
+        with_dns = {zone.network_id for zone in configuration.dns_zones}
         found = {(each.network_id, each.address): each for each in self.present}
         for service, task in tasks_in(self._previous) if self._previous else ():
             for network_id, address in task.addresses:

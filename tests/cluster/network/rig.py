@@ -18,7 +18,7 @@ from typing import Any
 
 from pyroute2.netns import setns
 
-from orchestrator.model.network import AttachedNetwork, BalancedService, NetworkConfiguration, Peer
+from orchestrator.model.network import AttachedNetwork, LoadBalancedService, NetworkConfiguration, Peer
 from orchestrator.model.service import PortConfig
 from orchestrator.network.data_plane import KernelDataPlane
 from orchestrator.network.overlay.overlay_rules import bridge_name
@@ -220,17 +220,17 @@ class Rig:
         node: Node,
         serving: Sequence[TaskServer],
         draining: Sequence[TaskServer] = (),
-        lingering: Sequence[TaskServer] = (),
+        terminating: Sequence[TaskServer] = (),
     ) -> NetworkConfiguration:
         """The node's next revision, with one service that has these tasks as endpoints."""
         self._revision += 1
-        service = BalancedService(
+        service = LoadBalancedService(
             service_id="service",
             service_name="web",
             ports=(PortConfig(TARGET_PORT, PUBLISHED_PORT), PortConfig(TARGET_PORT, PUBLISHED_PORT, "udp")),
             endpoints=tuple(task.endpoint for task in serving),
             draining=tuple(task.endpoint for task in draining),
-            lingering=tuple(task.endpoint for task in lingering),
+            terminating=tuple(task.endpoint for task in terminating),
         )
         network = AttachedNetwork(NETWORK_ID, "ingress", "10.0.1.0/24", 4096, node.gateway)
         numbers = (1, 2, 3)

@@ -106,7 +106,7 @@ def test_source_port_is_rebalanced_after_its_task_has_exited(cluster: Rig) -> No
     node, (old, new, *_) = cluster.nodes[0], cluster.tasks
     node.apply(cluster.configuration(node, [old]))
     with connect(cluster.client, node.address, 23000):
-        node.apply(cluster.configuration(node, [new], lingering=[old]))
+        node.apply(cluster.configuration(node, [new], terminating=[old]))
         # The client's host also dies and returns with the same address, so no FIN or RST ends the connection.
         with cluster.unplugged(cluster.client):
             ip("netns", "exec", cluster.client, "ss", "--kill", "state", "established", "sport", "=", "23000")
@@ -121,7 +121,7 @@ def test_deleting_a_conntrack_entry_spares_the_next_one_from_the_same_port(clust
     node.apply(cluster.configuration(node, [old]))
     assert query_task(cluster.client, node.address, 25000) == "t0"
     (before,) = flows_to(node.name, old.endpoint.address, 25000)
-    node.apply(cluster.configuration(node, [new], lingering=[old]))
+    node.apply(cluster.configuration(node, [new], terminating=[old]))
     with connect(cluster.client, node.address, 25000) as client:
         (after,) = flows_to(node.name, new.endpoint.address, 25000)
         in_namespace(node.name, lambda: Conntrack().delete([replace(before, identity=after.identity)]))
@@ -163,7 +163,7 @@ def test_syn_retransmission_to_a_dead_node_reaches_a_live_one(cluster: Rig) -> N
     node, live, held = cluster.nodes[0], cluster.tasks[1], cluster.tasks[0]
     unreachable = replace(live.endpoint, task_id="lost", node_id="dead", address="10.0.1.99")
     rest = [task for task in cluster.tasks if task is not live]
-    both = with_endpoints(cluster.configuration(node, [], lingering=rest), (unreachable, live.endpoint))
+    both = with_endpoints(cluster.configuration(node, [], terminating=rest), (unreachable, live.endpoint))
     with (
         connect(cluster.client, node.address) as before,
         ThreadPoolExecutor(2, initializer=setns, initargs=(cluster.client,)) as client,
@@ -176,7 +176,7 @@ def test_syn_retransmission_to_a_dead_node_reaches_a_live_one(cluster: Rig) -> N
         node.exclude_nodes("dead")
         assert [response.result(CONNECT_DEADLINE_S) for response in responses] == ["t1", "t1"]
         assert count_responses(cluster.client, node.address, 6) == {"t1": 6}
-        again = cluster.configuration(node, [], lingering=rest)
+        again = cluster.configuration(node, [], terminating=rest)
         node.apply(with_endpoints(again, (unreachable, live.endpoint)))
         assert count_responses(cluster.client, node.address, 6) == {"t1": 6}
         for task in cluster.tasks:

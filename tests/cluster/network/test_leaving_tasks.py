@@ -93,7 +93,7 @@ def test_lingering_task_completes_its_requests(cluster: Rig) -> None:
     node.apply(cluster.configuration(node, [old]))
     with connect(cluster.client, node.address) as client:
         client.sendall(b"hold")
-        node.apply(cluster.configuration(node, [new], lingering=[old]))
+        node.apply(cluster.configuration(node, [new], terminating=[old]))
         old.release.set()
         assert read_all(client) == "t0"
 

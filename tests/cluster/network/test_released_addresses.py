@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 import pytest
 
-from orchestrator.model.names import DnsZone, TaskRecords
+from orchestrator.model.dns_records import DnsZone, TaskRecords
 from orchestrator.model.network import NetworkConfiguration
 from orchestrator.model.replacing import replace
 from orchestrator.network.overlay import released_addresses_rules
@@ -51,7 +51,7 @@ def test_address_of_an_exited_task_is_redirected_or_refused_immediately(
             return False
 
     def with_names(configuration: NetworkConfiguration, names: DnsZone) -> NetworkConfiguration:
-        return replace(configuration, names=(names,))
+        return replace(configuration, dns_zones=(names,))
 
     def record_idle_client(node: Node) -> None:
         node.data_plane.record_idle_clients({address: frozenset({client.endpoint.address})})

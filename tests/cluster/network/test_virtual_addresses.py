@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from pyroute2.netns import setns
 
-from orchestrator.model.network import AttachedNetwork, BalancedService, Endpoint, NetworkConfiguration, Peer
+from orchestrator.model.network import AttachedNetwork, Endpoint, LoadBalancedService, NetworkConfiguration, Peer
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig
 from orchestrator.network.overlay.overlay_rules import bridge_name
@@ -70,7 +70,7 @@ class Networks:
             ),
             peers=tuple(Peer(other.name, other.address) for other in self.rig.nodes if other is not node),
             services=tuple(
-                BalancedService(
+                LoadBalancedService(
                     f"service-{network_id}",
                     network_id,
                     (),

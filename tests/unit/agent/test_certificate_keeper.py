@@ -21,7 +21,7 @@ class Node:
     """A node that receives `next_role` with each renewal, and counts the keeper's calls."""
 
     def __init__(self, age_fraction: float = 0.0) -> None:
-        self.certified_role = WORKER
+        self.certificate_role = WORKER
         self.validity = (clock.now() - 1000 * age_fraction, clock.now() + 1000 * (1 - age_fraction))
         self.next_role = WORKER
         self.renewals = 0
@@ -35,7 +35,7 @@ class Node:
         if self.failures:
             raise self.failures.pop()
         self.renewals += 1
-        self.certified_role = self.next_role
+        self.certificate_role = self.next_role
         self.validity = (clock.now(), clock.now() + 1000)
         self.trust = replace(self.trust, issuer_public_key=self.next_issuer)
 
@@ -91,13 +91,13 @@ def test_promoted_node_renews_then_requests_to_become_a_voter_once() -> None:
 def test_a_demoted_node_renews(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(certificate_keeper, "RETRY_INTERVAL_S", 0.001)
     node = Node()
-    node.certified_role = MANAGER
+    node.certificate_role = MANAGER
     node.failures = [Unavailable("no manager"), OSError("no space left on device")]
 
     async def scenario(keeper: CertificateRenewer) -> None:
         keeper.set_desired(MANAGER, MANAGER)
         keeper.set_desired(WORKER, WORKER)
-        await until(lambda: node.certified_role is WORKER)
+        await until(lambda: node.certificate_role is WORKER)
         assert (node.renewals, node.votes) == (1, 0)
 
     run(node, scenario)

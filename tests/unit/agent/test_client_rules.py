@@ -4,15 +4,15 @@ import pytest
 
 from orchestrator.agent.client_rules import clients_of_draining, idle_after, possible_clients, reads_api
 from orchestrator.model.container import ContainerSpec, Mount
-from orchestrator.model.names import DnsClient, DnsZone
-from orchestrator.model.network import BalancedService, Endpoint, NetworkConfiguration
+from orchestrator.model.dns_records import DnsClient, DnsZone
+from orchestrator.model.network import Endpoint, LoadBalancedService, NetworkConfiguration
 from orchestrator.model.service import TaskSpec
 from orchestrator.model.task import Task
 
 WEB = Endpoint("web", "web.1", "n1", "", (("front", "10.0.4.11"),))
 CONFIGURATION = NetworkConfiguration(
-    services=(BalancedService("s1", "web", (), (), (WEB,)),),
-    names=(
+    services=(LoadBalancedService("s1", "web", (), (), (WEB,)),),
+    dns_zones=(
         DnsZone("back", "back", clients=(DnsClient("proxy", "10.0.5.20"), DnsClient("other", "10.0.5.21"))),
         DnsZone("front", "front", clients=(DnsClient("proxy", "10.0.4.20"), DnsClient("pool", "10.0.4.21"))),
     ),

@@ -5,8 +5,8 @@ from collections.abc import Callable
 
 from orchestrator.agent.network_follower import NetworkFollower
 from orchestrator.model.container import ContainerSpec
-from orchestrator.model.names import DnsClient, DnsZone
-from orchestrator.model.network import AttachedNetwork, BalancedService, Endpoint, NetworkConfiguration
+from orchestrator.model.dns_records import DnsClient, DnsZone
+from orchestrator.model.network import AttachedNetwork, Endpoint, LoadBalancedService, NetworkConfiguration
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import TaskSpec
 from orchestrator.model.session import Heartbeat, MemoryUse
@@ -24,7 +24,7 @@ def configuration(
     return NetworkConfiguration(
         revision,
         networks=tuple(AttachedNetwork(n, n, "10.0.0.0/24", 4096, gateway) for n in networks),
-        services=(BalancedService("s1", "web", (), (), endpoints),),
+        services=(LoadBalancedService("s1", "web", (), (), endpoints),),
     )
 
 
@@ -226,7 +226,7 @@ def test_idle_connections_do_not_count_and_their_clients_are_recorded() -> None:
             node.connections.idle[7] = [2.0, 10.0]
             node.connections.clients[8] = frozenset({("10.0.4.21", "10.0.4.11")})
             desired = replace(
-                configuration(1), services=(BalancedService("s1", "web", (), (), (old,)),), names=(names,)
+                configuration(1), services=(LoadBalancedService("s1", "web", (), (), (old,)),), dns_zones=(names,)
             )
             await node.apply(desired)
             assert node.reported[-1].flows == (("old", 1),)
@@ -247,8 +247,8 @@ def test_clients_are_recorded_before_a_withdrawal_is_reported() -> None:
             for revision, address in ((1, "10.0.4.11"), (2, "10.0.4.12")):
                 old = Endpoint(f"old{revision}", f"web.{revision}", "n1", "", (("front", address),))
                 node.connections.clients[8] = frozenset({("10.0.4.21", address)})
-                service = BalancedService("s1", "web", (), (), (old,))
-                await node.apply(replace(configuration(revision), services=(service,), names=(names,)))
+                service = LoadBalancedService("s1", "web", (), (), (old,))
+                await node.apply(replace(configuration(revision), services=(service,), dns_zones=(names,)))
                 assert node.data_plane.idle_clients == {address: {"10.0.4.21"}}
 
     virtual_time.run(scenario())

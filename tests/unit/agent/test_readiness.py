@@ -15,8 +15,8 @@ from tests.unit.agent.test_worker import ON_A_NETWORK, Node, node, task
 S = TaskState
 
 
-def status_with_earlier_ports(*ports: int, unserved: tuple[int, ...] = ()) -> TaskStatus:
-    return TaskStatus(S.ASSIGNED).listening_on(ports, unserved)
+def status_with_earlier_ports(*ports: int, closed_ports: tuple[int, ...] = ()) -> TaskStatus:
+    return TaskStatus(S.ASSIGNED).with_listening_ports(ports, closed_ports)
 
 
 def accept(n1: Node, port: int) -> None:
@@ -36,7 +36,7 @@ def test_slow_task_must_listen_on_the_ports_of_earlier_tasks(monkeypatch: pytest
             assert n1.status["t1"].state is S.STARTING
             accept(n1, 80)
             await n1.until_state(S.RUNNING)
-            assert n1.status["t1"].listens_on == (80, 9000)
+            assert n1.status["t1"].listening_ports == (80, 9000)
 
     virtual_time.run(scenario())
 
@@ -50,7 +50,7 @@ def test_version_with_other_ports_waits_only_briefly(monkeypatch: pytest.MonkeyP
             await n1.until_state(S.STARTING)
             accept(n1, 9000)
             await n1.until_state(S.RUNNING)
-            assert n1.status["t1"].listens_on == (9000,)
+            assert n1.status["t1"].listening_ports == (9000,)
 
     virtual_time.run(scenario())
 
@@ -63,12 +63,12 @@ def test_ports_opened_late_are_recorded_for_later_tasks(monkeypatch: pytest.Monk
         async with node() as n1:
             await n1.worker.assign([task(spec=ON_A_NETWORK)])
             await n1.until_state(S.RUNNING)
-            assert n1.status["t1"].listens_on == ()
+            assert n1.status["t1"].listening_ports == ()
             accept(n1, 80)
-            await n1.until(lambda: n1.status["t1"].listens_on == (80,))
+            await n1.until(lambda: n1.status["t1"].listening_ports == (80,))
             await n1.engine.end("t1", 1)
             await n1.until_state(S.FAILED)
-            assert n1.status["t1"].listens_on == (80,)
+            assert n1.status["t1"].listening_ports == (80,)
 
     virtual_time.run(scenario())
 
@@ -78,10 +78,10 @@ def test_restarted_worker_keeps_the_listening_ports(monkeypatch: pytest.MonkeyPa
         async with node() as n1:
             await n1.worker.assign([task()])
             await n1.until_state(S.RUNNING)
-            running = replace(n1.status["t1"].listening_on([80]))
+            running = replace(n1.status["t1"].with_listening_ports([80]))
             async with node(engine=n1.engine) as n2:
                 await n2.worker.assign([task(status=running)])
-                assert dict(n2.worker.statuses)["t1"].listens_on == (80,)
+                assert dict(n2.worker.statuses)["t1"].listening_ports == (80,)
 
     virtual_time.run(scenario())
 
@@ -94,13 +94,13 @@ def test_task_with_a_healthcheck_reports_its_ports() -> None:
             await n1.worker.assign([task(spec=ON_A_NETWORK)])
             await n1.until_state(S.RUNNING)
             accept(n1, 80)
-            await n1.until(lambda: n1.status["t1"].listens_on == (80,))
+            await n1.until(lambda: n1.status["t1"].listening_ports == (80,))
 
     virtual_time.run(scenario())
 
 
 TWO_PORTS = (PortConfig(8080, 80), PortConfig(8443, 443))
-NEW_SERVICE = status_with_earlier_ports(unserved=(8080, 8443))
+NEW_SERVICE = status_with_earlier_ports(closed_ports=(8080, 8443))
 UNSERVED_8443 = "nothing listens on published port 8443/tcp: the task listens on port 8080/tcp"
 
 
@@ -113,12 +113,12 @@ def test_unserved_published_port_is_reported_and_delays_the_task_briefly() -> No
             await asyncio.sleep(readiness.OTHER_PORTS_WAIT_S - 1)
             assert n1.status["t1"].state is S.STARTING
             await n1.until_state(S.RUNNING)
-            assert (n1.status["t1"].error, n1.status["t1"].listens_on) == (UNSERVED_8443, (8080,))
+            assert (n1.status["t1"].error, n1.status["t1"].listening_ports) == (UNSERVED_8443, (8080,))
             await asyncio.sleep(3600)
             accept(n1, 8443)
             await asyncio.sleep(readiness.MAX_POLL_DELAY_S)
-            await n1.until(lambda: n1.status["t1"].listens_on == (8080, 8443))
-            assert (n1.status["t1"].error, n1.status["t1"].unserved) == ("", ())
+            await n1.until(lambda: n1.status["t1"].listening_ports == (8080, 8443))
+            assert (n1.status["t1"].error, n1.status["t1"].closed_ports) == ("", ())
 
     virtual_time.run(scenario())
 
@@ -133,7 +133,7 @@ def test_transient_ports_are_not_reported_repeatedly() -> None:
             for port in range(40000, 40010):
                 accept(n1, port)
                 await asyncio.sleep(readiness.MAX_POLL_DELAY_S)
-            assert len(n1.status["t1"].listens_on) <= 2
+            assert len(n1.status["t1"].listening_ports) <= 2
 
     virtual_time.run(scenario())
 
@@ -147,7 +147,7 @@ def test_completed_task_keeps_its_unserved_ports() -> None:
             await n1.until_state(S.RUNNING)
             await n1.engine.end("t1", 0)
             await n1.until_state(S.COMPLETE)
-            assert (n1.status["t1"].error, n1.status["t1"].unserved) == ("", (8080, 8443))
+            assert (n1.status["t1"].error, n1.status["t1"].closed_ports) == ("", (8080, 8443))
 
     virtual_time.run(scenario())
 
@@ -178,7 +178,7 @@ def test_a_second_port_that_opens_a_few_seconds_later_is_waited_for() -> None:
             assert n1.status["t1"].state is S.STARTING
             accept(n1, 8443)
             await n1.until_state(S.RUNNING)
-            assert (n1.status["t1"].error, n1.status["t1"].listens_on) == ("", (8080, 8443))
+            assert (n1.status["t1"].error, n1.status["t1"].listening_ports) == ("", (8080, 8443))
 
     virtual_time.run(scenario())
 
@@ -207,7 +207,7 @@ def test_task_without_any_served_published_port_eventually_runs() -> None:
 
     async def scenario() -> None:
         async with node() as n1:
-            status = status_with_earlier_ports(unserved=(3307,))
+            status = status_with_earlier_ports(closed_ports=(3307,))
             await n1.worker.assign([task(ports=(PortConfig(3307, 3307),), spec=ON_A_NETWORK, status=status)])
             await n1.until_state(S.STARTING)
             accept(n1, 3306)
@@ -230,6 +230,6 @@ def test_tasks_from_before_an_upgrade_report_their_ports() -> None:
             async with node(engine=before.engine) as n1:
                 n1.connections.accepting = {(running.process_id, 8080), (running.process_id, 8443)}
                 await n1.worker.assign([task(ports=TWO_PORTS, status=running)])
-                await n1.until(lambda: "t1" in n1.status and n1.status["t1"].listens_on == (8080, 8443))
+                await n1.until(lambda: "t1" in n1.status and n1.status["t1"].listening_ports == (8080, 8443))
 
     virtual_time.run(scenario())

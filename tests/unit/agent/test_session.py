@@ -35,7 +35,7 @@ class Parts:
         return {}
 
     async def logs(self, request: LogRequest) -> AsyncIterator[LogFrame]:
-        yield LogFrame(request.number, end=True)
+        yield LogFrame(request.request_id, end=True)
 
 
 class StalledSocket:

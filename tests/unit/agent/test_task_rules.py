@@ -55,12 +55,14 @@ def test_resumed_state_never_regresses(assigned: TaskState, container: TaskState
     assert resumed_state(assigned, container) is resumed
 
 
-@pytest.mark.parametrize(("container", "still_runs"), [(None, False), (S.READY, False), (S.RUNNING, True)])
-def test_terminal_task_still_runs_if_its_container_does(container: TaskState | None, still_runs: bool) -> None:
+@pytest.mark.parametrize(("container", "is_running_unhealthy"), [(None, False), (S.READY, False), (S.RUNNING, True)])
+def test_terminal_task_still_runs_if_its_container_does(
+    container: TaskState | None, is_running_unhealthy: bool
+) -> None:
     """A task that was stopped before its start leaves a container that never ran."""
     task = Task("t1", "s1", "web", 1, TaskSpec(ContainerSpec("web:1")), 1, status=TaskStatus(S.SHUTDOWN))
     found = TaskStatus(container) if container else None
-    assert first_status(task, found, now=5.0) == replace(task.status, still_runs=still_runs)
+    assert first_status(task, found, now=5.0) == replace(task.status, is_running_unhealthy=is_running_unhealthy)
 
 
 def test_error_of_a_running_task_survives_a_restart() -> None:

@@ -159,7 +159,7 @@ def test_readiness_label_disables_the_gate() -> None:
 def test_port_that_earlier_tasks_served_is_awaited_and_reported() -> None:
     async def scenario() -> None:
         async with node() as n1:
-            served_before = TaskStatus(S.ASSIGNED).listening_on([8080])
+            served_before = TaskStatus(S.ASSIGNED).with_listening_ports([8080])
             labels = (("swarm.readiness-timeout", "30ms"),)
             await n1.worker.assign([task(ports=(PortConfig(8080, 80),), labels=labels, status=served_before)])
             await n1.until(lambda: "t1" in n1.status and n1.status["t1"].error != "")
@@ -320,7 +320,7 @@ def test_an_unhealthy_task_is_reported_first_and_stopped_when_the_managers_relea
     async def scenario() -> None:
         async with unhealthy_node() as n1:
             failed = n1.status["t1"]
-            assert (failed.still_runs, failed.process_id) == (True, 1)
+            assert (failed.is_running_unhealthy, failed.process_id) == (True, 1)
             assert dict(n1.worker.process_ids()) == {"t1": 1}
             # The managers have received the failure and ordered a shutdown, but other nodes still route to the task.
             leaving = replace(released(task(status=failed)), endpoint=EndpointState.WITHDRAWING)
@@ -328,7 +328,7 @@ def test_an_unhealthy_task_is_reported_first_and_stopped_when_the_managers_relea
             await asyncio.sleep(1)
             assert ("stop", "t1") not in n1.engine.calls
             await n1.worker.assign([replace(leaving, endpoint=EndpointState.RELEASED)])
-            await n1.until(lambda: not n1.status["t1"].still_runs)
+            await n1.until(lambda: not n1.status["t1"].is_running_unhealthy)
             assert ("stop", "t1") in n1.engine.calls
             assert n1.status["t1"].error == "dockerexec: unhealthy container"
 
@@ -339,7 +339,7 @@ def test_unhealthy_task_that_exits_is_not_waited_for() -> None:
     async def scenario() -> None:
         async with unhealthy_node() as n1:
             await n1.engine.end("t1", 1)
-            await n1.until(lambda: not n1.status["t1"].still_runs)
+            await n1.until(lambda: not n1.status["t1"].is_running_unhealthy)
             assert (n1.status["t1"].state, n1.status["t1"].process_id) == (S.FAILED, 0)
 
     virtual_time.run(scenario())
@@ -353,7 +353,7 @@ def test_a_restarted_worker_stops_an_unhealthy_task_that_was_released_meanwhile(
         async with node(engine=engine) as after:
             await after.worker.assign([replace(released(task()), status=failed)])
             await after.until(lambda: ("stop", "t1") in engine.calls)
-            await after.until(lambda: not dict(after.worker.statuses)["t1"].still_runs)
+            await after.until(lambda: not dict(after.worker.statuses)["t1"].is_running_unhealthy)
 
     virtual_time.run(scenario())
 
@@ -361,9 +361,9 @@ def test_a_restarted_worker_stops_an_unhealthy_task_that_was_released_meanwhile(
 def test_restarted_worker_reports_an_unhealthy_task_that_has_exited() -> None:
     async def scenario() -> None:
         async with node() as n1:
-            await n1.worker.assign([task(status=TaskStatus(S.FAILED, error="unhealthy", still_runs=True))])
+            await n1.worker.assign([task(status=TaskStatus(S.FAILED, error="unhealthy", is_running_unhealthy=True))])
             await n1.until_state(S.FAILED)
-            assert (n1.status["t1"].error, n1.status["t1"].still_runs) == ("unhealthy", False)
+            assert (n1.status["t1"].error, n1.status["t1"].is_running_unhealthy) == ("unhealthy", False)
 
     virtual_time.run(scenario())
 

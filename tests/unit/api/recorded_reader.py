@@ -59,7 +59,7 @@ def service(item: Json) -> Service:
             PortConfig(port["TargetPort"], port["PublishedPort"], port["Protocol"], PublishMode(port["PublishMode"]))
             for port in endpoint.get("Ports", ())
         ),
-        virtual_addresses=tuple((each["NetworkID"], each.get("Addr", "")) for each in endpoint.get("VirtualIPs", ())),
+        virtual_ips=tuple((each["NetworkID"], each.get("Addr", "")) for each in endpoint.get("VirtualIPs", ())),
         job_iteration=job["JobIteration"].get("Index", 0) if job else 0,
         job_executed_at=timestamp(job["LastExecution"]) if job else 0.0,
         **stamps(item),
@@ -93,7 +93,7 @@ def task(item: Json) -> Task:
             NetworkAttachment(each["Network"]["ID"], each["Addresses"][0].partition("/")[0])
             for each in item.get("NetworksAttachments", ())
         ),
-        claims=tuple((each["Kind"], str(each["Value"])) for each in resources),
+        assigned_generic_resources=tuple((each["Kind"], str(each["Value"])) for each in resources),
         job_iteration=None if iteration is None else iteration.get("Index", 0),
         **stamps(item),
     )

@@ -6,7 +6,7 @@ import pytest
 
 from orchestrator.api.backend import LocalNode, LocalNodeState
 from orchestrator.model.docker import MANAGER_NOT_READY, NOT_A_MANAGER, NOT_IN_SWARM, SWARM_LOCKED
-from orchestrator.model.errors import LostLeadership, NoLeader, TransitionRefused
+from orchestrator.model.errors import InvalidTransition, LostLeadership, NoLeader
 from tests.fakes.cluster_backend import FakeEngineClient, FakeLifecycle, single_node_cluster
 from tests.unit.api.client import IMAGE_SPEC, Api, manager, run
 
@@ -198,11 +198,11 @@ def test_unexpected_exception_returns_a_generic_message() -> None:
 
 def test_transition_conflict_is_retried_and_not_exposed() -> None:
     backend = single_node_cluster()
-    backend.failures += [TransitionRefused("task: agent may not move"), TransitionRefused("again")]
+    backend.failures += [InvalidTransition("task: agent may not move"), InvalidTransition("again")]
 
     async def scenario(api: Api) -> None:
         await api.create()
-        backend.failures += [TransitionRefused("internal words")] * 3
+        backend.failures += [InvalidTransition("internal words")] * 3
         status, response = await api.call("DELETE", "/services/web")
         assert (status, response) == (503, {"message": "the cluster changed at the same time: please try again"})
 

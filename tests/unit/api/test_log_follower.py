@@ -34,7 +34,7 @@ class Cluster:
         self.requested.append(request)
         while True:
             frame = await self.written[request.task_id].get()
-            yield replace(frame, number=request.number)
+            yield replace(frame, request_id=request.request_id)
             if frame.end:
                 return
 
@@ -54,7 +54,7 @@ class Cluster:
     def follow(self) -> AsyncIterator[LogFrame]:
         options = LogRequest(0, "", follow=True, tail="1")
         return LogFollower(
-            self.backend, "s", options, lambda number, task: replace(options, number=number, task_id=task.id)
+            self.backend, "s", options, lambda number, task: replace(options, request_id=number, task_id=task.id)
         ).frames()
 
 
@@ -79,7 +79,7 @@ def test_later_task_is_read_from_its_first_line() -> None:
         assert not waiting.done()
         cluster.backend.apply(act.ReportTaskStatus("t2", TaskStatus(TaskState.STARTING)))
         frame = await waiting
-        assert (frame.number, frame.data) == (1, "two")
+        assert (frame.request_id, frame.data) == (1, "two")
         assert [(request.task_id, request.tail) for request in cluster.requested] == [("t1", "1"), ("t2", "all")]
 
     run(scenario)

@@ -5,14 +5,14 @@ from typing import Any
 import pytest
 
 from orchestrator.api.standalone_container_rules import (
-    has_own_resolver,
     ineffective_setting_warnings,
+    mounts_resolv_conf,
     networks_joined,
     requested_networks,
     resolver_settings,
     with_dns_servers,
     with_network_names,
-    with_resolver,
+    with_resolv_conf,
 )
 from orchestrator.model.network import AttachedNetwork
 from orchestrator.model.resolver_settings import ResolverSettings
@@ -63,8 +63,8 @@ def test_requested_networks_are_renamed_for_the_engine() -> None:
     ],
 )
 def test_user_mounted_resolv_conf_is_detected(host: dict[str, object]) -> None:
-    assert has_own_resolver({"HostConfig": host})
-    assert not has_own_resolver({"HostConfig": {"Binds": ["volume"], "Mounts": None}})
+    assert mounts_resolv_conf({"HostConfig": host})
+    assert not mounts_resolv_conf({"HostConfig": {"Binds": ["volume"], "Mounts": None}})
 
 
 def test_our_servers_come_before_the_users() -> None:
@@ -86,9 +86,9 @@ def test_embedded_resolver_forwards_to_the_cluster_dns_server() -> None:
 
 def test_values_of_the_wrong_type_are_left_to_the_engine() -> None:
     host: dict[str, Any] = {"Binds": 1, "Mounts": "x", "Dns": {}, "DnsSearch": 2, "DnsOptions": True}
-    assert not has_own_resolver({"HostConfig": host})
+    assert not mounts_resolv_conf({"HostConfig": host})
     assert resolver_settings({"HostConfig": host}, (ATT,)) == ResolverSettings(("10.0.1.2",))
-    assert with_resolver({"HostConfig": host}, "/file") == {"HostConfig": host}
+    assert with_resolv_conf({"HostConfig": host}, "/file") == {"HostConfig": host}
     assert with_dns_servers({"HostConfig": host}, (ATT,)) == {"HostConfig": host}
 
 
@@ -97,7 +97,7 @@ def test_nothing_else_of_the_request_changes() -> None:
         "Image": "x",
         "HostConfig": {"NetworkMode": "att", "Mounts": [{"Type": "tmpfs", "Target": "/t"}]},
     }
-    changed = with_resolver(body, "/node/file")
+    changed = with_resolv_conf(body, "/node/file")
     assert changed["Image"] == "x"
     assert changed["HostConfig"]["Mounts"] == [
         {"Type": "tmpfs", "Target": "/t"},

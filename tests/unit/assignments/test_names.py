@@ -8,7 +8,7 @@ import pytest
 from orchestrator.control.withdrawal import DNS_CACHE_WAIT_S, reconcile
 from orchestrator.earlier import common_names, configuration_for, names_for
 from orchestrator.model.container import ContainerSpec, DNSConfig
-from orchestrator.model.names import TTL_S, DnsClient, DnsZone, ServiceRecords
+from orchestrator.model.dns_records import TTL_S, DnsClient, DnsZone, ServiceRecords
 from orchestrator.model.network import Network
 from orchestrator.model.node import NodeState
 from orchestrator.model.replacing import replace
@@ -42,7 +42,7 @@ class DnsScene(Scene):
         service = self.create(replace(spec, endpoint=EndpointSpec(mode)))
         with self.state.transaction():
             virtual = (("mesh", "10.0.0.200/24"), ("net1", "10.0.1.200/24"))
-            self.state.put(replace(service, virtual_addresses=virtual))
+            self.state.put(replace(service, virtual_ips=virtual))
         return self.state.service(service.id)
 
     def task(self, service: Service, number: int, *, node: str = "n1", **fields: Any) -> Task:
@@ -109,7 +109,7 @@ def test_draining_task_keeps_its_reverse_lookup_until_released() -> None:
     web = scene.service()
     scene.task(web, 4, endpoint=EndpointState.DRAINING)
     scene.task(web, 5, endpoint=EndpointState.RELEASED)
-    assert [(task.name, task.is_leaving) for task in scene.names.tasks] == [("web.4.task4", True)]
+    assert [(task.name, task.is_withdrawn) for task in scene.names.tasks] == [("web.4.task4", True)]
 
 
 CONTAINER_ID = "0123456789abcdef0123456789abcdef"
@@ -193,23 +193,25 @@ def test_node_receives_zones_of_its_networks_with_its_local_clients() -> None:
     container = ContainerSpec("x", dns=DNSConfig(("9.9.9.9",)))
     scene.task(web, 4, spec=replace(web.spec.task, container=container))
     scene.task(web, 5, node="n2")
-    (names,) = configuration_for(scene.state, "n1").names
+    (names,) = configuration_for(scene.state, "n1").dns_zones
     assert names.clients == (DnsClient("task4", "10.0.1.4", ("9.9.9.9",)),)
     assert len(names.tasks) == 2
     assert names_for(scene.state, scene.state.node("n2")) == ()
 
 
 @pytest.mark.parametrize(
-    ("networks", "is_confined"), [(("inner",), True), (("inner", "net1"), False), (("inner", "mesh"), False)]
+    ("networks", "is_internal_only"), [(("inner",), True), (("inner", "net1"), False), (("inner", "mesh"), False)]
 )
-def test_a_task_is_confined_where_all_its_networks_are_internal(networks: tuple[str, ...], is_confined: bool) -> None:
+def test_a_task_is_confined_where_all_its_networks_are_internal(
+    networks: tuple[str, ...], is_internal_only: bool
+) -> None:
     scene = DnsScene()
     scene.apply(CreateNetwork(Network("inner", "inner", "10.0.2.0/24", 4098, internal=True)))
     attachments = tuple(NetworkAttachment(network_id, f"10.0.{n}.5") for n, network_id in enumerate(networks))
     scene.task(scene.service(), 5, attachments=attachments)
     node = replace(scene.state.node("n1"), gateways=(("inner", "10.0.2.2"),))
     (names,) = names_for(scene.state, node)
-    assert names.clients == (DnsClient("task5", "10.0.0.5", is_confined=is_confined),)
+    assert names.clients == (DnsClient("task5", "10.0.0.5", is_internal_only=is_internal_only),)
 
 
 def test_ingress_network_has_no_dns_records() -> None:
@@ -225,8 +227,8 @@ def test_withdrawal_revision_removes_the_task_from_dns() -> None:
     scene.apply(SetDesiredState("task4", TaskState.SHUTDOWN))
     after = configuration_for(scene.state, "n1")
     assert after.revision > before.revision
-    assert before.names[0].services[0].addresses == ("10.0.1.4",)
-    assert after.names[0].services[0].addresses == ()
+    assert before.dns_zones[0].services[0].addresses == ("10.0.1.4",)
+    assert after.dns_zones[0].services[0].addresses == ()
 
 
 def withdrawn(scene: DnsScene, **labels: str) -> None:
@@ -291,7 +293,7 @@ def test_load_balanced_connection_is_not_mistaken_for_a_dns_client(
     withdrawn(scene, **{"swarm.drain-idle": "0s"})
     other = next(node_id for node_id in scene.state.nodes if node_id != scene.state.task("task4").node_id)
     scene.record_heartbeats(tracks_dns_clients=True, tracks_all_dns_clients=True)
-    scene.observations[other] = replace(scene.observations[other], flows=(("task4", 1),), resolved=resolved)
+    scene.observations[other] = replace(scene.observations[other], flows=(("task4", 1),), recently_resolved=resolved)
     assert bool(reconcile(scene.situation).actions) == is_released
 
 

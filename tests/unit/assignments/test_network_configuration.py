@@ -90,7 +90,7 @@ def test_old_tasks_keep_their_target_ports_during_a_port_change(
     decide(scene)
     (service,) = balanced_services(scene.state)
     (endpoint,) = service.endpoints
-    assert (endpoint.task_id, endpoint.deviating_ports) == (task.id, deviating)
+    assert (endpoint.task_id, endpoint.target_port_overrides) == (task.id, deviating)
 
 
 @pytest.mark.parametrize(("value", "ports"), [("http", (HttpPort(80),)), ("unreadable", ())])
@@ -117,7 +117,7 @@ def test_tasks_on_a_down_node_get_no_new_connections() -> None:
     scene.apply(SetNodeState("n1", NodeState.DOWN))
     (balanced,) = balanced_services(scene.state)
     assert [endpoint.node_id for endpoint in balanced.endpoints] == ["n2"]
-    assert [endpoint.node_id for endpoint in balanced.lingering] == ["n1"]
+    assert [endpoint.node_id for endpoint in balanced.terminating] == ["n1"]
 
 
 def test_removed_service_keeps_draining() -> None:
@@ -135,11 +135,11 @@ def test_released_task_lingers_until_it_terminates() -> None:
     for task in (first, second):
         scene.apply(ConfirmWithdrawal(task.id), ReleaseEndpoint(task.id))
     (balanced,) = balanced_services(scene.state)
-    assert (balanced.draining, len(balanced.lingering)) == ((), 2)
+    assert (balanced.draining, len(balanced.terminating)) == ((), 2)
     revision = scene.state.network_revision
     scene.report(first.id, TaskState.SHUTDOWN)
     (balanced,) = balanced_services(scene.state)
-    assert [endpoint.task_id for endpoint in balanced.lingering] == [second.id]
+    assert [endpoint.task_id for endpoint in balanced.terminating] == [second.id]
     assert scene.state.network_revision > revision
     scene.report(second.id, TaskState.SHUTDOWN)
     assert balanced_services(scene.state) == ()

@@ -26,9 +26,9 @@ from orchestrator.state.actions import (
     AssignTask,
     CreateNetwork,
     CreateTask,
-    DescribeNode,
-    ExplainPending,
     SetDesiredState,
+    SetNodeDescription,
+    SetPendingReason,
     UpdateNodeSpec,
 )
 from tests.builders import Scene, make_node, make_running_task, make_spec
@@ -130,7 +130,7 @@ def test_the_old_task_is_stopped_if_no_other_node_is_eligible() -> None:
     new = replacement(scene)
     scene.apply(AllocateTask(new.id, ()))
     assert step(scene) == ()
-    scene.apply(ExplainPending(new.id, "no suitable node (2 nodes not available for new tasks)"))
+    scene.apply(SetPendingReason(new.id, "no suitable node (2 nodes not available for new tasks)"))
     assert step(scene) == (SetDesiredState(task.id, TaskState.SHUTDOWN),)
 
 
@@ -139,7 +139,7 @@ def test_a_stale_scheduling_failure_does_not_stop_the_old_task() -> None:
     scene, _ = a_drain()
     step(scene)
     new = replacement(scene)
-    scene.apply(AllocateTask(new.id, ()), ExplainPending(new.id, "no suitable node"))
+    scene.apply(AllocateTask(new.id, ()), SetPendingReason(new.id, "no suitable node"))
     assert step(scene) == ()
 
 
@@ -201,7 +201,7 @@ def test_a_node_with_less_memory_evicts_only_the_tasks_that_do_not_fit() -> None
     assert step(scene) == ()
     node = scene.state.node("n1")
     smaller = replace(node.description, resources=Resources(4_000_000_000, 4 << 30))
-    scene.apply(DescribeNode("n1", smaller, node.address))
+    scene.apply(SetNodeDescription("n1", smaller, node.address))
     (create,) = step(scene)
     assert isinstance(create, CreateTask)
     assert create.task.slot == second.slot

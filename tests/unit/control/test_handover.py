@@ -5,7 +5,7 @@ import pytest
 from orchestrator.control.node_liveness import has_handed_over
 from orchestrator.control.slots import new_task
 from orchestrator.model.task import TaskState
-from orchestrator.state.actions import AllocateTask, AssignTask, CreateTask, ExplainPending, SetDesiredState
+from orchestrator.state.actions import AllocateTask, AssignTask, CreateTask, SetDesiredState, SetPendingReason
 from tests.builders import Scene, make_node, make_running_task, make_spec
 
 
@@ -36,5 +36,5 @@ def test_handover_waits_until_the_successor_runs_or_has_failed(state: TaskState,
 def test_handover_does_not_wait_for_an_unschedulable_task() -> None:
     scene = a_scene_with_a_successor()
     assert not has_handed_over(scene.state, scene.state.node("n1"))
-    scene.apply(ExplainPending("new", "no suitable node"))
+    scene.apply(SetPendingReason("new", "no suitable node"))
     assert has_handed_over(scene.state, scene.state.node("n1"))

@@ -28,13 +28,13 @@ SEEDS = range(3)
 
 
 def loads(state: ClusterState) -> object:
-    view = state.derived(NodeLoads)
+    view = state.view(NodeLoads)
     assert sorted(view.all(), key=attrgetter("position")) == list(view.all())
     return [replace(load, position=0) for load in view.all()], [load.node.id for load in view.least_loaded_first()]
 
 
 def addresses(state: ClusterState) -> object:
-    view = state.derived(AddressesInUse)
+    view = state.view(AddressesInUse)
     return [dict(view.on(network_id, use)) for network_id in state.networks for use in Use]
 
 

@@ -10,10 +10,10 @@ from orchestrator.model.service import PortConfig
 from orchestrator.model.task import TaskState
 from orchestrator.state.actions import (
     CreateTask,
-    ExplainPending,
     RemoveTask,
     ReportTaskStatus,
     SetNodeState,
+    SetPendingReason,
     UpdateService,
 )
 from tests.builders import Scene, make_node, make_running_task, make_spec
@@ -45,10 +45,10 @@ def test_later_deciders_see_the_actions_of_earlier_ones() -> None:
 
     def explain(situation: Situation) -> Plan:
         missing = [t for t in situation.state.tasks.values() if not t.status.error]
-        return Plan(tuple(ExplainPending(t.id, "seen") for t in missing), wake_at=7.0)
+        return Plan(tuple(SetPendingReason(t.id, "seen") for t in missing), wake_at=7.0)
 
     plan = reconcile(scene.situation, (create, explain))
-    assert [type(action).__name__ for action in plan.actions] == ["CreateTask", "ExplainPending"]
+    assert [type(action).__name__ for action in plan.actions] == ["CreateTask", "SetPendingReason"]
     assert plan.wake_at == 7.0
 
 
@@ -99,7 +99,7 @@ def test_the_incremental_reconciler_detects_changes_and_timeouts() -> None:
 
 
 def test_merged_and_earliest() -> None:
-    action = ExplainPending("t", "e")
+    action = SetPendingReason("t", "e")
     assert merged([Plan((action,)), Plan(wake_at=3.0), Plan((action,), 2.0)]) == Plan((action, action), 2.0)
     assert earliest((None, 4.0, 2.0)) == 2.0
     assert earliest((None, None)) is None
@@ -111,15 +111,15 @@ def test_a_new_task_inherits_the_listening_ports_of_the_last_ready_task() -> Non
     for number, port in enumerate((80, 8080), 1):
         scene.now += 1
         task = make_running_task(scene, service.id, "n1", number)
-        scene.apply(ReportTaskStatus(task.id, task.status.listening_on([port])))
+        scene.apply(ReportTaskStatus(task.id, task.status.with_listening_ports([port])))
     scene.apply(*reconcile(scene.situation).actions)
     (fresh,) = (task for task in scene.state.tasks.values() if not task.running_since)
     assert fresh.status.state is TaskState.ASSIGNED
-    assert fresh.status.listens_on == (8080,)
+    assert fresh.status.listening_ports == (8080,)
 
 
 @pytest.mark.parametrize(
-    ("listens_on", "unserved", "known"),
+    ("listening_ports", "closed_ports", "known"),
     [
         pytest.param([8080], [], ((80, 8080), ()), id="clients of port 8000 are now sent to port 80"),
         pytest.param([3306], [8080], ((3306,), (80,)), id="port 8000 had no listener"),
@@ -129,15 +129,15 @@ def test_a_new_task_inherits_the_listening_ports_of_the_last_ready_task() -> Non
 )
 @pytest.mark.parametrize("ending", [None, TaskState.COMPLETE, TaskState.FAILED])
 def test_expected_ports_follow_a_changed_target_of_a_published_port(
-    listens_on: list[int],
-    unserved: list[int],
+    listening_ports: list[int],
+    closed_ports: list[int],
     known: tuple[tuple[int, ...], tuple[int, ...]],
     ending: TaskState | None,
 ) -> None:
     scene = Scene([make_node("n1")])
     service = scene.create(make_spec(replicas=2, ports=(PortConfig(8080, 8000),)))
     task = make_running_task(scene, service.id, "n1", 1)
-    status = task.status.listening_on(listens_on, unserved)
+    status = task.status.with_listening_ports(listening_ports, closed_ports)
     if ending:
         status = replace(status, state=ending, error="exit 1" if ending is TaskState.FAILED else "")
     scene.apply(ReportTaskStatus(task.id, status))
@@ -145,18 +145,18 @@ def test_expected_ports_follow_a_changed_target_of_a_published_port(
     scene.apply(UpdateService(service.id, scene.state.service(service.id).version, spec))
     scene.apply(*reconcile(scene.situation).actions)
     fresh = [task for task in scene.state.tasks.values() if not task.running_since]
-    assert {(task.status.listens_on, task.status.unserved) for task in fresh} == {known}
+    assert {(task.status.listening_ports, task.status.closed_ports) for task in fresh} == {known}
 
 
 def test_known_ports_survive_when_only_tasks_that_never_ran_remain() -> None:
     scene = Scene([make_node("n1")])
     service = scene.create(make_spec(replicas=2, ports=(PortConfig(8080, 8000), PortConfig(8443, 443))))
     failing = new_task(service, 1, lambda: "t1")
-    inherited = failing.status.listening_on([8080], unserved=[8443])
+    inherited = failing.status.with_listening_ports([8080], closed_ports=[8443])
     scene.apply(CreateTask(replace(failing, status=inherited)))
     scene.apply(*reconcile(scene.situation).actions)
     (fresh,) = (task for task in scene.state.tasks.values() if task.id != "t1")
-    assert (fresh.status.listens_on, fresh.status.unserved) == ((8080,), (8443,))
+    assert (fresh.status.listening_ports, fresh.status.closed_ports) == ((8080,), (8443,))
 
 
 def test_the_first_tasks_have_all_published_ports_marked_as_unserved() -> None:
@@ -164,4 +164,4 @@ def test_the_first_tasks_have_all_published_ports_marked_as_unserved() -> None:
     scene.create(make_spec(ports=(PortConfig(8080, 8000), PortConfig(53, 53, "udp"))))
     scene.apply(*reconcile(scene.situation).actions)
     (first,) = scene.state.tasks.values()
-    assert (first.status.listens_on, first.status.unserved) == ((), (8080,))
+    assert (first.status.listening_ports, first.status.closed_ports) == ((), (8080,))

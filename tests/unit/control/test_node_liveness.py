@@ -10,10 +10,10 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.session import HostProbe, NodeObservation
 from orchestrator.model.task import TaskState
 from orchestrator.state.actions import (
-    LoseTask,
-    NoteShutdown,
+    MarkTaskLost,
     RemoveTask,
     SetDesiredState,
+    SetNodeShuttingDown,
     SetNodeState,
     SetReachability,
 )
@@ -99,14 +99,14 @@ def test_a_host_that_shuts_down_is_down_from_the_end_of_its_tasks_until_it_reboo
     scene.create(make_spec())
     task = make_running_task(scene, "web-id", "n1")
     scene.record_heartbeats()
-    scene.apply(NoteShutdown("n1", is_shutting_down=True, message="shuts down"))
+    scene.apply(SetNodeShuttingDown("n1", is_shutting_down=True, message="shuts down"))
     assert actions(scene) == ()
     scene.report(task.id, TaskState.SHUTDOWN)
     assert actions(scene) == (SetNodeState("n1", NodeState.DOWN, "shuts down"),)
     scene.apply(*node_liveness.reconcile(scene.situation).actions)
     scene.record_heartbeats()
     assert actions(scene) == ()
-    scene.apply(NoteShutdown("n1", is_shutting_down=False))
+    scene.apply(SetNodeShuttingDown("n1", is_shutting_down=False))
     scene.record_heartbeats()
     assert actions(scene) == (SetNodeState("n1", NodeState.READY),)
 
@@ -165,7 +165,7 @@ def test_tasks_of_a_node_that_is_down_for_a_day_are_orphaned() -> None:
     plan = node_liveness.reconcile(scene.situation)
     assert (plan.actions, plan.wake_at) == ((), down_at + 24 * 3600)
     scene.now += 1
-    assert actions(scene) == (LoseTask(task.id, TaskState.ORPHANED, "node is down for too long"),)
+    assert actions(scene) == (MarkTaskLost(task.id, TaskState.ORPHANED, "node is down for too long"),)
 
 
 def test_manager_reachability_follows_heartbeats() -> None:

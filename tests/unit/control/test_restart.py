@@ -171,7 +171,7 @@ def test_the_replacement_of_an_unhealthy_task_waits_for_its_exit_unless_ports_ar
     scene = Scene([make_node("n1"), make_node("n2")])
     scene.create(make_spec(ports=ports))
     task = make_running_task(scene, "web-id", "n1")
-    scene.report(task.id, TaskState.FAILED, still_runs=True)
+    scene.report(task.id, TaskState.FAILED, is_running_unhealthy=True)
     run(scene)
     new = scene.state.tasks_of_service("web-id")[-1]
     scene.apply(AllocateTask(new.id, ()), AssignTask(new.id, "n2"))
@@ -184,7 +184,7 @@ def test_the_replacement_of_an_unhealthy_task_waits_for_its_exit_unless_ports_ar
 
 def test_nothing_waits_for_an_unhealthy_task_of_a_dead_node() -> None:
     scene, task = a_scene()
-    scene.report(task.id, TaskState.FAILED, still_runs=True)
+    scene.report(task.id, TaskState.FAILED, is_running_unhealthy=True)
     run(scene)
     new = scene.state.tasks_of_service("web-id")[-1]
     scene.now += 5.0

@@ -19,7 +19,7 @@ from orchestrator.model.service import (
     UpdateState,
 )
 from orchestrator.model.task import EndpointState, TaskState
-from orchestrator.model.zero_loss import DEFAULT_HOST_PORT_NOTICE_S
+from orchestrator.model.zero_loss import DEFAULT_DEREGISTRATION_DELAY_S
 from orchestrator.state.actions import AddNode, RemoveService, RollbackService, UpdateNodeSpec, UpdateService
 from tests.builders import Scene, make_node, make_spec
 from tests.unit.control.rollout import Rollout, state_of
@@ -238,7 +238,7 @@ def test_a_blocked_start_first_update_continues_after_switching_to_stop_first(mo
     rollout.scene.apply(UpdateService("web-id", rollout.service.version, stop_first))
     rollout.settle()
     for _ in range(3):
-        rollout.wait(DEFAULT_HOST_PORT_NOTICE_S)
+        rollout.wait(DEFAULT_DEREGISTRATION_DELAY_S)
         rollout.run_agents()
     rollout.wait(1.0)
 

@@ -14,9 +14,9 @@ from orchestrator.state.actions import (
     AbortRootRotation,
     BeginLeaving,
     BeginRootRotation,
-    DescribeNode,
     FinishRootRotation,
     RemoveNode,
+    SetNodeDescription,
     SetNodeState,
 )
 from tests.builders import Scene, make_node
@@ -33,7 +33,7 @@ def scene_of(*node_ids: str) -> Scene:
 def certify(scene: Scene, node_id: str, issuer: str = "new") -> None:
     node = scene.state.node(node_id)
     description = replace(node.description, trust=NodeTrust("old root", "s", issuer))
-    scene.apply(DescribeNode(node_id, description, node.address))
+    scene.apply(SetNodeDescription(node_id, description, node.address))
 
 
 def cluster(scene: Scene) -> Cluster:

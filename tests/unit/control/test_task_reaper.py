@@ -7,7 +7,7 @@ from orchestrator.model.task import TaskState
 from orchestrator.state.actions import (
     ConfirmWithdrawal,
     CreateTask,
-    LoseTask,
+    MarkTaskLost,
     ReleaseEndpoint,
     RemoveNode,
     RemoveService,
@@ -69,7 +69,7 @@ def test_tasks_of_a_removed_service_are_reaped_once_terminated() -> None:
 def test_a_failed_task_whose_container_still_runs_is_not_reaped() -> None:
     scene = a_scene(limit=1)
     task = make_running_task(scene, "web-id", "n1")
-    scene.report(task.id, TaskState.FAILED, still_runs=True)
+    scene.report(task.id, TaskState.FAILED, is_running_unhealthy=True)
     scene.apply(SetDesiredState(task.id, TaskState.SHUTDOWN))
     make_running_task(scene, "web-id", "n1")
     assert actions(scene) == ()
@@ -85,7 +85,7 @@ def test_an_unassigned_task_is_shut_down_by_the_reaper() -> None:
     assert actions(scene) == ()
     scene.apply(SetDesiredState("t1", TaskState.SHUTDOWN))
     (lost,) = actions(scene)
-    assert isinstance(lost, LoseTask)
+    assert isinstance(lost, MarkTaskLost)
     assert lost.state is TaskState.SHUTDOWN
 
 
@@ -93,4 +93,4 @@ def test_tasks_of_a_removed_node_are_orphaned() -> None:
     scene = a_scene()
     task = make_running_task(scene, "web-id", "n1")
     scene.apply(RemoveNode("n1", force=True))
-    assert actions(scene) == (LoseTask(task.id, TaskState.ORPHANED, "node was removed"),)
+    assert actions(scene) == (MarkTaskLost(task.id, TaskState.ORPHANED, "node was removed"),)

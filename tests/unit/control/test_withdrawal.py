@@ -116,7 +116,7 @@ def test_releases_when_the_drain_times_out() -> None:
     scene.now += 9.9
     assert actions(scene) == ()
     scene.now += 0.2
-    assert actions(scene) == (ReleaseEndpoint(task.id, cut_off=2),)
+    assert actions(scene) == (ReleaseEndpoint(task.id, dropped_connections=2),)
 
 
 def test_a_task_on_a_down_node_drains_while_it_has_connections() -> None:
@@ -233,11 +233,11 @@ def test_an_unhealthy_task_drains_for_at_most_the_restart_delay() -> None:
     scene = Scene([make_node("n1"), make_node("n2")])
     scene.create(make_spec(restart=RestartPolicy(delay=5.0)))
     task = make_running_task(scene, "web-id", node_id="n1")
-    scene.report(task.id, TaskState.FAILED, still_runs=True)
+    scene.report(task.id, TaskState.FAILED, is_running_unhealthy=True)
     scene.record_heartbeats()
     scene.apply(ConfirmWithdrawal(task.id))
     scene.record_heartbeats("n1", flows=((task.id, 1),))
     scene.now += 4.9
     assert actions(scene) == ()
     scene.now += 0.2
-    assert actions(scene) == (ReleaseEndpoint(task.id, cut_off=1),)
+    assert actions(scene) == (ReleaseEndpoint(task.id, dropped_connections=1),)

@@ -231,5 +231,5 @@ def test_grace_period() -> None:
 
 
 def test_generic_resources_are_passed_as_environment_variables() -> None:
-    task = replace(TASK, claims=(("gpu", "uuid-1"), ("gpu", "uuid-2"), ("SSD", "3")))
+    task = replace(TASK, assigned_generic_resources=(("gpu", "uuid-1"), ("gpu", "uuid-2"), ("SSD", "3")))
     assert create_body(task, NODE)["Env"] == ["DOCKER_RESOURCE_GPU=uuid-1,uuid-2", "DOCKER_RESOURCE_SSD=3"]

@@ -134,7 +134,7 @@ def test_attachable_network_gets_its_name_once_it_is_free() -> None:
                 f"10.231.{n}.3",
                 internal=True,
                 attachable=True,
-                attachment_range=f"10.231.{n}.248/29",
+                standalone_ip_range=f"10.231.{n}.248/29",
             )
             for n in (3, 4)
         )

@@ -20,13 +20,13 @@ def test_task_memory_is_the_sum_of_its_process_tree() -> None:
         assert process.stdout.readline() == b"ready\n"
         use = asyncio.run(NodeMemory().measure({"t1": process.pid}))
         process.communicate()
-    ((task_id, used),) = use.used
+    ((task_id, used),) = use.used_by_task
     assert task_id == "t1"
     assert 60 * MIB < used < 200 * MIB
-    assert 0 < use.free < os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    assert 0 < use.available < os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
 
 
 def test_exited_task_is_omitted(tmp_path: Path) -> None:
     (tmp_path / "meminfo").write_text("MemTotal: 4 kB\nMemAvailable:   2 kB\n")
     use = asyncio.run(NodeMemory(tmp_path).measure({"t1": 77}))
-    assert (use.free, use.used) == (2048, ())
+    assert (use.available, use.used_by_task) == (2048, ())

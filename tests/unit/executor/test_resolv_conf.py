@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from orchestrator.executor.container_rules import create_body, resolver_settings
-from orchestrator.executor.task_files import ResolverFiles
+from orchestrator.executor.task_files import ResolvConfFiles
 from orchestrator.model.container import ContainerSpec, DNSConfig, Mount
 from orchestrator.model.node import NodeDescription
 from orchestrator.model.replacing import replace
@@ -33,7 +33,7 @@ def test_service_nameservers_are_left_to_the_forwarder() -> None:
 
 
 def test_a_file_is_written_once_and_erased(tmp_path: Path) -> None:
-    files = ResolverFiles(tmp_path / "resolvers", lambda: ResolverSettings(("192.0.2.1",), ("corp.example",)))
+    files = ResolvConfFiles(tmp_path / "resolvers", lambda: ResolverSettings(("192.0.2.1",), ("corp.example",)))
     path = Path(asyncio.run(files.write(TASK, SERVERS)))
     assert path.read_text() == ("nameserver 10.0.1.2\nnameserver 10.0.2.2\nsearch corp.example\noptions ndots:0\n")
     assert path.stat().st_mode & 0o777 == 0o644
@@ -46,13 +46,13 @@ def test_a_file_is_written_once_and_erased(tmp_path: Path) -> None:
 
 
 def test_task_without_dns_gets_no_file(tmp_path: Path) -> None:
-    assert asyncio.run(ResolverFiles(tmp_path, ResolverSettings).write(TASK, ())) == ""
+    assert asyncio.run(ResolvConfFiles(tmp_path, ResolverSettings).write(TASK, ())) == ""
     assert list(tmp_path.iterdir()) == []
 
 
 def test_equal_settings_share_a_file(tmp_path: Path) -> None:
     async def body() -> None:
-        files = ResolverFiles(tmp_path, ResolverSettings)
+        files = ResolvConfFiles(tmp_path, ResolverSettings)
         one, other = ResolverSettings(("10.0.1.2",)), ResolverSettings(("10.0.2.2",))
         assert await files.write_shared(one) == await files.write_shared(one) != await files.write_shared(other)
 
@@ -62,6 +62,6 @@ def test_equal_settings_share_a_file(tmp_path: Path) -> None:
 @pytest.mark.parametrize(("target", "ours"), [("/data", True), ("/etc/resolv.conf", False)])
 def test_file_is_mounted_unless_the_service_mounts_its_own(target: str, ours: bool) -> None:
     task = with_container(mounts=(Mount("bind", target, "/mine"),))
-    body = create_body(task, NodeDescription(hostname="n"), SERVERS, resolver_file="/node/file")
+    body = create_body(task, NodeDescription(hostname="n"), SERVERS, resolv_conf="/node/file")
     mounts = [(mount["Source"], mount["Target"]) for mount in body["HostConfig"]["Mounts"]]
     assert (("/node/file", "/etc/resolv.conf") in mounts) is ours

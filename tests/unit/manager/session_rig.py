@@ -72,8 +72,8 @@ class AgentStub:
 
     async def logs(self, request: LogRequest) -> AsyncIterator[LogFrame]:
         for line in self.log:
-            yield LogFrame(request.number, 1, line)
-        yield LogFrame(request.number, end=True)
+            yield LogFrame(request.request_id, 1, line)
+        yield LogFrame(request.request_id, end=True)
 
 
 class Relay:

@@ -10,7 +10,7 @@ from orchestrator.manager.dispatch_rules import Dispatch, Observations
 from orchestrator.model.assembly import AssignmentAssembler, MissedDelta
 from orchestrator.model.network import Network
 from orchestrator.model.service import NetworkReference, Placement, PortConfig
-from orchestrator.model.session import Difference
+from orchestrator.model.session import AssignmentsDelta
 from orchestrator.model.task import TaskState
 from orchestrator.state.actions import CreateNetwork, RemoveService, SetDesiredState
 from tests.builders import Scene, make_node, make_spec
@@ -48,11 +48,11 @@ class Cluster:
     def tasks(self, name: str) -> list[str]:
         return [task.id for task in self.scene.state.tasks_of_service(f"{name}-id")]
 
-    def next_message(self, node_id: str, *, is_heartbeat_due: bool = False) -> Difference | None:
+    def next_message(self, node_id: str, *, is_heartbeat_due: bool = False) -> AssignmentsDelta | None:
         while not self.dispatch.sync_catalog():
             pass
         sent = self.dispatch.next_assignments(self.sessions[node_id], is_heartbeat_due=is_heartbeat_due)
-        assert sent is None or isinstance(sent, Difference)
+        assert sent is None or isinstance(sent, AssignmentsDelta)
         return sent
 
     def sync(self, node_id: str) -> list[str]:
@@ -62,7 +62,7 @@ class Cluster:
         assignments = self.assemblies[node_id].apply(sent)
         whole = configuration_for(self.scene.state, node_id)
         assert assignments.tasks == tasks_for(self.scene.state, node_id)
-        assert (assignments.network.names, assignments.network.peers) == (whole.names, whole.peers)
+        assert (assignments.network.dns_zones, assignments.network.peers) == (whole.dns_zones, whole.peers)
         assert set(assignments.network.services) <= set(whole.services)
         return [service.service_name for service in assignments.network.services]
 
@@ -86,8 +86,8 @@ def test_a_delta_is_computed_once_and_contains_only_the_change() -> None:
     first, second = cluster.tasks("open")
     cluster.scene.apply(SetDesiredState(first, TaskState.SHUTDOWN))
     sent = [cluster.next_message(node_id) for node_id in NODES]
-    assert all(difference is not None for difference in sent)
-    (change,), (same,) = (difference.services for difference in sent if difference)
+    assert all(delta is not None for delta in sent)
+    (change,), (same,) = (delta.services for delta in sent if delta)
     assert change is same
     assert [(place, endpoint.task_id) for place, endpoint in change.endpoints] == [("draining", first)]
     assert second not in str(change)
@@ -99,7 +99,7 @@ def test_an_idle_node_gets_empty_heartbeats_and_no_echo_of_its_reports() -> None
     assert cluster.next_message("n1") is None
     beat = cluster.next_message("n1", is_heartbeat_due=True)
     assert beat is not None
-    assert (beat.services, beat.tasks, beat.rest, beat.nodes) == ((), (), None, None)
+    assert (beat.services, beat.tasks, beat.other_fields, beat.nodes) == ((), (), None, None)
     cluster.scene.report(cluster.tasks("on-n1")[0], TaskState.RUNNING)
     assert cluster.next_message("n1") is None
 
@@ -149,6 +149,6 @@ def test_a_change_is_never_sent_with_an_earlier_revision() -> None:
 
     beat = cluster.dispatch.next_assignments(cluster.sessions["n1"], is_heartbeat_due=True)
 
-    assert isinstance(beat, Difference)
-    assert (beat.tasks, beat.rest, beat.services) == ((), None, ())
+    assert isinstance(beat, AssignmentsDelta)
+    assert (beat.tasks, beat.other_fields, beat.services) == ((), None, ())
     assert cluster.sync("n1") == ["late", "on-n1", "on-n2"]

@@ -3,7 +3,7 @@
 import asyncio
 
 from orchestrator.manager.attachment_broker import AttachmentBroker
-from orchestrator.model.session import Attached, AttachedRequest, ManagerMessage
+from orchestrator.model.session import ManagerMessage, StandaloneContainersRequest, StandaloneContainersResponse
 
 
 def test_a_query_is_retried_until_the_node_has_a_session() -> None:
@@ -13,8 +13,8 @@ def test_a_query_is_retried_until_the_node_has_a_session() -> None:
         async def send(node_id: str, message: ManagerMessage) -> bool:
             has_session = next(sessions)
             if has_session:
-                assert isinstance(message, AttachedRequest)
-                broker.deliver(node_id, Attached(message.number, (("net1", "byhand"),)))
+                assert isinstance(message, StandaloneContainersRequest)
+                broker.deliver(node_id, StandaloneContainersResponse(message.request_id, (("net1", "byhand"),)))
             return has_session
 
         broker = AttachmentBroker(send)

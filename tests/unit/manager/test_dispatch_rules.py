@@ -10,12 +10,12 @@ from orchestrator.model.errors import ClusterError
 from orchestrator.model.node import Availability, Node, NodeDescription, NodeSpec, NodeState
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import Service, ServiceSpec, TaskSpec
-from orchestrator.model.session import Assignments, Difference, Heartbeat, Hello, StatusReport
+from orchestrator.model.session import Assignments, AssignmentsDelta, Heartbeat, Hello, StatusReport
 from orchestrator.model.task import Task, TaskState, TaskStatus
 from orchestrator.state import actions as act
 from orchestrator.state.apply import apply
 from orchestrator.state.cluster_state import ClusterState
-from orchestrator.state.levels import LEVEL, SHUTDOWN_LEVEL
+from orchestrator.state.levels import MAX_FEATURE_LEVEL, SHUTDOWN_LEVEL
 
 S = TaskState
 SPEC = TaskSpec(ContainerSpec("web:1"))
@@ -61,7 +61,9 @@ class Leader:
             sizes.append(len(actions))
         return sizes
 
-    def next_message(self, session: AgentSession, *, is_heartbeat_due: bool = False) -> Assignments | Difference | None:
+    def next_message(
+        self, session: AgentSession, *, is_heartbeat_due: bool = False
+    ) -> Assignments | AssignmentsDelta | None:
         while not self.dispatch.sync_catalog():
             pass
         return self.dispatch.next_assignments(session, is_heartbeat_due=is_heartbeat_due)
@@ -138,7 +140,7 @@ def test_an_unchanged_heartbeat_does_not_wake_the_deciders() -> None:
 
 def test_a_host_may_shut_down_once_its_tasks_have_terminated() -> None:
     leader = Leader()
-    leader.state.level = LEVEL
+    leader.state.level = MAX_FEATURE_LEVEL
     node = leader.state.node("n1")
     leader.commit([act.SetNodeState("n1", NodeState.READY)])
     leader.commit([act.UpdateNodeSpec("n1", leader.state.node("n1").version, replace(node.spec, labels=(("a", "b"),)))])
@@ -147,9 +149,9 @@ def test_a_host_may_shut_down_once_its_tasks_have_terminated() -> None:
     def may_shut_down(hello: Hello) -> bool | None:
         leader.commit_all(leader.dispatch.register("n1", hello))
         first = leader.next_message(AgentSession.from_hello(hello))
-        assert isinstance(first, Difference)
-        assert first.rest is not None
-        return first.rest.may_shut_down
+        assert isinstance(first, AssignmentsDelta)
+        assert first.other_fields is not None
+        return first.other_fields.may_shut_down
 
     assert may_shut_down(hello) is False
     assert may_shut_down(replace(hello, is_shutting_down=True)) is False
@@ -172,6 +174,6 @@ def test_the_shutdown_flag_is_ignored_below_its_feature_level() -> None:
     assert leader.commit_all(leader.dispatch.register("n1", hello)) == [1]
     assert not leader.state.node("n1").is_shutting_down
     first = leader.next_message(AgentSession.from_hello(hello))
-    assert isinstance(first, Difference)
-    assert first.rest is not None
-    assert first.rest.may_shut_down is None
+    assert isinstance(first, AssignmentsDelta)
+    assert first.other_fields is not None
+    assert first.other_fields.may_shut_down is None

@@ -12,7 +12,7 @@ from orchestrator.model.cluster import ClusterSpec
 from orchestrator.model.errors import Unavailable
 from orchestrator.model.gossip import GossipKey, Keyring
 from orchestrator.model.replacing import replace
-from orchestrator.model.session import LOG_WINDOW_FRAMES, Difference, Heartbeat, LogFrame, LogRequest
+from orchestrator.model.session import LOG_WINDOW_FRAMES, AssignmentsDelta, Heartbeat, LogFrame, LogRequest
 from orchestrator.model.task import TaskState, TaskStatus
 from orchestrator.state.actions import (
     RemoveNode,
@@ -122,7 +122,7 @@ def test_an_agent_gets_at_most_one_message_per_round(monkeypatch: pytest.MonkeyP
         async with rig.running():
             await until(lambda: bool(rig.agent.received))
             # There is always a message while the agent waits for a revision that it has not received yet.
-            monkeypatch.setattr(Dispatch, "next_assignments", lambda *_, **__: Difference(1, 0))
+            monkeypatch.setattr(Dispatch, "next_assignments", lambda *_, **__: AssignmentsDelta(1, 0))
             sent: list[object] = []
 
             async def record(connection: object, message: object) -> None:
@@ -283,8 +283,8 @@ def test_a_log_comes_from_the_node_that_has_it() -> None:
             async with asyncio.timeout(DEADLINE_S):
                 frames = [frame async for frame in rig.dispatcher.log_broker.logs([("n1", request)])]
             assert [frame.data for frame in frames] == ["one\n", "two\n", ""]
-            assert {frame.number for frame in frames} == {41}
-            assert [f async for f in rig.dispatcher.log_broker.logs([("gone", replace(request, number=1))])] == [
+            assert {frame.request_id for frame in frames} == {41}
+            assert [f async for f in rig.dispatcher.log_broker.logs([("gone", replace(request, request_id=1))])] == [
                 LogFrame(1, end=True, error="node gone is not available")
             ]
 

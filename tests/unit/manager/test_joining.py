@@ -21,7 +21,7 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.session import JoinReply, JoinRequest
 from orchestrator.pki import authority
 from orchestrator.state.actions import CreateCluster, CreateNetwork, SetNodeState
-from orchestrator.state.levels import FIRST_LEVEL, LEVEL
+from orchestrator.state.levels import MAX_FEATURE_LEVEL, MIN_FEATURE_LEVEL
 from tests.fakes.memory_store import MemoryStore
 
 CLUSTER = authority.bootstrap_cluster("c1", ClusterSpec(), clock.now())
@@ -30,7 +30,7 @@ CLUSTER = authority.bootstrap_cluster("c1", ClusterSpec(), clock.now())
 def a_request(token: str = CLUSTER.worker_token) -> JoinRequest:
     """The join request of a node with a new key."""
     _, certificate_request = authority.certificate_request()
-    return JoinRequest(token, certificate_request, NodeDescription("host"), "10.1.0.5", level=LEVEL)
+    return JoinRequest(token, certificate_request, NodeDescription("host"), "10.1.0.5", level=MAX_FEATURE_LEVEL)
 
 
 async def post_joins(store: MemoryStore, *requests: JoinRequest) -> list[tuple[int, str]]:
@@ -114,7 +114,7 @@ def test_a_key_has_one_role() -> None:
 def test_a_node_of_an_earlier_version_joins_as_a_worker_only() -> None:
     async def scenario() -> None:
         store = await initialized_store()
-        as_worker, as_manager = (replace(a_request(token), level=FIRST_LEVEL) for token in tokens)
+        as_worker, as_manager = (replace(a_request(token), level=MIN_FEATURE_LEVEL) for token in tokens)
         (admitted, _), refused = await post_joins(store, as_worker, as_manager)
         assert admitted == 200
         text = "this node has a version of swarmd that is too old for a manager of this swarm: upgrade it"

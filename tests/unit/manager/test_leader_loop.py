@@ -13,7 +13,7 @@ from orchestrator.manager.leader_loop import BATCH_BYTES_MAX, LeaderLoop
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.node import Node, NodeDescription, NodeSpec
 from orchestrator.model.session import Heartbeat
-from orchestrator.state.actions import AddNode, CreateCluster, DescribeNode
+from orchestrator.state.actions import AddNode, CreateCluster, SetNodeDescription
 from orchestrator.state.codec import encode_batch
 from tests.fakes.memory_store import MemoryStore
 
@@ -79,7 +79,7 @@ def test_a_plan_is_committed_and_the_deciders_run_again() -> None:
 def test_a_rejected_plan_has_no_effect_and_the_deciders_run_again() -> None:
     async def scenario() -> None:
         store = await initialized_store()
-        refused = Plan((AddNode(node("n1")), DescribeNode("unknown", NodeDescription("x"), "10.1.0.2")))
+        refused = Plan((AddNode(node("n1")), SetNodeDescription("unknown", NodeDescription("x"), "10.1.0.2")))
         deciders = Deciders(refused)
         async with running(store, deciders, Observations()):
             await deciders.wait_calls(2)

@@ -22,7 +22,7 @@ class Nodes:
         return node_id in ("n1", "n2")
 
     def numbers(self) -> list[int]:
-        return [message.number for _, message in self.sent if isinstance(message, LogRequest)]
+        return [message.request_id for _, message in self.sent if isinstance(message, LogRequest)]
 
 
 def run(scenario: Callable[[Nodes], Awaitable[None]]) -> None:

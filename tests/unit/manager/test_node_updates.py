@@ -12,7 +12,7 @@ from orchestrator.model.errors import InvalidArgument, OutOfSequence
 from orchestrator.model.node import Availability, Node, NodeDescription, NodeRole, NodeSpec, NodeState
 from orchestrator.model.replacing import replace
 from orchestrator.state.actions import Action, AddNode, CreateCluster, SetNodeRole, SetNodeState, UpdateNodeSpec
-from orchestrator.state.levels import FIRST_LEVEL
+from orchestrator.state.levels import MIN_FEATURE_LEVEL
 from tests import virtual_time
 from tests.fakes.memory_store import MemoryStore
 
@@ -126,7 +126,7 @@ def test_a_slow_promotion_returns_after_the_timeout(monkeypatch: pytest.MonkeyPa
 
 def test_a_node_of_an_earlier_version_is_not_promoted() -> None:
     async def scenario(rig: Rig) -> None:
-        rig.levels["n2"] = FIRST_LEVEL
+        rig.levels["n2"] = MIN_FEATURE_LEVEL
         with pytest.raises(InvalidArgument, match="node n2 has a version of swarmd that is too old for a manager"):
             await rig.updates.propose([UpdateNodeSpec("n2", rig.worker.version, MANAGER)])
         assert rig.worker.spec.role is NodeRole.WORKER

@@ -207,7 +207,7 @@ def test_a_leaving_node_is_released_once_its_tasks_have_terminated() -> None:
         assert not going.done()
         assert (node.is_leaving, node.accepts_tasks, node.state) == (True, False, NodeState.READY)
         # The task is unhealthy, and still has an in-flight request.
-        await rig.store.propose((act.ReportTaskStatus("t", TaskStatus(TaskState.FAILED, still_runs=True)),))
+        await rig.store.propose((act.ReportTaskStatus("t", TaskStatus(TaskState.FAILED, is_running_unhealthy=True)),))
         await asyncio.sleep(1)
         assert not going.done()
         await rig.store.propose((act.ReportTaskStatus("t", TaskStatus(TaskState.FAILED)),))

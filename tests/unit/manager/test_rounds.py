@@ -5,10 +5,10 @@ from collections.abc import Callable
 
 from orchestrator import clock
 from orchestrator.manager.rounds import AgentUpdate, Outbox
-from orchestrator.model.session import Difference
+from orchestrator.model.session import AssignmentsDelta
 from tests import virtual_time
 
-FIRST, SECOND = Difference(1, 0), Difference(2, 0)
+FIRST, SECOND = AssignmentsDelta(1, 0), AssignmentsDelta(2, 0)
 PERIOD_S = 5.0
 
 

@@ -14,7 +14,7 @@ from orchestrator.model.container_options import Privileges, VolumeOptions, read
     ],
 )
 def test_volume_options_round_trip(options: VolumeOptions) -> None:
-    assert read_volume_options(options.as_text()) == options
+    assert read_volume_options(options.to_json()) == options
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@
 import pytest
 
 from orchestrator.model.errors import InvalidArgument
-from orchestrator.model.http_ingress import DEFAULT_HOLD_S, HttpPort, http_ports
+from orchestrator.model.http_ingress import DEFAULT_QUEUE_TIMEOUT_S, HttpPort, http_ports
 from orchestrator.model.service import PortConfig, PublishMode
 
 PORTS = (PortConfig(80, 8080), PortConfig(81, 8081), PortConfig(53, 53, "udp"))
@@ -16,7 +16,7 @@ def test_without_a_label_no_port_is_http() -> None:
 def test_service_wide_label_applies_to_all_tcp_ingress_ports() -> None:
     on_the_node = PortConfig(82, 8082, publish_mode=PublishMode.HOST)
     found = http_ports((("swarm.ingress", "http"),), (*PORTS, on_the_node))
-    assert found == (HttpPort(8080, DEFAULT_HOLD_S), HttpPort(8081, DEFAULT_HOLD_S))
+    assert found == (HttpPort(8080, DEFAULT_QUEUE_TIMEOUT_S), HttpPort(8081, DEFAULT_QUEUE_TIMEOUT_S))
 
 
 def test_a_port_can_have_its_own_label() -> None:
@@ -31,12 +31,12 @@ def test_the_hold_is_a_duration() -> None:
 
 def test_retry_label_enables_retries_of_safe_requests() -> None:
     labels = (("swarm.ingress.8080", "http"), ("swarm.ingress.retry", "safe"))
-    assert http_ports(labels, PORTS) == (HttpPort(8080, retries_safe=True),)
+    assert http_ports(labels, PORTS) == (HttpPort(8080, retry_safe_methods=True),)
 
 
 def test_reuse_label_enables_connection_reuse_for_safe_requests() -> None:
     labels = (("swarm.ingress.8080", "http"), ("swarm.ingress.reuse", "safe"))
-    assert http_ports(labels, PORTS) == (HttpPort(8080, reuses_safe=True),)
+    assert http_ports(labels, PORTS) == (HttpPort(8080, keep_alive_safe_methods=True),)
 
 
 @pytest.mark.parametrize(

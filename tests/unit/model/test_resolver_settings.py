@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestrator.model.resolver_settings import ResolverSettings, read_resolver_file, resolver_file
+from orchestrator.model.resolver_settings import ResolverSettings, parse_resolv_conf, render_resolv_conf
 
 NODE = ResolverSettings(("192.0.2.1",), ("corp.example",), ("timeout:2",))
 
@@ -12,10 +12,10 @@ def test_parsing_matches_the_c_library() -> None:
         "# made by hand\ndomain x\nsearch a.example b.example\nnameserver 127.0.0.11\nnameserver nonsense\n\n"
         "nameserver\nnameserver fd00::1\nnameserver 1.1.1.1\nnameserver 2.2.2.2\noptions rotate\noptions ndots:1\n"
     )
-    assert read_resolver_file(text) == ResolverSettings(
+    assert parse_resolv_conf(text) == ResolverSettings(
         ("127.0.0.11", "fd00::1", "1.1.1.1"), ("a.example", "b.example"), ("rotate", "ndots:1")
     )
-    assert read_resolver_file("") == ResolverSettings()
+    assert parse_resolv_conf("") == ResolverSettings()
 
 
 @pytest.mark.parametrize(
@@ -31,8 +31,8 @@ def test_parsing_matches_the_c_library() -> None:
     ],
 )
 def test_unset_settings_are_inherited_from_the_node(own: ResolverSettings, lines: list[str]) -> None:
-    assert resolver_file(own, NODE).splitlines() == lines
+    assert render_resolv_conf(own, NODE).splitlines() == lines
 
 
 def test_empty_settings_render_only_ndots() -> None:
-    assert resolver_file(ResolverSettings(), ResolverSettings()) == "options ndots:0\n"
+    assert render_resolv_conf(ResolverSettings(), ResolverSettings()) == "options ndots:0\n"

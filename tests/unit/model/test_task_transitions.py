@@ -4,7 +4,7 @@ import itertools
 
 import pytest
 
-from orchestrator.model.errors import TransitionRefused
+from orchestrator.model.errors import InvalidTransition
 from orchestrator.model.task import TaskState
 from orchestrator.model.task_transitions import TRANSITIONS, Owner, check_transition
 
@@ -16,7 +16,7 @@ def test_no_owner_moves_a_task_backwards(before: TaskState, after: TaskState) ->
     if after >= before:
         return
     for owner in Owner:
-        with pytest.raises(TransitionRefused):
+        with pytest.raises(InvalidTransition):
             check_transition(before, after, owner)
 
 
@@ -49,7 +49,7 @@ def test_allowed(before: TaskState, after: TaskState, owner: Owner) -> None:
     ],
 )
 def test_rejected(before: TaskState, after: TaskState, owner: Owner) -> None:
-    with pytest.raises(TransitionRefused):
+    with pytest.raises(InvalidTransition):
         check_transition(before, after, owner)
 
 

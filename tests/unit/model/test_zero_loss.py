@@ -3,7 +3,7 @@
 import pytest
 
 from orchestrator.model.errors import InvalidArgument
-from orchestrator.model.zero_loss import ZeroLossSwitches, parse_duration, switches_of
+from orchestrator.model.zero_loss import ZeroLossSettings, parse_duration, zero_loss_settings
 
 
 @pytest.mark.parametrize(
@@ -20,7 +20,7 @@ def test_invalid_durations(text: str) -> None:
 
 
 def test_everything_is_on_by_default() -> None:
-    assert switches_of((("other", "label"),)) == ZeroLossSwitches(True, True, True, 60.0, 120.0, 5.0)
+    assert zero_loss_settings((("other", "label"),)) == ZeroLossSettings(True, True, True, 60.0, 120.0, 5.0)
 
 
 def test_each_switch() -> None:
@@ -30,9 +30,11 @@ def test_each_switch() -> None:
         ("swarm.drain-timeout", "5s"),
         ("swarm.readiness", "off"),
     )
-    assert switches_of((*labels, ("swarm.withdraw", "off"))) == ZeroLossSwitches(False, False, False, 5.0, 120.0, 0.0)
+    assert zero_loss_settings((*labels, ("swarm.withdraw", "off"))) == ZeroLossSettings(
+        False, False, False, 5.0, 120.0, 0.0
+    )
 
 
 def test_switch_accepts_only_on_or_off() -> None:
     with pytest.raises(InvalidArgument, match=r'invalid label swarm\.drain=no: use "on" or "off"'):
-        switches_of((("swarm.drain", "no"),))
+        zero_loss_settings((("swarm.drain", "no"),))

@@ -1,6 +1,6 @@
 """The nftables rules that restrict DNS queries at a gateway."""
 
-from orchestrator.model.names import DnsZone
+from orchestrator.model.dns_records import DnsZone
 from orchestrator.model.network import AttachedNetwork, NetworkConfiguration
 from orchestrator.network.guard_rules import names_script
 from orchestrator.network.overlay.overlay_rules import bridge_name
@@ -10,7 +10,7 @@ NET = AttachedNetwork("net1", "webnet", "10.0.1.0/24", 4097, "10.0.1.2")
 
 
 def test_gateway_with_dns_is_guarded_and_untracked() -> None:
-    script = names_script(NetworkConfiguration(1, networks=(MESH, NET), names=(DnsZone("net1", "webnet"),)))
+    script = names_script(NetworkConfiguration(1, networks=(MESH, NET), dns_zones=(DnsZone("net1", "webnet"),)))
     ports = "meta l4proto { tcp, udp } th"
     guard = f'ip daddr 10.0.1.2 {ports} dport 53 iifname != {{ "lo", "{bridge_name("net1")}" }} drop'
     assert guard in script

@@ -11,7 +11,7 @@ from orchestrator.model.task import TaskState
 from orchestrator.node.swarm_node import SwarmNode
 from orchestrator.state.actions import CreateService
 from orchestrator.state.cluster_state import ClusterState
-from orchestrator.state.levels import LEVEL
+from orchestrator.state.levels import MAX_FEATURE_LEVEL
 from tests.builders import make_service, make_spec
 from tests.unit.node.swarm_of_nodes import DEADLINE_S, Nodes, cluster_of, nodes, ready
 from tests.until import until
@@ -33,7 +33,7 @@ async def a_swarm_with_a_service(swarm: Nodes) -> tuple[SwarmNode, SwarmNode]:
     """A manager and a worker, each with one task."""
     first = await swarm.bootstrap()
     second = await swarm.join(2, cluster_of(first).worker_token)
-    await until(lambda: ready(first) == 2 and state_of(first).level == LEVEL)
+    await until(lambda: ready(first) == 2 and state_of(first).level == MAX_FEATURE_LEVEL)
     assert first.manager is not None
     await first.manager.propose((CreateService(make_service(make_spec(replicas=2))),))
     await until(lambda: placed(first) == ["n1", "n2"])
@@ -58,7 +58,7 @@ def test_tasks_move_away_and_the_node_accepts_tasks_after_its_restart(leaving: i
 def test_shutdown_does_not_wait_for_managers_without_drain_support(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(dispatch_rules, "SHUTDOWN_LEVEL", LEVEL + 1)
+    monkeypatch.setattr(dispatch_rules, "SHUTDOWN_LEVEL", MAX_FEATURE_LEVEL + 1)
 
     async def scenario() -> None:
         async with nodes(tmp_path) as swarm:

@@ -46,7 +46,7 @@ async def a_node(directory: Path, data_plane: FakeDataPlane) -> AsyncIterator[Sw
 
 
 async def bootstrap(node: SwarmNode, listen: str, advertise: str = FIRST, data_path_port: int = 0) -> None:
-    addresses = Addresses(listen=listen, advertise=advertise, data_path="10.7.0.1")
+    addresses = Addresses(listen=listen, advertise=advertise, data_path_address="10.7.0.1")
     await node.init(InitOptions(addresses=addresses, data_path_port=data_path_port))
 
 
@@ -79,7 +79,7 @@ def test_managers_listen_on_the_configured_ports(tmp_path: Path) -> None:
             assert [address for _, address in sorted(second.local.managers, key=lambda known: known[1])] == addresses
             # Traffic between managers and to agents uses these ports too.
             await until(lambda: bool(kernel.applied) and kernel.applied[-1].data_path_port == 4242)
-            assert [peer.data_path for peer in kernel.applied[-1].peers] == ["10.7.0.1"]
+            assert [peer.data_path_address for peer in kernel.applied[-1].peers] == ["10.7.0.1"]
             await second.certificate.renew()
             assert second.manager is not None
             listed = await second.manager.request_leader("GET", "/nodes", {"filters": '{"role":["manager"]}'})
@@ -146,7 +146,7 @@ def test_a_promoted_node_whose_port_is_taken_becomes_a_manager_when_it_is_free(
             with socket.create_server((swarm.address(2), RAFT_PORT)):
                 spec = replace(node.spec, role=NodeRole.MANAGER)
                 await first.manager.propose((UpdateNodeSpec(node.id, node.version, spec),))
-                await until(lambda: worker.certificate.certified_role is NodeRole.MANAGER)
+                await until(lambda: worker.certificate.certificate_role is NodeRole.MANAGER)
                 await until(lambda: caplog.text.count("not renewed yet") >= 2)
                 assert worker.manager is None
             await until(lambda: worker.manager is not None and worker.consensus is not None)

@@ -53,7 +53,7 @@ def test_drain_timeout_is_counted_once() -> None:
     drains.update(scene.state)
     scene.apply(SetDesiredState(task.id, TaskState.SHUTDOWN))
     scene.apply(ConfirmWithdrawal(task.id))
-    scene.apply(ReleaseEndpoint(task.id, cut_off=2))
+    scene.apply(ReleaseEndpoint(task.id, dropped_connections=2))
     for _ in range(2):
         drains.update(scene.state)
         assert (drains.timeouts, drains.connections) == (1, 2)

@@ -8,7 +8,7 @@ from orchestrator.model.replacing import replace
 from orchestrator.raft import snapshots
 from orchestrator.raft.journal import DamagedData, DurableJournal
 from orchestrator.raft.snapshots import Dump
-from orchestrator.state.levels import LEVEL
+from orchestrator.state.levels import MAX_FEATURE_LEVEL
 
 DUMP = Dump(state=b"{}", last_entry=(b"b", 8, 2), entry_before=(b"a", 7, 2), members=("10.0.0.1:2378",))
 
@@ -59,7 +59,7 @@ def test_missing_or_newer_snapshot_is_reported(tmp_path: Path) -> None:
     journal._destroy()
     with pytest.raises(DamagedData, match=r"the snapshot .* is missing: the journal begins at entry 7"):
         snapshots.open_journal(path, dump)
-    snapshots.write_dump(dump, replace(DUMP, level=LEVEL + 1))
+    snapshots.write_dump(dump, replace(DUMP, level=MAX_FEATURE_LEVEL + 1))
     with pytest.raises(
         DamagedData, match=r"the snapshot .* was written by a later version of swarmd: upgrade this node"
     ):

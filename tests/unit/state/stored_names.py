@@ -16,7 +16,7 @@ from orchestrator.state.apply import HANDLERS
 
 
 def stored_names() -> set[str]:
-    """The names in the format of `orchestrator.state.levels.SINCE`."""
+    """The names in the format of `orchestrator.state.levels.ADDED_IN_LEVEL`."""
     objects = (getattr(cluster_state, name) for name in vars(cluster_state) if not name.startswith("_"))
     tables = [kind for kind in objects if _is_object(kind) and kind.__module__.startswith("orchestrator.model")]
     seen: set[Any] = set()
@@ -36,10 +36,11 @@ def _names_of(kind: Any, seen: set[Any]) -> Iterator[str]:
     if issubclass(kind, enum.Enum):
         yield from (f"{kind.__name__}={member.value}" for member in kind)
     elif _is_object(kind):
-        yield kind.__name__
+        name = getattr(kind, "wire_name", kind.__name__)
+        yield name
         types = get_type_hints(kind)
         for field in fields(kind):
-            yield f"{kind.__name__}.{field.name}"
+            yield f"{name}.{field.encode_name}"
             yield from _names_of(types[field.name], seen)
 
 

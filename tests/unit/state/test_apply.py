@@ -8,9 +8,9 @@ from orchestrator.model.errors import (
     ClusterError,
     FailedPrecondition,
     InvalidArgument,
+    InvalidTransition,
     NotFound,
     OutOfSequence,
-    TransitionRefused,
 )
 from orchestrator.model.node import NodeRole, NodeSpec, NodeState
 from orchestrator.model.replacing import replace
@@ -21,10 +21,10 @@ from orchestrator.state.actions import (
     AllocateService,
     AllocateTask,
     AssignTask,
+    BumpRevisions,
     ConfirmWithdrawal,
     CreateService,
     CreateTask,
-    LeapRevisions,
     ReleaseEndpoint,
     RemoveNode,
     RemoveService,
@@ -37,7 +37,7 @@ from orchestrator.state.actions import (
     UpdateService,
 )
 from orchestrator.state.codec import decode_state, encode_state
-from orchestrator.state.levels import FIRST_LEVEL, LEVEL
+from orchestrator.state.levels import MAX_FEATURE_LEVEL, MIN_FEATURE_LEVEL
 from tests.builders import Scene, make_node, make_running_task, make_service, make_spec
 
 
@@ -72,7 +72,7 @@ def test_a_running_task_starts_serving_in_a_new_network_revision() -> None:
 def test_revisions_can_be_skipped() -> None:
     scene = a_scene()
     before, indices = scene.state.network_revision, {node.id: node.version for node in scene.state.nodes.values()}
-    scene.apply(LeapRevisions(1000), SetNodeState("n1", NodeState.DOWN))
+    scene.apply(BumpRevisions(1000), SetNodeState("n1", NodeState.DOWN))
     assert scene.state.network_revision > before + 1000
     assert scene.state.nodes["n1"].version > indices["n1"] + 1000
     assert scene.state.nodes["n2"].version == indices["n2"]
@@ -123,11 +123,11 @@ def test_a_terminated_task_is_released_immediately() -> None:
 def test_an_unhealthy_task_is_withdrawn_like_a_stopped_one() -> None:
     scene = a_scene()
     task = make_running_task(scene, "web-id", "n1")
-    scene.report(task.id, TaskState.FAILED, still_runs=True)
+    scene.report(task.id, TaskState.FAILED, is_running_unhealthy=True)
     failed = scene.state.task(task.id)
     assert (failed.endpoint, failed.is_reapable) == (EndpointState.WITHDRAWING, False)
     assert failed.withdrawn_revision == scene.state.network_revision
-    with pytest.raises(TransitionRefused, match="its endpoint is withdrawing"):
+    with pytest.raises(InvalidTransition, match="its endpoint is withdrawing"):
         scene.apply(RemoveTask(task.id))
     scene.apply(ConfirmWithdrawal(task.id), ReleaseEndpoint(task.id))
     assert scene.state.task(task.id).is_reapable
@@ -139,7 +139,7 @@ def test_a_task_that_turns_unhealthy_while_draining_keeps_draining() -> None:
     task = make_running_task(scene, "web-id", "n1")
     scene.apply(SetDesiredState(task.id, TaskState.SHUTDOWN))
     scene.apply(ConfirmWithdrawal(task.id))
-    scene.report(task.id, TaskState.FAILED, still_runs=True)
+    scene.report(task.id, TaskState.FAILED, is_running_unhealthy=True)
     assert scene.state.task(task.id).endpoint is EndpointState.DRAINING
     scene.report(task.id, TaskState.FAILED)
     assert scene.state.task(task.id).is_reapable
@@ -204,10 +204,10 @@ def test_a_stale_action_of_the_updater_is_rejected() -> None:
     with pytest.raises(OutOfSequence):
         scene.apply(SetUpdateStatus(service.id, service.spec_version, status))
     with pytest.raises(OutOfSequence):
-        scene.apply(RollbackService(service.id, between=(service.spec_version, 0)))
+        scene.apply(RollbackService(service.id, expected_spec_versions=(service.spec_version, 0)))
 
 
-@pytest.mark.parametrize("level", [FIRST_LEVEL, LEVEL])
+@pytest.mark.parametrize("level", [MIN_FEATURE_LEVEL, MAX_FEATURE_LEVEL])
 def test_orchestrator_writes_do_not_conflict_with_a_user_update(level: int) -> None:
     """Docker's CLI does not retry on "update out of sequence". At the first level, all managers must still reject."""
     scene = a_scene()
@@ -220,7 +220,7 @@ def test_orchestrator_writes_do_not_conflict_with_a_user_update(level: int) -> N
     scene.apply(SetUpdateStatus("web-id", read.spec_version, done))
     scene.apply(AllocateService("web-id", ports=()))
     update = UpdateService("web-id", read.version, make_spec(image="web:2", replicas=3))
-    if level == FIRST_LEVEL:
+    if level == MIN_FEATURE_LEVEL:
         with pytest.raises(OutOfSequence):
             scene.apply(update)
         return
@@ -252,7 +252,7 @@ def test_a_task_with_a_superseded_spec_is_rejected() -> None:
     service = scene.state.service("web-id")
     late = CreateTask(new_task(service, 1, lambda: "t1"))
     scene.apply(UpdateService(service.id, service.version, make_spec(image="web:2")))
-    with pytest.raises(TransitionRefused, match="newer spec"):
+    with pytest.raises(InvalidTransition, match="newer spec"):
         scene.apply(late)
 
 
@@ -268,9 +268,9 @@ def test_a_task_with_a_superseded_spec_is_rejected() -> None:
         (UpdateService("gone", 0, make_spec()), NotFound, "service gone not found"),
         (RollbackService("web-id"), FailedPrecondition, "service web does not have a previous spec"),
         (RemoveTask("gone"), NotFound, "task gone not found"),
-        (AssignTask("t1", "n1"), TransitionRefused, "task: scheduler may not move new to assigned"),
-        (RemoveTask("t1"), TransitionRefused, "task t1 is still new"),
-        (ConfirmWithdrawal("t1"), TransitionRefused, "task t1: its endpoint is absent, not withdrawing"),
+        (AssignTask("t1", "n1"), InvalidTransition, "task: scheduler may not move new to assigned"),
+        (RemoveTask("t1"), InvalidTransition, "task t1 is still new"),
+        (ConfirmWithdrawal("t1"), InvalidTransition, "task t1: its endpoint is absent, not withdrawing"),
         (UpdateNodeSpec("n1", 0, NodeSpec()), OutOfSequence, "update out of sequence"),
         (RemoveNode("n1"), FailedPrecondition, "node n1 is not down and can't be removed"),
     ],
@@ -389,4 +389,4 @@ def test_a_node_change_marks_its_services_and_all_global_services() -> None:
     before = scene.state.mutations
     scene.apply(SetNodeState("n1", NodeState.DOWN))
     assert sorted(scene.state.services_changed_since(before)) == ["agent-id", "web-id"]
-    assert scene.state.changed_for_all_services <= before
+    assert scene.state.all_services_dirty_at <= before

@@ -3,7 +3,7 @@ from hypothesis import strategies as st
 from msgspec import Struct
 
 from orchestrator.model.replacing import replace
-from orchestrator.state.table import RecentChanges, Table
+from orchestrator.state.table import DirtySet, Table
 
 
 class Lamp(Struct, frozen=True):
@@ -90,7 +90,7 @@ def contents(table: Table[Lamp]) -> object:
 
 
 def test_recent_changes_are_listed_most_recent_first() -> None:
-    changes = RecentChanges()
+    changes = DirtySet()
     for writes, item_id in enumerate(["a", "b", "a", "c"], start=1):
         changes.mark(item_id, writes)
     assert list(changes.since(1)) == ["c", "a", "b"]

@@ -48,5 +48,5 @@ def wire_names() -> set[str]:
 
 def test_serialized_names_do_not_change() -> None:
     recorded, present = set(WIRE_NAMES.read_text(encoding="utf-8").split()), wire_names()
-    assert sorted(recorded - present) == [], "Other versions use these names: pin them with `field(name=...)`."
+    assert sorted(recorded - present) == [], "Other versions use these names: keep them with `field(name=...)`."
     assert sorted(present - recorded) == [], f"Add these names to {WIRE_NAMES.name}."

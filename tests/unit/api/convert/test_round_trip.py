@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from orchestrator.api.convert.service import claims_to_wire, spec_from_wire, spec_to_wire
+from orchestrator.api.convert.service import assigned_resources_to_wire, spec_from_wire, spec_to_wire
 from orchestrator.api.errors import BadRequest
 from orchestrator.api.requests import parse_object
 from orchestrator.api.wire.service import ServiceSpec as WireSpec
@@ -271,7 +271,7 @@ def test_update_config_shows_monitor_only_if_set() -> None:
 
 
 def test_numeric_claim_is_discrete_and_others_are_named() -> None:
-    claimed = msgspec.to_builtins(claims_to_wire((("SSD", "3"), ("gpu", "uuid-1"), ("gpu", "²"))))
+    claimed = msgspec.to_builtins(assigned_resources_to_wire((("SSD", "3"), ("gpu", "uuid-1"), ("gpu", "²"))))
     assert list(claimed) == [
         {"DiscreteResourceSpec": {"Kind": "SSD", "Value": 3}},
         {"NamedResourceSpec": {"Kind": "gpu", "Value": "uuid-1"}},

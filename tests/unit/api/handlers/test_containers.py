@@ -49,7 +49,7 @@ class ContainerEngine(Engine):
             return {"Id": "c" * 64, "Warnings": []}
         return super()._respond(method, path, params, body)
 
-    async def resolver_file(self, settings: ResolverSettings) -> str:
+    async def resolv_conf(self, settings: ResolverSettings) -> str:
         return f"/resolvers/{settings.nameservers[0]}"
 
 
@@ -136,7 +136,7 @@ def test_static_address_must_be_in_the_node_range(address: str, expected: int) -
 
     async def scenario(api: Api) -> None:
         network_id = await create(api, "webnet", Attachable=True)
-        attached = replace(ATTACHED, network_id=network_id, attachment_range="10.0.1.248/29")
+        attached = replace(ATTACHED, network_id=network_id, standalone_ip_range="10.0.1.248/29")
         lifecycle.network_configuration = NetworkConfiguration(networks=(attached,))
         engine.add_bridge(network_id, "webnet")
         for text in ("webnet", network_id):

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from orchestrator.state import actions as act
-from orchestrator.state.levels import FIRST_LEVEL
+from orchestrator.state.levels import MIN_FEATURE_LEVEL
 from tests.unit.api.client import IMAGE_SPEC, Api, run
 from tests.unit.api.handlers.test_services import RPC, published, template
 from tests.unit.api.served import run_tasks
@@ -130,7 +130,7 @@ def test_noop_update_preserves_the_rollback_target_with_older_managers(
     others: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async def scenario(api: Api) -> None:
-        api.backend.state.level = FIRST_LEVEL
+        api.backend.state.level = MIN_FEATURE_LEVEL
         service_id = await api.create(**template(Image="good"))
         left = others
         propose = api.backend.propose

@@ -7,7 +7,7 @@ from tests.unit.api.client import Api, run
 
 STATUS = ConsensusStatus(
     address="10.0.0.1:2378",
-    leads=True,
+    is_leader=True,
     leader="10.0.0.1:2378",
     term=3,
     commit_index=7,
@@ -17,9 +17,9 @@ STATUS = ConsensusStatus(
     state_index=5,
     state_digest="0f",
     state_level=2,
-    state_damage="",
+    state_corruption="",
     is_ready=True,
-    election_in=0.5,
+    election_timeout_remaining=0.5,
     peers=(PeerStatus("10.0.0.2:2378", connected=True, recently_active=False, next_index=9, match_index=4),),
 )
 

@@ -77,24 +77,24 @@ def test_services_allocated_in_one_pass_get_distinct_resources() -> None:
     scene.apply(*allocator.reconcile(scene.situation).actions)
     services = [scene.state.service(f"{name}-id") for name in ("one", "two", "three")]
     assert len({port.published_port for service in services for port in service.ports}) == 3
-    assert len({address for service in services for address in service.virtual_addresses}) == 3
+    assert len({address for service in services for address in service.virtual_ips}) == 3
 
 
 def test_unspecified_host_ports_are_left_to_the_engine() -> None:
     _, service = a_scene(spec=make_spec(ports=(PortConfig(80, publish_mode=PublishMode.HOST),)))
     assert service.ports[0].published_port == 0
-    assert service.virtual_addresses == ()
+    assert service.virtual_ips == ()
 
 
 def test_a_service_in_the_mesh_has_a_virtual_address_there() -> None:
     scene, service = a_scene()
     assert scene.state.ingress is not None
-    assert service.virtual_addresses == ((scene.state.ingress.id, "10.0.0.4/24"),)
+    assert service.virtual_ips == ((scene.state.ingress.id, "10.0.0.4/24"),)
 
 
 def test_a_service_without_load_balancer_has_none() -> None:
     spec = replace(make_spec(), endpoint=EndpointSpec(EndpointMode.DNSRR))
-    assert a_scene(spec=spec)[1].virtual_addresses == ()
+    assert a_scene(spec=spec)[1].virtual_ips == ()
 
 
 def test_task_addresses_are_allocated_round_robin() -> None:

@@ -78,19 +78,19 @@ def serve(scene: Scene, service: Service) -> None:
 def test_a_task_has_an_address_and_its_service_a_virtual_one_on_each_network(scene: Scene) -> None:
     service = scene.create(on("front", "back", ports=(PortConfig(80, 8080),)))
     settle(scene)
-    given = scene.state.service(service.id).virtual_addresses
+    given = scene.state.service(service.id).virtual_ips
     assert [network_id for network_id, _ in given] == [scene.state.ingress.id, "front-id", "back-id"]  # type: ignore[union-attr]
     assert all(address.endswith("/24") for _, address in given)
     (task,) = scene.state.tasks_of_service(service.id)
     assert [attachment.network_id for attachment in task.attachments] == ["front-id", "back-id", given[0][0]]
     virtual = {network_id: address.partition("/")[0] for network_id, address in given}
-    assert {a.network_id: a.virtual_address for a in task.attachments} == virtual
+    assert {a.network_id: a.virtual_ip for a in task.attachments} == virtual
 
 
 def test_dns_round_robin_has_no_virtual_address(scene: Scene) -> None:
     service = scene.create(replace(on("front"), endpoint=EndpointSpec(EndpointMode.DNSRR)))
     serve(scene, service)
-    assert scene.state.service(service.id).virtual_addresses == ()
+    assert scene.state.service(service.id).virtual_ips == ()
     assert balanced_services(scene.state) == ()
     (reached,) = reachable_services(scene.state)
     assert [endpoint.address_on("front-id") for endpoint in reached.endpoints] == [
@@ -116,12 +116,12 @@ def test_every_node_gets_its_own_block_of_an_attachable_network(scene: Scene) ->
     scene.apply(CreateNetwork(a_network("open", 3, attachable=True)))
     service = scene.create(on("open", replicas=30))
     settle(scene)
-    shares = [IPv4Network(dict(node.attachment_ranges)["open-id"]) for node in scene.state.nodes.values()]
+    shares = [IPv4Network(dict(node.standalone_ip_ranges)["open-id"]) for node in scene.state.nodes.values()]
     assert [str(share) for share in shares] == ["10.1.3.248/29", "10.1.3.240/29"]
     for task in scene.state.tasks_of_service(service.id):
         assert not any(IPv4Address(task.attachments[0].address) in share for share in shares)
     (attached,) = [n for n in configuration_for(scene.state, "n1").networks if n.network_id == "open-id"]
-    assert (attached.attachable, attached.attachment_range) == (True, "10.1.3.248/29")
+    assert (attached.attachable, attached.standalone_ip_range) == (True, "10.1.3.248/29")
 
 
 @pytest.mark.parametrize(
@@ -138,7 +138,7 @@ def shares_of(network: Network, nodes: int) -> list[str]:
     settle(scene)
     scene.apply(CreateNetwork(network))
     settle(scene)
-    return [dict(node.attachment_ranges).get(network.id, "") for node in scene.state.nodes.values()]
+    return [dict(node.standalone_ip_ranges).get(network.id, "") for node in scene.state.nodes.values()]
 
 
 def test_blocks_of_the_smallest_subnet_have_one_address_and_exclude_the_broadcast_address() -> None:
@@ -239,30 +239,30 @@ def test_gateways_are_allocated_outside_the_ip_range() -> None:
 def test_reuse_of_a_released_address_is_delayed(scene: Scene) -> None:
     first = scene.create(on("front"))
     settle(scene)
-    address = scene.state.service(first.id).virtual_addresses
+    address = scene.state.service(first.id).virtual_ips
     scene.apply(RemoveService(first.id))
     settle(scene)
     second = scene.create(on("front", name="other"))
     settle(scene)
-    assert scene.state.service(second.id).virtual_addresses != address
+    assert scene.state.service(second.id).virtual_ips != address
 
 
 def test_leaving_a_network_keeps_the_virtual_address_until_the_last_task_there_terminates(scene: Scene) -> None:
     service = scene.create(on("front", "back"))
     serve(scene, service)
-    virtual = dict(balanced_services(scene.state)[0].virtual_addresses)
+    virtual = dict(balanced_services(scene.state)[0].virtual_ips)
     assert sorted(virtual) == ["back-id", "front-id"]
     current = scene.state.service(service.id)
     scene.apply(UpdateService(service.id, current.version, on("front")))
     settle(scene)
-    assert [key for key, _ in scene.state.service(service.id).virtual_addresses] == ["front-id"]
+    assert [key for key, _ in scene.state.service(service.id).virtual_ips] == ["front-id"]
     (balanced,) = balanced_services(scene.state)
-    assert dict(balanced.virtual_addresses) == virtual
+    assert dict(balanced.virtual_ips) == virtual
     # The service rejoins before the old task is gone, and gets back the virtual IP that its clients use.
     current = scene.state.service(service.id)
     scene.apply(UpdateService(service.id, current.version, on("front", "back")))
     settle(scene)
-    given = {key: address.partition("/")[0] for key, address in scene.state.service(service.id).virtual_addresses}
+    given = {key: address.partition("/")[0] for key, address in scene.state.service(service.id).virtual_ips}
     assert given == virtual
 
 
@@ -273,10 +273,10 @@ def test_existing_tasks_get_a_virtual_address_that_is_allocated_later(scene: Sce
     scene.apply(UpdateService(service.id, current.version, on("front")))
     settle(scene)
     (before,) = balanced_services(scene.state)
-    assert before.virtual_addresses
+    assert before.virtual_ips
     scene.apply(RemoveService(service.id))
     (after,) = balanced_services(scene.state)
-    assert (after.virtual_addresses, after.draining) == (before.virtual_addresses, before.endpoints)
+    assert (after.virtual_ips, after.draining) == (before.virtual_ips, before.endpoints)
 
 
 def test_a_removed_service_is_reached_by_its_address_while_it_drains(scene: Scene) -> None:
@@ -285,7 +285,7 @@ def test_a_removed_service_is_reached_by_its_address_while_it_drains(scene: Scen
     (before,) = balanced_services(scene.state)
     scene.apply(RemoveService(service.id))
     (after,) = balanced_services(scene.state)
-    assert (after.endpoints, after.virtual_addresses) == ((), before.virtual_addresses)
+    assert (after.endpoints, after.virtual_ips) == ((), before.virtual_ips)
     assert after.draining == before.endpoints
 
 

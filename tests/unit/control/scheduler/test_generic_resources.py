@@ -4,7 +4,7 @@ from orchestrator.control.scheduler.scheduler import reconcile
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import Resources
 from orchestrator.model.task import Task
-from orchestrator.state.actions import Action, AllocateTask, AssignTask, CreateTask, ExplainPending
+from orchestrator.state.actions import Action, AllocateTask, AssignTask, CreateTask, SetPendingReason
 from tests.builders import Scene, make_node, make_spec
 
 HAS = Resources(4_000_000_000, 8 << 30, generic=(("SSD", 4),), named=(("GPU", "uuid-1"), ("GPU", "uuid-2")))
@@ -32,13 +32,13 @@ def test_each_task_gets_its_own_resource_until_none_is_left() -> None:
     assert placed(("GPU", 1), tasks=3) == (
         AssignTask("t0", "n1", (("GPU", "uuid-1"),)),
         AssignTask("t1", "n1", (("GPU", "uuid-2"),)),
-        ExplainPending("t2", "no suitable node (insufficient resources on 1 node)"),
+        SetPendingReason("t2", "no suitable node (insufficient resources on 1 node)"),
     )
 
 
 def test_a_task_stays_pending_if_no_node_has_the_resource_kind() -> None:
     (action,) = placed(("FPGA", 1))
-    assert isinstance(action, ExplainPending)
+    assert isinstance(action, SetPendingReason)
 
 
 def test_a_reservation_of_a_named_resource_is_never_satisfied() -> None:
@@ -49,7 +49,7 @@ def test_a_reservation_of_a_named_resource_is_never_satisfied() -> None:
     task = Task("t0", service.id, service.name, 1, service.spec.task, service.spec_version)
     scene.apply(CreateTask(task), AllocateTask(task.id, ()))
     (action,) = reconcile(scene.situation).actions
-    assert action == ExplainPending("t0", "no suitable node (insufficient resources on 1 node)")
+    assert action == SetPendingReason("t0", "no suitable node (insufficient resources on 1 node)")
 
 
 def test_the_resources_of_a_running_task_stay_reserved() -> None:
@@ -62,4 +62,4 @@ def test_the_resources_of_a_running_task_stay_reserved() -> None:
         (action,) = reconcile(scene.situation).actions
         assert action == AssignTask(task.id, "n1", (("GPU", expected),))
         scene.apply(action)
-        assert scene.state.task(task.id).claims == (("GPU", expected),)
+        assert scene.state.task(task.id).assigned_generic_resources == (("GPU", expected),)

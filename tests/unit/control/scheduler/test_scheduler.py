@@ -27,8 +27,8 @@ from orchestrator.state.actions import (
     AllocateTask,
     AssignTask,
     CreateTask,
-    ExplainPending,
     RemoveNode,
+    SetPendingReason,
     UpdateNodeSpec,
 )
 from tests.builders import Scene, make_node, make_running_task, make_spec
@@ -56,7 +56,7 @@ def placed(plan: Plan) -> Counter[str]:
 
 
 def error(plan: Plan) -> str:
-    return next(action.error for action in plan.actions if isinstance(action, ExplainPending))
+    return next(action.error for action in plan.actions if isinstance(action, SetPendingReason))
 
 
 def test_spreads_a_service_evenly() -> None:
@@ -175,7 +175,7 @@ def test_a_failed_task_whose_container_still_runs_keeps_its_resources() -> None:
     scene = Scene([make_node("n1", resources=Resources(1_000_000_000))])
     scene.create(make_spec(reservations=ONE_CPU))
     failed = make_running_task(scene, "web-id", "n1")
-    scene.report(failed.id, TaskState.FAILED, still_runs=True)
+    scene.report(failed.id, TaskState.FAILED, is_running_unhealthy=True)
     scene.apply(CreateTask(new_task(scene.state.service("web-id"), 1, lambda: "next")), AllocateTask("next", ()))
     assert error(scheduler.reconcile(scene.situation)) == "no suitable node (insufficient resources on 1 node)"
     scene.report(failed.id, TaskState.FAILED)

@@ -1,7 +1,7 @@
 """Load balancer and DNS configuration while nodes are considered dead."""
 
-from orchestrator.model.names import DnsZone, ServiceRecords, TaskRecords
-from orchestrator.model.network import AttachedNetwork, BalancedService, Endpoint, NetworkConfiguration
+from orchestrator.model.dns_records import DnsZone, ServiceRecords, TaskRecords
+from orchestrator.model.network import AttachedNetwork, Endpoint, LoadBalancedService, NetworkConfiguration
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig
 from orchestrator.network.balancing.avoidance_rules import without_nodes
@@ -20,7 +20,7 @@ def endpoint(task_id: str, *, deviating: tuple[tuple[str, int, int], ...] = ()) 
 
 
 def configuration(*task_ids: str, draining: tuple[str, ...] = ()) -> NetworkConfiguration:
-    service = BalancedService(
+    service = LoadBalancedService(
         "s",
         "web",
         PORTS,
@@ -37,7 +37,7 @@ def configuration(*task_ids: str, draining: tuple[str, ...] = ()) -> NetworkConf
     )
     names = DnsZone("net", "backend", (ServiceRecords("web", "", addresses),), tasks)
     network = AttachedNetwork("net", "backend", "10.0.1.0/24", 4097, "10.0.1.254")
-    return NetworkConfiguration(7, networks=(network,), services=(service,), names=(names,))
+    return NetworkConfiguration(7, networks=(network,), services=(service,), dns_zones=(names,))
 
 
 def resolve(configuration: NetworkConfiguration, name: str) -> tuple[str, ...]:
@@ -60,13 +60,13 @@ def test_dead_node_gets_no_new_connections() -> None:
 
 def test_excluded_endpoint_lingers() -> None:
     (service,) = without_nodes(configuration("t1", "t2", "t3"), {"n2"}).services
-    assert [endpoint.task_id for endpoint in service.lingering] == ["t2"]
+    assert [endpoint.task_id for endpoint in service.terminating] == ["t2"]
 
 
 def test_endpoint_on_a_dead_and_down_node_is_removed() -> None:
     (service,) = configuration("t1").services
-    lingering = replace(service, lingering=(endpoint("t2"), endpoint("t3")))
-    original = replace(configuration("t1"), services=(lingering,), down=("n2",))
+    terminating = replace(service, terminating=(endpoint("t2"), endpoint("t3")))
+    original = replace(configuration("t1"), services=(terminating,), down=("n2",))
     assert lingering_ids(without_nodes(original, {"n2"})) == ["t3"]
     assert lingering_ids(without_nodes(original, {"n3"})) == ["t2", "t3"], (
         "a node that is unreachable from here may be up"
@@ -76,7 +76,7 @@ def test_endpoint_on_a_dead_and_down_node_is_removed() -> None:
 
 def lingering_ids(configuration: NetworkConfiguration) -> list[str]:
     (service,) = configuration.services
-    return [endpoint.task_id for endpoint in service.lingering]
+    return [endpoint.task_id for endpoint in service.terminating]
 
 
 def test_only_the_task_name_resolves_to_a_dead_node() -> None:
@@ -101,7 +101,7 @@ def test_partitioned_node_serves_its_own_tasks() -> None:
 
 def test_a_port_that_only_a_dead_nodes_task_serves_keeps_it() -> None:
     without_port = endpoint("t1", deviating=(("tcp", 8080, 0),))
-    service = BalancedService("s", "web", PORTS, (without_port, endpoint("t2")))
+    service = LoadBalancedService("s", "web", PORTS, (without_port, endpoint("t2")))
     original = NetworkConfiguration(1, services=(service,))
     assert without_nodes(original, {"n2"}) == original
     assert without_nodes(original, {"n1"}).services[0].endpoints == (endpoint("t2"),)

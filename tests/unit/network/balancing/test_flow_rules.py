@@ -14,7 +14,7 @@ from orchestrator.network.balancing.flow_rules import (
     FlowAction,
     Phase,
     TcpState,
-    action_for_lingering,
+    action_for_terminating,
     action_for_withdrawn,
     classify,
     covering_mark,
@@ -84,10 +84,10 @@ def test_unreplied_datagram_counts_for_a_few_seconds() -> None:
 
 
 def test_pending_handshake_to_a_lingering_endpoint_is_rebalanced() -> None:
-    assert action_for_lingering(replace(TCP, state=TcpState.SYN_SENT)) is FlowAction.UNREPLIED
-    assert action_for_lingering(replace(TCP, state=TcpState.CLOSE)) is FlowAction.DELETE
-    assert action_for_lingering(TCP) is FlowAction.IGNORE
-    assert action_for_lingering(UDP) is FlowAction.DELETE
+    assert action_for_terminating(replace(TCP, state=TcpState.SYN_SENT)) is FlowAction.UNREPLIED
+    assert action_for_terminating(replace(TCP, state=TcpState.CLOSE)) is FlowAction.DELETE
+    assert action_for_terminating(TCP) is FlowAction.IGNORE
+    assert action_for_terminating(UDP) is FlowAction.DELETE
 
 
 @given(st.lists(st.integers(0, 0xFFFFFFFF), min_size=1))

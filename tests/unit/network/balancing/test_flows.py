@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from orchestrator.model.network import BalancedService, Endpoint, NetworkConfiguration, Peer
+from orchestrator.model.network import Endpoint, LoadBalancedService, NetworkConfiguration, Peer
 from orchestrator.model.replacing import replace
 from orchestrator.network.balancing import flow_table
 from orchestrator.network.balancing.flow_rules import IDLE_AFTER_S, PROTOCOL_TCP, UDP_REPLY_TIMEOUT_S, Flow, TcpState
@@ -57,12 +57,14 @@ class FakeConntrack:
 
 
 def configuration(
-    serving: Sequence[str], draining: Sequence[str] = (), lingering: Sequence[str] = ()
+    serving: Sequence[str], draining: Sequence[str] = (), terminating: Sequence[str] = ()
 ) -> NetworkConfiguration:
     def endpoints(addresses: Sequence[str]) -> tuple[Endpoint, ...]:
         return tuple(Endpoint(f"task-{address}", "web.1", "n1", address) for address in addresses)
 
-    service = BalancedService("s", "web", (), endpoints(serving), endpoints(draining), lingering=endpoints(lingering))
+    service = LoadBalancedService(
+        "s", "web", (), endpoints(serving), endpoints(draining), terminating=endpoints(terminating)
+    )
     return NetworkConfiguration(services=(service,))
 
 
@@ -107,7 +109,7 @@ def test_table_is_dumped_once_per_withdrawal() -> None:
     for _ in range(5):
         fixture.open()
     fixture.sync(WITHDRAWN)
-    fixture.sync(configuration([NEW, LOST], lingering=[OLD]))
+    fixture.sync(configuration([NEW, LOST], terminating=[OLD]))
     fixture.sync(configuration([NEW, LOST]))
     assert (fixture.tracking.dumps, fixture.tracking.entries) == (1, {})
 
@@ -118,14 +120,14 @@ def test_a_flow_that_is_reset_during_the_drain_is_deleted_when_its_task_stops() 
     fixture.tracking.add(b"open", OLD, TcpState.ESTABLISHED)
     fixture.sync(WITHDRAWN)
     fixture.tracking.move(b"reset", TcpState.CLOSE)
-    fixture.sync(configuration([NEW, LOST], lingering=[OLD]))
+    fixture.sync(configuration([NEW, LOST], terminating=[OLD]))
     assert sorted(fixture.tracking.entries) == [b"open"]
 
 
 def test_a_task_that_stops_without_a_drain_is_dumped_once() -> None:
     fixture = Fixture()
     fixture.tracking.add(b"a", OLD, TcpState.ESTABLISHED)
-    fixture.sync(configuration([NEW, LOST], lingering=[OLD]))
+    fixture.sync(configuration([NEW, LOST], terminating=[OLD]))
     fixture.sync(configuration([NEW, LOST]))
     assert (fixture.tracking.dumps, fixture.tracking.entries) == (1, {})
 
@@ -135,7 +137,7 @@ def test_old_flows_of_a_withdrawn_task_on_another_node_end_with_it() -> None:
     fixture.tracking.add(b"long ago", OLD, TcpState.TIME_WAIT)
     fixture.tracking.entries[b"long ago"] = replace(fixture.tracking.entries[b"long ago"], idle_s=IDLE_AFTER_S)
     fixture.sync(replace(WITHDRAWN, peers=peers))
-    fixture.sync(replace(configuration([NEW, LOST], lingering=[OLD]), peers=peers))
+    fixture.sync(replace(configuration([NEW, LOST], terminating=[OLD]), peers=peers))
     assert (fixture.tracking.looked_up, sorted(fixture.tracking.entries)) == ([], [b"long ago"])
     fixture.sync(configuration([NEW, LOST]))
     assert fixture.tracking.entries == {}
@@ -161,7 +163,7 @@ def test_long_closed_flow_is_deleted_without_another_lookup() -> None:
     assert sorted(fixture.tracking.entries) == [b"open"]
 
 
-@pytest.mark.parametrize("desired", [configuration([NEW], [LOST]), configuration([NEW], lingering=[LOST])])
+@pytest.mark.parametrize("desired", [configuration([NEW], [LOST]), configuration([NEW], terminating=[LOST])])
 def test_long_closed_flow_stays_if_its_task_is_on_another_node(desired: NetworkConfiguration) -> None:
     """No engine would delete the entry here, so neither a withdrawal nor a connecting client waits for a deletion."""
     fixture = Fixture()
@@ -191,7 +193,7 @@ def test_pending_handshakes_to_an_unreachable_task_are_rebalanced() -> None:
     fixture = Fixture()
     fixture.tracking.add(b"connecting", LOST, TcpState.SYN_SENT)
     fixture.tracking.add(b"connected", LOST, TcpState.ESTABLISHED)
-    fixture.sync(configuration([OLD], lingering=[LOST]))
+    fixture.sync(configuration([OLD], terminating=[LOST]))
     assert sorted(fixture.tracking.entries) == [b"connected"]
 
 
@@ -201,7 +203,7 @@ def test_handshake_that_completes_during_the_wait_is_kept() -> None:
 
     async def follow() -> None:
         asyncio.get_running_loop().call_later(0.01, fixture.tracking.move, b"connecting", TcpState.ESTABLISHED)
-        await fixture.table.sync(configuration([OLD], lingering=[LOST]))
+        await fixture.table.sync(configuration([OLD], terminating=[LOST]))
 
     asyncio.run(follow())
     assert sorted(fixture.tracking.entries) == [b"connecting"]
@@ -216,7 +218,7 @@ def test_only_a_client_that_is_connecting_is_waited_for(monkeypatch: pytest.Monk
 
     async def follow() -> None:
         async with asyncio.timeout(10):
-            await fixture.table.sync(configuration([OLD], lingering=[LOST]))
+            await fixture.table.sync(configuration([OLD], terminating=[LOST]))
 
     asyncio.run(follow())
     assert fixture.tracking.entries == {}
@@ -230,7 +232,7 @@ def test_no_flow_outlives_its_task() -> None:
     fixture.tracking.add(b"answered", OLD, TcpState.TIME_WAIT)
     fixture.tracking.add(b"died by itself", LOST, TcpState.ESTABLISHED)
     fixture.sync(WITHDRAWN)
-    fixture.sync(configuration([NEW, LOST], lingering=[OLD]))
+    fixture.sync(configuration([NEW, LOST], terminating=[OLD]))
     assert len(fixture.tracking.entries) == 5
     fixture.sync(configuration([NEW]))
     assert sorted(fixture.tracking.entries) == [b"serving"]

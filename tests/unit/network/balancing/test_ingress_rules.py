@@ -5,7 +5,7 @@ import re
 
 import pytest
 
-from orchestrator.model.network import AttachedNetwork, BalancedService, Endpoint, NetworkConfiguration
+from orchestrator.model.network import AttachedNetwork, Endpoint, LoadBalancedService, NetworkConfiguration
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig, PublishMode
 from orchestrator.network.balancing.ingress_rules import (
@@ -13,7 +13,7 @@ from orchestrator.network.balancing.ingress_rules import (
     MARK_MASK,
     endpoint_mark,
     ingress_script,
-    virtual_addresses,
+    virtual_ips,
 )
 
 IS_SYN = "tcp flags & (fin | syn | rst | ack) == syn"
@@ -24,7 +24,7 @@ def endpoints(count: int, network: str = "10.0.1") -> tuple[Endpoint, ...]:
 
 
 def script(*ports: PortConfig, serving: int = 3, draining: int = 0) -> str:
-    service = BalancedService("s", "web", ports, endpoints(serving), endpoints(draining, "10.0.2"))
+    service = LoadBalancedService("s", "web", ports, endpoints(serving), endpoints(draining, "10.0.2"))
     return ingress_script(NetworkConfiguration(services=(service,)))
 
 
@@ -77,10 +77,10 @@ def test_non_syn_packets_are_reset_and_not_balanced() -> None:
 
 
 def test_each_endpoint_is_balanced_to_its_own_target_port() -> None:
-    old = Endpoint("t1", "web.1", "n1", "10.0.1.11", deviating_ports=(("tcp", 80, 8080), ("tcp", 81, 0)))
+    old = Endpoint("t1", "web.1", "n1", "10.0.1.11", target_port_overrides=(("tcp", 80, 8080), ("tcp", 81, 0)))
     new = Endpoint("t2", "web.2", "n1", "10.0.1.12")
     ports = (PortConfig(9090, 80), PortConfig(9091, 81))
-    service = BalancedService("s", "web", ports, (old, new))
+    service = LoadBalancedService("s", "web", ports, (old, new))
     assert chain(ingress_script(NetworkConfiguration(services=(service,))), "services") == [
         f"tcp dport 80 {IS_SYN} jump {{",
         "meta l4proto tcp numgen inc mod 2 == 0 ct mark set 0x5300010b dnat to 10.0.1.11:8080",
@@ -132,7 +132,7 @@ def networks_script(*, serving: int = 2, internal: bool = False) -> str:
         for number in range(serving)
     )
     virtual = (("elsewhere", "10.1.9.5"), ("frontfrontfront", "10.1.1.5"))
-    service = BalancedService("s", "web", (), members, (), virtual)
+    service = LoadBalancedService("s", "web", (), members, (), virtual)
     return ingress_script(NetworkConfiguration(networks=(front, back), services=(service,)))
 
 
@@ -184,9 +184,9 @@ def test_networks_are_isolated() -> None:
 
 def test_virtual_addresses_are_limited_to_local_networks() -> None:
     front = AttachedNetwork("frontfrontfront", "front", "10.1.1.0/24", 4100, "10.1.1.2")
-    service = BalancedService("s", "web", (), (), (), (("elsewhere", "10.1.9.5"), ("frontfrontfront", "10.1.1.5")))
+    service = LoadBalancedService("s", "web", (), (), (), (("elsewhere", "10.1.9.5"), ("frontfrontfront", "10.1.1.5")))
     configuration = NetworkConfiguration(networks=(front,), services=(service,))
-    assert virtual_addresses(configuration) == (("sw-frontfrontfr", "10.1.1.5"),)
+    assert virtual_ips(configuration) == (("sw-frontfrontfr", "10.1.1.5"),)
 
 
 ONLY_REDIRECTED = ["tcp dport 7947 ct status & dnat == dnat accept", "tcp dport 7947 reject with tcp reset"]
@@ -194,14 +194,14 @@ ONLY_REDIRECTED = ["tcp dport 7947 ct status & dnat == dnat accept", "tcp dport 
 
 def test_a_port_of_the_http_ingress_goes_to_haproxy_with_or_without_a_task() -> None:
     for serving in (0, 3):
-        service = BalancedService("s", "web", (PortConfig(80, 8080),), endpoints(serving))
+        service = LoadBalancedService("s", "web", (PortConfig(80, 8080),), endpoints(serving))
         text = ingress_script(NetworkConfiguration(services=(service,)), {8080}, ":7947")
         assert chain(text, "services") == [f"tcp dport 8080 {IS_SYN} dnat to :7947"]
         assert chain(text, "refused") == [*ONLY_REDIRECTED, "tcp dport 8080 reject with tcp reset"]
 
 
 def test_haproxy_port_is_served_by_the_mesh() -> None:
-    service = BalancedService("s", "web", (PortConfig(80, 7947),), endpoints(1))
+    service = LoadBalancedService("s", "web", (PortConfig(80, 7947),), endpoints(1))
     text = ingress_script(NetworkConfiguration(services=(service,)), {7947}, ":7947")
     assert "dnat to :7947" not in text
     assert chain(text, "services")[0] == f"tcp dport 7947 {IS_SYN} jump {{"

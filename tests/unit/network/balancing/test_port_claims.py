@@ -6,7 +6,7 @@ import socket
 import pytest
 
 from orchestrator.model.http_ingress import HttpPort
-from orchestrator.model.network import AttachedNetwork, BalancedService, NetworkConfiguration
+from orchestrator.model.network import AttachedNetwork, LoadBalancedService, NetworkConfiguration
 from orchestrator.model.service import PortConfig
 from orchestrator.network import sock_diag
 from orchestrator.network.balancing import port_claims
@@ -16,7 +16,9 @@ from orchestrator.network.balancing.port_rules import Listener, Port, balanced_i
 
 UNSUPPORTED_PROTOCOL = 253
 """An IP protocol number that is reserved for experiments."""
-WEB = BalancedService("s", "web", (PortConfig(80, 8080), PortConfig(53, 53, "udp")), (), http_ports=(HttpPort(8080),))
+WEB = LoadBalancedService(
+    "s", "web", (PortConfig(80, 8080), PortConfig(53, 53, "udp")), (), http_ports=(HttpPort(8080),)
+)
 MESH = AttachedNetwork("mesh", "ingress", "10.0.0.0/24", 4096, "10.0.0.2")
 CONFIGURATION = NetworkConfiguration(networks=(MESH,), services=(WEB,))
 
@@ -79,7 +81,7 @@ def test_kernel_without_udp_diag_is_reported_once(
     async def scenario() -> None:
         with socket.create_server(("0.0.0.0", 0)) as server:
             port = server.getsockname()[1]
-            web = BalancedService("s", "web", (PortConfig(80, port), PortConfig(53, 53, "udp")), ())
+            web = LoadBalancedService("s", "web", (PortConfig(80, port), PortConfig(53, 53, "udp")), ())
             claims = PortClaims()
             claims._claimed = frozenset()
             for _ in range(2):

@@ -273,16 +273,16 @@ def test_detection_takes_a_second_longer_without_tasks() -> None:
 def test_member_without_the_in_use_field_is_assumed_to_have_tasks() -> None:
     node = a_node("a")
     handshake(node, "a")
-    node.set_members(node.wake_at, ["me", "a"], in_use=False)
+    node.set_members(node.wake_at, ["me", "a"], has_workload=False)
     number = 100
-    for in_use in (True, False):
+    for has_workload in (True, False):
         pings: list[float] = []
         for _ in range(10):
             _, ping = next_ping(node)
             pings.append(now := node.wake_at)
             number += 1
-            node.receive(now, Message("a", 99, number, Kind.ACK, 0, ping.sequence, in_use=in_use))
-        assert (pings[-1] - pings[1] < 4.0) == in_use
+            node.receive(now, Message("a", 99, number, Kind.ACK, 0, ping.sequence, has_workload=has_workload))
+        assert (pings[-1] - pings[1] < 4.0) == has_workload
 
 
 def test_last_remaining_member_has_no_timers() -> None:

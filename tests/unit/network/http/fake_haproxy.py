@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from orchestrator.model.network import BalancedService, NetworkConfiguration
+from orchestrator.model.network import LoadBalancedService, NetworkConfiguration
 from orchestrator.network.http.servers_rules import Observed, busy_tasks, commands, desired_state, is_converged
 
 
@@ -27,7 +27,7 @@ class Haproxy:
         servers = {server: None if is_on else self.disabled_for for server, is_on in self.servers.items()}
         return Observed(dict(self.backends), servers, frozenset(self.retrying), frozenset(self.reusing))
 
-    def reconcile(self, *services: BalancedService) -> frozenset[str]:
+    def reconcile(self, *services: LoadBalancedService) -> frozenset[str]:
         """Reconcile with these services, and return the busy tasks."""
         configuration = NetworkConfiguration(services=services)
         desired = desired_state(configuration, self.observed)

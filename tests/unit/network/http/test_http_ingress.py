@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from orchestrator.model.http_ingress import HttpPort
-from orchestrator.model.network import BalancedService, Endpoint, NetworkConfiguration
+from orchestrator.model.network import Endpoint, LoadBalancedService, NetworkConfiguration
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig
 from orchestrator.network.http.http_ingress import HaproxyProcess, HttpIngress
@@ -15,7 +15,7 @@ from orchestrator.supervision import FAILING
 from tests.unit.network.http.fake_haproxy import Haproxy
 
 ENDPOINTS = tuple(Endpoint(f"t{number}", f"web.{number}", "n1", f"10.0.0.{number}") for number in (1, 2))
-WEB = BalancedService("s", "web", (PortConfig(80, 8080),), ENDPOINTS, http_ports=(HttpPort(8080),))
+WEB = LoadBalancedService("s", "web", (PortConfig(80, 8080),), ENDPOINTS, http_ports=(HttpPort(8080),))
 PLAIN = NetworkConfiguration(services=(replace(WEB, http_ports=()),))
 HTTP = NetworkConfiguration(services=(WEB,))
 WITHDRAWN = NetworkConfiguration(services=(replace(WEB, endpoints=ENDPOINTS[1:], draining=ENDPOINTS[:1]),))

@@ -3,7 +3,7 @@
 import pytest
 
 from orchestrator.model.http_ingress import HttpPort
-from orchestrator.model.network import BalancedService, Endpoint, NetworkConfiguration
+from orchestrator.model.network import Endpoint, LoadBalancedService, NetworkConfiguration
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig
 from orchestrator.network.http.servers_rules import (
@@ -16,7 +16,7 @@ from orchestrator.network.http.servers_rules import (
 from orchestrator.network.http.settings_rules import TASK_SETTINGS, backends_for, settings
 from tests.unit.network.http.fake_haproxy import Haproxy
 
-WEB = BalancedService("s", "web", (PortConfig(80, 8080),), (), http_ports=(HttpPort(8080),))
+WEB = LoadBalancedService("s", "web", (PortConfig(80, 8080),), (), http_ports=(HttpPort(8080),))
 
 
 def endpoint(number: int) -> Endpoint:
@@ -49,7 +49,7 @@ def test_a_service_without_a_task_keeps_its_backend_where_requests_wait() -> Non
     haproxy = Haproxy()
     haproxy.reconcile(replace(WEB, endpoints=(endpoint(1),)))
     before = dict(haproxy.backends)
-    haproxy.reconcile(replace(WEB, lingering=(endpoint(1),)))
+    haproxy.reconcile(replace(WEB, terminating=(endpoint(1),)))
     assert (haproxy.backends, haproxy.servers) == (before, {})
 
 
@@ -85,7 +85,7 @@ def test_changed_hold_time_moves_the_port_without_aborting_requests() -> None:
 
 def test_safe_requests_are_retried_only_while_enabled() -> None:
     haproxy = Haproxy()
-    haproxy.reconcile(replace(WEB, http_ports=(HttpPort(8080, retries_safe=True),)))
+    haproxy.reconcile(replace(WEB, http_ports=(HttpPort(8080, retry_safe_methods=True),)))
     assert haproxy.retrying == {8080}
     haproxy.reconcile(WEB)
     assert haproxy.retrying == set()
@@ -93,7 +93,7 @@ def test_safe_requests_are_retried_only_while_enabled() -> None:
 
 def test_safe_requests_reuse_connections_only_while_enabled() -> None:
     haproxy = Haproxy()
-    haproxy.reconcile(replace(WEB, http_ports=(HttpPort(8080, reuses_safe=True),)))
+    haproxy.reconcile(replace(WEB, http_ports=(HttpPort(8080, keep_alive_safe_methods=True),)))
     assert haproxy.reusing == {8080}
     haproxy.reconcile(WEB)
     assert haproxy.reusing == set()

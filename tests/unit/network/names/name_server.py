@@ -11,7 +11,7 @@ import dns.message
 import dns.rcode
 import dns.rrset
 
-from orchestrator.model.names import DnsClient, DnsZone, ServiceRecords, TaskRecords
+from orchestrator.model.dns_records import DnsClient, DnsZone, ServiceRecords, TaskRecords
 from orchestrator.model.network import AttachedNetwork, NetworkConfiguration
 from orchestrator.network.names import forwarding
 from orchestrator.network.names import server as names_server
@@ -33,7 +33,7 @@ def configuration(revision: int = 1, *, web: tuple[str, ...] = ("10.0.1.5", "10.
         "net2",
         "inner",
         (ServiceRecords("vault", "10.0.2.100", ()),),
-        clients=(DnsClient("t2", CONFINED, is_confined=True),),
+        clients=(DnsClient("t2", CONFINED, is_internal_only=True),),
     )
     names = DnsZone(
         "net1",
@@ -46,7 +46,7 @@ def configuration(revision: int = 1, *, web: tuple[str, ...] = ("10.0.1.5", "10.
         AttachedNetwork("net1", "webnet", "10.0.1.0/24", 4097, GATEWAY),
         AttachedNetwork("net2", "inner", "10.0.2.0/24", 4098, INNER_GATEWAY, internal=True),
     )
-    return NetworkConfiguration(revision, networks=networks, names=(names, inner))
+    return NetworkConfiguration(revision, networks=networks, dns_zones=(names, inner))
 
 
 class Upstream(asyncio.DatagramProtocol):

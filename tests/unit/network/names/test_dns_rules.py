@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestrator.model.names import DnsClient, DnsZone, ServiceRecords, TaskRecords
+from orchestrator.model.dns_records import DnsClient, DnsZone, ServiceRecords, TaskRecords
 from orchestrator.model.network import AttachedNetwork, NetworkConfiguration
 from orchestrator.network.names.dns_rules import Answer, ClientSettings, NameTable, Outcome, RecordType
 
@@ -24,7 +24,7 @@ WEB_NETWORK = DnsZone(
             TASK_1, "10.0.1.5", aliases=("canary",), hostnames=("0a1b2c3d4e5f", "app", "app.example.com", "db")
         ),
         TaskRecords(TASK_2, "10.0.1.6", aliases=("canary", "front"), hostnames=("app", "canary")),
-        TaskRecords(GONE, "10.0.1.7", hostnames=("app", "left"), is_leaving=True),
+        TaskRecords(GONE, "10.0.1.7", hostnames=("app", "left"), is_withdrawn=True),
     ),
     clients=(DnsClient("t1", "10.0.1.5", ("9.9.9.9",)),),
 )
@@ -43,7 +43,7 @@ TABLE = NameTable(
             AttachedNetwork("net1", "webnet", "10.0.1.0/24", 4097, "10.0.1.2"),
             AttachedNetwork("net2", "Back", "10.0.2.0/24", 4098, "10.0.2.2"),
         ),
-        names=(WEB_NETWORK, BACK_NETWORK),
+        dns_zones=(WEB_NETWORK, BACK_NETWORK),
     )
 )
 ON_WEBNET = ClientSettings(("net1",))
@@ -174,7 +174,7 @@ def test_standalone_container_sees_the_queried_network() -> None:
 
 
 def test_external_names_are_blocked_on_internal_networks() -> None:
-    confined = ClientSettings(("net1",), is_confined=True)
+    confined = ClientSettings(("net1",), is_internal_only=True)
     assert addresses("web", confined) == ("10.0.1.100",)
     assert resolve("nobody", confined) == NXDOMAIN
     for name in ("example.com", "8.8.8.8.in-addr.arpa", ""):

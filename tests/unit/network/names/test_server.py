@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from orchestrator.model.container import ContainerSpec
-from orchestrator.model.names import TTL_S
+from orchestrator.model.dns_records import TTL_S
 from orchestrator.model.network import NetworkConfiguration
 from orchestrator.model.service import TaskSpec
 from orchestrator.model.task import NetworkAttachment, Task

@@ -1,7 +1,7 @@
 """Which addresses of exited tasks a node takes over, and how it responds to each client."""
 
-from orchestrator.model.names import DnsZone, TaskRecords
-from orchestrator.model.network import AttachedNetwork, BalancedService, Endpoint, NetworkConfiguration
+from orchestrator.model.dns_records import DnsZone, TaskRecords
+from orchestrator.model.network import AttachedNetwork, Endpoint, LoadBalancedService, NetworkConfiguration
 from orchestrator.model.replacing import replace
 from orchestrator.network.balancing.ingress_rules import ingress_script
 from orchestrator.network.overlay.released_addresses_rules import TAKEOVER_S, ReleasedAddresses, stopping_addresses
@@ -10,8 +10,10 @@ NETWORK = AttachedNetwork("front0000000000", "front", "10.0.4.0/24", 4096, "10.0
 BRIDGE_ADDRESS = ("sw-front0000000", "10.0.4.11")
 OLD = Endpoint("t1", "web.1", "n1", "", ((NETWORK.network_id, "10.0.4.11"),))
 NEW = Endpoint("t2", "web.1", "n2", "", ((NETWORK.network_id, "10.0.4.12"),))
-WEB = BalancedService("s1", "web", (), (NEW,), (OLD,), ((NETWORK.network_id, "10.0.4.200"),))
-DRAINING = NetworkConfiguration(1, networks=(NETWORK,), services=(WEB,), names=(DnsZone(NETWORK.network_id, "front"),))
+WEB = LoadBalancedService("s1", "web", (), (NEW,), (OLD,), ((NETWORK.network_id, "10.0.4.200"),))
+DRAINING = NetworkConfiguration(
+    1, networks=(NETWORK,), services=(WEB,), dns_zones=(DnsZone(NETWORK.network_id, "front"),)
+)
 EXITED = replace(DRAINING, revision=2, services=(replace(WEB, draining=()),))
 
 
@@ -37,7 +39,7 @@ def test_expiry_is_detected() -> None:
 def test_address_of_a_stopping_task_is_not_taken_over() -> None:
     released = ReleasedAddresses()
     released.update(DRAINING, 0.0)
-    assert released.update(replace(DRAINING, services=(replace(WEB, draining=(), lingering=(OLD,)),)), 1.0) == {}
+    assert released.update(replace(DRAINING, services=(replace(WEB, draining=(), terminating=(OLD,)),)), 1.0) == {}
 
 
 def test_address_is_released_when_a_starting_task_gets_it() -> None:
@@ -45,7 +47,7 @@ def test_address_is_released_when_a_starting_task_gets_it() -> None:
     released.update(DRAINING, 0.0)
     released.update(EXITED, 1.0)
     names = DnsZone(NETWORK.network_id, "front", tasks=(TaskRecords("api.1", "10.0.4.11"),))
-    assert released.update(replace(EXITED, names=(names,)), 2.0) == {}
+    assert released.update(replace(EXITED, dns_zones=(names,)), 2.0) == {}
 
 
 def script(released: ReleasedAddresses, configuration: NetworkConfiguration) -> str:
@@ -68,7 +70,7 @@ def test_without_a_virtual_address_clients_are_not_redirected() -> None:
     released.update(DRAINING, 0.0)
     released.record_idle_clients({"10.0.4.11": frozenset({"10.0.4.50"})})
     released.update(EXITED, 1.0)
-    alone = replace(EXITED, services=(replace(WEB, draining=(), virtual_addresses=()),))
+    alone = replace(EXITED, services=(replace(WEB, draining=(), virtual_ips=()),))
     assert "10.0.4.50" not in script(released, alone)
 
 
@@ -84,11 +86,11 @@ def test_reassigned_address_is_announced_once() -> None:
 
 
 def test_a_task_that_is_being_stopped_gets_no_new_connection_if_others_take_over() -> None:
-    stopping = replace(EXITED, services=(replace(WEB, draining=(), lingering=(OLD,)),))
+    stopping = replace(EXITED, services=(replace(WEB, draining=(), terminating=(OLD,)),))
     assert stopping_addresses(stopping) == ("10.0.4.11",)
     assert "ip daddr 10.0.4.11 tcp flags & (fin | syn | rst | ack) == syn drop" in ingress_script(
         stopping, stopping=stopping_addresses(stopping)
     )
     assert stopping_addresses(replace(stopping, down=("n1",))) == ()
-    alone = replace(WEB, endpoints=(), draining=(), lingering=(OLD,))
+    alone = replace(WEB, endpoints=(), draining=(), terminating=(OLD,))
     assert stopping_addresses(replace(stopping, services=(alone,))) == ()

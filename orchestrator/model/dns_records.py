@@ -1,13 +1,13 @@
 """The DNS records of the cluster's networks as plain data: the zones of a node's DNS server."""
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 TTL_S = 1
 """TTL of DNS responses. DNS TTLs are whole seconds, and with a TTL of 0 some resolvers query twice."""
-_WHOLE_SECOND_S = 1.0
+_RESOLVER_CLOCK_GRANULARITY_S = 1.0
 """Resolvers with a one-second clock may cache a response this much longer than its TTL: nginx stores time() + TTL and
 uses the response until time() exceeds that value (ngx_resolver.c)."""
-DNS_CACHE_WAIT_S = TTL_S + _WHOLE_SECOND_S + 0.5
+DNS_CACHE_WAIT_S = TTL_S + _RESOLVER_CLOCK_GRANULARITY_S + 0.5
 """How long a withdrawn task must keep running after the last DNS response with its address. The extra half second lets
 its node detect and report a client that has just connected (`agent/network_rules.FLOW_POLL_INTERVAL_S`)."""
 
@@ -16,7 +16,7 @@ class ServiceRecords(Struct, frozen=True):
     """The DNS records of a service on one network."""
 
     name: str
-    virtual_address: str
+    virtual_ip: str = field(name="virtual_address")
     """The address that the service name resolves to; empty if it resolves to the task addresses (dnsrr)."""
     addresses: tuple[str, ...]
     """The addresses that `tasks.<name>` resolves to, ordered by task id: the serving tasks on ready nodes or, while
@@ -35,7 +35,7 @@ class TaskRecords(Struct, frozen=True):
     """Aliases that the task has but its service does not, or no longer does."""
     hostnames: tuple[str, ...] = ()
     """The container's short id and hostname, once the container exists."""
-    is_leaving: bool = False
+    is_withdrawn: bool = field(default=False, name="is_leaving")
     """Whether the task is withdrawn. Only its reverse lookup then remains, for the logs of open connections."""
     node_id: str = ""
 
@@ -48,7 +48,7 @@ class DnsClient(Struct, frozen=True):
     """The source address of the task's queries."""
     nameservers: tuple[str, ...] = ()
     """The user's upstream resolvers (`--dns`) for names outside the cluster; empty = the node's resolvers."""
-    is_confined: bool = False
+    is_internal_only: bool = field(default=False, name="is_confined")
     """Whether all of the task's networks are internal, so that it can neither reach nor resolve external hosts."""
 
 
