@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from itertools import count
 
-from orchestrator.control.plan import Situation
+from orchestrator.control.plan import ReconcileContext
 from orchestrator.control.slots import new_task
 from orchestrator.model.cluster import Cluster, ClusterSpec
 from orchestrator.model.container import ContainerSpec
@@ -106,7 +106,7 @@ class Scene:
         self.state = ClusterState(MAX_FEATURE_LEVEL)
         self.now = now
         self.observations: dict[str, NodeObservation] = {}
-        self.leading_since = now
+        self.leader_since = now
         self._ids = count(1)
         self.apply(CreateCluster(Cluster("cluster", spec or ClusterSpec())), *map(AddNode, nodes))
 
@@ -151,17 +151,17 @@ class Scene:
             )
 
     @property
-    def situation(self) -> Situation:
+    def context(self) -> ReconcileContext:
         """The current input of the control loops."""
-        return Situation(
-            self.state, self.now, lambda: f"id{next(self._ids):03}", dict(self.observations), self.leading_since
+        return ReconcileContext(
+            self.state, self.now, lambda: f"id{next(self._ids):03}", dict(self.observations), self.leader_since
         )
 
 
 def make_running_task(scene: Scene, service_id: str, node_id: str, slot: int | str = 1) -> Task:
     """Create a task of the service and bring it to RUNNING on the node."""
     service = scene.state.service(service_id)
-    task = new_task(service, slot, scene.situation.new_id)
+    task = new_task(service, slot, scene.context.new_id)
     scene.apply(CreateTask(task))
     scene.start_task(task.id, node_id)
     return scene.state.task(task.id)

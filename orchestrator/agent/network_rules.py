@@ -1,6 +1,6 @@
 """Tracks the progress of a node's data plane, and decides when it has work to do.
 
-The managers rely on these reports: a task may stop only after every live node has reported that it no longer routes to
+The managers rely on these reports: a task may stop only after every ready node has reported that it no longer routes to
 the task and has no connections to it.
 
 `network_follower.py` runs these rules against the real kernel, the simulated node against a fake. Pure: no clock, no

@@ -73,12 +73,12 @@ def _named_services(state: ClusterState, service: Service) -> list[tuple[str, Se
         reference.network_id: starting.get(reference.network_id, []) for reference in service.spec.task.networks
     }
     addresses |= _addresses(task for task in tasks if _is_serving(state, task))
-    virtual = _virtual_ips(service)
+    vips = _virtual_ips(service)
     aliases = _service_aliases(service)
     return [
         (
             network_id,
-            ServiceRecords(service.name, virtual.get(network_id, ""), tuple(found), aliases.get(network_id, ())),
+            ServiceRecords(service.name, vips.get(network_id, ""), tuple(found), aliases.get(network_id, ())),
         )
         for network_id, found in addresses.items()
     ]

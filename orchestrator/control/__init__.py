@@ -1,1 +1,1 @@
-"""The deciders: pure functions from the state and the time to a `Plan`. `control/loop.py` runs them in order."""
+"""The controllers: pure functions from the state and the time to a `Plan`. `control/loop.py` runs them in order."""

@@ -15,8 +15,8 @@ from math import inf
 
 from msgspec import Struct
 
-from orchestrator.control.overlap import is_interchangeable, may_still_run
-from orchestrator.control.plan import NOTHING, Plan, Situation, merged
+from orchestrator.control.overlap import is_stateless, may_still_run
+from orchestrator.control.plan import EMPTY_PLAN, Plan, ReconcileContext, merged
 from orchestrator.control.withdrawal import settings_for
 from orchestrator.model.service import Service, ServiceMode, UpdateOrder
 from orchestrator.model.task import EndpointState, Task, TaskState
@@ -41,12 +41,12 @@ class SlotReplacement(Struct, frozen=True):
         return self.new.desired_state is TaskState.RUNNING
 
 
-def reconcile(situation: Situation) -> Plan:
+def reconcile(context: ReconcileContext) -> Plan:
     """Start prepared tasks whose predecessors have been draining for `EARLY_START_DELAY_S`."""
-    return EarlyStarts()(situation)
+    return EarlyStartController()(context)
 
 
-class EarlyStarts:
+class EarlyStartController:
     """Incremental `reconcile`: rescans the tasks only after a state change, not on every heartbeat."""
 
     def __init__(self) -> None:
@@ -55,17 +55,15 @@ class EarlyStarts:
         self._replacements: Mapping[str, list[SlotReplacement]] = {}
         """By service id, as of `_mutations`; only services that may need an early start."""
 
-    def __call__(self, situation: Situation) -> Plan:
-        state = situation.state
+    def __call__(self, context: ReconcileContext) -> Plan:
+        state = context.state
         if state is not self._state or state.mutations != self._mutations:
             self._replacements = _all_replacements(state)
             self._state, self._mutations = state, state.mutations
         if not self._replacements:
-            return NOTHING
-        needed = _memory_needed(situation, chain.from_iterable(self._replacements.values()))
-        return merged(
-            _start(situation, state.services[key], found, needed) for key, found in self._replacements.items()
-        )
+            return EMPTY_PLAN
+        needed = _memory_needed(context, chain.from_iterable(self._replacements.values()))
+        return merged(_start(context, state.services[key], found, needed) for key, found in self._replacements.items())
 
 
 def _all_replacements(state: ClusterState) -> Mapping[str, list[SlotReplacement]]:
@@ -98,7 +96,7 @@ def _is_updated_stop_first(service: Service) -> bool:
     return service.effective_update_config.order is UpdateOrder.STOP_FIRST and service.spec.desired_replicas > 1
 
 
-def _memory_needed(situation: Situation, replacements: Iterable[SlotReplacement]) -> Mapping[str, float]:
+def _memory_needed(context: ReconcileContext, replacements: Iterable[SlotReplacement]) -> Mapping[str, float]:
     """Estimated memory of the new tasks by node id, assuming each uses as much as its predecessor; inf if unknown.
 
     Tasks that have just started are included, because their memory usage is still growing.
@@ -107,12 +105,12 @@ def _memory_needed(situation: Situation, replacements: Iterable[SlotReplacement]
     for each in replacements:
         for old in each.old:
             if old.endpoint is EndpointState.DRAINING:
-                needed[each.new.node_id] += _memory_of(situation, old)
+                needed[each.new.node_id] += _memory_of(context, old)
     return needed
 
 
-def _memory_of(situation: Situation, task: Task) -> float:
-    observation = situation.observations.get(task.node_id)
+def _memory_of(context: ReconcileContext, task: Task) -> float:
+    observation = context.observations.get(task.node_id)
     return (
         dict(observation.memory.used_by_task).get(task.id, inf)
         if observation is not None and observation.memory is not None
@@ -121,16 +119,16 @@ def _memory_of(situation: Situation, task: Task) -> float:
 
 
 def _start(
-    situation: Situation, service: Service, replacements: list[SlotReplacement], needed: Mapping[str, float]
+    context: ReconcileContext, service: Service, replacements: list[SlotReplacement], needed: Mapping[str, float]
 ) -> Plan:
     surge_left = max_surge(service) - sum(each.is_overlapping for each in replacements)
     plans: list[Plan] = []
     for each in replacements:
         if surge_left <= 0:
             break
-        if each.is_overlapping or not _may_start_early(situation.state, each):
+        if each.is_overlapping or not _may_start_early(context.state, each):
             continue
-        observation = situation.observations.get(each.new.node_id)
+        observation = context.observations.get(each.new.node_id)
         if (
             observation is None
             or observation.memory is None
@@ -138,7 +136,7 @@ def _start(
         ):
             continue
         begins_at = max(each.old[0].confirmed_at + EARLY_START_DELAY_S, each.new.not_before)
-        if situation.now < begins_at:
+        if context.now < begins_at:
             plans.append(Plan(wake_at=begins_at))
         else:
             plans.append(Plan((SetDesiredState(each.new.id, TaskState.RUNNING),)))
@@ -154,4 +152,4 @@ def _may_start_early(state: ClusterState, replacement: SlotReplacement) -> bool:
     if old.endpoint is not EndpointState.DRAINING or old.status.state is not TaskState.RUNNING:
         return False
     both = (old, replacement.new)
-    return settings_for(state, old).early_start and all(is_interchangeable(state, task) for task in both)
+    return settings_for(state, old).early_start and all(is_stateless(state, task) for task in both)

@@ -7,10 +7,10 @@ that either encrypts with.
 Each step is sent to nodes immediately and is not acknowledged. The hour allows for partitioned nodes: one that has
 missed both steps is suspected until it receives the keys.
 
-Docker's swarm mode rotates at the same pace (swarmkit `manager/keymanager`, DefaultKeyRotationInterval).
+Docker's swarm mode rotates at the same interval (swarmkit `manager/keymanager`, DefaultKeyRotationInterval).
 """
 
-from orchestrator.control.plan import NOTHING, Plan, Situation
+from orchestrator.control.plan import EMPTY_PLAN, Plan, ReconcileContext
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.gossip import GossipKey, Keyring
 from orchestrator.state.actions import RotateGossipKeys
@@ -21,15 +21,15 @@ PROPAGATION_DELAY_S = 3600.0
 """Delay before nodes encrypt with a new key. A node that has not received it by then has long been down."""
 
 
-def reconcile(situation: Situation) -> Plan:
+def reconcile(context: ReconcileContext) -> Plan:
     """Generate the first key, and rotate the keys when due."""
-    cluster = situation.state.cluster
+    cluster = context.state.cluster
     if cluster is None:
-        return NOTHING
+        return EMPTY_PLAN
     due = _next_step_at(cluster)
-    if situation.now < due:
+    if context.now < due:
         return Plan(wake_at=due)
-    return Plan((RotateGossipKeys(cluster.gossip_keys, _rotated(situation, cluster)),))
+    return Plan((RotateGossipKeys(cluster.gossip_keys, _rotated(context, cluster)),))
 
 
 def keyring(state: ClusterState) -> Keyring:
@@ -48,11 +48,11 @@ def _next_step_at(cluster: Cluster) -> float:
     return newest + (ROTATION_S if keys[0].created_at == newest else PROPAGATION_DELAY_S)
 
 
-def _rotated(situation: Situation, cluster: Cluster) -> tuple[GossipKey, ...]:
+def _rotated(context: ReconcileContext, cluster: Cluster) -> tuple[GossipKey, ...]:
     keys = cluster.gossip_keys
     has_staged_key = len(keys) > 1 and keys[1].created_at > keys[0].created_at
     if has_staged_key:
         return (keys[1], keys[0])
     # Two ids of 136 bits each: enough entropy for a 256-bit key.
-    fresh = GossipKey(situation.new_id() + situation.new_id(), situation.now)
+    fresh = GossipKey(context.new_id() + context.new_id(), context.now)
     return (*keys[:1], fresh)

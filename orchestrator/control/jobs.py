@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from orchestrator.control.constraints import node_can_run, node_may_keep
 from orchestrator.control.overlap import blocked_slots, must_wait
 from orchestrator.control.placement import is_kept_by_pause
-from orchestrator.control.plan import Plan, Situation, merged
+from orchestrator.control.plan import Plan, ReconcileContext, merged
 from orchestrator.control.restart import meets_restart_condition, replacement, should_restart
 from orchestrator.control.slots import Slot, SlotKey, by_slot, has_self_terminated, is_lost, new_task
 from orchestrator.model.replacing import replace
@@ -20,21 +20,21 @@ from orchestrator.model.task import Task, TaskState
 from orchestrator.state.actions import Action, CreateTask, SetDesiredState
 
 
-def reconcile(situation: Situation) -> Plan:
+def reconcile(context: ReconcileContext) -> Plan:
     """Stop earlier iterations, replace failed and lost tasks, and start the next ones."""
-    return merged(_reconcile_job(situation, service) for service in situation.services if service.spec.is_job)
+    return merged(_reconcile_job(context, service) for service in context.services if service.spec.is_job)
 
 
-def _reconcile_job(situation: Situation, service: Service) -> Plan:
-    ended = Plan(tuple(_end_earlier_iterations(situation, service)))
-    tasks = situation.state.tasks_of_service(service.id)
+def _reconcile_job(context: ReconcileContext, service: Service) -> Plan:
+    ended = Plan(tuple(_end_earlier_iterations(context, service)))
+    tasks = context.state.tasks_of_service(service.id)
     slots = by_slot(task for task in tasks if task.job_iteration == service.job_iteration)
-    slot_plans = [_reconcile_slot(situation, service, slot) for slot in slots]
-    return merged((ended, *slot_plans, Plan(tuple(_create_tasks(situation, service, slots)))))
+    slot_plans = [_reconcile_slot(context, service, slot) for slot in slots]
+    return merged((ended, *slot_plans, Plan(tuple(_create_tasks(context, service, slots)))))
 
 
-def _end_earlier_iterations(situation: Situation, service: Service) -> Iterator[Action]:
-    for task in situation.state.tasks_of_service(service.id):
+def _end_earlier_iterations(context: ReconcileContext, service: Service) -> Iterator[Action]:
+    for task in context.state.tasks_of_service(service.id):
         if task.job_iteration == service.job_iteration or not task.is_desired:
             continue
         # Terminated tasks are kept as history.
@@ -46,7 +46,7 @@ def _is_completed(slot: Slot) -> bool:
     return any(task.status.state is TaskState.COMPLETE for task in slot.tasks)
 
 
-def _reconcile_slot(situation: Situation, service: Service, slot: Slot) -> Plan:
+def _reconcile_slot(context: ReconcileContext, service: Service, slot: Slot) -> Plan:
     """Replace the slot's latest task if it can no longer complete; start a replacement whose delay has elapsed."""
     task = slot.latest
     is_global_job = service.spec.mode is ServiceMode.GLOBAL_JOB
@@ -57,27 +57,25 @@ def _reconcile_slot(situation: Situation, service: Service, slot: Slot) -> Plan:
     if _is_completed(slot) and (task.desired_state is TaskState.READY or task.status.state.is_terminal):
         # The predecessor completed after all. It becomes the slot's latest task again, so the reaper keeps it.
         return Plan((SetDesiredState(task.id, TaskState.REMOVE),))
-    if is_global_job and _must_evict(situation, service, task):
+    if is_global_job and _must_evict(context, service, task):
         has_started = TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING
         if has_started and task.desired_state is not TaskState.READY:
             # The task may complete before it is stopped. It is then kept, and the node need not run the job again.
             return Plan((SetDesiredState(task.id, TaskState.SHUTDOWN),))
         return _remove_all(slot)
-    if task.status.state.is_terminal or is_lost(situation.state, task):
+    if task.status.state.is_terminal or is_lost(context.state, task):
         stop = SetDesiredState(task.id, TaskState.SHUTDOWN)
-        if not should_restart(task, situation.now):
+        if not should_restart(task, context.now):
             return Plan((stop,))
-        return Plan((CreateTask(_for_job(service, replacement(situation, service, slot.key, task))), stop))
-    if task.status.state >= TaskState.ASSIGNED and not node_may_keep(
-        situation.state.nodes.get(task.node_id), task.spec
-    ):
+        return Plan((CreateTask(_for_job(service, replacement(context, service, slot.key, task))), stop))
+    if task.status.state >= TaskState.ASSIGNED and not node_may_keep(context.state.nodes.get(task.node_id), task.spec):
         # The node is drained or no longer matches. An eviction does not count as a restart attempt.
-        rescheduled = new_task(service, slot.key, situation.new_id, TaskState.READY, restarts=task.restarts)
+        rescheduled = new_task(service, slot.key, context.new_id, TaskState.READY, restarts=task.restarts)
         return Plan((CreateTask(_for_job(service, rescheduled)), SetDesiredState(task.id, TaskState.SHUTDOWN)))
     if task.desired_state is TaskState.READY:
-        if task.not_before > situation.now:
+        if task.not_before > context.now:
             return Plan(wake_at=task.not_before)
-        if must_wait(situation.state, service, slot.key, excluding=task):
+        if must_wait(context.state, service, slot.key, excluding=task):
             return Plan()
         return Plan((SetDesiredState(task.id, TaskState.COMPLETE),))
     return Plan()
@@ -100,24 +98,24 @@ def _remove_all(slot: Slot) -> Plan:
     return Plan(tuple(SetDesiredState(attempt.id, TaskState.REMOVE) for attempt in slot.tasks))
 
 
-def _must_evict(situation: Situation, service: Service, task: Task) -> bool:
-    node = situation.state.nodes.get(task.node_id)
+def _must_evict(context: ReconcileContext, service: Service, task: Task) -> bool:
+    node = context.state.nodes.get(task.node_id)
     return not (node_can_run(node, service.spec.task) or is_kept_by_pause(node, service, [task]))
 
 
-def _create_tasks(situation: Situation, service: Service, slots: list[Slot]) -> Iterator[Action]:
+def _create_tasks(context: ReconcileContext, service: Service, slots: list[Slot]) -> Iterator[Action]:
     keys = (
-        _global_keys(situation, service) if service.spec.mode is ServiceMode.GLOBAL_JOB else _next_slots(service, slots)
+        _global_keys(context, service) if service.spec.mode is ServiceMode.GLOBAL_JOB else _next_slots(service, slots)
     )
-    taken, blocked = {slot.key for slot in slots}, blocked_slots(situation.state, service)
+    taken, blocked = {slot.key for slot in slots}, blocked_slots(context.state, service)
     for key in keys:
         if key not in taken:
             desired = TaskState.READY if key in blocked else TaskState.COMPLETE
-            yield CreateTask(_for_job(service, new_task(service, key, situation.new_id, desired)))
+            yield CreateTask(_for_job(service, new_task(service, key, context.new_id, desired)))
 
 
-def _global_keys(situation: Situation, service: Service) -> list[SlotKey]:
-    nodes = situation.state.nodes.values()
+def _global_keys(context: ReconcileContext, service: Service) -> list[SlotKey]:
+    nodes = context.state.nodes.values()
     return [node.id for node in nodes if node.accepts_tasks and node_can_run(node, service.spec.task)]
 
 

@@ -1,13 +1,13 @@
 """Determines which nodes are up, from the heartbeats that the leader has received.
 
 The leader keeps the times in memory and proposes only state changes. A node is READY only when its data plane holds no
-endpoint that was withdrawn while it was away: withdrawals wait for READY nodes alone.
+endpoint that was withdrawn while it was down: withdrawals wait for READY nodes alone.
 """
 
 from collections.abc import Iterator, Sequence
 from math import inf
 
-from orchestrator.control.plan import NOTHING, Plan, Situation, earliest, merged
+from orchestrator.control.plan import EMPTY_PLAN, Plan, ReconcileContext, earliest, merged
 from orchestrator.control.slots import missed_readiness_timeout
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.node import Node, NodeRole, NodeState, Reachability
@@ -28,16 +28,16 @@ to 8 s (`dispatcher/nodes.go`). An update that is blocked by the old leader's no
 ACKNOWLEDGE_TIMEOUT_S = 20.0
 """How long a node that still sends heartbeats may block a withdrawal."""
 ORPHAN_AFTER_S = 24 * 3600.0
-"""Downtime after which a node's tasks are orphaned (swarmkit's defaultNodeDownPeriod)."""
+"""Time in the DOWN state after which a node's tasks are orphaned (swarmkit's defaultNodeDownPeriod)."""
 
 
-def reconcile(situation: Situation) -> Plan:
+def reconcile(context: ReconcileContext) -> Plan:
     """Propose what has changed: nodes READY or DOWN, managers reachable or not, tasks lost with a node."""
-    withdrawing = [task for task in situation.state.withdrawn_tasks if task.endpoint is EndpointState.WITHDRAWING]
-    return merged(reconcile_node(situation, node, withdrawing) for node in situation.state.nodes.values())
+    withdrawing = [task for task in context.state.withdrawn_tasks if task.endpoint is EndpointState.WITHDRAWING]
+    return merged(reconcile_node(context, node, withdrawing) for node in context.state.nodes.values())
 
 
-class NodeWatch:
+class NodeLivenessController:
     """Incremental `reconcile`, which avoids scanning every node on each heartbeat.
 
     A heartbeat can only extend a healthy node's deadline. Until the earliest such deadline, only the nodes that were
@@ -53,66 +53,66 @@ class NodeWatch:
         self._to_check: dict[str, None] = {}
         """Ids of the nodes to check on every call."""
 
-    def __call__(self, situation: Situation) -> Plan:
+    def __call__(self, context: ReconcileContext) -> Plan:
         """Return the same actions as `reconcile`; the wake-up time may be earlier."""
-        state = situation.state
+        state = context.state
         withdrawing = [task for task in state.withdrawn_tasks if task.endpoint is EndpointState.WITHDRAWING]
-        due = acknowledge_deadline(situation, withdrawing)
-        if situation.now >= due:
+        due = acknowledge_deadline(context, withdrawing)
+        if context.now >= due:
             # An acknowledgement is overdue, so every node's revision must be checked.
-            return reconcile(situation)
-        cache_key = (state.base, state.base.cluster, situation.leading_since)
-        if cache_key != self._cache_key or situation.now >= self._full_scan_at:
+            return reconcile(context)
+        cache_key = (state.base, state.base.cluster, context.leader_since)
+        if cache_key != self._cache_key or context.now >= self._full_scan_at:
             self._cache_key, self._full_scan_at = cache_key, inf
             self._to_check = dict.fromkeys(state.nodes)
         self._to_check.update(dict.fromkeys(state.nodes_changed_since(self._mutations)))
         if state.base is state:
             self._mutations = state.mutations
-        plans = list(self._check_nodes(situation))
+        plans = list(self._check_nodes(context))
         wake_at = min(due, self._full_scan_at)
         plan = merged((*plans, Plan(wake_at=None if wake_at == inf else wake_at)))
         if not plan.actions:
             return plan
         # Emit the actions in node order, as `reconcile` does.
         checked = [node for node in state.nodes.values() if node.id in self._to_check]
-        return Plan(merged(reconcile_node(situation, node) for node in checked).actions, plan.wake_at)
+        return Plan(merged(reconcile_node(context, node) for node in checked).actions, plan.wake_at)
 
-    def _check_nodes(self, situation: Situation) -> Iterator[Plan]:
+    def _check_nodes(self, context: ReconcileContext) -> Iterator[Plan]:
         for node_id in list(self._to_check):
-            node = situation.state.nodes.get(node_id)
-            deadline = None if node is None else healthy_until(situation, node)
+            node = context.state.nodes.get(node_id)
+            deadline = None if node is None else healthy_until(context, node)
             if node is not None and deadline is None:
-                yield reconcile_node(situation, node)
+                yield reconcile_node(context, node)
                 continue
             if deadline is not None:
                 self._full_scan_at = min(self._full_scan_at, deadline)
-            if situation.state.base is situation.state:
+            if context.state.base is context.state:
                 # A draft may never be committed, so only the real state clears the mark.
                 del self._to_check[node_id]
 
 
-def has_recent_heartbeat(situation: Situation, node_id: str) -> bool:
+def has_recent_heartbeat(context: ReconcileContext, node_id: str) -> bool:
     """Whether the node's last heartbeat is within the grace period, regardless of the node's state."""
-    node = situation.state.nodes.get(node_id)
-    deadline = None if node is None else _heartbeat_deadline(situation, node)
-    return deadline is not None and situation.now < deadline
+    node = context.state.nodes.get(node_id)
+    deadline = None if node is None else _heartbeat_deadline(context, node)
+    return deadline is not None and context.now < deadline
 
 
-def last_heartbeat_at(situation: Situation, node: Node) -> float | None:
+def last_heartbeat_at(context: ReconcileContext, node: Node) -> float | None:
     """When this leader received the node's last heartbeat; None if it has received none."""
-    observation = situation.observations.get(node.id)
-    return None if observation is None or observation.last_seen < situation.leading_since else observation.last_seen
+    observation = context.observations.get(node.id)
+    return None if observation is None or observation.last_seen < context.leader_since else observation.last_seen
 
 
-def heartbeat_period_of(situation: Situation, node: Node) -> float:
+def heartbeat_period_of(context: ReconcileContext, node: Node) -> float:
     """The node's heartbeat period. A shorter setting applies from its next heartbeat: it may not have received it."""
-    observation = situation.observations.get(node.id)
-    return (observation.period if observation else 0.0) or situation.state.settings.effective_heartbeat_period
+    observation = context.observations.get(node.id)
+    return (observation.period if observation else 0.0) or context.state.settings.effective_heartbeat_period
 
 
-def healthy_until(situation: Situation, node: Node) -> float | None:
+def healthy_until(context: ReconcileContext, node: Node) -> float | None:
     """A healthy node's heartbeat deadline for any probe result; None if the node needs a full check."""
-    observation, cluster = situation.observations.get(node.id), situation.state.cluster
+    observation, cluster = context.observations.get(node.id), context.state.cluster
     if (
         observation is None
         or cluster is None
@@ -124,55 +124,53 @@ def healthy_until(situation: Situation, node: Node) -> float | None:
         return None
     if node.role is NodeRole.MANAGER and node.reachability is not Reachability.REACHABLE:
         return None
-    heartbeat_at = last_heartbeat_at(situation, node)
+    heartbeat_at = last_heartbeat_at(context, node)
     deadline = (
-        -inf if heartbeat_at is None else heartbeat_at + GRACE_PERIODS_HOST_DOWN * heartbeat_period_of(situation, node)
+        -inf if heartbeat_at is None else heartbeat_at + GRACE_PERIODS_HOST_DOWN * heartbeat_period_of(context, node)
     )
-    return deadline if situation.now < deadline else None
+    return deadline if context.now < deadline else None
 
 
-def reconcile_node(situation: Situation, node: Node, withdrawing: Sequence[Task] = ()) -> Plan:
+def reconcile_node(context: ReconcileContext, node: Node, withdrawing: Sequence[Task] = ()) -> Plan:
     """The liveness actions for one node. `withdrawing` has the tasks whose withdrawal it may have to acknowledge."""
     if node.has_left:
-        return _handle_departure(situation, node)
-    expires_at = _heartbeat_deadline(situation, node)
+        return _handle_leave(context, node)
+    expires_at = _heartbeat_deadline(context, node)
     has_reported = expires_at is not None
-    reconnect_deadline = max(situation.leading_since, node.created_at) + _grace(
-        situation, node, minimum=RECONNECT_GRACE_S
-    )
+    reconnect_deadline = max(context.leader_since, node.created_at) + _grace(context, node, minimum=RECONNECT_GRACE_S)
     deadline = reconnect_deadline if expires_at is None else expires_at
-    if situation.now >= deadline:
-        return _handle_timeout(situation, node)
+    if context.now >= deadline:
+        return _handle_timeout(context, node)
     actions: list[Action] = []
     if has_reported and node.role is NodeRole.MANAGER and node.reachability is not Reachability.REACHABLE:
         actions.append(SetReachability(node.id, Reachability.REACHABLE))
-    if node.is_ready and node.is_shutting_down and has_handed_over(situation.state, node):
+    if node.is_ready and node.is_shutting_down and is_drain_complete(context.state, node):
         # Withdrawals do not wait for a DOWN node's acknowledgement, so the host may now shut down.
         return Plan((*actions, SetNodeState(node.id, NodeState.DOWN, node.message)), deadline)
-    overdue = _check_acknowledgement(situation, node, withdrawing) if withdrawing else NOTHING
+    overdue = _check_acknowledgement(context, node, withdrawing) if withdrawing else EMPTY_PLAN
     if node.is_ready and overdue.actions:
         return Plan((*actions, *overdue.actions), deadline)
-    if has_reported and not node.is_ready and not node.is_shutting_down and _is_caught_up(situation, node):
+    if has_reported and not node.is_ready and not node.is_shutting_down and _is_caught_up(context, node):
         actions.append(SetNodeState(node.id, NodeState.READY))
     return Plan(tuple(actions), earliest((deadline, overdue.wake_at)))
 
 
-def _heartbeat_deadline(situation: Situation, node: Node) -> float | None:
+def _heartbeat_deadline(context: ReconcileContext, node: Node) -> float | None:
     """When the node's grace period expires; None if this leader has received no heartbeat from it."""
-    heartbeat_at = last_heartbeat_at(situation, node)
-    return None if heartbeat_at is None else heartbeat_at + _grace(situation, node)
+    heartbeat_at = last_heartbeat_at(context, node)
+    return None if heartbeat_at is None else heartbeat_at + _grace(context, node)
 
 
-def _grace(situation: Situation, node: Node, minimum: float = 0.0) -> float:
+def _grace(context: ReconcileContext, node: Node, minimum: float = 0.0) -> float:
     """The node's grace period. The minimum `minimum` applies only if its host responds or was not probed."""
-    period, observation = heartbeat_period_of(situation, node), situation.observations.get(node.id)
+    period, observation = heartbeat_period_of(context, node), context.observations.get(node.id)
     if observation is not None and observation.host_probe is HostProbe.NO_RESPONSE:
         return GRACE_PERIODS_HOST_DOWN * period
     return max(GRACE_PERIODS * period, minimum)
 
 
-def _handle_timeout(situation: Situation, node: Node) -> Plan:
-    observation = situation.observations.get(node.id)
+def _handle_timeout(context: ReconcileContext, node: Node) -> Plan:
+    observation = context.observations.get(node.id)
     actions: list[Action] = []
     # Tasks keep serving while their daemon restarts; rescheduling them would only cause downtime.
     if node.state is not NodeState.DOWN and not (observation and observation.daemon_exited):
@@ -183,15 +181,15 @@ def _handle_timeout(situation: Situation, node: Node) -> Plan:
         return Plan(tuple(actions))
     # `updated_at` is when the node went down, or later: an operator's change restarts the timer.
     orphaned_at = node.updated_at + ORPHAN_AFTER_S
-    running = [task for task in situation.state.tasks_on_node(node.id) if _may_run(task.status.state)]
-    if running and situation.now >= orphaned_at:
+    running = [task for task in context.state.tasks_on_node(node.id) if _may_run(task.status.state)]
+    if running and context.now >= orphaned_at:
         actions.extend(MarkTaskLost(task.id, TaskState.ORPHANED, "node is down for too long") for task in running)
-    return Plan(tuple(actions), orphaned_at if running and situation.now < orphaned_at else None)
+    return Plan(tuple(actions), orphaned_at if running and context.now < orphaned_at else None)
 
 
-def _handle_departure(situation: Situation, node: Node) -> Plan:
+def _handle_leave(context: ReconcileContext, node: Node) -> Plan:
     """Orphan the remaining tasks of a node that has left: it will never report on them."""
-    remaining = [task for task in situation.state.tasks_on_node(node.id) if _may_run(task.status.state)]
+    remaining = [task for task in context.state.tasks_on_node(node.id) if _may_run(task.status.state)]
     return Plan(tuple(MarkTaskLost(task.id, TaskState.ORPHANED, "node left the swarm") for task in remaining))
 
 
@@ -199,16 +197,16 @@ def _may_run(state: TaskState) -> bool:
     return TaskState.ASSIGNED <= state <= TaskState.RUNNING
 
 
-def _check_acknowledgement(situation: Situation, node: Node, withdrawing: Sequence[Task]) -> Plan:
+def _check_acknowledgement(context: ReconcileContext, node: Node, withdrawing: Sequence[Task]) -> Plan:
     """Mark a node DOWN that sends heartbeats but does not apply the network revision that a withdrawal waits for."""
-    observation = situation.observations.get(node.id)
+    observation = context.observations.get(node.id)
     if observation is None or not node.is_ready:
-        return NOTHING
+        return EMPTY_PLAN
     blocked = _blocked_withdrawals(observation.revision, withdrawing)
     if not blocked:
-        return NOTHING
-    deadline = acknowledge_deadline(situation, blocked)
-    if situation.now < deadline:
+        return EMPTY_PLAN
+    deadline = acknowledge_deadline(context, blocked)
+    if context.now < deadline:
         return Plan(wake_at=deadline)
     revision = min(blocked, key=lambda task: task.withdrawn_at).withdrawn_revision
     message = f"did not acknowledge network revision {revision}"
@@ -220,23 +218,23 @@ def _blocked_withdrawals(revision: int, withdrawing: Sequence[Task]) -> list[Tas
     return [task for task in withdrawing if revision < task.withdrawn_revision]
 
 
-def acknowledge_deadline(situation: Situation, blocked: Sequence[Task]) -> float:
+def acknowledge_deadline(context: ReconcileContext, blocked: Sequence[Task]) -> float:
     """The deadline for acknowledging the withdrawal of these tasks.
 
     It restarts with a new leader, so that every node has time to reconnect and receive the revision.
     """
     started_at = min((task.withdrawn_at for task in blocked), default=inf)
-    return max(started_at, situation.leading_since) + ACKNOWLEDGE_TIMEOUT_S
+    return max(started_at, context.leader_since) + ACKNOWLEDGE_TIMEOUT_S
 
 
-def _is_caught_up(situation: Situation, node: Node) -> bool:
+def _is_caught_up(context: ReconcileContext, node: Node) -> bool:
     """Whether the node's load balancers have no withdrawn endpoint, and no state from before the node went down."""
-    observation, state = situation.observations.get(node.id), situation.state
+    observation, state = context.observations.get(node.id), context.state
     revision = max(state.withdrawn_revision, min(node.version, state.network_revision))
     return observation is not None and observation.revision >= revision
 
 
-def has_handed_over(state: ClusterState, node: Node) -> bool:
+def is_drain_complete(state: ClusterState, node: Node) -> bool:
     """Whether the node has no active task, and each replacement of its tasks is running or is stuck.
 
     If the node is the only manager, no leader would start a prepared task or route traffic to it while the host is off.

@@ -21,8 +21,8 @@ def may_overlap(service: Service) -> bool:
     return bool(service.spec.ports) and not _has_per_slot_volume(service)
 
 
-def is_interchangeable(state: ClusterState, task: Task) -> bool:
-    """Whether the task has no identity: no persistent data, and no template that refers to the task or its slot.
+def is_stateless(state: ClusterState, task: Task) -> bool:
+    """Whether the task is stateless: no persistent data, and no template that refers to the task or its slot.
 
     Two such tasks in one slot are equivalent to tasks in two slots.
     """

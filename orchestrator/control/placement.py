@@ -20,7 +20,7 @@ def is_current(state: ClusterState, service: Service, task: Task) -> bool:
     """Whether the task is up to date with the service's current spec (the inverse of swarmkit's `IsTaskDirty`)."""
     if task.spec_version == service.spec_version:
         return True
-    return _differs_only_in_placement(service, task) and _is_allowed(state, service, task)
+    return _differs_only_in_placement(service, task) and _satisfies_placement(state, service, task)
 
 
 def has_other_version(service: Service, task: Task) -> bool:
@@ -59,8 +59,12 @@ def effective_spec(service: Service, task: Task) -> TaskSpec:
     While an update is running or paused, the updater handles tasks with an outdated placement.
     """
     status = service.update_status
-    is_settled = status is None or not (status.state.is_active or status.state.is_paused)
-    if is_settled and task.spec_version != service.spec_version and _differs_only_in_placement(service, task):
+    has_no_pending_update = status is None or not (status.state.is_active or status.state.is_paused)
+    if (
+        has_no_pending_update
+        and task.spec_version != service.spec_version
+        and _differs_only_in_placement(service, task)
+    ):
         return replace(task.spec, placement=service.spec.task.placement)
     return task.spec
 
@@ -81,7 +85,7 @@ def _template(spec: TaskSpec) -> TaskSpec:
     return template_of(ServiceSpec("", replace(spec, placement=None)))
 
 
-def _is_allowed(state: ClusterState, service: Service, task: Task) -> bool:
+def _satisfies_placement(state: ClusterState, service: Service, task: Task) -> bool:
     """Whether the service's current placement allows the task on its node. False for an unassigned task."""
     if task.status.state < TaskState.ASSIGNED:
         return False

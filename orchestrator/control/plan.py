@@ -1,4 +1,4 @@
-"""The input and output types of a decider."""
+"""The input and output types of a controller."""
 
 from collections.abc import Callable, Iterable, Mapping
 from typing import TypeVar
@@ -18,15 +18,15 @@ class Plan(Struct, frozen=True):
     actions: tuple[Action, ...] = ()
     wake_at: float | None = None
     """Seconds since the epoch; None = only when the state changes."""
-    problems: tuple[str, ...] = ()
-    """Why deciders' actions were skipped, for the log. Each entry is a bug in that decider."""
+    errors: tuple[str, ...] = ()
+    """Why controllers' actions were skipped, for the log. Each entry is a bug in that controller."""
 
 
-NOTHING = Plan()
+EMPTY_PLAN = Plan()
 
 
-class Situation(Struct, frozen=True):
-    """A decider's entire input: the state, the time, an id generator, and the nodes' reports to the leader."""
+class ReconcileContext(Struct, frozen=True):
+    """A controller's entire input: the state, the time, an id generator, and the nodes' reports to the leader."""
 
     state: ClusterState
     now: float
@@ -34,39 +34,43 @@ class Situation(Struct, frozen=True):
     new_id: Callable[[], str]
     observations: Mapping[str, NodeObservation]
     """By node id. Nodes that have not reported to this leader yet are absent."""
-    leading_since: float
+    leader_since: float
     """When this manager became leader, in seconds since the epoch. No heartbeat timeout starts earlier."""
-    since: int | None = None
+    changed_since: int | None = None
     """`ClusterState.mutations` when the state last converged; None requests a full scan."""
 
     @property
     def services(self) -> Iterable[Service]:
         """The services to reconcile, oldest first."""
         services = self.state.services
-        if self.since is None:
+        if self.changed_since is None:
             return services.values()
-        changed = self.state.services_changed_since(self.since)
+        changed = self.state.services_changed_since(self.changed_since)
         return _oldest_first(services[service_id] for service_id in changed if service_id in services)
 
     @property
     def services_with_tasks(self) -> Iterable[str]:
         """Ids of the services to reconcile, including removed ones that still have tasks."""
-        if self.since is None:
+        if self.changed_since is None:
             return self.state.services_with_tasks()
-        return self.state.services_changed_since(self.since)
+        return self.state.services_changed_since(self.changed_since)
 
     @property
     def nodes_with_tasks(self) -> Iterable[str]:
         """Ids of the nodes whose tasks are to be reconciled, including removed nodes that still have tasks."""
-        return self.state.nodes_with_tasks() if self.since is None else self.state.nodes_changed_since(self.since)
+        return (
+            self.state.nodes_with_tasks()
+            if self.changed_since is None
+            else self.state.nodes_changed_since(self.changed_since)
+        )
 
     @property
     def nodes_to_allocate(self) -> Iterable[Node]:
         """The nodes whose network attachments may have to change, oldest first."""
         nodes = self.state.nodes
-        if self.since is None:
+        if self.changed_since is None:
             return nodes.values()
-        changed = self.state.nodes_changed_since(self.since)
+        changed = self.state.nodes_changed_since(self.changed_since)
         return _oldest_first(nodes[node_id] for node_id in changed if node_id in nodes)
 
 
@@ -83,10 +87,10 @@ def _oldest_first(changed: Iterable[_Timestamped]) -> list[_Timestamped]:
 def planned(actions: Iterable[Action]) -> Plan:
     """A plan with these actions."""
     found = tuple(actions)
-    return Plan(found) if found else NOTHING
+    return Plan(found) if found else EMPTY_PLAN
 
 
-Decider = Callable[[Situation], Plan]
+Controller = Callable[[ReconcileContext], Plan]
 
 
 def merged(plans: Iterable[Plan]) -> Plan:
@@ -98,7 +102,7 @@ def merged(plans: Iterable[Plan]) -> Plan:
             actions.extend(plan.actions)
         if plan.wake_at is not None and (wake_at is None or plan.wake_at < wake_at):
             wake_at = plan.wake_at
-    return Plan(tuple(actions), wake_at) if actions or wake_at is not None else NOTHING
+    return Plan(tuple(actions), wake_at) if actions or wake_at is not None else EMPTY_PLAN
 
 
 def earliest(times: Iterable[float | None]) -> float | None:

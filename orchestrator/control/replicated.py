@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 from orchestrator.control.overlap import blocked_slots
 from orchestrator.control.placement import may_stay
-from orchestrator.control.plan import Plan, Situation, planned
+from orchestrator.control.plan import Plan, ReconcileContext, planned
 from orchestrator.control.slots import Slot, is_lost, is_replicated, missed_readiness_timeout, new_task, slots_of
 from orchestrator.model.service import Service
 from orchestrator.model.task import Task, TaskState
@@ -15,17 +15,17 @@ from orchestrator.state.actions import Action, CreateTask, SetDesiredState
 from orchestrator.state.cluster_state import ClusterState
 
 
-def reconcile(situation: Situation) -> Plan:
+def reconcile(context: ReconcileContext) -> Plan:
     """Fill missing slots, lowest number first; remove surplus slots and tasks."""
-    services = [service for service in situation.services if is_replicated(service)]
-    return planned(action for service in services for action in _reconcile_service(situation, service))
+    services = [service for service in context.services if is_replicated(service)]
+    return planned(action for service in services for action in _reconcile_service(context, service))
 
 
-def _reconcile_service(situation: Situation, service: Service) -> Iterator[Action]:
-    slots = slots_of(situation.state, service)
+def _reconcile_service(context: ReconcileContext, service: Service) -> Iterator[Action]:
+    slots = slots_of(context.state, service)
     missing = service.spec.desired_replicas - len(slots)
     if missing > 0:
-        yield from _fill(situation, service, slots, missing)
+        yield from _fill(context, service, slots, missing)
     elif missing < 0:
         kept = _by_priority(slots)[: service.spec.desired_replicas]
         kept_keys = {slot.key for slot in kept}
@@ -34,18 +34,18 @@ def _reconcile_service(situation: Situation, service: Service) -> Iterator[Actio
                 yield from (SetDesiredState(task.id, TaskState.REMOVE) for task in slot.tasks)
         slots = [slot for slot in slots if slot.key in kept_keys]
     for slot in slots:
-        yield from _stop_duplicates(situation.state, service, slot)
+        yield from _stop_duplicates(context.state, service, slot)
 
 
-def _fill(situation: Situation, service: Service, slots: list[Slot], missing: int) -> Iterator[Action]:
-    taken, blocked = {slot.key for slot in slots}, blocked_slots(situation.state, service)
+def _fill(context: ReconcileContext, service: Service, slots: list[Slot], missing: int) -> Iterator[Action]:
+    taken, blocked = {slot.key for slot in slots}, blocked_slots(context.state, service)
     number = 0
     while missing:
         number += 1
         if number not in taken:
             missing -= 1
             desired = TaskState.READY if number in blocked else TaskState.RUNNING
-            yield CreateTask(new_task(service, number, situation.new_id, desired))
+            yield CreateTask(new_task(service, number, context.new_id, desired))
 
 
 def _by_priority(slots: list[Slot]) -> list[Slot]:

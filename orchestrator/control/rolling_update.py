@@ -1,9 +1,9 @@
 """Rolling updates and rollbacks: which slot is replaced when, and how a failure affects the other slots.
 
-The table STEPS leads each slot through its phases, one step per call. The phase is derived from `situation.state`
+The table STEPS leads each slot through its phases, one step per call. The phase is derived from `context.state`
 alone, so a new leader continues where the old one stopped. Unlike in swarm mode (moby#28312), a stop-first replacement
 is prepared (image pulled, container created) before the old task is withdrawn. If it cannot be prepared, the old task
-stays. `restart` starts the prepared task once the old one has ended, so that a paused update leaves no slot empty.
+stays. `restart` starts the prepared task once the old one has terminated, so that a paused update leaves no slot empty.
 """
 
 from collections.abc import Callable, Mapping
@@ -14,7 +14,7 @@ from msgspec import Struct
 from orchestrator.control import update_failures
 from orchestrator.control.overlap import must_wait
 from orchestrator.control.placement import is_current
-from orchestrator.control.plan import NOTHING, Plan, Situation, earliest, merged
+from orchestrator.control.plan import EMPTY_PLAN, Plan, ReconcileContext, earliest, merged
 from orchestrator.control.restart import restart_history_after, should_restart
 from orchestrator.control.scheduler.scheduler import would_fit
 from orchestrator.control.slots import (
@@ -63,36 +63,36 @@ class Progress(Struct, frozen=True):
     """Tasks with other specs that are still desired."""
 
 
-Step = Callable[[Situation, Update, Progress], Plan]
+Step = Callable[[ReconcileContext, Update, Progress], Plan]
 
 
-def reconcile(situation: Situation) -> Plan:
+def reconcile(context: ReconcileContext) -> Plan:
     """Advance every running update by one step per slot, and resume those that skipped a node."""
     return merged(
-        _reconcile_service(situation, service)
-        for service in situation.services
+        _reconcile_service(context, service)
+        for service in context.services
         if is_replicated(service) or is_global(service)
     )
 
 
-def _reconcile_service(situation: Situation, service: Service) -> Plan:
+def _reconcile_service(context: ReconcileContext, service: Service) -> Plan:
     status = service.update_status
     if status is not None and status.state.is_active:
-        return _advance(situation, service, status)
-    return _resume_for_skipped_nodes(situation, service) if is_global(service) else NOTHING
+        return _advance(context, service, status)
+    return _resume_for_skipped_nodes(context, service) if is_global(service) else EMPTY_PLAN
 
 
-def _resume_for_skipped_nodes(situation: Situation, service: Service) -> Plan:
+def _resume_for_skipped_nodes(context: ReconcileContext, service: Service) -> Plan:
     """Resume the update when a skipped node accepts tasks again (swarmkit's `global.go`)."""
     last = service.update_status
-    behind = (
-        slot.live and not any(is_current(situation.state, service, task) for task in slot.live)
-        for slot in slots_of(situation.state, service)
-        if not _is_node_unavailable(situation.state, service, slot) and not _had_exhausted_attempts(service, slot)
+    outdated = (
+        slot.live and not any(is_current(context.state, service, task) for task in slot.live)
+        for slot in slots_of(context.state, service)
+        if not _is_node_unavailable(context.state, service, slot) and not _had_exhausted_attempts(service, slot)
     )
-    if (last is not None and last.state.is_paused) or not any(behind):
-        return NOTHING
-    status = UpdateStatus(UpdateState.UPDATING, started_at=situation.now, message="update in progress")
+    if (last is not None and last.state.is_paused) or not any(outdated):
+        return EMPTY_PLAN
+    status = UpdateStatus(UpdateState.UPDATING, started_at=context.now, message="update in progress")
     return Plan((SetUpdateStatus(service.id, service.spec_version, status),))
 
 
@@ -105,22 +105,22 @@ def _had_exhausted_attempts(service: Service, slot: Slot) -> bool:
     return bool(tried) and has_self_terminated(tried[-1]) and not should_restart(tried[-1], last.completed_at)
 
 
-def _advance(situation: Situation, service: Service, status: UpdateStatus) -> Plan:
+def _advance(context: ReconcileContext, service: Service, status: UpdateStatus) -> Plan:
     config = service.effective_update_config
-    update = Update(service, status, config, tuple(slots_of(situation.state, service)))
-    failure_action = update_failures.handle_failures(situation.state, update)
+    update = Update(service, status, config, tuple(slots_of(context.state, service)))
+    failure_action = update_failures.handle_failures(context.state, update)
     if failure_action is not None:
         return Plan((failure_action,))
-    slots = (classify(situation.state, update, slot) for slot in update.slots)
-    progress = [item for item in slots if not _is_skipped(situation.state, update, item)]
-    steps = [STEPS[item.phase, config.order](situation, update, item) for item in progress]
-    return merged((*steps, _start_slots(situation, update, progress), _complete(situation, update, progress)))
+    slots = (classify(context.state, update, slot) for slot in update.slots)
+    progress = [item for item in slots if not _is_skipped(context.state, update, item)]
+    steps = [STEPS[item.phase, config.order](context, update, item) for item in progress]
+    return merged((*steps, _start_slots(context, update, progress), _complete(context, update, progress)))
 
 
-def _has_exhausted_attempts(situation: Situation, update: Update, item: Progress) -> bool:
+def _has_exhausted_attempts(context: ReconcileContext, update: Update, item: Progress) -> bool:
     """Whether the slot has exhausted its restart attempts. The old task then keeps serving."""
     failed = failed_attempt(update, item.slot)
-    return item.phase is Phase.OUTDATED and failed is not None and not should_restart(failed, situation.now)
+    return item.phase is Phase.OUTDATED and failed is not None and not should_restart(failed, context.now)
 
 
 def _is_skipped(state: ClusterState, update: Update, item: Progress) -> bool:
@@ -168,30 +168,30 @@ def _is_starting(update: Update, slot: Slot, new: Task) -> bool:
 # Steps -----------------------------------------------------------------------------------------------------
 
 
-def _no_op(situation: Situation, update: Update, progress: Progress) -> Plan:
+def _no_op(context: ReconcileContext, update: Update, progress: Progress) -> Plan:
     return Plan()
 
 
-def _stop_old(situation: Situation, update: Update, progress: Progress) -> Plan:
+def _stop_old(context: ReconcileContext, update: Update, progress: Progress) -> Plan:
     return Plan(tuple(SetDesiredState(task.id, TaskState.SHUTDOWN) for task in progress.old))
 
 
-def _stop_old_after_delay(situation: Situation, update: Update, progress: Progress) -> Plan:
+def _stop_old_after_delay(context: ReconcileContext, update: Update, progress: Progress) -> Plan:
     """A retry waits for the restart delay. The old task serves until then."""
-    if progress.new and progress.new.not_before > situation.now:
+    if progress.new and progress.new.not_before > context.now:
         return Plan(wake_at=progress.new.not_before)
-    return _stop_old(situation, update, progress)
+    return _stop_old(context, update, progress)
 
 
-def _start_new(situation: Situation, update: Update, progress: Progress) -> Plan:
+def _start_new(context: ReconcileContext, update: Update, progress: Progress) -> Plan:
     if progress.new is None:
         return Plan()
-    if progress.new.not_before > situation.now:
+    if progress.new.not_before > context.now:
         return Plan(wake_at=progress.new.not_before)
-    return Plan((SetDesiredState(progress.new.id, TaskState.RUNNING), *_stop_idle(progress)))
+    return Plan((SetDesiredState(progress.new.id, TaskState.RUNNING), *_stop_non_serving(progress)))
 
 
-def _stop_blocking_old(situation: Situation, update: Update, progress: Progress) -> Plan:
+def _stop_blocking_old(context: ReconcileContext, update: Update, progress: Progress) -> Plan:
     """Stop-first: stop non-serving old tasks now, and serving ones only if the new task cannot be placed beside them.
 
     The new task's desired state may already be RUNNING, if it was created while the order was start-first.
@@ -199,20 +199,20 @@ def _stop_blocking_old(situation: Situation, update: Update, progress: Progress)
     new = progress.new
     if new and new.status.is_unschedulable:
         leaving = frozenset(task.id for task in progress.old)
-        if would_fit(situation, new, without=leaving):
-            return _stop_old(situation, update, progress)
-    return Plan(tuple(_stop_idle(progress)))
+        if would_fit(context, new, without=leaving):
+            return _stop_old(context, update, progress)
+    return Plan(tuple(_stop_non_serving(progress)))
 
 
-def _stop_idle_old(situation: Situation, update: Update, progress: Progress) -> Plan:
-    return Plan(tuple(_stop_idle(progress)))
+def _stop_non_serving_old(context: ReconcileContext, update: Update, progress: Progress) -> Plan:
+    return Plan(tuple(_stop_non_serving(progress)))
 
 
-def _stop_idle(progress: Progress) -> list[Action]:
+def _stop_non_serving(progress: Progress) -> list[Action]:
     return [SetDesiredState(task.id, TaskState.SHUTDOWN) for task in progress.old if not is_serving(task)]
 
 
-def _keep_one_old(situation: Situation, update: Update, progress: Progress) -> Plan:
+def _keep_one_old(context: ReconcileContext, update: Update, progress: Progress) -> Plan:
     """A superseded update may have left two old tasks. Keep the one that is serving."""
     live = [task for task in progress.old if task.is_live]
     best = max(live, key=lambda task: (is_serving(task), task.status.state), default=None)
@@ -229,7 +229,7 @@ STEPS: Mapping[tuple[Phase, UpdateOrder], Step] = {
     (Phase.PREPARED, _STOP): _stop_old_after_delay,
     (Phase.PREPARED, _START): _start_new,
     (Phase.STARTING, _STOP): _stop_blocking_old,
-    (Phase.STARTING, _START): _stop_idle_old,
+    (Phase.STARTING, _START): _stop_non_serving_old,
     (Phase.STARTED, _STOP): _stop_old,
     (Phase.STARTED, _START): _stop_old,
     (Phase.CURRENT, _STOP): _no_op,
@@ -241,20 +241,18 @@ STEPS: Mapping[tuple[Phase, UpdateOrder], Step] = {
 # The whole service -----------------------------------------------------------------------------------------
 
 
-def _start_slots(situation: Situation, update: Update, progress: list[Progress]) -> Plan:
+def _start_slots(context: ReconcileContext, update: Update, progress: list[Progress]) -> Plan:
     """Start updating outdated slots while fewer than `parallelism` are in progress or waiting for `delay`."""
     outdated = [
-        item
-        for item in progress
-        if item.phase is Phase.OUTDATED and not _has_exhausted_attempts(situation, update, item)
+        item for item in progress if item.phase is Phase.OUTDATED and not _has_exhausted_attempts(context, update, item)
     ]
     if not outdated:
         return Plan()
     delay_ends = [
-        until for item in progress if (until := _delay_ends_at(update, item)) is not None and until > situation.now
+        until for item in progress if (until := _delay_ends_at(update, item)) is not None and until > context.now
     ]
     in_progress = sum(
-        _is_in_progress(update, item) and not _lacks_resources(situation, update, item) for item in progress
+        _is_in_progress(update, item) and not _lacks_resources(context, update, item) for item in progress
     )
     free = _parallelism(update, len(progress)) - len(delay_ends) - in_progress
     wake_at = earliest(delay_ends)
@@ -263,10 +261,10 @@ def _start_slots(situation: Situation, update: Update, progress: list[Progress])
         if free <= 0:
             break
         failed = failed_attempt(update, item.slot)
-        if failed and retry_at(failed) > situation.now:
+        if failed and retry_at(failed) > context.now:
             wake_at = earliest((wake_at, retry_at(failed)))
             continue
-        actions.append(CreateTask(_new_task_for(situation, update, item)))
+        actions.append(CreateTask(_new_task_for(context, update, item)))
         free -= 1
     return Plan(tuple(actions), wake_at)
 
@@ -289,17 +287,17 @@ def _slot_priority(update: Update, item: Progress) -> tuple[bool, bool]:
     return failed_attempt(update, item.slot) is not None, any(is_serving(task) for task in item.old)
 
 
-def _new_task_for(situation: Situation, update: Update, item: Progress) -> Task:
+def _new_task_for(context: ReconcileContext, update: Update, item: Progress) -> Task:
     # The new task waits for the old one even if that is already shutting down.
     starts_after_old = update.config.order is UpdateOrder.STOP_FIRST and any(
-        not task.status.state.is_terminal and not is_lost(situation.state, task) for task in item.slot.tasks
+        not task.status.state.is_terminal and not is_lost(context.state, task) for task in item.slot.tasks
     )
     # An unhealthy task is in a terminal state, but its container may still be running.
-    starts_after_old = starts_after_old or must_wait(situation.state, update.service, item.slot.key)
+    starts_after_old = starts_after_old or must_wait(context.state, update.service, item.slot.key)
     desired = TaskState.READY if starts_after_old else TaskState.RUNNING
     failed = failed_attempt(update, item.slot)
-    attempts = restart_history_after(failed, situation.now) if failed else ()
-    return new_task(update.service, item.slot.key, situation.new_id, desired, restarts=attempts)
+    attempts = restart_history_after(failed, context.now) if failed else ()
+    return new_task(update.service, item.slot.key, context.new_id, desired, restarts=attempts)
 
 
 def _is_in_progress(update: Update, item: Progress) -> bool:
@@ -309,7 +307,7 @@ def _is_in_progress(update: Update, item: Progress) -> bool:
     return bool(item.old) or failed_attempt(update, item.slot) is None
 
 
-def _lacks_resources(situation: Situation, update: Update, item: Progress) -> bool:
+def _lacks_resources(context: ReconcileContext, update: Update, item: Progress) -> bool:
     """Whether a global service's new task does not fit on its node, even without the old task.
 
     Other slots do not wait for it. In swarm mode they do, so one full node blocks the update on all other nodes.
@@ -318,7 +316,7 @@ def _lacks_resources(situation: Situation, update: Update, item: Progress) -> bo
     if not is_global(update.service) or not item.old or new is None or not new.status.is_unschedulable:
         return False
     leaving = frozenset(task.id for task in item.old)
-    return not would_fit(situation, new, without=leaving)
+    return not would_fit(context, new, without=leaving)
 
 
 def _delay_ends_at(update: Update, item: Progress) -> float | None:
@@ -327,16 +325,16 @@ def _delay_ends_at(update: Update, item: Progress) -> float | None:
     return item.new.running_since + update.config.delay
 
 
-def _complete(situation: Situation, update: Update, progress: list[Progress]) -> Plan:
+def _complete(context: ReconcileContext, update: Update, progress: list[Progress]) -> Plan:
     """Complete the update one `monitor` period after the last slot.
 
     If failures are tolerated, it completes even if some slots keep their old tasks, which its message reports.
     """
-    exhausted = sum(_has_exhausted_attempts(situation, update, item) for item in progress)
+    exhausted = sum(_has_exhausted_attempts(context, update, item) for item in progress)
     if sum(item.phase is not Phase.CURRENT for item in progress) > exhausted:
         return Plan()
     monitor_ends_at = max((update_failures.monitored_until(update, item.slot) for item in progress), default=0.0)
-    if update.config.failure_action is not FailureAction.CONTINUE and monitor_ends_at > situation.now:
+    if update.config.failure_action is not FailureAction.CONTINUE and monitor_ends_at > context.now:
         return Plan(wake_at=monitor_ends_at)
     is_rollback = update.status.state is UpdateState.ROLLBACK_STARTED
     message = "rollback completed" if is_rollback else "update completed"
@@ -345,7 +343,7 @@ def _complete(situation: Situation, update: Update, progress: list[Progress]) ->
     completed = UpdateStatus(
         state=UpdateState.ROLLBACK_COMPLETED if is_rollback else UpdateState.COMPLETED,
         started_at=update.status.started_at,
-        completed_at=situation.now,
+        completed_at=context.now,
         message=message,
         failed_task_ids=update.status.failed_task_ids,
     )

@@ -5,19 +5,19 @@ accept its certificate. A node that has left does not. Follows swarmkit's `ca/re
 specify their next step.
 """
 
-from orchestrator.control.plan import NOTHING, Plan, Situation
+from orchestrator.control.plan import EMPTY_PLAN, Plan, ReconcileContext
 from orchestrator.state.actions import FinishRootRotation
 
 
-def reconcile(situation: Situation) -> Plan:
+def reconcile(context: ReconcileContext) -> Plan:
     """Finish the rotation and generate new join tokens, once all nodes have new certificates."""
-    cluster = situation.state.cluster
+    cluster = context.state.cluster
     if cluster is None or cluster.rotation is None:
-        return NOTHING
+        return EMPTY_PLAN
     rotation = cluster.rotation
-    staying = [node for node in situation.state.nodes.values() if not node.has_left]
+    staying = [node for node in context.state.nodes.values() if not node.has_left]
     if any(node.description.trust.issuer_public_key != rotation.issuer_public_key for node in staying):
-        return NOTHING
+        return EMPTY_PLAN
     # An id has the same length and entropy as a token's secret.
-    worker, manager = (f"SWMTKN-1-{rotation.digest}-{situation.new_id()}" for _ in range(2))
+    worker, manager = (f"SWMTKN-1-{rotation.digest}-{context.new_id()}" for _ in range(2))
     return Plan((FinishRootRotation(rotation.ca_certificate, worker, manager),))

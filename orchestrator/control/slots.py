@@ -1,4 +1,4 @@
-"""Slot queries that several deciders share: which task fills a slot, which is starting, and which is leaving.
+"""Slot queries that several controllers share: which task fills a slot, which is starting, and which is leaving.
 
 A slot is a replica number of a replicated service, or a node of a global service. A task that is marked for removal no
 longer occupies its slot. This module makes no decisions.
@@ -82,14 +82,14 @@ def new_task(
     )
 
 
-def with_known_ports(state: ClusterState, actions: Sequence[Action]) -> tuple[Action, ...]:
+def with_readiness_ports(state: ClusterState, actions: Sequence[Action]) -> tuple[Action, ...]:
     """Annotate each created task with the ports on which the service's earlier tasks listened.
 
     The published ports on which they did not listen are added too. An agent thus waits for readiness on the ports that
     clients use, and not on ports that never had a listener.
     """
     created = {action.task.service_id for action in actions if isinstance(action, CreateTask)}
-    known = {service_id: _known_ports(state, service_id) for service_id in created}
+    known = {service_id: _readiness_ports(state, service_id) for service_id in created}
 
     def with_ports(task: Task) -> Task:
         return replace(task, status=task.status.with_listening_ports(*known[task.service_id]))
@@ -97,7 +97,7 @@ def with_known_ports(state: ClusterState, actions: Sequence[Action]) -> tuple[Ac
     return tuple(CreateTask(with_ports(each.task)) if isinstance(each, CreateTask) else each for each in actions)
 
 
-def _known_ports(state: ClusterState, service_id: str) -> tuple[list[int], list[int]]:
+def _readiness_ports(state: ClusterState, service_id: str) -> tuple[list[int], list[int]]:
     """The ports on which the most recently ready task listened, and the published ports on which it did not.
 
     Earlier tasks may have had another version. If no task that was ready remains, any task has the inherited ports.
@@ -105,11 +105,11 @@ def _known_ports(state: ClusterState, service_id: str) -> tuple[list[int], list[
     service = state.services.get(service_id)
     published = service.spec.ports if service else ()
     last = max(state.tasks_of_service(service_id), key=lambda task: task.running_since, default=None)
-    expected = _expected_after(last, published) if last else set()
+    expected = _expected_listening_ports(last, published) if last else set()
     return sorted(expected), sorted({port.target_port for port in published if port.protocol == "tcp"} - expected)
 
 
-def _expected_after(last: Task, published: Iterable[PortConfig]) -> set[int]:
+def _expected_listening_ports(last: Task, published: Iterable[PortConfig]) -> set[int]:
     """The target ports on which clients of `last` now expect a server: a published port's target may have changed."""
     # Older agents do not report published ports, but have waited for all of them.
     listening_ports = {*last.status.listening_ports, *last.tcp_target_ports}.difference(last.status.closed_ports)

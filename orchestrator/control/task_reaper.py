@@ -3,19 +3,19 @@
 from collections.abc import Iterator
 
 from orchestrator.control.overlap import may_still_run
-from orchestrator.control.plan import Plan, Situation, planned
+from orchestrator.control.plan import Plan, ReconcileContext, planned
 from orchestrator.control.slots import by_slot
 from orchestrator.model.task import Task, TaskState
 from orchestrator.state.actions import Action, MarkTaskLost, RemoveTask
 from orchestrator.state.cluster_state import ClusterState
 
 
-def reconcile(situation: Situation) -> Plan:
+def reconcile(context: ReconcileContext) -> Plan:
     """Remove terminated tasks that are marked for removal or exceed the history limit; terminate orphans."""
-    state = situation.state
-    actions: list[Action] = [*_shut_down_unassigned(state), *_orphan_on_removed_nodes(situation)]
+    state = context.state
+    actions: list[Action] = [*_shut_down_unassigned(state), *_orphan_on_removed_nodes(context)]
     limit = state.settings.task_history_limit
-    for service_id in situation.services_with_tasks:
+    for service_id in context.services_with_tasks:
         actions.extend(_reap(state, state.tasks_of_service(service_id), limit))
     return planned(actions)
 
@@ -26,9 +26,9 @@ def _shut_down_unassigned(state: ClusterState) -> Iterator[Action]:
             yield MarkTaskLost(task.id, TaskState.SHUTDOWN, "task was stopped before it had a node")
 
 
-def _orphan_on_removed_nodes(situation: Situation) -> Iterator[Action]:
-    state = situation.state
-    for node_id in situation.nodes_with_tasks:
+def _orphan_on_removed_nodes(context: ReconcileContext) -> Iterator[Action]:
+    state = context.state
+    for node_id in context.nodes_with_tasks:
         if node_id not in state.nodes:
             for task in state.tasks_on_node(node_id):
                 if TaskState.ASSIGNED <= task.status.state <= TaskState.RUNNING:

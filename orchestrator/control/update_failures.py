@@ -1,8 +1,8 @@
 """Decides which failures count against an update, and what action they trigger.
 
-A task of this update counts as a failure if it ended before it ran or within `monitor` of running, or if it runs and is
-not ready in time. An unready task keeps running, but the update replaces no further task. Each slot counts once. The
-counted ids are in the replicated status, so that a new leader continues the count.
+A task of this update counts as a failure if it terminated before it ran or within `monitor` of running, or if it runs
+and is not ready in time. An unready task keeps running, but the update replaces no further task. Each slot counts once.
+The counted ids are in the replicated status, so that a new leader continues the count.
 """
 
 from msgspec import Struct
@@ -45,15 +45,15 @@ def is_created_during(status: UpdateStatus, service: Service, task: Task) -> boo
 
 
 def failed_attempt(update: Update, slot: Slot) -> Task | None:
-    """The slot's last conclusive attempt with the current spec, if it failed after this update started.
+    """The slot's last attempt with the current spec, if it failed after this update started.
 
-    A task that was withdrawn before it ran is inconclusive. So is an earlier failure: a version that once crashed and
+    A task that was withdrawn before it ran is ignored. So is an earlier failure: a version that once crashed and
     later ran well is treated like any other.
     """
     for task in reversed(slot.tasks):
         if task.spec_version != update.service.spec_version or task.state_since < update.status.started_at:
             continue
-        if _ended_early(update, task):
+        if _terminated_early(update, task):
             return task
         if task.running_since or _is_completed_one_off(task):
             return None
@@ -91,11 +91,11 @@ def _uncounted(update: Update, slot: Slot) -> list[Task]:
     return [
         task
         for task in slot.desired
-        if update.has_created(task) and (_ended_early(update, task) or missed_readiness_timeout(task))
+        if update.has_created(task) and (_terminated_early(update, task) or missed_readiness_timeout(task))
     ][:1]
 
 
-def _ended_early(update: Update, task: Task) -> bool:
+def _terminated_early(update: Update, task: Task) -> bool:
     """Whether the task terminated unexpectedly before it ran, or within `monitor` of running."""
     if not has_self_terminated(task) or _is_completed_one_off(task):
         return False

@@ -1,11 +1,11 @@
-"""Task withdrawal: every live node stops routing to the task, its connections close, and then it may be stopped.
+"""Task withdrawal: every ready node stops routing to the task, its connections close, and then it may be stopped.
 
 Four components take a step each, and each step waits for the one before it:
 
 1. `state/apply_task.py` begins the withdrawal, in the batch that makes the task undesired or unhealthy.
-2. This module decides when all live nodes have acknowledged it, and when the endpoint is released.
-3. `Task.dispatched_state` withholds the stop order from the node until then.
-4. Only the node sees requests that arrived at the last moment: `agent/task_rules.py` (`_stop_unbalanced`) waits for
+2. This module decides when all ready nodes have acknowledged it, and when the endpoint is released.
+3. `Task.dispatched_state` withholds the desired state SHUTDOWN from the node until then.
+4. Only the node sees requests that arrived at the last moment: `agent/task_rules.py` (`_drain_and_stop`) waits for
    their responses, and then stops the container.
 
 Clients that look up tasks by name may cache a DNS response until its TTL expires. A task therefore stays that long
@@ -27,7 +27,7 @@ from msgspec import Struct, field
 
 from orchestrator.control.node_liveness import has_recent_heartbeat
 from orchestrator.control.overlap import may_overlap
-from orchestrator.control.plan import Plan, Situation, merged
+from orchestrator.control.plan import Plan, ReconcileContext, merged
 from orchestrator.control.slots import restart_policy
 from orchestrator.model.dns_records import DNS_CACHE_WAIT_S
 from orchestrator.model.errors import InvalidArgument
@@ -37,28 +37,28 @@ from orchestrator.state.actions import ConfirmWithdrawal, ReleaseEndpoint
 from orchestrator.state.cluster_state import ClusterState
 
 
-def reconcile(situation: Situation) -> Plan:
-    """Confirm withdrawals that all live nodes have acknowledged; release tasks without connections."""
-    return WithdrawalWatch()(situation)
+def reconcile(context: ReconcileContext) -> Plan:
+    """Confirm withdrawals that all ready nodes have acknowledged; release tasks without connections."""
+    return WithdrawalController()(context)
 
 
-class WithdrawalWatch:
+class WithdrawalController:
     """Incremental `reconcile`, which avoids scanning every node on each heartbeat."""
 
     def __init__(self) -> None:
         self._reports = _Reports()
 
-    def __call__(self, situation: Situation) -> Plan:
-        self._reports.reset(situation)
-        return merged(_advance(situation, task, self._reports) for task in situation.state.withdrawn_tasks)
+    def __call__(self, context: ReconcileContext) -> Plan:
+        self._reports.reset(context)
+        return merged(_advance(context, task, self._reports) for task in context.state.withdrawn_tasks)
 
 
 class _ReportSummary(Struct):
     """The nodes' aggregated reports: acknowledged revisions, and connections to withdrawn tasks."""
 
-    live_revision: float = inf
-    """The lowest network revision that a live node has acknowledged; -1 if one has not reported yet."""
-    reported_revision: float = inf
+    min_ready_revision: float = inf
+    """The lowest network revision that a ready node has acknowledged; -1 if one has not reported yet."""
+    min_reported_revision: float = inf
     """The lowest revision among nodes that send heartbeats, in any state, and silent nodes whose hosts still route
     traffic. A node that was marked DOWN for a late acknowledgement still reports connections, and they count."""
     flows: dict[str, tuple[int, str]] = field(default_factory=dict)
@@ -72,25 +72,27 @@ class _ReportSummary(Struct):
     """Whether every node also does so for services whose clients retry requests (`Hello.tracks_all_dns_clients`)."""
 
 
-def _summarize_reports(situation: Situation) -> _ReportSummary:
+def _summarize_reports(context: ReconcileContext) -> _ReportSummary:
     summary = _ReportSummary()
-    for node in situation.state.nodes.values():
-        observation = situation.observations.get(node.id)
+    for node in context.state.nodes.values():
+        observation = context.observations.get(node.id)
         if node.is_ready:
-            summary.live_revision = min(summary.live_revision, -1 if observation is None else observation.revision)
+            summary.min_ready_revision = min(
+                summary.min_ready_revision, -1 if observation is None else observation.revision
+            )
             # A silent node may have returned the task in a DNS response just before its heartbeats stopped.
-            summary.all_track_dns_clients &= has_recent_heartbeat(situation, node.id)
-            summary.all_track_all_dns_clients &= has_recent_heartbeat(situation, node.id)
-        if observation is not None and has_recent_heartbeat(situation, node.id):
+            summary.all_track_dns_clients &= has_recent_heartbeat(context, node.id)
+            summary.all_track_all_dns_clients &= has_recent_heartbeat(context, node.id)
+        if observation is not None and has_recent_heartbeat(context, node.id):
             summary.all_track_dns_clients &= observation.tracks_dns_clients
             summary.all_track_all_dns_clients &= observation.tracks_all_dns_clients
-            summary.reported_revision = min(summary.reported_revision, observation.revision)
+            summary.min_reported_revision = min(summary.min_reported_revision, observation.revision)
             for task_id, count in observation.flows:
                 summary.flows[task_id] = max(summary.flows.get(task_id, (0, "")), (count, node.id))
                 if count and (observation.recently_resolved is None or task_id in observation.recently_resolved):
                     summary.recently_resolved.add(task_id)
         elif observation is not None and observation.still_routes_traffic:
-            summary.reported_revision = min(summary.reported_revision, observation.revision)
+            summary.min_reported_revision = min(summary.min_reported_revision, observation.revision)
     return summary
 
 
@@ -102,57 +104,57 @@ class _Reports:
     """
 
     def __init__(self) -> None:
-        self._situation: Situation
+        self._context: ReconcileContext
         self._summary: _ReportSummary | None = None
-        self._behind: list[str] = []
-        """Ids of the live nodes that had not acknowledged the most recently awaited revision."""
+        self._unacked_nodes: list[str] = []
+        """Ids of the ready nodes that had not acknowledged the most recently awaited revision."""
         self._flows: Mapping[str, tuple[int, str]] = {}
         """`_ReportSummary.flows` as of the last full scan."""
 
-    def reset(self, situation: Situation) -> None:
-        """Use this situation for subsequent queries."""
-        self._situation, self._summary = situation, None
+    def reset(self, context: ReconcileContext) -> None:
+        """Use this context for subsequent queries."""
+        self._context, self._summary = context, None
 
     @property
     def summary(self) -> _ReportSummary:
         """The aggregate over all nodes, computed on first use."""
         if self._summary is None:
-            self._summary = _summarize_reports(self._situation)
+            self._summary = _summarize_reports(self._context)
             self._flows = self._summary.flows
         return self._summary
 
-    def is_awaited(self, revision: int) -> bool:
-        """Whether a live node has yet to acknowledge the revision."""
-        while self._behind and not _is_behind(self._situation, self._behind[-1], revision):
-            self._behind.pop()
-        if not self._behind and self.summary.live_revision < revision:
-            nodes = self._situation.state.nodes
-            self._behind = [node_id for node_id in nodes if _is_behind(self._situation, node_id, revision)]
+    def has_pending_acks(self, revision: int) -> bool:
+        """Whether a ready node has yet to acknowledge the revision."""
+        while self._unacked_nodes and not _has_not_acked(self._context, self._unacked_nodes[-1], revision):
+            self._unacked_nodes.pop()
+        if not self._unacked_nodes and self.summary.min_ready_revision < revision:
+            nodes = self._context.state.nodes
+            self._unacked_nodes = [node_id for node_id in nodes if _has_not_acked(self._context, node_id, revision)]
             return True
-        return bool(self._behind)
+        return bool(self._unacked_nodes)
 
     def is_connected(self, task_id: str) -> bool:
         """Whether a node has a connection to the task."""
         _, node_id = self._flows.get(task_id, (0, ""))
-        return _reports_connection(self._situation, node_id, task_id) or self.connections(task_id) > 0
+        return _reports_connection(self._context, node_id, task_id) or self.connections(task_id) > 0
 
     def connections(self, task_id: str) -> int:
         """The highest number of connections to the task that any node reports."""
         return self.summary.flows.get(task_id, (0, ""))[0]
 
 
-def _is_behind(situation: Situation, node_id: str, revision: int) -> bool:
-    node, observation = situation.state.nodes.get(node_id), situation.observations.get(node_id)
+def _has_not_acked(context: ReconcileContext, node_id: str, revision: int) -> bool:
+    node, observation = context.state.nodes.get(node_id), context.observations.get(node_id)
     return node is not None and node.is_ready and (observation is None or observation.revision < revision)
 
 
-def _reports_connection(situation: Situation, node_id: str, task_id: str) -> bool:
+def _reports_connection(context: ReconcileContext, node_id: str, task_id: str) -> bool:
     """Whether the node reports a connection to the task."""
-    observation = situation.observations.get(node_id)
+    observation = context.observations.get(node_id)
     return (
         observation is not None
         and any(key == task_id and count for key, count in observation.flows)
-        and has_recent_heartbeat(situation, node_id)
+        and has_recent_heartbeat(context, node_id)
     )
 
 
@@ -179,26 +181,26 @@ def effective_drain_timeout(state: ClusterState, task: Task) -> float:
     return min(timeout, restart_policy(task).effective_delay)
 
 
-def _advance(situation: Situation, task: Task, reports: _Reports) -> Plan:
-    settings = settings_for(situation.state, task)
+def _advance(context: ReconcileContext, task: Task, reports: _Reports) -> Plan:
+    settings = settings_for(context.state, task)
     if task.endpoint is EndpointState.WITHDRAWING:
-        return _confirm(situation, task, settings, reports)
-    if task.node_id not in situation.state.nodes:
+        return _confirm(context, task, settings, reports)
+    if task.node_id not in context.state.nodes:
         return Plan((ReleaseEndpoint(task.id),))
     dropped_connections = 0
-    if settings.drain and not _is_drained(situation, task, settings, reports):
-        deadline = task.withdrawn_at + effective_drain_timeout(situation.state, task)
-        if situation.now < deadline:
+    if settings.drain and not _is_drained(context, task, settings, reports):
+        deadline = task.withdrawn_at + effective_drain_timeout(context.state, task)
+        if context.now < deadline:
             return Plan(wake_at=deadline)
         dropped_connections = reports.connections(task.id)
-    release_at = _selectable_until(situation.state, task, settings, reports)
-    if situation.now < release_at:
+    release_at = _routable_until(context.state, task, settings, reports)
+    if context.now < release_at:
         return Plan(wake_at=release_at)
     return Plan((ReleaseEndpoint(task.id, dropped_connections),))
 
 
-def _selectable_until(state: ClusterState, task: Task, settings: ZeroLossSettings, reports: _Reports) -> float:
-    """Until when a client outside our load balancers may still choose the task, in seconds since the epoch."""
+def _routable_until(state: ClusterState, task: Task, settings: ZeroLossSettings, reports: _Reports) -> float:
+    """Until when a client outside our load balancers may still route to the task, in seconds since the epoch."""
     if not settings.withdraw:
         return task.confirmed_at
     deregistration_delay = (
@@ -227,20 +229,20 @@ def _has_no_dns_clients(task: Task, settings: ZeroLossSettings, reports: _Report
     return reports.summary.all_track_dns_clients
 
 
-def _confirm(situation: Situation, task: Task, settings: ZeroLossSettings, reports: _Reports) -> Plan:
+def _confirm(context: ReconcileContext, task: Task, settings: ZeroLossSettings, reports: _Reports) -> Plan:
     if not settings.withdraw:
         return Plan((ConfirmWithdrawal(task.id),))
-    if reports.is_awaited(task.withdrawn_revision):
+    if reports.has_pending_acks(task.withdrawn_revision):
         return Plan()
-    if reports.summary.live_revision == inf and has_recent_heartbeat(situation, task.node_id):
+    if reports.summary.min_ready_revision == inf and has_recent_heartbeat(context, task.node_id):
         # No node is READY to acknowledge, but the task's node reports. Partitioned nodes may still serve clients.
-        deadline = max(task.withdrawn_at, situation.leading_since) + settings.drain_timeout
-        if situation.now < deadline:
+        deadline = max(task.withdrawn_at, context.leader_since) + settings.drain_timeout
+        if context.now < deadline:
             return Plan(wake_at=deadline)
     return Plan((ConfirmWithdrawal(task.id),))
 
 
-def _is_drained(situation: Situation, task: Task, settings: ZeroLossSettings, reports: _Reports) -> bool:
+def _is_drained(context: ReconcileContext, task: Task, settings: ZeroLossSettings, reports: _Reports) -> bool:
     """Whether the task's node and all reporting nodes have applied the withdrawal and have no connection to the task.
 
     The state of the task's node is irrelevant: one that was marked DOWN for a late acknowledgement still serves. Nodes
@@ -250,12 +252,10 @@ def _is_drained(situation: Situation, task: Task, settings: ZeroLossSettings, re
     retry such requests, the task's node blocks them (`agent/task_runner.py`), and only its report counts.
     """
     has_connections = (
-        _reports_connection(situation, task.node_id, task.id)
-        if settings.clients_retry
-        else reports.is_connected(task.id)
+        _reports_connection(context, task.node_id, task.id) if settings.clients_retry else reports.is_connected(task.id)
     )
-    if has_connections or not has_recent_heartbeat(situation, task.node_id):
+    if has_connections or not has_recent_heartbeat(context, task.node_id):
         return False
     if not settings.withdraw:
-        return situation.observations[task.node_id].revision >= task.withdrawn_revision
-    return min(reports.summary.live_revision, reports.summary.reported_revision) >= task.withdrawn_revision
+        return context.observations[task.node_id].revision >= task.withdrawn_revision
+    return min(reports.summary.min_ready_revision, reports.summary.min_reported_revision) >= task.withdrawn_revision

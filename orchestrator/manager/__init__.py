@@ -1,1 +1,1 @@
-"""The leader's side: sessions with all agents, the loop that runs the deciders, the certificate authority."""
+"""The leader's side: sessions with all agents, the loop that runs the controllers, the certificate authority."""

@@ -58,7 +58,7 @@ class Observations:
     def record_heartbeat(self, node_id: str, heartbeat: Heartbeat, now: float, period: float = 0.0) -> bool:
         """Record a heartbeat; returns whether anything but its time differs from the previous one.
 
-        The next heartbeat is due within `period` seconds. A new period also counts as a change, because a decider's
+        The next heartbeat is due within `period` seconds. A new period also counts as a change, because a controller's
         timer for the node is still based on the old period.
         """
         before = self.by_node.get(node_id)
@@ -133,13 +133,13 @@ class Dispatch:
         observations: Observations,
         *,
         complete: Callable[[str, Assignments], Assignments],
-        wake_deciders: Callable[[], None],
+        wake_controllers: Callable[[], None],
     ) -> None:
         self._state = state
         self._now = now
         self._observations = observations
         self._complete = complete
-        self._wake_deciders = wake_deciders
+        self._wake_controllers = wake_controllers
         self._catalog = Catalog()
         self._unchanged: dict[str, tuple[int, int]] = {}
         """`AgentSession.unchanged` by node id."""
@@ -163,7 +163,7 @@ class Dispatch:
         delta = session.next(self._catalog, self._state(), self._other_fields_for, is_heartbeat_due=is_heartbeat_due)
         self._unchanged[session.node_id] = session.unchanged
         if self._observations.fast_forward(session.node_id, session.unchanged):
-            self._wake_deciders()
+            self._wake_controllers()
         if delta is None or session.assembler is None:
             return delta
         return session.assembler.apply(delta)
@@ -197,7 +197,7 @@ class Dispatch:
         has_changed = self._observations.record_heartbeat(node_id, heartbeat, self._now(), self.heartbeat_period)
         node = self._state().nodes.get(node_id)
         if has_changed or node is None or not node.is_ready:
-            self._wake_deciders()
+            self._wake_controllers()
 
     def _record_statuses(self, node_id: str, statuses: Sequence[tuple[str, TaskStatus]]) -> Proposals:
         tasks = self._state().tasks

@@ -77,7 +77,7 @@ class Dispatcher:
             store.now,
             observations,
             complete=NodeSettings(store, vault, manager_addresses).complete,
-            wake_deciders=wake_leader_loop,
+            wake_controllers=wake_leader_loop,
         )
         self._rounds = Rounds(self._dispatch.sync_catalog, self._update_callbacks)
         self._commits = GroupCommit(store)

@@ -1,4 +1,4 @@
-"""Runs the deciders while this manager leads: state and clock in, committed actions out.
+"""Runs the controllers while this manager leads: state and clock in, committed actions out.
 
 A stale leader is harmless: a plan takes effect only when a quorum has committed it, and `apply` rejects a plan that was
 made from an outdated view as a whole.
@@ -9,7 +9,7 @@ import logging
 from collections.abc import Callable
 
 from orchestrator import identity
-from orchestrator.control.plan import Plan, Situation
+from orchestrator.control.plan import Plan, ReconcileContext
 from orchestrator.interfaces import Store
 from orchestrator.manager.dispatch_rules import Observations
 from orchestrator.model.errors import ClusterError, Unavailable
@@ -27,20 +27,20 @@ BATCH_BYTES_MAX = 2**20
 
 
 class LeaderLoop:
-    """Runs the deciders and proposes their plans."""
+    """Runs the controllers and proposes their plans."""
 
-    def __init__(self, store: Store, observations: Observations, reconcile: Callable[[Situation], Plan]) -> None:
+    def __init__(self, store: Store, observations: Observations, reconcile: Callable[[ReconcileContext], Plan]) -> None:
         self._store = store
         self._observations = observations
         self._reconcile = reconcile
         self._wake = asyncio.Event()
         self._backoff = Backoff(BACKOFF_INITIAL_S, BACKOFF_MAX_S)
-        self._problems: tuple[str, ...] = ()
+        self._errors: tuple[str, ...] = ()
         """The last plan's problems, so that a persistent problem is logged only once."""
         self._leading_since: float | None = None
 
     def wake(self) -> None:
-        """Trigger a reconciliation, because a decider's input has changed."""
+        """Trigger a reconciliation, because a controller's input has changed."""
         self._wake.set()
 
     async def run(self) -> None:
@@ -49,9 +49,9 @@ class LeaderLoop:
             while True:
                 self._wake.clear()
                 try:
-                    wake_at = await self._decide_once()
+                    wake_at = await self._reconcile_once()
                 except Exception:
-                    # A bug in a decider must not crash the node: a later state change may avoid it.
+                    # A bug in a controller must not crash the node: a later state change may avoid it.
                     logger.exception("control loop failed")
                     await asyncio.sleep(self._backoff.next())
                     continue
@@ -59,28 +59,28 @@ class LeaderLoop:
         finally:
             unsubscribe()
 
-    async def _decide_once(self) -> float | None:
+    async def _reconcile_once(self) -> float | None:
         """Reconcile once and propose the plan. Returns the next wake-up time, or None to wait for `wake`."""
         self._track_leadership()
-        situation = self.situation()
-        if situation is None:
+        context = self.context()
+        if context is None:
             return None
-        plan = self._reconcile(situation)
-        if plan.problems != self._problems:
-            self._problems = plan.problems
-            for problem in plan.problems:
-                logger.warning("skipped a decider: %s", problem)
+        plan = self._reconcile(context)
+        if plan.errors != self._errors:
+            self._errors = plan.errors
+            for message in plan.errors:
+                logger.warning("skipped a controller: %s", message)
         if not plan.actions:
             self._backoff.reset()
             return plan.wake_at
-        return await self._propose(plan, situation.now)
+        return await self._propose(plan, context.now)
 
-    def situation(self) -> Situation | None:
-        """The deciders' current input; None unless this manager leads an initialized cluster."""
+    def context(self) -> ReconcileContext | None:
+        """The controllers' current input; None unless this manager leads an initialized cluster."""
         if self._leading_since is None or not self._is_leader:
             return None
         state, now = self._store.state, self._store.now()
-        return Situation(state, now, identity.new_id, self._observations.by_node, self._leading_since)
+        return ReconcileContext(state, now, identity.new_id, self._observations.by_node, self._leading_since)
 
     @property
     def _is_leader(self) -> bool:

@@ -56,7 +56,7 @@ class Manager:
         self._vault = AesGcmVault(secrets_key)
         self._observations = Observations()
         self._leader_loop = LeaderLoop(store, self._observations, Reconciler())
-        self._silent_nodes = SilentNodeWatch(self._leader_loop.situation, self._observations, self._leader_loop.wake)
+        self._silent_nodes = SilentNodeWatch(self._leader_loop.context, self._observations, self._leader_loop.wake)
         self._leaders = LeaderWatch(store)
         self._forwarder = Forwarder(self._leaders, client_tls)
         self._dispatcher = Dispatcher(

@@ -11,7 +11,7 @@ import errno
 from collections.abc import Awaitable, Callable
 
 from orchestrator.control.node_liveness import heartbeat_period_of, last_heartbeat_at
-from orchestrator.control.plan import Situation
+from orchestrator.control.plan import ReconcileContext
 from orchestrator.manager.dispatch_rules import Observations
 from orchestrator.model.gossip import GOSSIP_PORT
 from orchestrator.model.node import Node, NodeState
@@ -29,33 +29,33 @@ CONCURRENT_PROBES_MAX = 250
 _UNREACHABLE = (errno.EHOSTUNREACH, errno.ENETUNREACH, errno.EHOSTDOWN, errno.ETIMEDOUT)
 
 
-def should_probe(situation: Situation, node: Node) -> bool:
+def should_probe(context: ReconcileContext, node: Node) -> bool:
     """Whether the node has missed a heartbeat and is still within the probe window. Pure."""
     if node.is_leaving or node.is_shutting_down:
         return False  # the node has removed its load balancers, or loses them when its host shuts down
-    heartbeat_at = last_heartbeat_at(situation, node)
+    heartbeat_at = last_heartbeat_at(context, node)
     if heartbeat_at is None and node.state is NodeState.DOWN:
         silent_since = node.updated_at  # marked DOWN by the previous leader, which has probed it since
     else:
-        period = heartbeat_period_of(situation, node)
-        silent_since = (heartbeat_at or situation.leading_since) + MISSED_HEARTBEATS * period
-    return silent_since <= situation.now < silent_since + PROBE_WINDOW_S
+        period = heartbeat_period_of(context, node)
+        silent_since = (heartbeat_at or context.leader_since) + MISSED_HEARTBEATS * period
+    return silent_since <= context.now < silent_since + PROBE_WINDOW_S
 
 
 class SilentNodeWatch:
-    """Probes the hosts of silent nodes and records the results for the deciders, while this manager leads."""
+    """Probes the hosts of silent nodes and records the results for the controllers, while this manager leads."""
 
     def __init__(
         self,
-        situation: Callable[[], Situation | None],
+        context: Callable[[], ReconcileContext | None],
         observations: Observations,
-        wake_deciders: Callable[[], None],
+        wake_controllers: Callable[[], None],
         probe: Callable[[str], Awaitable[HostProbe | None]] | None = None,
     ) -> None:
-        """`situation` returns None while another manager leads. `probe` defaults to `probe_host`."""
-        self._situation = situation
+        """`context` returns None while another manager leads. `probe` defaults to `probe_host`."""
+        self._context = context
         self._observations = observations
-        self._wake_deciders = wake_deciders
+        self._wake_controllers = wake_controllers
         self._probe = probe or probe_host
 
     async def run(self) -> None:
@@ -65,27 +65,27 @@ class SilentNodeWatch:
 
     async def probe_all(self) -> None:
         """Probe each silent node once."""
-        situation = self._situation()
-        if situation is None:
+        context = self._context()
+        if context is None:
             return
         slots = asyncio.Semaphore(CONCURRENT_PROBES_MAX)
 
         async def probe(node: Node) -> None:
             async with slots:
                 result = await self._probe(node.address)
-            self._record(node, situation.now, result)
+            self._record(node, context.now, result)
 
         silent = []
-        for node in situation.state.nodes.values():
-            if should_probe(situation, node):
+        for node in context.state.nodes.values():
+            if should_probe(context, node):
                 silent.append(node)
-            elif node.id in situation.observations:
-                self._record(node, situation.now, None)
+            elif node.id in context.observations:
+                self._record(node, context.now, None)
         await asyncio.gather(*map(probe, silent))
 
     def _record(self, node: Node, probed_at: float, result: HostProbe | None) -> None:
         if self._observations.record_host_probe(node.id, probed_at, result):
-            self._wake_deciders()
+            self._wake_controllers()
 
 
 async def probe_host(address: str) -> HostProbe | None:

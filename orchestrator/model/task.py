@@ -49,9 +49,9 @@ class EndpointState(StrEnum):
     SERVING = "serving"
     """The task is in every node's load balancers and DNS records."""
     WITHDRAWING = "withdrawing"
-    """The task was withdrawn at `Task.withdrawn_revision`, which some live nodes may not have applied yet."""
+    """The task was withdrawn at `Task.withdrawn_revision`, which some ready nodes may not have applied yet."""
     DRAINING = "draining"
-    """Every live node has acknowledged that revision. Existing connections may still be open."""
+    """Every ready node has acknowledged that revision. Existing connections may still be open."""
     RELEASED = "released"
     """No node routes to the task, and its connections are closed or the drain timed out. The container may be
     stopped."""
@@ -162,7 +162,7 @@ class Task(Struct, frozen=True):
     withdrawn_at: float = 0.0
     """When the withdrawal began, seconds since the epoch."""
     confirmed_at: float = 0.0
-    """When the last live node acknowledged the withdrawal, seconds since the epoch."""
+    """When the last ready node acknowledged the withdrawal, seconds since the epoch."""
     dropped_connections: int = field(default=0, name="cut_off")
     """The number of connections that were still open when the drain timed out."""
     labels: Labels = ()

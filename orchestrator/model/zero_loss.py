@@ -27,7 +27,7 @@ class ZeroLossSettings(Struct, frozen=True):
     readiness: bool = True
     """`swarm.readiness`: a task receives requests only once it accepts connections or is healthy."""
     withdraw: bool = True
-    """`swarm.withdraw`: a task stops only after every live node has removed it from its load balancers."""
+    """`swarm.withdraw`: a task stops only after every ready node has removed it from its load balancers."""
     drain: bool = True
     """`swarm.drain`: a withdrawn task stops only when its connections are closed."""
     drain_timeout: float = DEFAULT_DRAIN_TIMEOUT_S

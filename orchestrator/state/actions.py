@@ -357,7 +357,7 @@ class MarkTaskLost(Action, frozen=True):
 
 
 class ConfirmWithdrawal(Action, frozen=True):
-    """Every live node has acknowledged the revision without this task: withdrawing -> draining."""
+    """Every ready node has acknowledged the revision without this task: withdrawing -> draining."""
 
     task_id: str
 

@@ -14,7 +14,7 @@ from itertools import count
 import pytest
 
 from orchestrator.control.loop import Reconciler
-from orchestrator.control.plan import Situation
+from orchestrator.control.plan import ReconcileContext
 from orchestrator.manager.agent_session_rules import AgentSession
 from orchestrator.manager.dispatch_rules import Dispatch, Observations
 from orchestrator.model.network import FIRST_VNI, Network
@@ -49,7 +49,7 @@ class Leader:
             lambda: self.scene.now,
             self._observations,
             complete=lambda _, assignments: assignments,
-            wake_deciders=self._wake,
+            wake_controllers=self._wake,
         )
         self._reconcile = Reconciler()
         self._ids = count(1)
@@ -98,12 +98,12 @@ class Leader:
             self._is_woken = False
             scene = self.scene
             plan = self._reconcile(
-                Situation(
+                ReconcileContext(
                     scene.state,
                     scene.now,
                     lambda: f"id{next(self._ids):06}",
                     self._observations.by_node,
-                    scene.leading_since,
+                    scene.leader_since,
                 )
             )
             self._wake_at = plan.wake_at

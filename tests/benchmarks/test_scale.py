@@ -157,7 +157,7 @@ def settle(scene: Scene, reconcile: Reconciler) -> None:
     """Commit what is decided and let every task start at once, until nothing is left to do."""
     while True:
         scene.record_heartbeats()
-        plan = reconcile(scene.situation)
+        plan = reconcile(scene.context)
         if plan.actions:
             scene.apply(*plan.actions)
         started = [
@@ -184,7 +184,7 @@ def placements(scene: Scene, reconcile: Reconciler, count: int) -> float:
     began = time.process_time()
     placed = 0
     while placed < count:
-        plan = reconcile(scene.situation)
+        plan = reconcile(scene.context)
         assert plan.actions
         scene.apply(*plan.actions)
         placed = sum(bool(task.node_id) for task in scene.state.tasks_of_service("placed-id"))
@@ -212,9 +212,9 @@ def change(scene: Scene, reconcile: Reconciler) -> float:
     """Seconds to decide on one changed service, and to commit that."""
     scene.apply(a_changed(scene.state.service("service0-id")))
     scene.record_heartbeats()
-    situation = scene.situation
+    context = scene.context
     began = time.process_time()
-    plan = reconcile(situation)
+    plan = reconcile(context)
     scene.apply(*plan.actions)
     seconds = time.process_time() - began
     assert plan.actions
@@ -225,10 +225,10 @@ def change(scene: Scene, reconcile: Reconciler) -> float:
 def report(scene: Scene, reconcile: Reconciler) -> float:
     """Seconds to take a report that changes nothing to be done."""
     task = next(iter(scene.state.tasks_of_service("service0-id")))
-    situation = scene.situation
+    context = scene.context
     began = time.process_time()
     scene.apply(ReportTaskStatus(task.id, TaskStatus(TaskState.RUNNING, at=scene.now, message="again")))
-    plan = reconcile(situation)
+    plan = reconcile(context)
     seconds = time.process_time() - began
     assert not plan.actions
     return seconds
@@ -242,9 +242,9 @@ def heartbeat(scene: Scene, reconcile: Reconciler) -> float:
 
 def decided(scene: Scene, reconcile: Reconciler) -> float:
     """Seconds to find that nothing is to be done."""
-    situation = scene.situation
+    context = scene.context
     began = time.process_time()
-    plan = reconcile(situation)
+    plan = reconcile(context)
     seconds = time.process_time() - began
     assert not plan.actions
     return seconds
@@ -254,7 +254,7 @@ def withdrawal(scene: Scene, reconcile: Reconciler) -> float:
     """Seconds for a heartbeat while one task is withdrawn, and only one node has acknowledged it."""
     service = scene.state.service("service0-id")
     scene.apply(UpdateService(service.id, service.version, replace(service.spec, replicas=1)))
-    while plan := reconcile(scene.situation).actions:
+    while plan := reconcile(scene.context).actions:
         scene.apply(*plan)
     assert scene.state.withdrawn_tasks
     seconds = middle(lambda: heartbeat(scene, reconcile))
@@ -267,9 +267,9 @@ def failure(scene: Scene, reconcile: Reconciler) -> float:
     up = [node.id for node in scene.state.nodes.values() if node.is_ready]
     scene.now += 60.0
     scene.record_heartbeats(*up[:-1])
-    situation = scene.situation
+    context = scene.context
     began = time.process_time()
-    while plan := reconcile(situation).actions:
+    while plan := reconcile(context).actions:
         scene.apply(*plan)
     seconds = time.process_time() - began
     assert not scene.state.nodes[up[-1]].is_ready

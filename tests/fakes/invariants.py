@@ -7,7 +7,7 @@ from ipaddress import IPv4Address
 
 from orchestrator.control.loop import reconcile
 from orchestrator.control.overlap import may_overlap, may_still_run
-from orchestrator.control.plan import Plan, Situation
+from orchestrator.control.plan import Plan, ReconcileContext
 from orchestrator.control.withdrawal import effective_drain_timeout, settings_for
 from orchestrator.model.network import LoadBalancedService, NetworkConfiguration, overlaps, parse_subnet
 from orchestrator.model.node import NodeState
@@ -80,7 +80,7 @@ class Invariants:
         self._check_jobs()
         self._check_no_overlap()
 
-    def check_against_full_reconciliation(self, situation: Situation, plan: Plan) -> None:
+    def check_against_full_reconciliation(self, context: ReconcileContext, plan: Plan) -> None:
         """Check that a full reconciliation agrees with the incremental one: no action is due before the wake-up time.
 
         While the state is unchanged, the check is only sampled, because it takes half the run time of a history.
@@ -91,7 +91,7 @@ class Invariants:
             return
         self._checked_mutations = self._state.mutations
         ids = itertools.count()
-        expected = reconcile(replace(situation, new_id=lambda: f"unseen-{next(ids)}", since=None))
+        expected = reconcile(replace(context, new_id=lambda: f"unseen-{next(ids)}", changed_since=None))
         if expected.actions:
             raise InvariantBroken(f"missed by the incremental reconciliation: {expected.actions}")
         if expected.wake_at is not None and (plan.wake_at is None or plan.wake_at > expected.wake_at):

@@ -15,7 +15,7 @@ from random import Random
 from orchestrator.agent.agent import SHUTDOWN_POLL_INTERVAL_S
 from orchestrator.assignments.network_configuration import tasks_for
 from orchestrator.control.loop import Reconciler
-from orchestrator.control.plan import Plan, Situation
+from orchestrator.control.plan import Plan, ReconcileContext
 from orchestrator.earlier import configuration_for
 from orchestrator.manager.access_rules import is_member
 from orchestrator.manager.agent_session_rules import AgentSession
@@ -67,7 +67,7 @@ class SimulatedCluster:
         self.agents: dict[str, SimulatedAgent] = {}
         self.invariants = Invariants(self.state, self.clock, self.agents)
         self.has_leader = True
-        self.leading_since = self.clock.now
+        self.leader_since = self.clock.now
         self.plan = Plan()
         """The leader's last plan."""
         self.refused = 0
@@ -81,7 +81,7 @@ class SimulatedCluster:
             lambda: self.clock.now,
             self._observations,
             complete=lambda _, assignments: assignments,
-            wake_deciders=self._wake,
+            wake_controllers=self._wake,
         )
         self._sessions: dict[str, _Session] = {}
         self._committed_at = 0.0
@@ -169,7 +169,7 @@ class SimulatedCluster:
         if self.clock.now >= until or node is None:
             return
         probe_result = HostProbe.REFUSED if self.agents[node_id].alive else HostProbe.NO_RESPONSE
-        machine = probe_result if should_probe(self._situation(), node) else None
+        machine = probe_result if should_probe(self._context(), node) else None
         if self._observations.record_host_probe(node_id, self.clock.now, machine):
             self._wake()
         self.clock.call_later(PROBE_INTERVAL_S, lambda: self._probe_machine(node_id, until))
@@ -196,7 +196,7 @@ class SimulatedCluster:
 
     def _elected(self) -> None:
         self.has_leader = True
-        self.leading_since = self.clock.now
+        self.leader_since = self.clock.now
         self._observations.clear()
         self._committed_at = self.clock.now
         self._wake()
@@ -213,18 +213,18 @@ class SimulatedCluster:
         if plan is self.plan:
             self._wake()
 
-    def _situation(self) -> Situation:
-        return Situation(self.state, self.clock.now, self.new_id, self._observations.by_node, self.leading_since)
+    def _context(self) -> ReconcileContext:
+        return ReconcileContext(self.state, self.clock.now, self.new_id, self._observations.by_node, self.leader_since)
 
     def _run_reconciler(self, term: int) -> None:
         if self._term != term:
             return
-        situation = self._situation()
-        self.plan = self._reconcile(situation)
+        context = self._context()
+        self.plan = self._reconcile(context)
         if self.plan.actions:
             self.propose(self.plan.actions, lambda error: self._on_plan_applied(term, error))
             return
-        self.invariants.check_against_full_reconciliation(situation, self.plan)
+        self.invariants.check_against_full_reconciliation(context, self.plan)
         self._is_reconciling = False
         if self.plan.wake_at is not None:
             self.clock.call_at(self.plan.wake_at, lambda plan=self.plan: self._wake_for(plan))  # type: ignore[misc]

@@ -62,8 +62,8 @@ def serialized(value: Any) -> Any:
 def reconcile_once(scene: Scene) -> None:
     """Run one reconciliation and apply its actions."""
     scene.record_heartbeats()
-    plan: Plan = reconcile(scene.situation)
-    assert not plan.problems
+    plan: Plan = reconcile(scene.context)
+    assert not plan.errors
     if plan.actions:
         scene.apply(*plan.actions)
 

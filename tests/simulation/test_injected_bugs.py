@@ -9,7 +9,7 @@ from orchestrator.agent import task_rules
 from orchestrator.agent.network_rules import NetworkProgress
 from orchestrator.agent.task_rules import Step, TaskStateMachine
 from orchestrator.control import early_start, rolling_update, withdrawal
-from orchestrator.control.plan import Situation
+from orchestrator.control.plan import ReconcileContext
 from orchestrator.control.rolling_update import STEPS, Phase
 from orchestrator.manager import catalog_rules
 from orchestrator.manager.agent_session_rules import AgentSession
@@ -46,17 +46,17 @@ def stop_without_withdrawal(patch: pytest.MonkeyPatch) -> None:
 def release_after_one_acknowledgement(patch: pytest.MonkeyPatch) -> None:
     known_to = withdrawal._summarize_reports
 
-    def known_to_one(situation: Situation) -> withdrawal._ReportSummary:
-        revision = max((seen.revision for seen in situation.observations.values()), default=-1)
-        return replace(known_to(situation), live_revision=revision)
+    def known_to_one(context: ReconcileContext) -> withdrawal._ReportSummary:
+        revision = max((seen.revision for seen in context.observations.values()), default=-1)
+        return replace(known_to(context), min_ready_revision=revision)
 
     patch.setattr(withdrawal, "_summarize_reports", known_to_one)
-    patch.setattr(withdrawal, "_is_behind", lambda *_: False)
+    patch.setattr(withdrawal, "_has_not_acked", lambda *_: False)
 
 
 def ignore_open_connections(patch: pytest.MonkeyPatch) -> None:
     known_to = withdrawal._summarize_reports
-    patch.setattr(withdrawal, "_summarize_reports", lambda situation: replace(known_to(situation), flows={}))
+    patch.setattr(withdrawal, "_summarize_reports", lambda context: replace(known_to(context), flows={}))
 
 
 def serve_before_ready(patch: pytest.MonkeyPatch) -> None:
@@ -125,7 +125,7 @@ def start_task_with_desired_state_ready(patch: pytest.MonkeyPatch) -> None:
 
 
 def overlap_tasks_with_volumes(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(early_start, "is_interchangeable", lambda *_: True)
+    patch.setattr(early_start, "is_stateless", lambda *_: True)
 
 
 def send_assignments_only_once(patch: pytest.MonkeyPatch) -> None:

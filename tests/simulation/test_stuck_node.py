@@ -3,7 +3,7 @@
 import pytest
 
 from orchestrator.control import node_liveness
-from orchestrator.control.plan import NOTHING
+from orchestrator.control.plan import EMPTY_PLAN
 from orchestrator.model.node import NodeState
 from orchestrator.model.service import PortConfig, Service, UpdateState
 from orchestrator.model.task import Task
@@ -66,7 +66,7 @@ def test_stuck_node_is_ready_again_after_catching_up(monkeypatch: pytest.MonkeyP
 
 
 def test_update_blocks_if_the_stuck_node_is_not_declared_down(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(node_liveness, "_check_acknowledgement", lambda *_: NOTHING)
+    monkeypatch.setattr(node_liveness, "_check_acknowledgement", lambda *_: EMPTY_PLAN)
 
     cluster, states_at_stops = update_with_stuck_node(monkeypatch)
 

@@ -4,7 +4,7 @@ import ipaddress
 from collections import Counter
 from collections.abc import Iterable
 
-from orchestrator.control.allocator.addresses_in_use import AddressesInUse, Use
+from orchestrator.control.allocator.addresses_in_use import AddressesInUse, AllocationKind
 from orchestrator.model.network import Network, parse_subnet
 from orchestrator.state.cluster_state import ClusterState
 
@@ -25,21 +25,23 @@ class AddressPool:
         self._count = ip_range.num_addresses
         self._last = self._offset(network.last_address) if network.last_address else self._start
         in_use = state.view(AddressesInUse)
-        self._held = tuple(in_use.on(network.id, use) for use in (Use.VIRTUAL, Use.TASK, Use.GATEWAY))
-        self._ranges = in_use.on(network.id, Use.RANGE)
+        self._allocated = tuple(
+            in_use.on(network.id, kind) for kind in (AllocationKind.VIP, AllocationKind.TASK, AllocationKind.GATEWAY)
+        )
+        self._ranges = in_use.on(network.id, AllocationKind.RANGE)
         self._range_lengths = Counter(int(subnet.partition("/")[2]) for subnet in self._ranges)
         # By Docker's convention the first address is the gateway's, although each node has its own gateway here.
         reserved = {0, 1, self._size - 1, *(self._offset(address) for _, address in network.reserved_addresses)}
         if network.gateway:
             reserved.add(self._offset(network.gateway))
-        self._taken = {offset for offset in reserved if not self._is_held(offset)}
+        self._taken = {offset for offset in reserved if not self._is_allocated(offset)}
         """Offsets that are reserved, or allocated in this pass, and so have no holder in the state."""
-        virtual, tasks, gateways = map(len, self._held)
+        vips, tasks, gateways = map(len, self._allocated)
         in_ranges = sum(count << (32 - length) for length, count in self._range_lengths.items())
-        self._shared = self._size - len(self._taken) - in_ranges - virtual
+        self._allocatable = self._size - len(self._taken) - in_ranges - vips
         """The number of addresses available to tasks and node gateways together."""
         self._gateways = gateways
-        self.free = self._shared - gateways - tasks
+        self.free = self._allocatable - gateways - tasks
         """The number of free addresses."""
         self._is_exhausted = False
         """Caches that `next` found no address: with many nodes, it is called repeatedly."""
@@ -50,7 +52,7 @@ class AddressPool:
         A node needs a gateway once it is assigned a task. At most half of the shared addresses are reserved: a task
         needs one node, so a larger reserve would go unused.
         """
-        return min(nodes, max(self._shared // 2 - self._gateways, 0))
+        return min(nodes, max(self._allocatable // 2 - self._gateways, 0))
 
     def next(self) -> str | None:
         """Allocate the next free address in round-robin order; None if the pool is exhausted."""
@@ -101,11 +103,11 @@ class AddressPool:
         return next(filter(self._is_free, offsets), None)
 
     def _is_free(self, offset: int) -> bool:
-        return offset not in self._taken and not self._is_held(offset)
+        return offset not in self._taken and not self._is_allocated(offset)
 
-    def _is_held(self, offset: int) -> bool:
+    def _is_allocated(self, offset: int) -> bool:
         address = self._address(offset)
-        return any(address in held for held in self._held) or any(
+        return any(address in allocated for allocated in self._allocated) or any(
             str(ipaddress.IPv4Network((self._first + offset, length), strict=False)) in self._ranges
             for length in self._range_lengths
         )

@@ -12,10 +12,10 @@ from orchestrator.state.objects import ClusterObjects
 from orchestrator.state.table import Identified
 
 
-class Use(Enum):
+class AllocationKind(Enum):
     """The purpose of an allocated address."""
 
-    VIRTUAL = "virtual"
+    VIP = "vip"
     """A service's virtual IP, held by the service or by its remaining tasks."""
     TASK = "task"
     GATEWAY = "gateway"
@@ -28,36 +28,36 @@ class AddressesInUse:
     """A materialized view (`ClusterState.view`) of the allocated addresses."""
 
     def __init__(self) -> None:
-        self._holders: Ordered[Ordered[int]] = {}
-        """Reference counts by use and network, then by address. All tasks of a service reference its virtual IP."""
+        self._refcounts: Ordered[Ordered[int]] = {}
+        """Reference counts by kind and network, then by address. All tasks of a service reference its virtual IP."""
 
-    def on(self, network_id: str, use: Use) -> Mapping[str, int]:
+    def on(self, network_id: str, kind: AllocationKind) -> Mapping[str, int]:
         """The network's addresses with this use, each with its reference count."""
-        return self._holders.get(_group(network_id, use)) or {}
+        return self._refcounts.get(_group(network_id, kind)) or {}
 
     def on_write(self, before: Identified | None, after: Identified | None) -> None:
         if isinstance(after, Task) and isinstance(before, Task) and _holds_the_same(before, after):
             return
-        held, holds = list(_held(before)), list(_held(after))
-        if held == holds:
+        freed, allocated = list(_allocations(before)), list(_allocations(after))
+        if freed == allocated:
             return
-        for group, address in holds:
-            holders = writable(self._holders, group)
-            holders[address] = (holders.get(address) or 0) + 1
-        for group, address in held:
-            holders = writable(self._holders, group)
-            holders[address] -= 1
-            if not holders[address]:
-                del holders[address]
-            if not holders:
-                del self._holders[group]
+        for group, address in allocated:
+            refcounts = writable(self._refcounts, group)
+            refcounts[address] = (refcounts.get(address) or 0) + 1
+        for group, address in freed:
+            refcounts = writable(self._refcounts, group)
+            refcounts[address] -= 1
+            if not refcounts[address]:
+                del refcounts[address]
+            if not refcounts:
+                del self._refcounts[group]
 
     def refresh(self, state: ClusterObjects) -> None:
         """A no-op: `on_write` defers no work."""
 
     def draft(self) -> Self:
         draft = type(self)()
-        draft._holders = CopyOnWriteDict(self._holders)
+        draft._refcounts = CopyOnWriteDict(self._refcounts)
         return draft
 
 
@@ -66,20 +66,22 @@ def _holds_the_same(before: Task, after: Task) -> bool:
     return before.attachments == after.attachments and before.is_reapable == after.is_reapable
 
 
-def _held(item: Identified | None) -> Iterator[tuple[str, str]]:
+def _allocations(item: Identified | None) -> Iterator[tuple[str, str]]:
     """(group, address) for each address that the object holds. A task that `is_reapable` holds none."""
     if isinstance(item, Task) and not item.is_reapable:
         for attachment in item.attachments:
-            yield _group(attachment.network_id, Use.TASK), attachment.address
+            yield _group(attachment.network_id, AllocationKind.TASK), attachment.address
             if attachment.virtual_ip:
-                yield _group(attachment.network_id, Use.VIRTUAL), attachment.virtual_ip
+                yield _group(attachment.network_id, AllocationKind.VIP), attachment.virtual_ip
     elif isinstance(item, Service):
         for network_id, address in item.virtual_ips:
-            yield _group(network_id, Use.VIRTUAL), address.partition("/")[0]
+            yield _group(network_id, AllocationKind.VIP), address.partition("/")[0]
     elif isinstance(item, Node):
-        yield from ((_group(network_id, Use.GATEWAY), address) for network_id, address in item.gateways)
-        yield from ((_group(network_id, Use.RANGE), subnet) for network_id, subnet in item.standalone_ip_ranges)
+        yield from ((_group(network_id, AllocationKind.GATEWAY), address) for network_id, address in item.gateways)
+        yield from (
+            (_group(network_id, AllocationKind.RANGE), subnet) for network_id, subnet in item.standalone_ip_ranges
+        )
 
 
-def _group(network_id: str, use: Use) -> str:
-    return f"{use.value} {network_id}"
+def _group(network_id: str, kind: AllocationKind) -> str:
+    return f"{kind.value} {network_id}"

@@ -7,14 +7,14 @@ from collections.abc import Iterator
 
 from orchestrator.control.allocator.addresses import AddressPool
 from orchestrator.control.allocator.networks import (
-    missing_gateways,
-    missing_ingress,
+    ensure_ingress_network,
+    finalize_network_removals,
     nodes_needing_gateway,
-    removed_networks,
+    reconcile_gateways,
     subnets_of_nodes,
 )
 from orchestrator.control.allocator.ports import allocated_ports
-from orchestrator.control.plan import NOTHING, Plan, Situation
+from orchestrator.control.plan import EMPTY_PLAN, Plan, ReconcileContext
 from orchestrator.model.network import Network
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import EndpointMode, PortConfig, PublishMode, Service
@@ -29,37 +29,37 @@ FIRST_NODE_TIMEOUT_S = 3.0
 """How long a new cluster waits for its first node to report its host subnets before it picks the ingress subnet."""
 
 
-def reconcile(situation: Situation) -> Plan:
+def reconcile(context: ReconcileContext) -> Plan:
     """Allocate for the cluster, its nodes and its services; once those are fully allocated, for new tasks."""
-    state = situation.state
+    state = context.state
     if state.cluster is None:
-        return NOTHING
+        return EMPTY_PLAN
     if state.ingress is None and not state.cluster.has_had_ingress:
         has_no_ready_node = not any(node.is_ready for node in state.nodes.values())
-        if has_no_ready_node and situation.now < situation.leading_since + FIRST_NODE_TIMEOUT_S:
-            return Plan(wake_at=situation.leading_since + FIRST_NODE_TIMEOUT_S)
-        node_subnets = subnets_of_nodes(situation.observations.values())
-        created = tuple(missing_ingress(state, state.cluster, situation.new_id(), node_subnets))
+        if has_no_ready_node and context.now < context.leader_since + FIRST_NODE_TIMEOUT_S:
+            return Plan(wake_at=context.leader_since + FIRST_NODE_TIMEOUT_S)
+        node_subnets = subnets_of_nodes(context.observations.values())
+        created = tuple(ensure_ingress_network(state, state.cluster, context.new_id(), node_subnets))
         if created:
             return Plan(created)
     pools = Pools(state)
-    gateways = missing_gateways(state, situation.nodes_to_allocate)
-    actions: list[Action] = [*removed_networks(state), *gateways.actions]
-    wake_at = situation.now + RETRY_S if gateways.is_pool_exhausted else None
+    gateways = reconcile_gateways(state, context.nodes_to_allocate)
+    actions: list[Action] = [*finalize_network_removals(state), *gateways.actions]
+    wake_at = context.now + RETRY_S if gateways.is_pool_exhausted else None
     if not actions:
         allocated: set[str] = set()
         """Published ports that were allocated in this pass."""
-        for service in situation.services:
+        for service in context.services:
             if not _is_allocated(state, service):
                 found = tuple(_allocate_service(pools, service, allocated))
                 actions.extend(found)
                 if not found:
-                    wake_at = situation.now + RETRY_S
+                    wake_at = context.now + RETRY_S
     if not actions:
         for task in state.unassigned_tasks:
             if task.status.state is TaskState.NEW and task.is_desired:
                 actions.extend(_allocate_task(pools, task))
-    return Plan(tuple(actions), wake_at) if actions or wake_at is not None else NOTHING
+    return Plan(tuple(actions), wake_at) if actions or wake_at is not None else EMPTY_PLAN
 
 
 class Pools:
@@ -106,7 +106,7 @@ def _is_allocated(state: ClusterState, service: Service) -> bool:
         return False
     if any(port.publish_mode is PublishMode.INGRESS and not port.published_port for port in allocated):
         return False
-    return [network_id for network_id, _ in service.virtual_ips] == _virtual_networks(state, service)
+    return [network_id for network_id, _ in service.virtual_ips] == _vip_network_ids(state, service)
 
 
 def _allocate_service(pools: Pools, service: Service, allocated: set[str]) -> Iterator[Action]:
@@ -114,9 +114,9 @@ def _allocate_service(pools: Pools, service: Service, allocated: set[str]) -> It
     if ports is None:
         # The port range is exhausted: the service keeps its allocation until another service releases a port.
         return
-    virtual = tuple(_virtual_ips(pools, service))
-    if ports != service.ports or virtual != service.virtual_ips:
-        yield AllocateService(service.id, ports, virtual)
+    vips = tuple(_virtual_ips(pools, service))
+    if ports != service.ports or vips != service.virtual_ips:
+        yield AllocateService(service.id, ports, vips)
 
 
 def _virtual_ips(pools: Pools, service: Service) -> Iterator[tuple[str, str]]:
@@ -129,7 +129,7 @@ def _virtual_ips(pools: Pools, service: Service) -> Iterator[tuple[str, str]]:
                 network = pools.state.networks.get(attachment.network_id)
                 if network is not None and attachment.virtual_ip:
                     existing.setdefault(network.id, _with_prefix(attachment.virtual_ip, network))
-    for network_id in _virtual_networks(pools.state, service):
+    for network_id in _vip_network_ids(pools.state, service):
         if network_id in existing:
             yield network_id, existing[network_id]
         elif (address := pools.next_address(network_id)) is not None:
@@ -140,34 +140,34 @@ def _with_prefix(address: str, network: Network) -> str:
     return f"{address}/{network.subnet.partition('/')[2]}"
 
 
-def _virtual_networks(state: ClusterState, service: Service) -> list[str]:
+def _vip_network_ids(state: ClusterState, service: Service) -> list[str]:
     """Ids of the networks on which the service has a virtual IP, the ingress network first."""
     if service.spec.endpoint is not None and service.spec.endpoint.mode is EndpointMode.DNSRR:
         return []
-    mesh = [state.ingress.id] if state.ingress is not None and _is_in_mesh(service.spec.ports) else []
+    mesh = [state.ingress.id] if state.ingress is not None and _has_ingress_ports(service.spec.ports) else []
     own = [reference.network_id for reference in service.spec.task.networks if reference.network_id in state.networks]
     return list(dict.fromkeys((*mesh, *own)))
 
 
-def _is_in_mesh(ports: tuple[PortConfig, ...]) -> bool:
+def _has_ingress_ports(ports: tuple[PortConfig, ...]) -> bool:
     return any(port.publish_mode is PublishMode.INGRESS for port in ports)
 
 
 def _allocate_task(pools: Pools, task: Task) -> Iterator[Action]:
     requested = {reference.network_id: reference.aliases for reference in task.spec.networks}
-    if pools.state.ingress is not None and _is_in_mesh(task.ports):
+    if pools.state.ingress is not None and _has_ingress_ports(task.ports):
         requested.setdefault(pools.state.ingress.id, ())
     service = pools.state.services.get(task.service_id)
-    virtual = dict(service.virtual_ips) if service is not None else {}
+    vips = dict(service.virtual_ips) if service is not None else {}
     attachments: list[NetworkAttachment] = []
     for network_id, aliases in requested.items():
         address = pools.next_address(network_id)
         if address is None:
             _release(pools, attachments)
             problem = "could not find an available IP address" if pools.of(network_id) else "network not found"
-            yield from _explain(task, f"{problem} while allocating network {network_id}")
+            yield from _set_pending_reason(task, f"{problem} while allocating network {network_id}")
             return
-        virtual_ip = virtual.get(network_id, "").partition("/")[0]
+        virtual_ip = vips.get(network_id, "").partition("/")[0]
         attachments.append(NetworkAttachment(network_id, address, aliases, virtual_ip))
     yield AllocateTask(task.id, tuple(attachments))
 
@@ -179,6 +179,6 @@ def _release(pools: Pools, attachments: list[NetworkAttachment]) -> None:
             pool.release(attachment.address)
 
 
-def _explain(task: Task, error: str) -> Iterator[Action]:
+def _set_pending_reason(task: Task, error: str) -> Iterator[Action]:
     if task.status.error != error:
         yield SetPendingReason(task.id, error)

@@ -7,7 +7,7 @@ from itertools import count
 from msgspec import Struct
 
 from orchestrator.control.allocator.addresses import AddressPool
-from orchestrator.control.allocator.addresses_in_use import AddressesInUse, Use
+from orchestrator.control.allocator.addresses_in_use import AddressesInUse, AllocationKind
 from orchestrator.control.constraints import node_can_run
 from orchestrator.model.cluster import DEFAULT_ADDRESS_POOLS, Cluster
 from orchestrator.model.network import FIRST_VNI, INGRESS_NETWORK_NAME, Network, parse_subnet
@@ -16,8 +16,8 @@ from orchestrator.model.session import NodeObservation
 from orchestrator.state.actions import Action, CreateNetwork, RemoveNetwork, RemoveNodeGateway, SetNodeGateway
 from orchestrator.state.cluster_state import ClusterState
 
-_SMALLEST_RANGE = 29
-_LARGEST_RANGE = 26
+_MAX_RANGE_PREFIX_LENGTH = 29
+_MIN_RANGE_PREFIX_LENGTH = 26
 
 
 def attachment_prefix_length(subnet: str) -> int:
@@ -28,8 +28,8 @@ def attachment_prefix_length(subnet: str) -> int:
     larger subnet. A node for which no block is free joins the network without one, and cannot attach containers to it.
     """
     prefix_length = parse_subnet(subnet).prefixlen
-    share = max(prefix_length + 5, _LARGEST_RANGE)
-    return min(share, max(_SMALLEST_RANGE, prefix_length + 3), 32)
+    share = max(prefix_length + 5, _MIN_RANGE_PREFIX_LENGTH)
+    return min(share, max(_MAX_RANGE_PREFIX_LENGTH, prefix_length + 3), 32)
 
 
 def subnets_of_nodes(observations: Iterable[NodeObservation]) -> frozenset[str]:
@@ -82,14 +82,14 @@ def free_vni(networks: Iterable[Network]) -> int:
     return next(number for number in count(FIRST_VNI) if number not in taken)
 
 
-class Gateways(Struct, frozen=True):
+class GatewayAllocation(Struct, frozen=True):
     """Actions that allocate and release node gateways, and whether any node found its pool exhausted."""
 
     actions: tuple[Action, ...]
     is_pool_exhausted: bool
 
 
-def missing_gateways(state: ClusterState, nodes: Iterable[Node]) -> Gateways:
+def reconcile_gateways(state: ClusterState, nodes: Iterable[Node]) -> GatewayAllocation:
     """Allocate bridge addresses: for every node on ingress and attachable networks, on others only where tasks run.
 
     A node's addresses are released when it no longer needs the network.
@@ -119,7 +119,7 @@ def missing_gateways(state: ClusterState, nodes: Iterable[Node]) -> Gateways:
         length = attachment_prefix_length(network.address_range or network.subnet)
         block = pools[network.id].highest_block(length) if network.attachable else None
         actions.append(SetNodeGateway(node.id, network.id, address, block or ""))
-    return Gateways(tuple(actions), is_pool_exhausted)
+    return GatewayAllocation(tuple(actions), is_pool_exhausted)
 
 
 def nodes_needing_gateway(state: ClusterState, network: Network) -> int:
@@ -135,7 +135,7 @@ def nodes_needing_gateway(state: ClusterState, network: Network) -> int:
     return sum(node.accepts_tasks and any(node_can_run(node, spec) for spec in specs) for node in without)
 
 
-def missing_ingress(
+def ensure_ingress_network(
     state: ClusterState, cluster: Cluster, network_id: str, node_subnets: Collection[str] = ()
 ) -> Iterator[Action]:
     """Create the ingress network, but only once: a user may have removed it since."""
@@ -145,10 +145,10 @@ def missing_ingress(
             yield CreateNetwork(network)
 
 
-def removed_networks(state: ClusterState) -> Iterator[Action]:
+def finalize_network_removals(state: ClusterState) -> Iterator[Action]:
     """Finish removing networks whose last task has terminated."""
     for network in state.networks.values():
-        if network.removing and not state.view(AddressesInUse).on(network.id, Use.TASK):
+        if network.removing and not state.view(AddressesInUse).on(network.id, AllocationKind.TASK):
             yield RemoveNetwork(network.id)
 
 

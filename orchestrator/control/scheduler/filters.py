@@ -44,7 +44,7 @@ class ResourceFilter(Filter):
     def admits(self, load: NodeLoad, task: Task) -> bool:
         reservations = task.spec.reservations
         # Swarm mode accepts a reservation of a named resource, but never finds a node for it.
-        return reservations is None or (load.has_room_for(task) and not reservations.named)
+        return reservations is None or (load.has_resources_for(task) and not reservations.named)
 
 
 class PluginFilter(Filter):

@@ -22,7 +22,7 @@ class NodeLoad(Struct):
     """A node's task counts and reservations, including tasks placed in this pass (swarmkit's `NodeInfo`)."""
 
     node: Node
-    position: int
+    join_order: int
     """Join order of the node: the final tie-breaker."""
     total: int = 0
     """The number of tasks that are desired to run."""
@@ -71,7 +71,7 @@ class NodeLoad(Struct):
         self.add(replace(task, assigned_generic_resources=assigned_generic_resources))
         return AssignTask(task.id, self.node.id, assigned_generic_resources)
 
-    def has_room_for(self, task: Task) -> bool:
+    def has_resources_for(self, task: Task) -> bool:
         """Whether CPU, memory and generic resources suffice for what the task reserves."""
         reservations = task.spec.reservations or Resources()
         capacity = self.node.description.resources
@@ -121,7 +121,7 @@ def overcommitted_tasks(state: ClusterState, node: Node) -> frozenset[str]:
     load = NodeLoad(node, 0)
     overcommitted = []
     for task in sorted(reserving, key=lambda task: task.slot > 0 and task.job_iteration is None):
-        if load.has_room_for(task):
+        if load.has_resources_for(task):
             load.add(task)
         elif task.slot and task.job_iteration is None:
             overcommitted.append(task.id)
@@ -133,9 +133,9 @@ def loads_of(state: ClusterState, nodes: Iterable[Node], without: frozenset[str]
     return [load_of(node, number, state.tasks_on_node(node.id), without) for number, node in enumerate(nodes)]
 
 
-def load_of(node: Node, position: int, tasks: Iterable[Task], without: Collection[str] = frozenset()) -> NodeLoad:
+def load_of(node: Node, join_order: int, tasks: Iterable[Task], without: Collection[str] = frozenset()) -> NodeLoad:
     """The node's load from `tasks`, excluding the ids in `without`."""
-    load = NodeLoad(node, position)
+    load = NodeLoad(node, join_order)
     for task in tasks:
         state = task.status.state
         if state in (TaskState.FAILED, TaskState.REJECTED):

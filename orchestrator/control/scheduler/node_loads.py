@@ -63,7 +63,7 @@ class NodeLoads:
         has_changed = self._has_membership_changed
         for node_id in self._changed:
             old = self._loads[node_id]
-            load = load_of(state.nodes[node_id], old.position, state.tasks_on_node(node_id))
+            load = load_of(state.nodes[node_id], old.join_order, state.tasks_on_node(node_id))
             if load != old:
                 self._put(load)
                 has_changed = True
@@ -103,4 +103,4 @@ class NodeLoads:
 
 
 def _sort_key(load: NodeLoad) -> SortKey:
-    return (load.total, load.position, load.node.id)
+    return (load.total, load.join_order, load.node.id)

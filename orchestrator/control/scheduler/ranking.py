@@ -20,7 +20,7 @@ def rank(load: NodeLoad, task: Task, now: float) -> Rank:
         failures if failures >= MAX_FAILURES else 0,
         load.by_service.get(task.service_id, 0),
         load.total,
-        load.position,
+        load.join_order,
     )
 
 
@@ -30,7 +30,7 @@ class Candidates:
     def __init__(self, task: Task, now: float) -> None:
         self._task, self._now = task, now
         self._heap: list[tuple[Rank, NodeLoad]] = []
-        self._positions: dict[int, None] = {}
+        self._join_orders: dict[int, None] = {}
         """The nodes' positions, in insertion order."""
         self.replicas = 0
         """The number of the service's tasks on these nodes."""
@@ -39,18 +39,18 @@ class Candidates:
         return len(self._heap)
 
     @property
-    def first(self) -> int:
-        return next(iter(self._positions))
+    def first_join_order(self) -> int:
+        return next(iter(self._join_orders))
 
     @property
     def best(self) -> NodeLoad:
         return self._heap[0][1]
 
     def has(self, load: NodeLoad) -> bool:
-        return load.position in self._positions
+        return load.join_order in self._join_orders
 
     def add(self, load: NodeLoad) -> None:
-        self._positions[load.position] = None
+        self._join_orders[load.join_order] = None
         self.replicas += load.by_service.get(self._task.service_id, 0)
         heapq.heappush(self._heap, (rank(load, self._task, self._now), load))
 
@@ -65,7 +65,7 @@ class Candidates:
         if load is not None:
             self.add(load)
         else:
-            del self._positions[before.position]
+            del self._join_orders[before.join_order]
 
 
 Branches = dict[tuple[str, ...], Candidates]
@@ -93,8 +93,8 @@ def least_loaded_branch(branches: Branches) -> Candidates | None:
     for level in range(max(map(len, remaining), default=0)):
         totals: dict[str, tuple[int, int]] = {}
         for values, branch in remaining.items():
-            replicas, first = totals.get(values[level], (0, branch.first))
-            totals[values[level]] = (replicas + branch.replicas, min(first, branch.first))
+            replicas, first_join_order = totals.get(values[level], (0, branch.first_join_order))
+            totals[values[level]] = (replicas + branch.replicas, min(first_join_order, branch.first_join_order))
         chosen = min(totals, key=totals.__getitem__)
         remaining = {values: branch for values, branch in remaining.items() if values[level] == chosen}
     return next(iter(remaining.values()), None)

@@ -6,7 +6,7 @@ differ only in how many tasks they have, so they are examined in that order, and
 
 from collections.abc import Iterable, Iterator
 
-from orchestrator.control.plan import NOTHING, Plan, Situation, planned
+from orchestrator.control.plan import EMPTY_PLAN, Plan, ReconcileContext, planned
 from orchestrator.control.scheduler.filters import explain, first_failing_filter
 from orchestrator.control.scheduler.node_load import NodeLoad, load_of
 from orchestrator.control.scheduler.node_loads import NodeLoads
@@ -15,14 +15,14 @@ from orchestrator.model.task import Task, TaskState
 from orchestrator.state.actions import Action, AssignTask, SetPendingReason
 
 
-def reconcile(situation: Situation) -> Plan:
+def reconcile(context: ReconcileContext) -> Plan:
     """Assign pending tasks."""
-    state = situation.state
+    state = context.state
     pending = [task for task in state.unassigned_tasks if task.status.state is TaskState.PENDING and task.is_desired]
     if not pending:
-        return NOTHING
+        return EMPTY_PLAN
     loads = state.view(NodeLoads)
-    if situation.since is not None and loads.mutations <= situation.since:
+    if context.changed_since is not None and loads.mutations <= context.changed_since:
         # No node has changed, so the tasks that were unschedulable still are.
         pending = [task for task in pending if not task.status.error]
     loads = loads.draft()
@@ -40,22 +40,22 @@ def reconcile(situation: Situation) -> Plan:
             nodes_of_service[service_id] = {
                 task.node_id: None for task in state.tasks_of_service(service_id) if task.node_id
             }
-        for action in _place_group(loads, tasks, nodes_of_service[service_id], situation.now):
+        for action in _place_group(loads, tasks, nodes_of_service[service_id], context.now):
             actions.append(action)
             if isinstance(action, AssignTask):
                 nodes_of_service[service_id][action.node_id] = None
     return planned(actions)
 
 
-def would_fit(situation: Situation, task: Task, without: frozenset[str] = frozenset()) -> bool:
+def would_fit(context: ReconcileContext, task: Task, without: frozenset[str] = frozenset()) -> bool:
     """Whether any node would be eligible for the task if the tasks in `without` were gone."""
-    state = situation.state
+    state = context.state
     loads = state.view(NodeLoads)
     vacated = {state.tasks[task_id].node_id for task_id in without if task_id in state.tasks}
 
     def is_eligible(load: NodeLoad) -> bool:
         if load.node.id in vacated:
-            load = load_of(load.node, load.position, state.tasks_on_node(load.node.id), without)
+            load = load_of(load.node, load.join_order, state.tasks_on_node(load.node.id), without)
         return first_failing_filter(load, task) is None
 
     if task.node_id:
@@ -71,13 +71,13 @@ def _place_preassigned(loads: NodeLoads, task: Task) -> Iterator[Action]:
     """
     load = loads.of(task.node_id)
     if load is None:
-        yield from _explain(explain((), task), task)
+        yield from _set_pending_reason(explain((), task), task)
         return
     failed = first_failing_filter(load, task)
     if failed is None:
         yield loads.place(task, task.node_id)
     else:
-        yield from _explain(failed.explain(1), task)
+        yield from _set_pending_reason(failed.explain(1), task)
 
 
 def _place_group(loads: NodeLoads, tasks: list[Task], nodes_of_service: Iterable[str], now: float) -> Iterator[Action]:
@@ -92,7 +92,7 @@ def _place_group(loads: NodeLoads, tasks: list[Task], nodes_of_service: Iterable
         candidates = next(candidate_sets, None)
         if candidates is None:
             error = explain(loads.all(), first) if error is None else error
-            yield from _explain(error, task)
+            yield from _set_pending_reason(error, task)
             continue
         yield loads.place(task, candidates.best.node.id)
         load = loads.latest(candidates.best)
@@ -132,6 +132,6 @@ def _eligible(loads: Iterable[NodeLoad], task: Task) -> Iterator[NodeLoad]:
     return (load for load in loads if first_failing_filter(load, task) is None)
 
 
-def _explain(error: str, task: Task) -> Iterator[Action]:
+def _set_pending_reason(error: str, task: Task) -> Iterator[Action]:
     if error != task.status.error:
         yield SetPendingReason(task.id, error)

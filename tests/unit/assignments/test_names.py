@@ -41,8 +41,8 @@ class DnsScene(Scene):
         spec = make_spec(name, networks=(NetworkReference("net1", ("alias",)),), labels=labels or {})
         service = self.create(replace(spec, endpoint=EndpointSpec(mode)))
         with self.state.transaction():
-            virtual = (("mesh", "10.0.0.200/24"), ("net1", "10.0.1.200/24"))
-            self.state.put(replace(service, virtual_ips=virtual))
+            vips = (("mesh", "10.0.0.200/24"), ("net1", "10.0.1.200/24"))
+            self.state.put(replace(service, virtual_ips=vips))
         return self.state.service(service.id)
 
     def task(self, service: Service, number: int, *, node: str = "n1", **fields: Any) -> Task:
@@ -236,7 +236,7 @@ def withdrawn(scene: DnsScene, **labels: str) -> None:
     scene.task(scene.service(labels=labels), 4)
     scene.apply(SetDesiredState("task4", TaskState.SHUTDOWN))
     scene.record_heartbeats()
-    assert reconcile(scene.situation).actions == (ConfirmWithdrawal("task4"),)
+    assert reconcile(scene.context).actions == (ConfirmWithdrawal("task4"),)
     scene.apply(ConfirmWithdrawal("task4"))
 
 
@@ -244,12 +244,12 @@ def test_release_waits_longer_than_the_dns_ttl() -> None:
     scene = DnsScene()
     withdrawn(scene)
     confirmed = scene.now
-    assert reconcile(scene.situation).actions == ()
-    assert reconcile(scene.situation).wake_at == confirmed + DNS_CACHE_WAIT_S
+    assert reconcile(scene.context).actions == ()
+    assert reconcile(scene.context).wake_at == confirmed + DNS_CACHE_WAIT_S
     # Resolvers with a one-second clock cache a response up to a second longer.
     assert DNS_CACHE_WAIT_S > TTL_S + 1.0
     scene.now = confirmed + DNS_CACHE_WAIT_S
-    assert reconcile(scene.situation).actions == (ReleaseEndpoint("task4"),)
+    assert reconcile(scene.context).actions == (ReleaseEndpoint("task4"),)
 
 
 def test_release_skips_the_ttl_wait_when_nodes_track_dns_clients() -> None:
@@ -257,9 +257,9 @@ def test_release_skips_the_ttl_wait_when_nodes_track_dns_clients() -> None:
     withdrawn(scene)
     scene.record_heartbeats("n1", flows=(("task4", 1),), tracks_dns_clients=True)
     scene.record_heartbeats("n2", tracks_dns_clients=True)
-    assert reconcile(scene.situation).actions == ()
+    assert reconcile(scene.context).actions == ()
     scene.record_heartbeats(tracks_dns_clients=True)
-    assert reconcile(scene.situation).actions == (ReleaseEndpoint("task4"),)
+    assert reconcile(scene.context).actions == (ReleaseEndpoint("task4"),)
 
 
 @pytest.mark.parametrize("labels", [{"swarm.drain": "off"}, {"swarm.drain-timeout": "2s"}, {"swarm.drain-idle": "0s"}])
@@ -268,7 +268,7 @@ def test_ttl_wait_applies_when_the_drain_does_not_cover_dns_clients(labels: dict
     withdrawn(scene, **labels)
     confirmed = scene.now
     scene.record_heartbeats(tracks_dns_clients=True)
-    assert reconcile(scene.situation).wake_at == confirmed + DNS_CACHE_WAIT_S
+    assert reconcile(scene.context).wake_at == confirmed + DNS_CACHE_WAIT_S
 
 
 def test_with_retrying_clients_ttl_wait_lasts_only_while_another_node_reports_flows() -> None:
@@ -279,9 +279,9 @@ def test_with_retrying_clients_ttl_wait_lasts_only_while_another_node_reports_fl
     other = next(node_id for node_id in scene.state.nodes if node_id != own)
     scene.record_heartbeats(tracks_dns_clients=True, tracks_all_dns_clients=True)
     scene.record_heartbeats(other, flows=(("task4", 1),), tracks_dns_clients=True, tracks_all_dns_clients=True)
-    assert reconcile(scene.situation).wake_at == confirmed + DNS_CACHE_WAIT_S
+    assert reconcile(scene.context).wake_at == confirmed + DNS_CACHE_WAIT_S
     scene.record_heartbeats(other, tracks_dns_clients=True, tracks_all_dns_clients=True)
-    assert reconcile(scene.situation).actions == (ReleaseEndpoint("task4"),)
+    assert reconcile(scene.context).actions == (ReleaseEndpoint("task4"),)
 
 
 @pytest.mark.parametrize(("resolved", "is_released"), [((), True), (("task4",), False)])
@@ -294,7 +294,7 @@ def test_load_balanced_connection_is_not_mistaken_for_a_dns_client(
     other = next(node_id for node_id in scene.state.nodes if node_id != scene.state.task("task4").node_id)
     scene.record_heartbeats(tracks_dns_clients=True, tracks_all_dns_clients=True)
     scene.observations[other] = replace(scene.observations[other], flows=(("task4", 1),), recently_resolved=resolved)
-    assert bool(reconcile(scene.situation).actions) == is_released
+    assert bool(reconcile(scene.context).actions) == is_released
 
 
 def test_ttl_wait_applies_with_a_node_of_an_older_version() -> None:
@@ -302,7 +302,7 @@ def test_ttl_wait_applies_with_a_node_of_an_older_version() -> None:
     withdrawn(scene)
     confirmed = scene.now
     scene.record_heartbeats("n1", tracks_dns_clients=True)
-    assert reconcile(scene.situation).wake_at == confirmed + DNS_CACHE_WAIT_S
+    assert reconcile(scene.context).wake_at == confirmed + DNS_CACHE_WAIT_S
 
 
 def test_ttl_wait_applies_while_a_node_is_unresponsive() -> None:
@@ -313,15 +313,15 @@ def test_ttl_wait_applies_while_a_node_is_unresponsive() -> None:
     scene.record_heartbeats("n1", tracks_dns_clients=True)
     with scene.state.transaction():
         scene.state.put(replace(scene.state.task("task4"), confirmed_at=scene.now))
-    assert reconcile(scene.situation).wake_at == scene.now + DNS_CACHE_WAIT_S
+    assert reconcile(scene.context).wake_at == scene.now + DNS_CACHE_WAIT_S
 
 
 def test_ttl_wait_applies_with_drain_disabled() -> None:
     scene = DnsScene()
     withdrawn(scene, **{"swarm.drain": "off"})
-    assert reconcile(scene.situation).actions == ()
+    assert reconcile(scene.context).actions == ()
     scene.now += DNS_CACHE_WAIT_S
-    assert reconcile(scene.situation).actions == (ReleaseEndpoint("task4"),)
+    assert reconcile(scene.context).actions == (ReleaseEndpoint("task4"),)
 
 
 def test_no_ttl_wait_with_withdrawal_disabled() -> None:
@@ -330,7 +330,7 @@ def test_no_ttl_wait_with_withdrawal_disabled() -> None:
     scene.apply(SetDesiredState("task4", TaskState.SHUTDOWN))
     scene.record_heartbeats()
     scene.apply(ConfirmWithdrawal("task4"))
-    assert reconcile(scene.situation).actions == (ReleaseEndpoint("task4"),)
+    assert reconcile(scene.context).actions == (ReleaseEndpoint("task4"),)
 
 
 def test_open_connections_delay_release_beyond_the_ttl_wait() -> None:
@@ -338,5 +338,5 @@ def test_open_connections_delay_release_beyond_the_ttl_wait() -> None:
     withdrawn(scene)
     scene.now += DNS_CACHE_WAIT_S
     scene.record_heartbeats("n1", flows=(("task4", 1),))
-    plan = reconcile(scene.situation)
+    plan = reconcile(scene.context)
     assert (plan.actions, plan.wake_at) == ((), scene.state.task("task4").withdrawn_at + 60.0)

@@ -33,7 +33,7 @@ def a_scene() -> Scene:
 
 
 def decide(scene: Scene) -> None:
-    scene.apply(*loop.reconcile(scene.situation).actions)
+    scene.apply(*loop.reconcile(scene.context).actions)
 
 
 def test_node_has_the_ingress_network_and_its_peers() -> None:

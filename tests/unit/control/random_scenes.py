@@ -1,4 +1,4 @@
-"""Small random clusters, seeded and advanced step by step through every kind of event that deciders handle."""
+"""Small random clusters, seeded and advanced step by step through every kind of event that controllers handle."""
 
 from collections.abc import Iterator
 from random import Random
@@ -52,7 +52,7 @@ def steps_of(seed: int) -> Iterator[Scene]:
         random.choice(events)(scene, random, number)
         yield scene
         if random.random() < 0.7:
-            scene.apply(*reconcile(scene.situation).actions)
+            scene.apply(*reconcile(scene.context).actions)
 
 
 def _node(random, name):

@@ -46,7 +46,7 @@ class Rollout:
         """Commit plans until the state converges, with every node acknowledging every revision."""
         for _ in range(10):
             self.scene.record_heartbeats()
-            plan = loop.reconcile(self.scene.situation)
+            plan = loop.reconcile(self.scene.context)
             if not plan.actions:
                 return plan.wake_at
             self.scene.apply(*plan.actions)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestrator.control import constraint_enforcer, per_node, restart
+from orchestrator.control import constraint_enforcer, global_services, restart
 from orchestrator.model.container import ContainerSpec, Mount
 from orchestrator.model.network import Network
 from orchestrator.model.node import Availability
@@ -48,7 +48,7 @@ def set_availability(scene: Scene, node_id: str, availability: Availability) -> 
 
 
 def step(scene: Scene) -> tuple[object, ...]:
-    plan = constraint_enforcer.reconcile(scene.situation)
+    plan = constraint_enforcer.reconcile(scene.context)
     scene.apply(*plan.actions)
     return plan.actions
 
@@ -100,9 +100,9 @@ def test_a_task_that_may_not_overlap_terminates_before_its_replacement_starts(sp
     assert step(scene) == ()
     scene.report(new_id, TaskState.READY)
     assert step(scene) == (SetDesiredState(task.id, TaskState.SHUTDOWN),)
-    assert restart.reconcile(scene.situation).actions == ()
+    assert restart.reconcile(scene.context).actions == ()
     scene.report(task.id, TaskState.SHUTDOWN)
-    assert restart.reconcile(scene.situation).actions == (SetDesiredState(new_id, TaskState.RUNNING),)
+    assert restart.reconcile(scene.context).actions == (SetDesiredState(new_id, TaskState.RUNNING),)
 
 
 def test_the_last_serving_task_is_kept_until_a_replacement_serves() -> None:
@@ -117,7 +117,7 @@ def test_the_last_serving_task_is_kept_until_a_replacement_serves() -> None:
         scene.report(new_id, TaskState.READY)
     assert step(scene) == (SetDesiredState(first.id, TaskState.SHUTDOWN),)
     scene.report(first.id, TaskState.SHUTDOWN)
-    scene.apply(*restart.reconcile(scene.situation).actions)
+    scene.apply(*restart.reconcile(scene.context).actions)
     assert step(scene) == ()
     scene.report(new[0], TaskState.RUNNING)
     assert step(scene) == (SetDesiredState(second.id, TaskState.SHUTDOWN),)
@@ -149,10 +149,10 @@ def test_a_failed_replacement_is_retried_after_the_restart_delay() -> None:
     new = replacement(scene)
     scene.apply(AllocateTask(new.id, ()), AssignTask(new.id, "n2"))
     scene.report(new.id, TaskState.REJECTED)
-    plan = constraint_enforcer.reconcile(scene.situation)
+    plan = constraint_enforcer.reconcile(scene.context)
     assert (plan.actions, plan.wake_at) == ((), scene.now + 5.0)
     scene.now += 5.0
-    (create,) = constraint_enforcer.reconcile(scene.situation).actions
+    (create,) = constraint_enforcer.reconcile(scene.context).actions
     assert isinstance(create, CreateTask)
 
 
@@ -186,11 +186,11 @@ def test_a_paused_node_that_is_relabelled_keeps_its_tasks(mode: ServiceMode) -> 
     set_availability(scene, "n1", Availability.PAUSE)
     node = scene.state.node("n1")
     scene.apply(UpdateNodeSpec("n1", node.version, replace(node.spec, labels=(("zone", "b"),))))
-    for decide in (constraint_enforcer.reconcile, per_node.reconcile):
-        scene.apply(*decide(scene.situation).actions)
+    for decide in (constraint_enforcer.reconcile, global_services.reconcile):
+        scene.apply(*decide(scene.context).actions)
     assert scene.state.task(task.id).is_desired
     set_availability(scene, "n1", Availability.ACTIVE)
-    actions = (*constraint_enforcer.reconcile(scene.situation).actions, *per_node.reconcile(scene.situation).actions)
+    actions = (*constraint_enforcer.reconcile(scene.context).actions, *global_services.reconcile(scene.context).actions)
     assert actions != ()
 
 
@@ -217,6 +217,6 @@ def test_a_pending_global_task_evicts_no_other_task() -> None:
     scene.create(make_spec(reservations=most))
     make_running_task(scene, "web-id", "n1")
     scene.create(make_spec("agent", mode=ServiceMode.GLOBAL, replicas=None, reservations=most))
-    scene.apply(*per_node.reconcile(scene.situation).actions)
+    scene.apply(*global_services.reconcile(scene.context).actions)
     assert [task.status.state for task in scene.state.tasks_on_node("n1")] == [TaskState.RUNNING, TaskState.NEW]
     assert step(scene) == ()

@@ -29,7 +29,7 @@ class KeepAliveRollout(Rollout):
         )
         for _ in range(20):
             self.scene.record_heartbeats(flows=tuple((task_id, 1) for task_id in sorted(self.connected)), memory=memory)
-            plan = loop.reconcile(self.scene.situation)
+            plan = loop.reconcile(self.scene.context)
             if not plan.actions:
                 return plan.wake_at
             self.scene.apply(*plan.actions)

@@ -5,7 +5,7 @@ import itertools
 import pytest
 
 from orchestrator.control.gossip_keys import PROPAGATION_DELAY_S, ROTATION_S, keyring, reconcile
-from orchestrator.control.plan import Situation
+from orchestrator.control.plan import ReconcileContext
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.errors import OutOfSequence
 from orchestrator.model.gossip import Keyring
@@ -28,7 +28,7 @@ def keyrings(state: ClusterState, until: float) -> list[tuple[float, Keyring]]:
     now = START
     ids = (f"{number:025}" for number in itertools.count())
     while now <= until:
-        plan = reconcile(Situation(state, now, lambda: next(ids), {}, START))
+        plan = reconcile(ReconcileContext(state, now, lambda: next(ids), {}, START))
         if plan.actions:
             apply(state, Batch(now, plan.actions))
             steps.append((now, keyring(state)))

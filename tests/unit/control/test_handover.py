@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestrator.control.node_liveness import has_handed_over
+from orchestrator.control.node_liveness import is_drain_complete
 from orchestrator.control.slots import new_task
 from orchestrator.model.task import TaskState
 from orchestrator.state.actions import AllocateTask, AssignTask, CreateTask, SetDesiredState, SetPendingReason
@@ -17,7 +17,7 @@ def a_scene_with_a_successor() -> Scene:
     new = new_task(service, 1, lambda: "new")
     scene.apply(CreateTask(new), AllocateTask("new", ()))
     scene.apply(SetDesiredState(old.id, TaskState.SHUTDOWN))
-    assert not has_handed_over(scene.state, scene.state.node("n1"))
+    assert not is_drain_complete(scene.state, scene.state.node("n1"))
     scene.report(old.id, TaskState.SHUTDOWN)
     return scene
 
@@ -30,11 +30,11 @@ def test_handover_waits_until_the_successor_runs_or_has_failed(state: TaskState,
     scene = a_scene_with_a_successor()
     scene.apply(AssignTask("new", "n2"))
     scene.report("new", state)
-    assert has_handed_over(scene.state, scene.state.node("n1")) is expected
+    assert is_drain_complete(scene.state, scene.state.node("n1")) is expected
 
 
 def test_handover_does_not_wait_for_an_unschedulable_task() -> None:
     scene = a_scene_with_a_successor()
-    assert not has_handed_over(scene.state, scene.state.node("n1"))
+    assert not is_drain_complete(scene.state, scene.state.node("n1"))
     scene.apply(SetPendingReason("new", "no suitable node"))
-    assert has_handed_over(scene.state, scene.state.node("n1"))
+    assert is_drain_complete(scene.state, scene.state.node("n1"))

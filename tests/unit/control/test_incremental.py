@@ -7,15 +7,15 @@ import pytest
 
 from orchestrator.control import node_liveness, withdrawal
 from orchestrator.control.allocator.addresses import AddressPool
-from orchestrator.control.allocator.addresses_in_use import AddressesInUse, Use
-from orchestrator.control.loop import DECIDERS, reconcile
-from orchestrator.control.node_liveness import NodeWatch
+from orchestrator.control.allocator.addresses_in_use import AddressesInUse, AllocationKind
+from orchestrator.control.loop import CONTROLLERS, reconcile
+from orchestrator.control.node_liveness import NodeLivenessController
 from orchestrator.control.scheduler import scheduler
 from orchestrator.control.scheduler.filters import FILTERS
 from orchestrator.control.scheduler.node_load import NodeLoad, load_of
 from orchestrator.control.scheduler.node_loads import NodeLoads
 from orchestrator.control.scheduler.ranking import rank
-from orchestrator.control.withdrawal import WithdrawalWatch
+from orchestrator.control.withdrawal import WithdrawalController
 from orchestrator.model.replacing import replace
 from orchestrator.state.actions import AssignTask, Batch
 from orchestrator.state.apply import apply
@@ -29,19 +29,19 @@ SEEDS = range(3)
 
 def loads(state: ClusterState) -> object:
     view = state.view(NodeLoads)
-    assert sorted(view.all(), key=attrgetter("position")) == list(view.all())
-    return [replace(load, position=0) for load in view.all()], [load.node.id for load in view.least_loaded_first()]
+    assert sorted(view.all(), key=attrgetter("join_order")) == list(view.all())
+    return [replace(load, join_order=0) for load in view.all()], [load.node.id for load in view.least_loaded_first()]
 
 
 def addresses(state: ClusterState) -> object:
     view = state.view(AddressesInUse)
-    return [dict(view.on(network_id, use)) for network_id in state.networks for use in Use]
+    return [dict(view.on(network_id, use)) for network_id in state.networks for use in AllocationKind]
 
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_materialized_views_of_a_state_and_its_drafts_match_a_rebuild(seed: int) -> None:
     for scene in steps_of(seed):
-        plan = reconcile(scene.situation)
+        plan = reconcile(scene.context)
         draft = scene.state.draft()
         apply(draft, Batch(scene.now, plan.actions))
         for state in (scene.state, draft):
@@ -62,9 +62,9 @@ def test_the_free_count_of_a_pool_equals_the_addresses_it_allocates(seed: int) -
 
 @pytest.mark.parametrize("seed", SEEDS)
 def test_incremental_liveness_matches_a_full_scan(seed: int) -> None:
-    watch = NodeWatch()
+    watch = NodeLivenessController()
     for scene in steps_of(seed):
-        seen, all_seen = watch(scene.situation), node_liveness.reconcile(scene.situation)
+        seen, all_seen = watch(scene.context), node_liveness.reconcile(scene.context)
         assert seen.actions == all_seen.actions
         if not seen.actions and all_seen.wake_at is not None:
             assert scene.now < seen.wake_at <= all_seen.wake_at
@@ -74,12 +74,12 @@ def test_incremental_withdrawal_matches_a_full_scan() -> None:
     """Nodes acknowledge late and in any order, and report connections."""
     found: list[object] = []
     for seed in range(12):
-        random, watch = Random(seed), WithdrawalWatch()
+        random, watch = Random(seed), WithdrawalController()
         for scene in steps_of(seed):
             for _ in range(6):
                 send_random_heartbeats(scene, random)
-                plan = watch(scene.situation)
-                assert plan == withdrawal.reconcile(scene.situation)
+                plan = watch(scene.context)
+                assert plan == withdrawal.reconcile(scene.context)
                 found.append(plan.actions or len(scene.state.withdrawn_tasks))
     # Both outcomes must be covered: passes that produce actions, and passes that still wait for a node.
     assert sum(isinstance(each, tuple) for each in found) > 100
@@ -96,14 +96,14 @@ def send_random_heartbeats(scene: Scene, random: Random) -> None:
 def test_each_task_gets_the_best_of_all_nodes() -> None:
     placed = 0
     for scene in (scene for seed in SEEDS for scene in steps_of(seed)):
-        others = [decide for decide in DECIDERS if decide is not scheduler.reconcile]
+        others = [decide for decide in CONTROLLERS if decide is not scheduler.reconcile]
         state = scene.state.draft()
-        apply(state, Batch(scene.now, reconcile(scene.situation, others).actions))
+        apply(state, Batch(scene.now, reconcile(scene.context, others).actions))
         nodes = {
-            node.id: load_of(node, position, state.tasks_on_node(node.id))
-            for position, node in enumerate(state.nodes.values())
+            node.id: load_of(node, join_order, state.tasks_on_node(node.id))
+            for join_order, node in enumerate(state.nodes.values())
         }
-        for action in scheduler.reconcile(replace(scene.situation, state=state)).actions:
+        for action in scheduler.reconcile(replace(scene.context, state=state)).actions:
             task = state.task(action.task_id)
             eligible = [load for load in nodes.values() if all(one.admits(load, task) for one in FILTERS)]
             if isinstance(action, AssignTask):

@@ -1,11 +1,11 @@
-"""The jobs decider, on a state that the tests advance step by step."""
+"""The jobs controller, on a state that the tests advance step by step."""
 
 from itertools import count
 
 import pytest
 
 from orchestrator.control import jobs
-from orchestrator.control.plan import Plan, Situation
+from orchestrator.control.plan import Plan, ReconcileContext
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.container import ContainerSpec
 from orchestrator.model.node import Availability, Node, NodeDescription, NodeSpec, NodeState
@@ -36,8 +36,8 @@ class Rig:
         apply(self.state, act.Batch(self.now, actions))
 
     def decide(self) -> Plan:
-        """Run the decider once, apply its plan, and assign the new tasks."""
-        plan = jobs.reconcile(Situation(self.state, self.now, lambda: f"t{next(self._ids)}", {}, 0.0))
+        """Run the controller once, apply its plan, and assign the new tasks."""
+        plan = jobs.reconcile(ReconcileContext(self.state, self.now, lambda: f"t{next(self._ids)}", {}, 0.0))
         self.do(*plan.actions)
         for task in [task for task in self.state.unassigned_tasks if task.is_desired]:
             self.do(act.AllocateTask(task.id, ()), act.AssignTask(task.id, task.node_id or "n1"))
@@ -144,7 +144,7 @@ def test_a_task_on_a_dead_node_is_rescheduled() -> None:
     rig.decide()
     (lost,) = rig.live
     rig.do(act.SetNodeState("n1", NodeState.DOWN))
-    rig.do(*jobs.reconcile(Situation(rig.state, rig.now, lambda: "other", {}, 0.0)).actions)
+    rig.do(*jobs.reconcile(ReconcileContext(rig.state, rig.now, lambda: "other", {}, 0.0)).actions)
     assert rig.state.task(lost.id).desired_state is TaskState.SHUTDOWN
     assert rig.state.task("other").is_live
 
@@ -153,7 +153,7 @@ def test_eviction_from_a_drained_node_does_not_count_as_an_attempt() -> None:
     rig = Rig(replicated(1, 1, RestartPolicy(RestartCondition.NONE)))
     rig.decide()
     rig.set_availability("n1", Availability.DRAIN)
-    rig.do(*jobs.reconcile(Situation(rig.state, rig.now, lambda: "other", {}, 0.0)).actions)
+    rig.do(*jobs.reconcile(ReconcileContext(rig.state, rig.now, lambda: "other", {}, 0.0)).actions)
     assert [task.id for task in rig.live] == ["other"]
 
 
@@ -162,7 +162,7 @@ def test_a_task_that_finishes_on_its_drained_node_is_not_repeated() -> None:
     rig.decide()
     (drained,) = rig.live
     rig.set_availability("n1", Availability.DRAIN)
-    rig.do(*jobs.reconcile(Situation(rig.state, rig.now, lambda: "other", {}, 0.0)).actions)
+    rig.do(*jobs.reconcile(ReconcileContext(rig.state, rig.now, lambda: "other", {}, 0.0)).actions)
     assert rig.state.task("other").desired_state is TaskState.READY
     rig.end(drained, TaskState.COMPLETE)
     rig.decide()

@@ -3,7 +3,7 @@
 import pytest
 
 from orchestrator.control import node_liveness
-from orchestrator.control.node_liveness import NodeWatch
+from orchestrator.control.node_liveness import NodeLivenessController
 from orchestrator.model.cluster import ClusterSpec
 from orchestrator.model.node import NodeRole, NodeState, Reachability
 from orchestrator.model.replacing import replace
@@ -23,7 +23,7 @@ PERIOD = 5.0
 
 
 def actions(scene: Scene) -> tuple[object, ...]:
-    return node_liveness.reconcile(scene.situation).actions
+    return node_liveness.reconcile(scene.context).actions
 
 
 @pytest.mark.parametrize(
@@ -34,22 +34,20 @@ def test_a_node_is_down_after_three_missed_heartbeats_or_two_if_its_host_is_unre
     machine: HostProbe | None, periods: int, has_reported: bool
 ) -> None:
     scene = Scene([make_node("n1")])
-    watch = NodeWatch()
+    watch = NodeLivenessController()
     if has_reported:
         scene.record_heartbeats()
-    assert watch(scene.situation).actions == ()
+    assert watch(scene.context).actions == ()
     seen = scene.observations.get("n1", NodeObservation(0.0))
     scene.observations["n1"] = replace(seen, host_probe=machine)
     until = scene.now + periods * PERIOD
     while scene.now < until:
-        plan = watch(scene.situation)
+        plan = watch(scene.context)
         assert plan.actions == actions(scene) == ()
         assert plan.wake_at is not None
         assert scene.now < plan.wake_at <= until
         scene.now = plan.wake_at
-    assert (
-        watch(scene.situation).actions == actions(scene) == (SetNodeState("n1", NodeState.DOWN, "heartbeat failure"),)
-    )
+    assert watch(scene.context).actions == actions(scene) == (SetNodeState("n1", NodeState.DOWN, "heartbeat failure"),)
 
 
 def test_a_node_whose_daemon_restarts_keeps_its_tasks() -> None:
@@ -68,7 +66,7 @@ def test_a_node_whose_daemon_restarts_keeps_its_tasks() -> None:
 @pytest.mark.parametrize(("period", "timeout"), [(10.0, 30.0), (PERIOD, 15.0), (1.0, 15.0)])
 def test_a_new_leader_gives_nodes_a_minimum_time_to_reconnect(period: float, timeout: float) -> None:
     scene = Scene([make_node("n1")], ClusterSpec(heartbeat_period=period))
-    scene.now = scene.leading_since + timeout - 0.1
+    scene.now = scene.leader_since + timeout - 0.1
     assert actions(scene) == ()
     scene.now += 0.1
     assert actions(scene) == (SetNodeState("n1", NodeState.DOWN, "heartbeat failure"),)
@@ -78,7 +76,7 @@ def test_heartbeats_from_an_earlier_term_are_ignored() -> None:
     scene = Scene([make_node("n1")])
     scene.record_heartbeats()
     scene.now += 20.0
-    scene.leading_since = scene.now
+    scene.leader_since = scene.now
     assert actions(scene) == ()
 
 
@@ -103,7 +101,7 @@ def test_a_host_that_shuts_down_is_down_from_the_end_of_its_tasks_until_it_reboo
     assert actions(scene) == ()
     scene.report(task.id, TaskState.SHUTDOWN)
     assert actions(scene) == (SetNodeState("n1", NodeState.DOWN, "shuts down"),)
-    scene.apply(*node_liveness.reconcile(scene.situation).actions)
+    scene.apply(*node_liveness.reconcile(scene.context).actions)
     scene.record_heartbeats()
     assert actions(scene) == ()
     scene.apply(SetNodeShuttingDown("n1", is_shutting_down=False))
@@ -146,9 +144,9 @@ def test_a_new_leader_gives_nodes_time_to_acknowledge_an_old_withdrawal() -> Non
     behind = scene.state.network_revision
     scene.apply(SetDesiredState(task.id, TaskState.SHUTDOWN))
     scene.now += 60.0
-    scene.leading_since = scene.now
+    scene.leader_since = scene.now
     scene.record_heartbeats(revision=behind)
-    plan = node_liveness.reconcile(scene.situation)
+    plan = node_liveness.reconcile(scene.context)
     assert (plan.actions, plan.wake_at) == ((), scene.now + 15.0)
     scene.now += 20.0
     scene.record_heartbeats(revision=behind)
@@ -162,7 +160,7 @@ def test_tasks_of_a_node_that_is_down_for_a_day_are_orphaned() -> None:
     scene.apply(SetNodeState("n1", NodeState.DOWN))
     down_at = scene.now
     scene.now += 24 * 3600 - 1
-    plan = node_liveness.reconcile(scene.situation)
+    plan = node_liveness.reconcile(scene.context)
     assert (plan.actions, plan.wake_at) == ((), down_at + 24 * 3600)
     scene.now += 1
     assert actions(scene) == (MarkTaskLost(task.id, TaskState.ORPHANED, "node is down for too long"),)

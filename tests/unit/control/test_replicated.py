@@ -21,7 +21,7 @@ def scale(scene: Scene, replicas: int) -> Service:
 
 
 def removed_slots(scene: Scene) -> list[int]:
-    plan = replicated.reconcile(scene.situation)
+    plan = replicated.reconcile(scene.context)
     return [scene.state.task(a.task_id).slot for a in plan.actions if isinstance(a, SetDesiredState)]
 
 
@@ -29,14 +29,14 @@ def test_fills_the_lowest_free_slots() -> None:
     scene = a_scene(4)
     make_running_task(scene, "web-id", "n1", slot=1)
     make_running_task(scene, "web-id", "n1", slot=3)
-    plan = replicated.reconcile(scene.situation)
+    plan = replicated.reconcile(scene.context)
     assert [a.task.slot for a in plan.actions if isinstance(a, CreateTask)] == [2, 4]
 
 
 def test_no_actions_when_all_slots_are_filled() -> None:
     scene = a_scene(2)
-    scene.apply(*replicated.reconcile(scene.situation).actions)
-    assert replicated.reconcile(scene.situation).actions == ()
+    scene.apply(*replicated.reconcile(scene.context).actions)
+    assert replicated.reconcile(scene.context).actions == ()
 
 
 def test_scale_down_removes_non_running_tasks_first() -> None:
@@ -71,9 +71,9 @@ def test_a_vacated_slot_is_reused() -> None:
     scene = a_scene(1)
     make_running_task(scene, "web-id", "n1", slot=1)
     scale(scene, 0)
-    scene.apply(*replicated.reconcile(scene.situation).actions)
+    scene.apply(*replicated.reconcile(scene.context).actions)
     scale(scene, 1)
-    plan = replicated.reconcile(scene.situation)
+    plan = replicated.reconcile(scene.context)
     assert [a.task.slot for a in plan.actions if isinstance(a, CreateTask)] == [1]
 
 
@@ -82,5 +82,5 @@ def test_a_duplicate_task_in_a_slot_is_stopped() -> None:
     keeps = make_running_task(scene, "web-id", "n1", slot=1)
     double = make_running_task(scene, "web-id", "n2", slot=1)
     scene.report(keeps.id, TaskState.RUNNING)
-    plan = replicated.reconcile(scene.situation)
+    plan = replicated.reconcile(scene.context)
     assert plan.actions == (SetDesiredState(double.id, TaskState.SHUTDOWN),)

@@ -28,11 +28,11 @@ def a_scene(policy: RestartPolicy | None = None) -> tuple[Scene, Task]:
 
 
 def created(scene: Scene) -> list[Task]:
-    return [action.task for action in restart.reconcile(scene.situation).actions if isinstance(action, CreateTask)]
+    return [action.task for action in restart.reconcile(scene.context).actions if isinstance(action, CreateTask)]
 
 
 def run(scene: Scene) -> None:
-    scene.apply(*restart.reconcile(scene.situation).actions)
+    scene.apply(*restart.reconcile(scene.context).actions)
 
 
 @pytest.mark.parametrize(
@@ -49,7 +49,7 @@ def run(scene: Scene) -> None:
 def test_condition(condition: RestartCondition, ended: TaskState, restarts: bool) -> None:
     scene, task = a_scene(RestartPolicy(condition))
     scene.report(task.id, ended)
-    plan = restart.reconcile(scene.situation)
+    plan = restart.reconcile(scene.context)
     assert bool(created(scene)) is restarts
     assert SetDesiredState(task.id, TaskState.SHUTDOWN) in plan.actions
 
@@ -61,9 +61,9 @@ def test_the_replacement_is_prepared_immediately_and_started_after_the_delay() -
     run(scene)
     new = scene.state.tasks_of_service("web-id")[-1]
     assert new.desired_state is TaskState.READY
-    assert restart.reconcile(scene.situation).wake_at == scene.now + 5.0
+    assert restart.reconcile(scene.context).wake_at == scene.now + 5.0
     scene.now += 5.0
-    assert restart.reconcile(scene.situation).actions == (SetDesiredState(new.id, TaskState.RUNNING),)
+    assert restart.reconcile(scene.context).actions == (SetDesiredState(new.id, TaskState.RUNNING),)
 
 
 def test_a_failing_preparation_is_retried_once_per_delay() -> None:
@@ -76,7 +76,7 @@ def test_a_failing_preparation_is_retried_once_per_delay() -> None:
     scene.apply(AllocateTask(new.id, ()), AssignTask(new.id, "n1"))
     scene.now += 0.1
     scene.report(new.id, TaskState.REJECTED)
-    plan = restart.reconcile(scene.situation)
+    plan = restart.reconcile(scene.context)
     assert (plan.actions, plan.wake_at) == ((), first_failure + 5.0)
     scene.now = first_failure + 5.0
     run(scene)
@@ -161,7 +161,7 @@ def test_a_slot_that_will_not_restart_counts_as_filled() -> None:
     scene, task = a_scene(RestartPolicy(NONE))
     scene.report(task.id, TaskState.COMPLETE)
     run(scene)
-    assert replicated.reconcile(scene.situation).actions == ()
+    assert replicated.reconcile(scene.context).actions == ()
 
 
 @pytest.mark.parametrize("ports", [(), (PortConfig(80, 8080),)], ids=["stop-first", "published"])
@@ -177,9 +177,9 @@ def test_the_replacement_of_an_unhealthy_task_waits_for_its_exit_unless_ports_ar
     scene.apply(AllocateTask(new.id, ()), AssignTask(new.id, "n2"))
     scene.now += 5.0
     start = (SetDesiredState(new.id, TaskState.RUNNING),)
-    assert restart.reconcile(scene.situation).actions == (start if ports else ())
+    assert restart.reconcile(scene.context).actions == (start if ports else ())
     scene.report(task.id, TaskState.FAILED)
-    assert restart.reconcile(scene.situation).actions == start
+    assert restart.reconcile(scene.context).actions == start
 
 
 def test_nothing_waits_for_an_unhealthy_task_of_a_dead_node() -> None:
@@ -189,15 +189,15 @@ def test_nothing_waits_for_an_unhealthy_task_of_a_dead_node() -> None:
     new = scene.state.tasks_of_service("web-id")[-1]
     scene.now += 5.0
     scene.apply(SetNodeState("n1", NodeState.DOWN))
-    assert restart.reconcile(scene.situation).actions == (SetDesiredState(new.id, TaskState.RUNNING),)
+    assert restart.reconcile(scene.context).actions == (SetDesiredState(new.id, TaskState.RUNNING),)
 
 
 def test_a_refilled_slot_waits_for_its_previous_task() -> None:
     scene, task = a_scene()
     scene.apply(SetDesiredState(task.id, TaskState.REMOVE))
-    scene.apply(*replicated.reconcile(scene.situation).actions)
+    scene.apply(*replicated.reconcile(scene.context).actions)
     new = scene.state.tasks_of_service("web-id")[-1]
     assert (new.slot, new.desired_state) == (task.slot, TaskState.READY)
-    assert restart.reconcile(scene.situation).actions == ()
+    assert restart.reconcile(scene.context).actions == ()
     scene.report(task.id, TaskState.SHUTDOWN)
-    assert restart.reconcile(scene.situation).actions == (SetDesiredState(new.id, TaskState.RUNNING),)
+    assert restart.reconcile(scene.context).actions == (SetDesiredState(new.id, TaskState.RUNNING),)

@@ -255,7 +255,7 @@ def test_an_update_without_tasks_completes_immediately() -> None:
 
 
 def test_no_actions_without_an_update() -> None:
-    assert rolling_update.reconcile(Scene([make_node("n1")]).situation).actions == ()
+    assert rolling_update.reconcile(Scene([make_node("n1")]).context).actions == ()
 
 
 def test_a_rollback_uses_the_rollback_config() -> None:

@@ -45,9 +45,9 @@ def test_the_rotation_waits_for_every_node_and_then_generates_new_tokens() -> No
     scene = scene_of("n1", "n2")
     certify(scene, "n1")
     certify(scene, "n2", "old")
-    assert reconcile(scene.situation).actions == ()
+    assert reconcile(scene.context).actions == ()
     certify(scene, "n2")
-    (finish,) = reconcile(scene.situation).actions
+    (finish,) = reconcile(scene.context).actions
     assert isinstance(finish, FinishRootRotation)
     assert re.fullmatch(r"SWMTKN-1-d{50}-\S+", finish.worker_token)
     assert finish.worker_token != finish.manager_token
@@ -55,33 +55,33 @@ def test_the_rotation_waits_for_every_node_and_then_generates_new_tokens() -> No
     after = cluster(scene)
     assert (after.ca_certificate, after.ca_key, after.rotation) == ("new root", "new key", None)
     assert after.worker_token == finish.worker_token
-    assert reconcile(scene.situation).actions == ()
+    assert reconcile(scene.context).actions == ()
 
 
 def test_a_down_node_blocks_the_rotation_until_it_is_removed() -> None:
     scene = scene_of("n1", "n2")
     certify(scene, "n1")
     scene.apply(SetNodeState("n2", NodeState.DOWN))
-    assert reconcile(scene.situation).actions == ()
+    assert reconcile(scene.context).actions == ()
     scene.apply(RemoveNode("n2"))
-    assert reconcile(scene.situation).actions
+    assert reconcile(scene.context).actions
 
 
 def test_a_node_that_has_left_does_not_block_the_rotation() -> None:
     scene = scene_of("n1", "n2")
     certify(scene, "n1")
     scene.apply(BeginLeaving("n2"), SetNodeState("n2", NodeState.DOWN))
-    assert reconcile(scene.situation).actions
+    assert reconcile(scene.context).actions
 
 
 def test_a_superseded_rotation_cannot_finish() -> None:
     scene = scene_of("n1")
     certify(scene, "n1")
-    (finish,) = reconcile(scene.situation).actions
+    (finish,) = reconcile(scene.context).actions
     scene.apply(BeginRootRotation(replace(ROTATION, ca_certificate="newer", issuer_public_key="newer")))
     with pytest.raises(FailedPrecondition):
         scene.apply(finish)
-    assert reconcile(scene.situation).actions == ()
+    assert reconcile(scene.context).actions == ()
     scene.apply(AbortRootRotation())
     assert cluster(scene).rotation is None
 

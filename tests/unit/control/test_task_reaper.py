@@ -35,7 +35,7 @@ def a_scene(limit: int = 5) -> Scene:
 
 
 def actions(scene: Scene) -> tuple[object, ...]:
-    return task_reaper.reconcile(scene.situation).actions
+    return task_reaper.reconcile(scene.context).actions
 
 
 def test_the_history_limit_includes_the_running_task() -> None:

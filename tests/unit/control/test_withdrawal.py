@@ -28,7 +28,7 @@ def a_scene(labels: dict[str, str] | None = None, ports: tuple[PortConfig, ...] 
 
 
 def actions(scene: Scene) -> tuple[object, ...]:
-    return withdrawal.reconcile(scene.situation).actions
+    return withdrawal.reconcile(scene.context).actions
 
 
 def test_waits_until_the_last_live_node_has_acknowledged() -> None:
@@ -59,7 +59,7 @@ def test_releases_when_no_node_has_connections_left() -> None:
     scene.apply(ConfirmWithdrawal(task.id))
     scene.record_heartbeats("n1", "n3")
     scene.record_heartbeats("n2", flows=((task.id, 2),))
-    plan = withdrawal.reconcile(scene.situation)
+    plan = withdrawal.reconcile(scene.context)
     assert plan.actions == ()
     assert plan.wake_at == scene.state.task(task.id).withdrawn_at + 60.0
     scene.record_heartbeats("n2")
@@ -82,7 +82,7 @@ def test_external_load_balancers_get_time_to_leave_a_host_port(
     scene.apply(ConfirmWithdrawal(task.id))
     scene.record_heartbeats()
     if seconds:
-        plan = withdrawal.reconcile(scene.situation)
+        plan = withdrawal.reconcile(scene.context)
         assert (plan.actions, plan.wake_at) == ((), task.withdrawn_at + seconds)
         scene.now += seconds
         scene.record_heartbeats()
@@ -94,7 +94,7 @@ def test_a_task_that_has_exited_gets_no_host_port_notice() -> None:
     scene.apply(ConfirmWithdrawal(task.id))
     scene.report(task.id, TaskState.FAILED)
     assert scene.state.task(task.id).endpoint is EndpointState.RELEASED
-    assert withdrawal.reconcile(scene.situation).wake_at is None
+    assert withdrawal.reconcile(scene.context).wake_at is None
 
 
 def test_only_the_tasks_own_node_counts_if_clients_retry() -> None:
@@ -150,7 +150,7 @@ def test_nothing_is_confirmed_while_all_nodes_are_down_and_the_tasks_node_report
     scene.record_heartbeats("n1")
     scene.record_heartbeats("n2", "n3", revision=behind)
     assert actions(scene) == ()
-    assert withdrawal.reconcile(scene.situation).wake_at == task.withdrawn_at + 60.0
+    assert withdrawal.reconcile(scene.context).wake_at == task.withdrawn_at + 60.0
     scene.apply(SetNodeState("n1", NodeState.READY))
     assert actions(scene) == (ConfirmWithdrawal(task.id),)
 
@@ -171,7 +171,7 @@ def test_missing_reports_release_nothing_before_the_drain_timeout(own_node_repor
     scene.observations.clear()
     if own_node_reports:
         scene.record_heartbeats("n1", revision=task.withdrawn_revision - 1)
-    plan = withdrawal.reconcile(scene.situation)
+    plan = withdrawal.reconcile(scene.context)
     assert (plan.actions, plan.wake_at) == ((), task.withdrawn_at + 60.0)
     scene.now += 60.0
     assert actions(scene) == (ReleaseEndpoint(task.id),)

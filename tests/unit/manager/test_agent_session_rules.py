@@ -28,7 +28,7 @@ class Cluster:
             lambda: self.scene.now,
             Observations(),
             complete=lambda _, assignments: assignments,
-            wake_deciders=lambda: None,
+            wake_controllers=lambda: None,
         )
         self.sessions = {node_id: AgentSession(node_id) for node_id in NODES}
         self.assemblies = {node_id: AssignmentAssembler(node_id, address) for node_id, address in NODES.items()}
@@ -40,7 +40,7 @@ class Cluster:
     def run(self, name: str, node_id: str, **options: object) -> None:
         """Run a service with two tasks on the node."""
         self.scene.create(make_spec(name, replicas=2, placement=Placement((f"node.id=={node_id}",)), **options))
-        while actions := reconcile(self.scene.situation).actions:
+        while actions := reconcile(self.scene.context).actions:
             self.scene.apply(*actions)
         for task in self.tasks(name):
             self.scene.report(task, TaskState.RUNNING)

@@ -33,7 +33,7 @@ class Leader:
             lambda: 100.0,
             self.observations,
             complete=lambda _, assignments: assignments,
-            wake_deciders=self._wake,
+            wake_controllers=self._wake,
         )
         self.commit([act.CreateCluster(Cluster("c1"))])
         self.commit([act.AddNode(Node("n1", NodeSpec(), NodeDescription("n1"), "10.1.0.5"))])
@@ -130,7 +130,7 @@ def test_an_older_agent_gets_full_assignments_on_changes_and_once_per_period() -
     assert changed.tasks[0].dispatched_state is S.SHUTDOWN
 
 
-def test_an_unchanged_heartbeat_does_not_wake_the_deciders() -> None:
+def test_an_unchanged_heartbeat_does_not_wake_the_controllers() -> None:
     leader = Leader()
     leader.commit([act.SetNodeState("n1", leader.state.node("n1").state.READY)])
     for heartbeat in (Heartbeat(1), Heartbeat(1), Heartbeat(2)):

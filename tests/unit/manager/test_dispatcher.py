@@ -38,7 +38,7 @@ def test_a_node_registers_and_receives_its_tasks() -> None:
     asyncio.run(scenario())
 
 
-def test_data_plane_progress_wakes_the_deciders_immediately() -> None:
+def test_data_plane_progress_wakes_the_controllers_immediately() -> None:
     async def scenario() -> None:
         rig = Rig()
         async with rig.running() as session:

@@ -1,4 +1,4 @@
-"""The loop that runs the deciders and commits their plans."""
+"""The loop that runs the controllers and commits their plans."""
 
 import asyncio
 import contextlib
@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Callable
 import pytest
 
 from orchestrator import clock
-from orchestrator.control.plan import Plan, Situation
+from orchestrator.control.plan import Plan, ReconcileContext
 from orchestrator.manager.dispatch_rules import Observations
 from orchestrator.manager.leader_loop import BATCH_BYTES_MAX, LeaderLoop
 from orchestrator.model.cluster import Cluster
@@ -29,11 +29,11 @@ class Deciders:
 
     def __init__(self, *plans: Plan) -> None:
         self.plans = list(plans)
-        self.situations: list[Situation] = []
+        self.situations: list[ReconcileContext] = []
         self.called = asyncio.Event()
 
-    def reconcile(self, situation: Situation) -> Plan:
-        self.situations.append(situation)
+    def reconcile(self, context: ReconcileContext) -> Plan:
+        self.situations.append(context)
         self.called.set()
         return self.plans.pop(0) if self.plans else Plan()
 
@@ -45,8 +45,8 @@ class Deciders:
 
 
 @contextlib.asynccontextmanager
-async def running(store: MemoryStore, deciders: Deciders, observations: Observations) -> AsyncIterator[LeaderLoop]:
-    loop = LeaderLoop(store, observations, deciders.reconcile)
+async def running(store: MemoryStore, controllers: Deciders, observations: Observations) -> AsyncIterator[LeaderLoop]:
+    loop = LeaderLoop(store, observations, controllers.reconcile)
     task = asyncio.create_task(loop.run())
     try:
         yield loop
@@ -65,24 +65,24 @@ def check(scenario: Callable[[], object]) -> None:
     asyncio.run(scenario())  # type: ignore[arg-type]
 
 
-def test_a_plan_is_committed_and_the_deciders_run_again() -> None:
+def test_a_plan_is_committed_and_the_controllers_run_again() -> None:
     async def scenario() -> None:
         store = await initialized_store()
-        deciders = Deciders(Plan((AddNode(node("n1")),)))
-        async with running(store, deciders, Observations()):
-            await deciders.wait_calls(2)
+        controllers = Deciders(Plan((AddNode(node("n1")),)))
+        async with running(store, controllers, Observations()):
+            await controllers.wait_calls(2)
             assert "n1" in store.state.nodes
 
     check(scenario)
 
 
-def test_a_rejected_plan_has_no_effect_and_the_deciders_run_again() -> None:
+def test_a_rejected_plan_has_no_effect_and_the_controllers_run_again() -> None:
     async def scenario() -> None:
         store = await initialized_store()
         refused = Plan((AddNode(node("n1")), SetNodeDescription("unknown", NodeDescription("x"), "10.1.0.2")))
-        deciders = Deciders(refused)
-        async with running(store, deciders, Observations()):
-            await deciders.wait_calls(2)
+        controllers = Deciders(refused)
+        async with running(store, controllers, Observations()):
+            await controllers.wait_calls(2)
             assert not store.state.nodes
 
     check(scenario)
@@ -92,10 +92,10 @@ def test_a_plan_is_applied_with_the_time_of_its_decision() -> None:
     async def scenario() -> None:
         store = MemoryStore(clock=lambda: 0.0)
         await store.propose((CreateCluster(Cluster("c1")),))
-        deciders = Deciders(Plan((AddNode(node("n1")),)))
-        async with running(store, deciders, Observations()):
-            await deciders.wait_calls(2)
-            assert store.state.node("n1").created_at == deciders.situations[0].now
+        controllers = Deciders(Plan((AddNode(node("n1")),)))
+        async with running(store, controllers, Observations()):
+            await controllers.wait_calls(2)
+            assert store.state.node("n1").created_at == controllers.situations[0].now
 
     check(scenario)
 
@@ -103,8 +103,8 @@ def test_a_plan_is_applied_with_the_time_of_its_decision() -> None:
 def test_a_plan_too_large_for_one_batch_is_split() -> None:
     nodes = [node(f"n{number:04}{'x' * 4000}") for number in range(1500)]
 
-    def missing(situation: Situation) -> Plan:
-        return Plan(tuple(AddNode(each) for each in nodes if each.id not in situation.state.nodes))
+    def missing(context: ReconcileContext) -> Plan:
+        return Plan(tuple(AddNode(each) for each in nodes if each.id not in context.state.nodes))
 
     async def scenario() -> None:
         store = await initialized_store()
@@ -121,48 +121,48 @@ def test_a_plan_too_large_for_one_batch_is_split() -> None:
     check(scenario)
 
 
-def test_the_deciders_run_again_at_the_wake_up_time() -> None:
+def test_the_controllers_run_again_at_the_wake_up_time() -> None:
     async def scenario() -> None:
         # The loop sleeps by the monotonic clock; the wall clock may be stepped back meanwhile.
         store = await initialized_store(clock.monotonic)
         soon = clock.monotonic() + 0.05
-        deciders = Deciders(Plan(wake_at=soon))
-        async with running(store, deciders, Observations()):
-            await deciders.wait_calls(2)
-            assert deciders.situations[1].now > soon - 0.001  # the event loop rounds
+        controllers = Deciders(Plan(wake_at=soon))
+        async with running(store, controllers, Observations()):
+            await controllers.wait_calls(2)
+            assert controllers.situations[1].now > soon - 0.001  # the event loop rounds
 
     check(scenario)
 
 
-def test_only_the_leader_runs_the_deciders_and_it_starts_without_observations() -> None:
+def test_only_the_leader_runs_the_controllers_and_it_starts_without_observations() -> None:
     async def scenario() -> None:
-        store, observations, deciders = await initialized_store(), Observations(), Deciders()
+        store, observations, controllers = await initialized_store(), Observations(), Deciders()
         store.depose()
-        async with running(store, deciders, observations):
+        async with running(store, controllers, observations):
             await asyncio.sleep(0)
-            assert not deciders.situations
+            assert not controllers.situations
             observations.record_heartbeat("n1", Heartbeat(3), clock.now())
             store.elect()
-            await deciders.wait_calls(1)
-            assert not deciders.situations[0].observations
-            assert deciders.situations[0].leading_since <= clock.now()
+            await controllers.wait_calls(1)
+            assert not controllers.situations[0].observations
+            assert controllers.situations[0].leader_since <= clock.now()
 
     check(scenario)
 
 
-def test_a_decider_exception_is_logged_and_the_loop_continues(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_controller_exception_is_logged_and_the_loop_continues(caplog: pytest.LogCaptureFixture) -> None:
     class Faulty(Deciders):
-        def reconcile(self, situation: Situation) -> Plan:
-            plan = super().reconcile(situation)
+        def reconcile(self, context: ReconcileContext) -> Plan:
+            plan = super().reconcile(context)
             if len(self.situations) == 1:
                 raise RuntimeError("a fault")
             return plan
 
     async def scenario() -> None:
         store = await initialized_store()
-        deciders = Faulty(Plan(), Plan((AddNode(node("n1")),)))
-        async with running(store, deciders, Observations()):
-            await deciders.wait_calls(3)
+        controllers = Faulty(Plan(), Plan((AddNode(node("n1")),)))
+        async with running(store, controllers, Observations()):
+            await controllers.wait_calls(3)
             assert "n1" in store.state.nodes
 
     check(scenario)
@@ -174,10 +174,10 @@ def test_a_decider_exception_is_logged_and_the_loop_continues(caplog: pytest.Log
 @pytest.mark.parametrize("steps", range(6))
 def test_cancellation_is_not_lost_during_a_simultaneous_state_change(steps: int) -> None:
     async def scenario() -> None:
-        deciders, store = Deciders(Plan(wake_at=clock.now() + 2 * DEADLINE_S)), await initialized_store()
-        loop = LeaderLoop(store, Observations(), deciders.reconcile)
+        controllers, store = Deciders(Plan(wake_at=clock.now() + 2 * DEADLINE_S)), await initialized_store()
+        loop = LeaderLoop(store, Observations(), controllers.reconcile)
         task = asyncio.create_task(loop.run())
-        await deciders.wait_calls(1)
+        await controllers.wait_calls(1)
         await asyncio.sleep(0)
         loop.wake()
         for _ in range(steps):
@@ -189,13 +189,13 @@ def test_cancellation_is_not_lost_during_a_simultaneous_state_change(steps: int)
     asyncio.run(scenario())
 
 
-def test_a_persistent_decider_problem_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
+def test_a_persistent_controller_problem_is_logged_once(caplog: pytest.LogCaptureFixture) -> None:
     async def scenario() -> None:
-        deciders = Deciders(Plan(problems=("no way",)), Plan(problems=("no way",)))
-        async with running(await initialized_store(), deciders, Observations()) as loop:
-            await deciders.wait_calls(1)
+        controllers = Deciders(Plan(errors=("no way",)), Plan(errors=("no way",)))
+        async with running(await initialized_store(), controllers, Observations()) as loop:
+            await controllers.wait_calls(1)
             loop.wake()
-            await deciders.wait_calls(2)
+            await controllers.wait_calls(2)
 
     check(scenario)
-    assert [record.getMessage() for record in caplog.records] == ["skipped a decider: no way"]
+    assert [record.getMessage() for record in caplog.records] == ["skipped a controller: no way"]

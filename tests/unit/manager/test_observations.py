@@ -1,4 +1,4 @@
-"""Which heartbeats count as changed: only those wake the deciders."""
+"""Which heartbeats count as changed: only those wake the controllers."""
 
 import pytest
 
@@ -14,7 +14,7 @@ WEB = (("web", 1),)
         (Heartbeat(3, WEB), 5.0, False),
         (Heartbeat(4, WEB), 5.0, True),
         (Heartbeat(3, ()), 5.0, True),
-        # A decider's timer for the node is still based on the old period.
+        # A controller's timer for the node is still based on the old period.
         (Heartbeat(3, WEB), 1.0, True),
     ],
     ids=["the same", "a revision", "connections", "a period"],

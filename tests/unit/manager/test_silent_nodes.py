@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
-from orchestrator.control.plan import Situation
+from orchestrator.control.plan import ReconcileContext
 from orchestrator.manager.dispatch_rules import Observations
 from orchestrator.manager.silent_nodes import PROBE_WINDOW_S, SilentNodeWatch, probe_host, should_probe
 from orchestrator.model.node import Node, NodeState
@@ -21,11 +21,11 @@ PERIOD = 5.0
 
 
 def situation_at(
-    now: float, observations: Observations, nodes: Sequence[Node], leading_since: float = 0.0
-) -> Situation:
+    now: float, observations: Observations, nodes: Sequence[Node], leader_since: float = 0.0
+) -> ReconcileContext:
     state = ClusterState()
     apply(state, Batch(0.0, tuple(map(AddNode, nodes))))
-    return Situation(state, now, lambda: "id", observations.by_node, leading_since)
+    return ReconcileContext(state, now, lambda: "id", observations.by_node, leader_since)
 
 
 @pytest.mark.parametrize(
@@ -40,12 +40,12 @@ def test_a_node_is_probed_for_a_limited_time_after_a_missed_heartbeat(now: float
 
 def test_a_new_leader_does_not_probe_a_node_that_has_long_been_down() -> None:
     down = [replace(make_node(f"n{at}", state=NodeState.DOWN), updated_at=at) for at in (10.0, 90.0)]
-    now = situation_at(100.0, Observations(), down, leading_since=99.0)
+    now = situation_at(100.0, Observations(), down, leader_since=99.0)
 
     assert [should_probe(now, node) for node in down] == [False, True]
 
 
-def test_a_changed_probe_result_wakes_the_deciders() -> None:
+def test_a_changed_probe_result_wakes_the_controllers() -> None:
     async def run() -> None:
         observations, wakes = Observations(), []
         nodes = [make_node("n1", address="10.9.0.1"), make_node("n2", address="10.9.0.2")]

@@ -27,7 +27,7 @@ WEB = (PortConfig(80, 8080),)
 
 def settle(scene: Scene) -> None:
     for _ in range(20):
-        plan = allocator.reconcile(scene.situation)
+        plan = allocator.reconcile(scene.context)
         if not plan.actions:
             return
         scene.apply(*plan.actions)
@@ -74,7 +74,7 @@ def test_services_allocated_in_one_pass_get_distinct_resources() -> None:
     scene, _ = a_scene()
     for name in ("one", "two", "three"):
         scene.create(make_spec(name, ports=(PortConfig(80),)))
-    scene.apply(*allocator.reconcile(scene.situation).actions)
+    scene.apply(*allocator.reconcile(scene.context).actions)
     services = [scene.state.service(f"{name}-id") for name in ("one", "two", "three")]
     assert len({port.published_port for service in services for port in service.ports}) == 3
     assert len({address for service in services for address in service.virtual_ips}) == 3
@@ -148,7 +148,7 @@ def test_an_exhausted_network_does_not_stall_the_leader() -> None:
     began = time.process_time()
 
     for _ in range(20):
-        assert not allocator.reconcile(scene.situation).actions
+        assert not allocator.reconcile(scene.context).actions
 
     assert time.process_time() - began < 1.0
 
@@ -184,5 +184,5 @@ def test_a_pool_smaller_than_a_subnet_is_skipped() -> None:
 def test_a_task_is_allocated_in_the_batch_that_creates_it() -> None:
     scene, _ = a_scene()
     scene.apply(CreateTask(new_task(scene.state.service("web-id"), 1, lambda: "t1")))
-    (allocate,) = allocator.reconcile(scene.situation).actions
+    (allocate,) = allocator.reconcile(scene.context).actions
     assert isinstance(allocate, AllocateTask)

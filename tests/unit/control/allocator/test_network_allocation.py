@@ -10,7 +10,7 @@ from orchestrator.control.allocator.addresses import AddressPool
 from orchestrator.control.allocator.allocator import FIRST_NODE_TIMEOUT_S
 from orchestrator.control.allocator.allocator import reconcile as allocate
 from orchestrator.control.allocator.networks import attachment_prefix_length, free_subnet
-from orchestrator.control.loop import PLANNERS, reconcile
+from orchestrator.control.loop import STATE_CONTROLLERS, reconcile
 from orchestrator.earlier import balanced_services, configuration_for
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.errors import AlreadyExists, FailedPrecondition, Forbidden, NotFound
@@ -59,7 +59,7 @@ def scene() -> Scene:
 
 def settle(scene: Scene) -> None:
     for _ in range(10):
-        plan = reconcile(scene.situation, PLANNERS)
+        plan = reconcile(scene.context, STATE_CONTROLLERS)
         if not plan.actions:
             return
         scene.apply(*plan.actions)
@@ -316,7 +316,7 @@ def test_a_removed_network_remains_until_its_last_task_terminates(scene: Scene) 
     with pytest.raises(NotFound):
         scene.create(on("front", name="late"))
     scene.record_heartbeats()
-    scene.apply(*reconcile(scene.situation).actions)
+    scene.apply(*reconcile(scene.context).actions)
     scene.report(task.id, TaskState.SHUTDOWN)
     settle(scene)
     assert sorted(network.name for network in scene.state.networks.values()) == ["back", "front", "ingress"]
@@ -359,11 +359,11 @@ def test_a_free_subnet_avoids_host_subnets_if_possible() -> None:
 
 def test_ingress_allocation_waits_for_the_host_subnets_of_the_first_node() -> None:
     scene = Scene([make_node("n1", state=NodeState.UNKNOWN)])
-    plan = allocate(scene.situation)
+    plan = allocate(scene.context)
     assert (plan.actions, plan.wake_at) == ((), scene.now + FIRST_NODE_TIMEOUT_S)
 
     scene.observations["n1"] = NodeObservation(scene.now, subnets=("10.0.0.0/24",))
     scene.apply(SetNodeState("n1", NodeState.READY))
-    [made] = allocate(scene.situation).actions
+    [made] = allocate(scene.context).actions
     assert isinstance(made, CreateNetwork)
     assert made.network.subnet == "10.0.1.0/24"

@@ -17,7 +17,7 @@ def placed(*wanted: tuple[str, int], tasks: int = 1) -> tuple[Action, ...]:
     for number in range(tasks):
         task = Task(f"t{number}", service.id, service.name, number + 1, service.spec.task, service.spec_version)
         scene.apply(CreateTask(task), AllocateTask(task.id, ()))
-    actions = reconcile(scene.situation).actions
+    actions = reconcile(scene.context).actions
     scene.apply(*actions)
     return actions
 
@@ -48,7 +48,7 @@ def test_a_reservation_of_a_named_resource_is_never_satisfied() -> None:
     service = scene.create(replace(spec, task=replace(spec.task, reservations=Resources(named=(("GPU", "uuid-1"),)))))
     task = Task("t0", service.id, service.name, 1, service.spec.task, service.spec_version)
     scene.apply(CreateTask(task), AllocateTask(task.id, ()))
-    (action,) = reconcile(scene.situation).actions
+    (action,) = reconcile(scene.context).actions
     assert action == SetPendingReason("t0", "no suitable node (insufficient resources on 1 node)")
 
 
@@ -59,7 +59,7 @@ def test_the_resources_of_a_running_task_stay_reserved() -> None:
     for number, expected in enumerate(("uuid-1", "uuid-2")):
         task = Task(f"t{number}", service.id, service.name, number + 1, service.spec.task, service.spec_version)
         scene.apply(CreateTask(task), AllocateTask(task.id, ()))
-        (action,) = reconcile(scene.situation).actions
+        (action,) = reconcile(scene.context).actions
         assert action == AssignTask(task.id, "n1", (("GPU", expected),))
         scene.apply(action)
         assert scene.state.task(task.id).assigned_generic_resources == (("GPU", expected),)

@@ -48,7 +48,7 @@ def schedule(nodes: list[Node], spec: ServiceSpec, count: int = 1, scene: Scene 
     for slot in range(1, count + 1):
         task = new_task(service, slot, partial("{}{}".format, spec.name, slot))
         scene.apply(CreateTask(task), AllocateTask(task.id, ()))
-    return scheduler.reconcile(scene.situation)
+    return scheduler.reconcile(scene.context)
 
 
 def placed(plan: Plan) -> Counter[str]:
@@ -87,9 +87,9 @@ def test_a_node_where_the_service_failed_often_is_chosen_last() -> None:
     for slot in (6, 7):
         task = new_task(service, slot, partial("t{}".format, slot))
         scene.apply(CreateTask(task), AllocateTask(task.id, ()))
-    assert placed(scheduler.reconcile(scene.situation)) == {"n2": 2}
+    assert placed(scheduler.reconcile(scene.context)) == {"n2": 2}
     scene.now += 301.0
-    assert placed(scheduler.reconcile(scene.situation)) == {"n1": 1, "n2": 1}
+    assert placed(scheduler.reconcile(scene.context)) == {"n1": 1, "n2": 1}
 
 
 @pytest.mark.parametrize(
@@ -177,16 +177,16 @@ def test_a_failed_task_whose_container_still_runs_keeps_its_resources() -> None:
     failed = make_running_task(scene, "web-id", "n1")
     scene.report(failed.id, TaskState.FAILED, is_running_unhealthy=True)
     scene.apply(CreateTask(new_task(scene.state.service("web-id"), 1, lambda: "next")), AllocateTask("next", ()))
-    assert error(scheduler.reconcile(scene.situation)) == "no suitable node (insufficient resources on 1 node)"
+    assert error(scheduler.reconcile(scene.context)) == "no suitable node (insufficient resources on 1 node)"
     scene.report(failed.id, TaskState.FAILED)
-    assert placed(scheduler.reconcile(scene.situation)) == {"n1": 1}
+    assert placed(scheduler.reconcile(scene.context)) == {"n1": 1}
 
 
 def test_the_same_explanation_is_not_written_twice() -> None:
     scene = Scene()
     plan = schedule([], make_spec(), scene=scene)
     scene.apply(*plan.actions)
-    assert scheduler.reconcile(scene.situation).actions == ()
+    assert scheduler.reconcile(scene.context).actions == ()
 
 
 def test_an_unschedulable_task_is_retried_when_a_node_joins_or_changes() -> None:
@@ -194,10 +194,10 @@ def test_an_unschedulable_task_is_retried_when_a_node_joins_or_changes() -> None
     scene.apply(*schedule([], make_spec(placement=Placement(("node.labels.zone==b",))), scene=scene).actions)
 
     def since(*actions: Action) -> Plan:
-        scene.apply(*scheduler.reconcile(scene.situation).actions)
+        scene.apply(*scheduler.reconcile(scene.context).actions)
         before = scene.state.mutations
         scene.apply(*actions)
-        return scheduler.reconcile(replace(scene.situation, since=before))
+        return scheduler.reconcile(replace(scene.context, changed_since=before))
 
     assert placed(since(AddNode(make_node("n2")))) == {}
     assert placed(since(AddNode(make_node("n3", labels={"zone": "b"})))) == {"n3": 1}
@@ -216,11 +216,11 @@ def test_a_global_services_task_keeps_its_node() -> None:
     service = scene.create(make_spec(mode=ServiceMode.GLOBAL))
     task = new_task(service, "n2", lambda: "t1")
     scene.apply(CreateTask(task), AllocateTask("t1", ()))
-    assert scheduler.reconcile(scene.situation).actions == (AssignTask("t1", "n2"),)
+    assert scheduler.reconcile(scene.context).actions == (AssignTask("t1", "n2"),)
 
 
 def test_a_pending_global_task_reports_only_the_filter_reason() -> None:
     scene = Scene([make_node("n1"), make_node("n2", resources=Resources())])
     service = scene.create(make_spec(mode=ServiceMode.GLOBAL, reservations=ONE_CPU))
     scene.apply(CreateTask(new_task(service, "n2", lambda: "t1")), AllocateTask("t1", ()))
-    assert error(scheduler.reconcile(scene.situation)) == "insufficient resources on 1 node"
+    assert error(scheduler.reconcile(scene.context)) == "insufficient resources on 1 node"

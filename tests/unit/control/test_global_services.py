@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from orchestrator.control import per_node
+from orchestrator.control import global_services
 from orchestrator.model.node import Availability, NodeState
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import Placement, ServiceMode
@@ -20,7 +20,7 @@ def a_scene(**task: Any) -> Scene:
 
 
 def created(scene: Scene) -> list[str]:
-    return [a.task.node_id for a in per_node.reconcile(scene.situation).actions if isinstance(a, CreateTask)]
+    return [a.task.node_id for a in global_services.reconcile(scene.context).actions if isinstance(a, CreateTask)]
 
 
 def set_availability(scene: Scene, node_id: str, availability: Availability) -> None:
@@ -31,8 +31,8 @@ def set_availability(scene: Scene, node_id: str, availability: Availability) -> 
 def test_every_node_gets_a_task() -> None:
     scene = a_scene()
     assert created(scene) == ["n1", "n2"]
-    scene.apply(*per_node.reconcile(scene.situation).actions)
-    assert per_node.reconcile(scene.situation).actions == ()
+    scene.apply(*global_services.reconcile(scene.context).actions)
+    assert global_services.reconcile(scene.context).actions == ()
 
 
 def test_only_matching_nodes_get_a_task() -> None:
@@ -48,20 +48,20 @@ def test_paused_and_drained_nodes_get_no_task(availability: Availability) -> Non
 
 def test_a_drained_or_dead_node_loses_its_task_and_a_paused_one_keeps_it() -> None:
     scene = a_scene()
-    scene.apply(*per_node.reconcile(scene.situation).actions)
+    scene.apply(*global_services.reconcile(scene.context).actions)
     set_availability(scene, "n1", Availability.PAUSE)
-    assert per_node.reconcile(scene.situation).actions == ()
+    assert global_services.reconcile(scene.context).actions == ()
     set_availability(scene, "n1", Availability.DRAIN)
     scene.apply(SetNodeState("n2", NodeState.DOWN))
     tasks = scene.state.tasks_of_service("web-id")
-    assert per_node.reconcile(scene.situation).actions == tuple(
+    assert global_services.reconcile(scene.context).actions == tuple(
         SetDesiredState(task.id, TaskState.REMOVE) for task in tasks
     )
 
 
 def test_a_recovered_node_gets_a_new_task() -> None:
     scene = a_scene()
-    scene.apply(*per_node.reconcile(scene.situation).actions, SetNodeState("n2", NodeState.DOWN))
-    scene.apply(*per_node.reconcile(scene.situation).actions)
+    scene.apply(*global_services.reconcile(scene.context).actions, SetNodeState("n2", NodeState.DOWN))
+    scene.apply(*global_services.reconcile(scene.context).actions)
     scene.apply(SetNodeState("n2", NodeState.READY))
     assert created(scene) == ["n2"]
