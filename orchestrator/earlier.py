@@ -11,13 +11,13 @@ from orchestrator.api.convert.service import resources_to_wire
 from orchestrator.api.convert.units import convert_struct, map_optional
 from orchestrator.api.wire import common
 from orchestrator.api.wire.service import Limit, ResourceRequirements
-from orchestrator.assignments.names import dns_records_of_service, zones_for_node
+from orchestrator.assignments.dns_records import dns_records_of_service, zones_for_node
 from orchestrator.assignments.network_configuration import (
     down_nodes,
     load_balanced_service,
     node_local_configuration,
     peers,
-    reachable_services,
+    services_with_endpoints,
 )
 from orchestrator.control.scheduler.filters import explain as explain
 from orchestrator.control.scheduler.filters import first_failing_filter as refused_by
@@ -107,7 +107,7 @@ def configuration_for(
 
 def balanced_services(state: ClusterState) -> tuple[LoadBalancedService, ...]:
     """Return the services that publish ports in the routing mesh, have a virtual IP or are draining, ordered by ID."""
-    found = (load_balanced_service(state, service.service_id) for service in reachable_services(state))
+    found = (load_balanced_service(state, service.service_id) for service in services_with_endpoints(state))
     return tuple(service for service in found if service is not None)
 
 

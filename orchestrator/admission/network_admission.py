@@ -18,7 +18,7 @@ from orchestrator.model.network import Network, overlaps
 from orchestrator.model.replacing import replace
 from orchestrator.state.cluster_state import ClusterState
 
-SMALLEST_SUBNET = 29
+MAX_PREFIX_LENGTH = 29
 """Prefix length of the smallest subnet with room for a few node gateways, a VIP and a task."""
 
 _UNSUPPORTED_OPTIONS = {
@@ -114,9 +114,9 @@ def _subnet(
             )
         return found
     subnet = _parse_subnet("subnet", requested.subnet)
-    if subnet.prefixlen > SMALLEST_SUBNET:
+    if subnet.prefixlen > MAX_PREFIX_LENGTH:
         raise InvalidArgument(
-            f"invalid subnet {requested.subnet}: an overlay network needs at least a /{SMALLEST_SUBNET}"
+            f"invalid subnet {requested.subnet}: an overlay network needs at least a /{MAX_PREFIX_LENGTH}"
         )
     for use, reserved in _SPECIAL_PURPOSE_RANGES:
         if subnet.overlaps(reserved):
@@ -141,16 +141,16 @@ def _subnet(
 def _address_range(text: str, subnet: str, taken: Iterable[str]) -> str:
     if not text:
         return ""
-    part = _parse_subnet("ip-range", text)
-    whole = IPv4Network(subnet)
-    if not part.subnet_of(whole):
+    ip_range = _parse_subnet("ip-range", text)
+    network = IPv4Network(subnet)
+    if not ip_range.subnet_of(network):
         raise InvalidArgument(f"no matching subnet for range {text}")
     # The first host address is never allocated: by Docker's convention it is the gateway's.
-    ends = (whole[0], whole[1], whole[-1])
+    ends = (network[0], network[1], network[-1])
     unusable = {*ends, *map(IPv4Address, taken)}
-    if part.num_addresses <= len(unusable) and unusable.issuperset(part):
+    if ip_range.num_addresses <= len(unusable) and unusable.issuperset(ip_range):
         raise InvalidArgument(f"invalid ip-range {text}: it has no address for tasks")
-    return str(part)
+    return str(ip_range)
 
 
 def _check_reserved(pairs: Labels, subnet: str, gateway: str) -> None:
@@ -163,14 +163,14 @@ def _check_reserved(pairs: Labels, subnet: str, gateway: str) -> None:
 
 
 def _address(what: str, text: str, subnet: str) -> str:
-    whole = IPv4Network(subnet)
+    network = IPv4Network(subnet)
     try:
         address = IPv4Address(text)
     except AddressValueError as error:
         raise InvalidArgument(f"invalid {what} {text}: invalid address") from error
-    if address not in whole:
+    if address not in network:
         raise InvalidArgument(f"no matching subnet for {what.replace('auxiliary address', 'aux-address')} {text}")
-    if address in (whole.network_address, whole.broadcast_address):
+    if address in (network.network_address, network.broadcast_address):
         raise InvalidArgument(f"invalid {what} {text}: it is the first or the last address of {subnet}")
     return str(address)
 

@@ -48,7 +48,7 @@ def validate_service(spec: ServiceSpec) -> None:
     """Raise `InvalidArgument` for the spec's first error, and `NotSupported` for settings that would be ignored."""
     validate_name(spec.name)
     _validate_task(spec.task)
-    validate_container(_example(spec))
+    validate_container(_expand_with_dummy_task(spec))
     _validate_mode(spec)
     if spec.is_job:
         if spec.update is not None:
@@ -68,11 +68,11 @@ def warnings_for(spec: ServiceSpec) -> list[str]:
         f"placement preference 'spread={descriptor}' has no effect: use spread={NODE_LABEL}<label> or "
         f"spread={ENGINE_LABEL}<label>"
         for descriptor in descriptors
-        if descriptor not in _SPREAD_BY_DEFAULT and not _names_label(descriptor)
+        if descriptor not in _SPREAD_BY_DEFAULT and not _is_label_descriptor(descriptor)
     ]
 
 
-def _names_label(descriptor: str) -> bool:
+def _is_label_descriptor(descriptor: str) -> bool:
     return any(descriptor.startswith(kind) and descriptor != kind for kind in (NODE_LABEL, ENGINE_LABEL))
 
 
@@ -132,7 +132,7 @@ def _validate_constraints(constraints: Iterable[str]) -> None:
             raise BadConstraint(str(error)) from error
 
 
-def _example(spec: ServiceSpec) -> ContainerSpec:
+def _expand_with_dummy_task(spec: ServiceSpec) -> ContainerSpec:
     """The expanded container spec of a task with the shortest possible names. An error in it affects every task."""
     example = Task(
         _PLACEHOLDER_ID, _PLACEHOLDER_ID, spec.name, 1, spec.task, 1, node_id=_PLACEHOLDER_ID, labels=spec.labels

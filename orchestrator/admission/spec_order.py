@@ -15,9 +15,9 @@ from orchestrator.model.service import EndpointSpec, NetworkReference, Placement
 _Item = TypeVar("_Item", bound=Hashable)
 
 
-def in_known_order(spec: ServiceSpec, *known: ServiceSpec | None) -> ServiceSpec:
-    """A copy of the spec in which each list that is a permutation of a `known` spec's list has that list's order."""
-    others = [other for other in known if other is not None]
+def with_existing_order(spec: ServiceSpec, *existing: ServiceSpec | None) -> ServiceSpec:
+    """A copy of the spec in which each list that is a permutation of one in `existing` has that list's order."""
+    others = [other for other in existing if other is not None]
     task = replace(
         spec.task,
         container=_container(spec.task.container, [other.task.container for other in others]),
@@ -48,11 +48,11 @@ def _placement(task: TaskSpec, others: list[TaskSpec]) -> Placement | None:
     """Reorder constraints and platforms. Preferences keep their order, because the first is the outermost."""
     if task.placement is None:
         return None
-    known = [other.placement for other in others if other.placement is not None]
+    existing = [other.placement for other in others if other.placement is not None]
     return replace(
         task.placement,
-        constraints=_in_matching_order(task.placement.constraints, (other.constraints for other in known)),
-        platforms=_in_matching_order(task.placement.platforms, (other.platforms for other in known)),
+        constraints=_in_matching_order(task.placement.constraints, (other.constraints for other in existing)),
+        platforms=_in_matching_order(task.placement.platforms, (other.platforms for other in existing)),
     )
 
 

@@ -15,7 +15,7 @@ from orchestrator.api.convert.network import network_from_attached, peers_of, re
 from orchestrator.api.errors import BadRequest, EngineResponseError, NotAllowed, ObjectNotFound
 from orchestrator.api.lookup import find_network_in
 from orchestrator.api.wire.common import JSONObject
-from orchestrator.assignments.network_configuration import reachable_services
+from orchestrator.assignments.network_configuration import services_with_endpoints
 from orchestrator.model.docker import LABEL_NETWORK_ID
 from orchestrator.model.errors import NotSupported, Unavailable
 from orchestrator.model.network import LoadBalancedService, Network
@@ -131,7 +131,7 @@ class KnownNetworks(Struct, frozen=True):
         if self.cluster is not None:
             state = self.cluster.state
             addresses = {node.id: node.address for node in state.nodes.values()}
-            services = reachable_services(state)
+            services = services_with_endpoints(state)
             if containers:
                 resource["Peers"] = peers_of(network.id, state)
         if verbose and (found := services_on(network.id, services, addresses)):

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
-from orchestrator.assignments.names import zones_for_node
+from orchestrator.assignments.dns_records import zones_for_node
 from orchestrator.model.dns_records import DnsZone
 from orchestrator.model.errors import InvalidArgument
 from orchestrator.model.http_ingress import HttpPort, http_ports
@@ -47,22 +47,22 @@ def tasks_for(state: ClusterState, node_id: str) -> tuple[Task, ...]:
 
 def load_balanced_service(state: ClusterState, service_id: str) -> LoadBalancedService | None:
     """The service's load balancer configuration; None unless it has ingress ports, a VIP or draining tasks."""
-    service = _reachable_service(state, service_id)
-    return service if service and _is_balanced(service) else None
+    service = _service_with_endpoints(state, service_id)
+    return service if service and _needs_load_balancer(service) else None
 
 
-def reachable_services(state: ClusterState) -> Iterator[LoadBalancedService]:
+def services_with_endpoints(state: ClusterState) -> Iterator[LoadBalancedService]:
     """All services, ordered by id, including those whose tasks are reachable only through DNS."""
     leaving = (task.service_id for task in (*state.withdrawn_tasks, *state.stopping_tasks))
-    found = (_reachable_service(state, service_id) for service_id in sorted({*state.services, *leaving}))
+    found = (_service_with_endpoints(state, service_id) for service_id in sorted({*state.services, *leaving}))
     return (service for service in found if service is not None)
 
 
-def _is_balanced(service: LoadBalancedService) -> bool:
+def _needs_load_balancer(service: LoadBalancedService) -> bool:
     return bool(service.ports or service.virtual_ips or service.draining or service.terminating)
 
 
-def _reachable_service(state: ClusterState, service_id: str) -> LoadBalancedService | None:
+def _service_with_endpoints(state: ClusterState, service_id: str) -> LoadBalancedService | None:
     """The service with the tasks that have or may receive connections; None if it is removed and has no such tasks."""
     serving, draining, terminating = list[Task](), list[Task](), list[Task]()
     for task in state.tasks_of_service(service_id):

@@ -59,8 +59,8 @@ class _ReportSummary(Struct):
     min_ready_revision: float = inf
     """The lowest network revision that a ready node has acknowledged; -1 if one has not reported yet."""
     min_reported_revision: float = inf
-    """The lowest revision among nodes that send heartbeats, in any state, and silent nodes whose hosts still route
-    traffic. A node that was marked DOWN for a late acknowledgement still reports connections, and they count."""
+    """The lowest revision among nodes that send heartbeats, in any state, and unresponsive nodes whose hosts still
+    route traffic. A node that was marked DOWN for a late acknowledgement still reports connections, and they count."""
     flows: dict[str, tuple[int, str]] = field(default_factory=dict)
     """By task id: the highest connection count that any node reports, and that node. The task's own node sees all
     connections, other nodes only those that they forward."""
@@ -80,7 +80,7 @@ def _summarize_reports(context: ReconcileContext) -> _ReportSummary:
             summary.min_ready_revision = min(
                 summary.min_ready_revision, -1 if observation is None else observation.revision
             )
-            # A silent node may have returned the task in a DNS response just before its heartbeats stopped.
+            # An unresponsive node may have returned the task in a DNS response just before its heartbeats stopped.
             summary.all_track_dns_clients &= has_recent_heartbeat(context, node.id)
             summary.all_track_all_dns_clients &= has_recent_heartbeat(context, node.id)
         if observation is not None and has_recent_heartbeat(context, node.id):

@@ -35,7 +35,7 @@ from orchestrator.model.templates import expand_payload
 class ResolvConfFiles:
     """Writes one file per task, and shared files for standalone containers. The engine must see the same `directory`.
 
-    `node_settings` returns the node's resolver settings. Containers without a search list or options inherit the
+    `assignment_populator` returns the node's resolver settings. Containers without a search list or options inherit the
     node's.
     """
 

@@ -14,8 +14,8 @@ from orchestrator.pki.authority import PeerIdentity, peer_identity
 NO_CERTIFICATE = "a swarm certificate is required"
 
 
-class Access:
-    """One manager's authorization middleware. For `confirm_leadership`, see `LeaderWatch.catch_up`."""
+class AuthorizationMiddleware:
+    """One manager's authorization middleware. For `confirm_leadership`, see `LeaderTracker.read_barrier`."""
 
     def __init__(self, store: Store, confirm_leadership: Callable[[], Awaitable[bool]]) -> None:
         self._store = store

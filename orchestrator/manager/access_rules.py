@@ -39,7 +39,7 @@ def check_membership(state: ClusterState, node_id: str, path: str) -> None:
         raise Forbidden(MANAGERS_ONLY)
 
 
-def check_version(state: ClusterState, level: int, node: str = "this node") -> None:
+def check_feature_level(state: ClusterState, level: int, node: str = "this node") -> None:
     """Raise `InvalidArgument` if a node that supports only this feature level is too old to be a manager."""
     if level < state.level:
         raise InvalidArgument(f"{node} has a version of swarmd that is too old for a manager of this swarm: upgrade it")

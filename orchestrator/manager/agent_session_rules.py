@@ -17,8 +17,8 @@ from orchestrator.model.session import Assignments, AssignmentsDelta, Hello
 from orchestrator.model.task import Task
 from orchestrator.state.cluster_state import ClusterState
 
-_REPORTED = ("status", "state_since", "running_since", "updated_at", "version")
-_manager_fields_of = attrgetter(*(each.name for each in fields(Task) if each.name not in _REPORTED))
+_AGENT_OWNED_FIELDS = ("status", "state_since", "running_since", "updated_at", "version")
+_manager_fields_of = attrgetter(*(each.name for each in fields(Task) if each.name not in _AGENT_OWNED_FIELDS))
 """Gets all fields of a task except those that result from its own agent's reports."""
 
 
@@ -30,7 +30,7 @@ class AgentSession(Struct, eq=False):
     """For an older agent that does not support deltas: assembles the full assignments that it is sent instead."""
     _version: int = 0
     """`Catalog.version` at the last update."""
-    unchanged: tuple[int, int] = (-1, -1)
+    equivalent_revisions: tuple[int, int] = (-1, -1)
     """The first and last network revision in which this node's configuration equals the one last sent."""
     _services: dict[str, int] = field(default_factory=dict)
     """The version last sent, by service id."""
@@ -75,13 +75,13 @@ class AgentSession(Struct, eq=False):
         if self._nodes_version != catalog.nodes.version:
             nodes, self._nodes_version = catalog.nodes.delta_since(self._nodes_version), catalog.nodes.version
         self._version = catalog.version
-        since = self.unchanged[0]
+        since = self.equivalent_revisions[0]
         # Before it stops a task, the agent waits for the revision that withdrew it.
         is_awaited = any(task.withdrawn_revision > since for task in self._tasks.values())
         if tasks or removed or other_fields or services or nodes or is_awaited:
-            self.unchanged = (catalog.revision, catalog.revision)
+            self.equivalent_revisions = (catalog.revision, catalog.revision)
             return AssignmentsDelta(catalog.revision, self._checksum, services, nodes, tasks, removed, other_fields)
-        self.unchanged = (since, catalog.revision)
+        self.equivalent_revisions = (since, catalog.revision)
         # A heartbeat repeats the revision that the agent has, so that it need not reprogram the kernel.
         return AssignmentsDelta(since, self._checksum) if is_heartbeat_due else None
 

@@ -11,7 +11,7 @@ from itertools import takewhile
 
 from msgspec import Struct, field
 
-from orchestrator.assignments.names import dns_records_of_service
+from orchestrator.assignments.dns_records import dns_records_of_service
 from orchestrator.assignments.network_configuration import down_nodes, load_balanced_service, peers
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.deltas import NodesDelta, Records, ServiceDelta, compute_delta, networks_of, service_records
@@ -103,7 +103,7 @@ class Catalog:
         """The highest version issued."""
         self._state: ClusterState | None = None
         self._mutations = -1
-        self._known: dict[str, tuple[Service | None, list[Task]]] = {}
+        self._cached_services: dict[str, tuple[Service | None, list[Task]]] = {}
         """Each service and its tasks, as of its last computation."""
         self._dirty: dict[str, bool] = {}
         """Ids of the services to check. True forces recomputation even if the service and its tasks are unchanged."""
@@ -111,9 +111,9 @@ class Catalog:
         """The version of the most recently discarded tombstone."""
         self._changed: dict[str, int] = {}
         """Version by service id, including tombstones, most recent last."""
-        self._known_nodes: dict[str, Node] = {}
-        self._known_networks: dict[str, Network] = {}
-        self._known_settings: tuple[Cluster | None, tuple[str, ...]] = (None, ())
+        self._cached_nodes: dict[str, Node] = {}
+        self._cached_networks: dict[str, Network] = {}
+        self._cached_settings: tuple[Cluster | None, tuple[str, ...]] = (None, ())
 
     @property
     def is_consistent(self) -> bool:
@@ -141,7 +141,7 @@ class Catalog:
         """Process one chunk of state changes. Returns True when caught up; otherwise call it again soon."""
         if state is not self._state:
             self._reset(state)
-        if state.mutations != self._mutations or state.cluster is not self._known_settings[0]:
+        if state.mutations != self._mutations or state.cluster is not self._cached_settings[0]:
             # Writes to the cluster object do not count in `mutations`.
             self._find_changes(state)
         done = 0
@@ -155,8 +155,8 @@ class Catalog:
 
     def _reset(self, state: ClusterState) -> None:
         self._state, self._mutations, self._is_synced = state, -1, False
-        self._known_nodes, self._known_networks, self._known_settings = {}, {}, (None, ())
-        self._dirty = dict.fromkeys((*self._known, *state.services, *state.services_with_tasks()), True)
+        self._cached_nodes, self._cached_networks, self._cached_settings = {}, {}, (None, ())
+        self._dirty = dict.fromkeys((*self._cached_services, *state.services, *state.services_with_tasks()), True)
 
     def _find_changes(self, state: ClusterState) -> None:
         """Mark the entries that must be recomputed."""
@@ -167,17 +167,17 @@ class Catalog:
         if len(self._node_versions) > 2 * len(state.nodes):
             self._node_versions = {key: version for key, version in self._node_versions.items() if key in state.nodes}
         # The state stops tracking a removed service once its last task is removed.
-        self._dirty.update((key, True) for key in self._known if key not in state.services)
+        self._dirty.update((key, True) for key in self._cached_services if key not in state.services)
         self._find_node_changes(state)
         self._find_network_changes(state)
         settings = (state.cluster, tuple(node.management_address for node in state.managers))
-        if settings != self._known_settings:
+        if settings != self._cached_settings:
             self._settings_version = self.version
-        self._known_settings = settings
+        self._cached_settings = settings
         self._mutations = state.mutations
 
     def _find_node_changes(self, state: ClusterState) -> None:
-        known, self._known_nodes = self._known_nodes, dict(state.nodes)
+        known, self._cached_nodes = self._cached_nodes, dict(state.nodes)
         both = ((node_id, known.get(node_id), state.nodes.get(node_id)) for node_id in {**known, **state.nodes})
         changed = [
             node_id
@@ -191,7 +191,7 @@ class Catalog:
             self.version += self.nodes.update(found, down_nodes(state), self.version + 1)
 
     def _find_network_changes(self, state: ClusterState) -> None:
-        known, self._known_networks = self._known_networks, dict(state.networks)
+        known, self._cached_networks = self._cached_networks, dict(state.networks)
         both = ((network, state.networks.get(key)) for key, network in known.items())
         changed = [before for before, after in both if not equal_except(before, after, "last_address", *VERSION_FIELDS)]
         if changed:
@@ -203,11 +203,11 @@ class Catalog:
     def _recompute(self, state: ClusterState, service_id: str, *, is_forced: bool) -> int:
         """Recompute the service's entry; returns the number of tasks processed."""
         service, tasks = state.services.get(service_id), state.tasks_of_service(service_id)
-        if self._known.get(service_id, (None, [])) == (service, tasks) and not is_forced:
+        if self._cached_services.get(service_id, (None, [])) == (service, tasks) and not is_forced:
             return 0
-        self._known[service_id] = (service, tasks)
+        self._cached_services[service_id] = (service, tasks)
         if service is None and not tasks:
-            del self._known[service_id]
+            del self._cached_services[service_id]
         balanced = load_balanced_service(state, service_id)
         records = service_records(balanced, *dns_records_of_service(state, service_id))
         shared = self.services.get(service_id) or CatalogService(service_id)

@@ -31,13 +31,13 @@ class ConnectionLimits(Struct):
     """Authenticated connections, by address."""
     _buckets: dict[str, _TokenBucket] = field(default_factory=dict)
 
-    def admit(self, address: str, now: float, *, is_node: bool) -> bool:
-        """Whether a connection from the address may start its handshake. `is_node`: the address belongs to a member.
+    def admit(self, address: str, now: float, *, is_member_address: bool) -> bool:
+        """Whether a connection from the address may start its handshake.
 
         An admitted connection counts as unauthenticated until `authenticate` is called. `now` is monotonic, in seconds.
         """
         count = self.unauthenticated.get(address, 0)
-        if is_node:
+        if is_member_address:
             if count + self.authenticated.get(address, 0) >= PER_MEMBER_MAX:
                 return False
         elif (
@@ -54,9 +54,9 @@ class ConnectionLimits(Struct):
         _decrement(self.unauthenticated, address)
         self.authenticated[address] = self.authenticated.get(address, 0) + 1
 
-    def release(self, address: str, *, is_member: bool) -> None:
+    def release(self, address: str, *, is_authenticated: bool) -> None:
         """Stop counting a closed connection."""
-        _decrement(self.authenticated if is_member else self.unauthenticated, address)
+        _decrement(self.authenticated if is_authenticated else self.unauthenticated, address)
 
     def _take_token(self, address: str, now: float) -> bool:
         bucket = self._buckets.get(address)

@@ -31,7 +31,7 @@ from orchestrator.state.actions import Action, ReportTaskStatus, SetNodeDescript
 from orchestrator.state.cluster_state import ClusterState
 from orchestrator.state.levels import SHUTDOWN_LEVEL
 
-UNKNOWN = -1
+NO_REVISION = -1
 """A network revision before the first one."""
 SHUTTING_DOWN = "the machine is shutting down"
 
@@ -88,7 +88,7 @@ class Observations:
         )
 
     def record_host_probe(self, node_id: str, probed_at: float, host_probe: HostProbe | None) -> bool:
-        """Record the result of probing a silent node's host, or None if not probed; returns whether it has changed.
+        """Record the result of probing an unresponsive node's host, or None if not probed; True if it changed.
 
         The node's next heartbeat clears the result.
         """
@@ -103,15 +103,15 @@ class Observations:
         self.by_node[node_id] = updated
         return True
 
-    def fast_forward(self, node_id: str, unchanged: tuple[int, int]) -> bool:
-        """Advance the node's acknowledged revision to the end of `unchanged` if it is in that range; True if advanced.
+    def fast_forward(self, node_id: str, revision_range: tuple[int, int]) -> bool:
+        """Advance the node's acknowledged revision to the end of the range if it is in the range; True if advanced.
 
         All revisions in the range are identical for the node, so they are not sent to it.
         """
         observation = self.by_node.get(node_id)
-        if observation is None or not unchanged[0] <= observation.revision < unchanged[1]:
+        if observation is None or not revision_range[0] <= observation.revision < revision_range[1]:
             return False
-        self.by_node[node_id] = replace(observation, revision=unchanged[1])
+        self.by_node[node_id] = replace(observation, revision=revision_range[1])
         return True
 
     def clear(self) -> None:
@@ -120,10 +120,10 @@ class Observations:
         self._levels.clear()
 
 
-class Dispatch:
+class DispatcherCore:
     """The sessions of one leader. `state` and `now` return the current state and time.
 
-    `complete` adds the parts of a node's assignments that need a manager's keys and addresses in addition to the state.
+    `populate` adds the parts of a node's assignments that need a manager's keys and addresses in addition to the state.
     """
 
     def __init__(
@@ -132,17 +132,17 @@ class Dispatch:
         now: Callable[[], float],
         observations: Observations,
         *,
-        complete: Callable[[str, Assignments], Assignments],
+        populate: Callable[[str, Assignments], Assignments],
         wake_controllers: Callable[[], None],
     ) -> None:
         self._state = state
         self._now = now
         self._observations = observations
-        self._complete = complete
+        self._populate = populate
         self._wake_controllers = wake_controllers
         self._catalog = Catalog()
-        self._unchanged: dict[str, tuple[int, int]] = {}
-        """`AgentSession.unchanged` by node id."""
+        self._equivalent_revisions: dict[str, tuple[int, int]] = {}
+        """`AgentSession.equivalent_revisions` by node id."""
 
     @property
     def heartbeat_period(self) -> float:
@@ -161,8 +161,8 @@ class Dispatch:
     ) -> Assignments | AssignmentsDelta | None:
         """The message to send now: the changes, or a heartbeat once per period. None if nothing is due."""
         delta = session.next(self._catalog, self._state(), self._other_fields_for, is_heartbeat_due=is_heartbeat_due)
-        self._unchanged[session.node_id] = session.unchanged
-        if self._observations.fast_forward(session.node_id, session.unchanged):
+        self._equivalent_revisions[session.node_id] = session.equivalent_revisions
+        if self._observations.fast_forward(session.node_id, session.equivalent_revisions):
             self._wake_controllers()
         if delta is None or session.assembler is None:
             return delta
@@ -190,8 +190,8 @@ class Dispatch:
     def _handle_heartbeat(self, node_id: str, heartbeat: Heartbeat) -> None:
         if heartbeat.revision > self._state().network_revision:
             # The revision comes from a log that this manager lacks, for example after a restore from an old backup.
-            heartbeat = replace(heartbeat, revision=UNKNOWN)
-        since, until = self._unchanged.get(node_id, (0, 0))
+            heartbeat = replace(heartbeat, revision=NO_REVISION)
+        since, until = self._equivalent_revisions.get(node_id, (0, 0))
         if since <= heartbeat.revision < until:
             heartbeat = replace(heartbeat, revision=until)
         has_changed = self._observations.record_heartbeat(node_id, heartbeat, self._now(), self.heartbeat_period)
@@ -235,7 +235,7 @@ class Dispatch:
             keyring=keyring(state),
             may_shut_down=_may_shut_down(state, node) if state.level >= SHUTDOWN_LEVEL else None,
         )
-        return self._complete(node_id, assignments)
+        return self._populate(node_id, assignments)
 
 
 def _may_shut_down(state: ClusterState, node: Node | None) -> bool:

@@ -1,7 +1,8 @@
 """The leader's end of the agent sessions: one WebSocket per agent, driven by `dispatch_rules`.
 
-Only the leader holds sessions. When it stops leading it closes them, and the agents connect to the next one. A leader
-may not know that it was deposed: every message carries its term, and agents that have seen a later term reject it.
+Only the leader holds sessions. When it loses leadership it closes them, and the agents connect to the next one. A
+leader may not know that it was deposed: every message carries its term, and agents that have seen a later term reject
+it.
 """
 
 import asyncio
@@ -17,12 +18,18 @@ from orchestrator import clock
 from orchestrator.interfaces import SecretVault, Store
 from orchestrator.manager.access import node_id_of
 from orchestrator.manager.agent_session_rules import AgentSession
+from orchestrator.manager.assignment_populator import AssignmentPopulator
 from orchestrator.manager.attachment_broker import AttachmentBroker
-from orchestrator.manager.dispatch_rules import Dispatch, Observations, Proposals, coalesce_reports, is_valid_hello
+from orchestrator.manager.broadcaster import AssignmentBroadcaster, Outbox
+from orchestrator.manager.dispatch_rules import (
+    DispatcherCore,
+    Observations,
+    Proposals,
+    coalesce_reports,
+    is_valid_hello,
+)
 from orchestrator.manager.group_commit import GroupCommit
 from orchestrator.manager.log_broker import LogBroker
-from orchestrator.manager.node_settings import NodeSettings
-from orchestrator.manager.rounds import Outbox, Rounds
 from orchestrator.model.errors import Unavailable
 from orchestrator.model.limits import MAX_AGENT_MESSAGE_BYTES
 from orchestrator.model.replacing import replace
@@ -42,7 +49,7 @@ logger = logging.getLogger(__name__)
 SEND_FAILED = "cannot send assignments node=%s"
 
 HELLO_TIMEOUT_S = 5.0
-OPENING_MAX = 4
+PENDING_HANDSHAKES_MAX = 4
 REPORTS_MAX = 1000
 """The queue limit for one agent's uncommitted reports. A full queue applies backpressure to its socket."""
 
@@ -60,7 +67,7 @@ class _Connection(Struct, eq=False):
 
 
 class Dispatcher:
-    """Accepts sessions while this manager leads."""
+    """Accepts sessions while this manager is the leader."""
 
     def __init__(
         self,
@@ -72,18 +79,18 @@ class Dispatcher:
         manager_addresses: Callable[[], tuple[str, ...]],
     ) -> None:
         self._store = store
-        self._dispatch = Dispatch(
+        self._dispatch = DispatcherCore(
             lambda: store.state,
             store.now,
             observations,
-            complete=NodeSettings(store, vault, manager_addresses).complete,
+            populate=AssignmentPopulator(store, vault, manager_addresses).populate,
             wake_controllers=wake_leader_loop,
         )
-        self._rounds = Rounds(self._dispatch.sync_catalog, self._update_callbacks)
+        self._broadcaster = AssignmentBroadcaster(self._dispatch.sync_catalog, self._update_callbacks)
         self._commits = GroupCommit(store)
         self._encoder = MessageEncoder()
         self._connections: dict[str, _Connection] = {}
-        self._opening: dict[str, int] = {}
+        self._pending_handshakes: dict[str, int] = {}
         """By node id: the number of connections that have not sent their hello yet."""
         self.log_broker = LogBroker(self._send_to)
         self.attachment_broker = AttachmentBroker(self._send_to)
@@ -93,7 +100,7 @@ class Dispatcher:
         """Keep all agents up to date; close their sessions when this manager loses leadership."""
         unsubscribe = self._store.subscribe(self._state_changed)
         try:
-            await self._rounds.run()
+            await self._broadcaster.run()
         finally:
             unsubscribe()
             await self._end_sessions()
@@ -101,7 +108,7 @@ class Dispatcher:
     async def handle_session(self, request: web.Request) -> web.StreamResponse:
         """GET /session: serve the agent that the client certificate identifies."""
         node_id = node_id_of(request)
-        if self._opening.get(node_id, 0) >= OPENING_MAX:
+        if self._pending_handshakes.get(node_id, 0) >= PENDING_HANDSHAKES_MAX:
             return web.Response(status=429, text="too many sessions of this node are being opened")
         socket = web.WebSocketResponse(max_msg_size=MAX_AGENT_MESSAGE_BYTES)
         await socket.prepare(request)
@@ -121,7 +128,7 @@ class Dispatcher:
         tasks = [asyncio.create_task(loop(connection)) for loop in (self._send_loop, self._commit_loop)]
         try:
             await self._commit(self._dispatch.register(node_id, hello))
-            self._rounds.request()
+            self._broadcaster.request()
             await self._receive_loop(connection)
         except (Unavailable, ValueError) as error:
             # After a loss of quorum or a malformed message, the agent should reconnect.
@@ -135,7 +142,7 @@ class Dispatcher:
             logger.info("session ended node=%s", node_id)
 
     async def _receive_hello(self, node_id: str, socket: web.WebSocketResponse) -> Hello | None:
-        self._opening[node_id] = self._opening.get(node_id, 0) + 1
+        self._pending_handshakes[node_id] = self._pending_handshakes.get(node_id, 0) + 1
         try:
             received = await socket.receive(timeout=HELLO_TIMEOUT_S)
             if received.type not in (WSMsgType.BINARY, WSMsgType.TEXT):
@@ -145,9 +152,9 @@ class Dispatcher:
             logger.warning("no hello from node=%s: %s", node_id, error)
             hello = None
         finally:
-            self._opening[node_id] -= 1
-            if not self._opening[node_id]:
-                del self._opening[node_id]
+            self._pending_handshakes[node_id] -= 1
+            if not self._pending_handshakes[node_id]:
+                del self._pending_handshakes[node_id]
         if not isinstance(hello, Hello) or not is_valid_hello(node_id, hello):
             logger.warning("rejected a session that did not identify itself as node %s", node_id)
             await socket.close(message=b"the first message must be this node's hello")
@@ -212,7 +219,7 @@ class Dispatcher:
 
     def _state_changed(self) -> None:
         if self._store.is_leader:
-            self._rounds.request()
+            self._broadcaster.request()
         else:
             self._in_background(self._end_sessions())
 
@@ -226,7 +233,7 @@ class Dispatcher:
     def _queue_update(self, connection: _Connection) -> bool:
         """Queue the agent's pending update. Most changes affect few nodes, so the other sessions are not woken."""
         try:
-            return connection.outbox.fill(
+            return connection.outbox.offer(
                 lambda: self._dispatch.next_assignments(connection.session, is_heartbeat_due=False)
             )
         except Exception:

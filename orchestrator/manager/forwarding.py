@@ -36,7 +36,7 @@ _HOP_BY_HOP = frozenset(
 )
 
 
-class LeaderWatch:
+class LeaderTracker:
     """Tracks the current leader, for callers that wait for one. Call `close` when done."""
 
     def __init__(self, store: Store) -> None:
@@ -58,8 +58,8 @@ class LeaderWatch:
                 raise NoLeader
         return leader
 
-    async def catch_up(self, *, follower_reads: bool = False) -> bool:
-        """Find the leader and, if it is this manager, wait for a read barrier. Returns whether this manager leads.
+    async def read_barrier(self, *, follower_reads: bool = False) -> bool:
+        """Find the leader and, if it is this manager, wait for a read barrier. Returns whether it is.
 
         With `follower_reads`, a follower also waits for the barrier.
         Raises `NoLeader` and `Store.read_barrier`'s errors.
@@ -106,8 +106,8 @@ class LeaderWatch:
 class Forwarder:
     """One manager's client for the leader's API. Call `close` when done."""
 
-    def __init__(self, leaders: LeaderWatch, tls: Callable[[], ssl.SSLContext]) -> None:
-        self._leaders = leaders
+    def __init__(self, leaders: LeaderTracker, tls: Callable[[], ssl.SSLContext]) -> None:
+        self._leader_tracker = leaders
         self._tls = tls
         self._http = aiohttp.ClientSession(
             timeout=aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S),
@@ -131,17 +131,17 @@ class Forwarder:
         body = await request.read()
         deadline = clock.monotonic() + FIND_LEADER_TIMEOUT_S
         while True:
-            leader = await self._leaders.wait()
-            exchange = _Exchange(request, body)
+            leader = await self._leader_tracker.wait()
+            proxied = _ProxiedRequest(request, body)
             grace_s = 0.0 if request.method in _SAFE_METHODS else WRITE_OUTCOME_TIMEOUT_S
-            url = self._leaders.url(leader, str(request.rel_url))
+            url = self._leader_tracker.url(leader, str(request.rel_url))
             try:
-                forwarded = exchange.send(self._http, url, self._tls())
+                forwarded = proxied.send(self._http, url, self._tls())
                 return await self._until_deposed(leader, forwarded, grace_s)
             except (aiohttp.ClientConnectionError, TimeoutError, _Deposed) as error:
-                if exchange.is_responding:
+                if proxied.response_started:
                     # Aborting the connection signals a truncated response to the client.
-                    exchange.abort()
+                    proxied.abort()
                     raise
                 is_retryable = isinstance(error, aiohttp.ClientConnectorError) or request.method in _SAFE_METHODS
                 if not is_retryable:
@@ -155,10 +155,10 @@ class Forwarder:
 
         Raises `NoLeader` if there is no leader, and `Unavailable` on an error status.
         """
-        leader = await self._leaders.wait()
+        leader = await self._leader_tracker.wait()
         try:
             async with self._http.request(
-                method, self._leaders.url(leader, path), params=params, timeout=_QUERY_TIMEOUT, ssl=self._tls()
+                method, self._leader_tracker.url(leader, path), params=params, timeout=_QUERY_TIMEOUT, ssl=self._tls()
             ) as upstream:
                 if not upstream.ok:
                     raise Unavailable(f"the leader returned {upstream.status} for {method} {path}")
@@ -167,13 +167,13 @@ class Forwarder:
             raise NoLeader from error
 
     async def _until_deposed(
-        self, leader: str, exchange: Coroutine[Any, Any, web.StreamResponse], grace_s: float
+        self, leader: str, proxied: Coroutine[Any, Any, web.StreamResponse], grace_s: float
     ) -> web.StreamResponse:
         async def deposed() -> None:
-            await self._leaders.wait_for_change(leader)
+            await self._leader_tracker.wait_for_change(leader)
             await asyncio.sleep(grace_s)
 
-        forwarded, _ = await first_completed(exchange, deposed())
+        forwarded, _ = await first_completed(proxied, deposed())
         if not forwarded:
             raise _Deposed
         response: web.StreamResponse = forwarded.result()
@@ -183,7 +183,7 @@ class Forwarder:
         """Wait for the managers to detect the unresponsive leader too."""
         try:
             async with asyncio.timeout(max(deadline - clock.monotonic(), 0.0)):
-                await self._leaders.wait_for_change(leader)
+                await self._leader_tracker.wait_for_change(leader)
         except TimeoutError:
             raise NoLeader from None
 
@@ -192,13 +192,13 @@ class _Deposed(Exception):
     """The manager that received the request is no longer the leader."""
 
 
-class _Exchange:
+class _ProxiedRequest:
     """One forwarded request to one leader, and the progress of its response."""
 
     def __init__(self, request: web.Request, body: bytes) -> None:
         self._request = request
         self._body = body
-        self.is_responding = False
+        self.response_started = False
 
     async def send(self, http: aiohttp.ClientSession, url: str, tls: ssl.SSLContext) -> web.StreamResponse:
         """Send the request, and stream the response to the client."""
@@ -206,7 +206,7 @@ class _Exchange:
         headers = _end_to_end(request.headers)
         async with http.request(request.method, url, headers=headers, data=self._body, ssl=tls) as upstream:
             response = web.StreamResponse(status=upstream.status, headers=_end_to_end(upstream.headers))
-            self.is_responding = True
+            self.response_started = True
             await response.prepare(request)
             async for chunk in upstream.content.iter_any():
                 await response.write(chunk)

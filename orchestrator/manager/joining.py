@@ -16,8 +16,8 @@ from orchestrator import clock
 from orchestrator.admission.network_admission import check_node_address
 from orchestrator.interfaces import Store
 from orchestrator.manager.access import node_id_of
-from orchestrator.manager.access_rules import check_version
-from orchestrator.manager.leaving import Leaving
+from orchestrator.manager.access_rules import check_feature_level
+from orchestrator.manager.leaving import LeaveHandler
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.errors import ClusterError, InvalidArgument, Unavailable
 from orchestrator.model.limits import MAX_JOIN_BYTES
@@ -30,14 +30,14 @@ from orchestrator.state.levels import MIN_FEATURE_LEVEL
 
 logger = logging.getLogger(__name__)
 
-_Handler = Callable[["Joining", web.Request], Awaitable[web.StreamResponse]]
+_Handler = Callable[["MembershipHandlers", web.Request], Awaitable[web.StreamResponse]]
 
 
 def _with_error_responses(handler: _Handler) -> _Handler:
     """Convert a handler's errors to one-line 400 or 503 responses."""
 
     @wraps(handler)
-    async def wrapper(joining: "Joining", request: web.Request) -> web.StreamResponse:
+    async def wrapper(joining: "MembershipHandlers", request: web.Request) -> web.StreamResponse:
         try:
             return await handler(joining, request)
         except (ValueError, RecursionError, InvalidArgument) as error:
@@ -48,21 +48,21 @@ def _with_error_responses(handler: _Handler) -> _Handler:
     return wrapper
 
 
-class Joining:
-    """The leader's membership endpoints. `Access` has already authorized the requests."""
+class MembershipHandlers:
+    """The leader's membership endpoints. `AuthorizationMiddleware` has already authorized the requests."""
 
     def __init__(
         self,
         store: Store,
         *,
         add_raft_member: Callable[[str], Awaitable[None]],
-        leaving: Leaving,
+        leave_handler: LeaveHandler,
         manager_addresses: Callable[[], tuple[str, ...]],
         secrets_key: str,
     ) -> None:
         self._store = store
         self._add_raft_member = add_raft_member
-        self._leaving = leaving
+        self._leave_handler = leave_handler
         self._manager_addresses = manager_addresses
         self._secrets_key = secrets_key
         # Raft allows one membership change at a time.
@@ -78,7 +78,7 @@ class Joining:
     async def handle_raft_member(self, request: web.Request) -> web.StreamResponse:
         """POST /raft: add the calling manager as a voter."""
         node_id = node_id_of(request)
-        check_version(self._store.state, int(await _read(request) or MIN_FEATURE_LEVEL))
+        check_feature_level(self._store.state, int(await _read(request) or MIN_FEATURE_LEVEL))
         node = self._store.state.node(node_id)
         if node.spec.role is not NodeRole.MANAGER:
             raise InvalidArgument(f"node {node_id} has not been promoted to manager")
@@ -103,7 +103,7 @@ class Joining:
     @_with_error_responses
     async def handle_leave(self, request: web.Request) -> web.StreamResponse:
         """POST /leave: respond once the calling node may stop its containers."""
-        await self._leaving.drain(node_id_of(request))
+        await self._leave_handler.drain(node_id_of(request))
         return web.Response(status=204)
 
     async def _admit(self, body: JoinRequest, remote_address: str | None) -> JoinReply:
@@ -115,10 +115,10 @@ class Joining:
         node_id = authority.node_id_for(body.certificate_request)
         node = self._store.state.nodes.get(node_id)
         if role is NodeRole.MANAGER:
-            check_version(self._store.state, body.level)
+            check_feature_level(self._store.state, body.level)
         if node is None:
             check_node_address(self._store.state, body.address)
-            await self._leaving.retire_previous(body.address, is_request_source=body.address == remote_address)
+            await self._leave_handler.evict_stale_nodes(body.address, is_request_source=body.address == remote_address)
             node = _new_node(node_id, role, body)
             await self._store.propose((AddNode(node),))
             logger.info("node joined node=%s role=%s address=%s", node_id, role, body.address)

@@ -1,4 +1,4 @@
-"""Runs the controllers while this manager leads: state and clock in, committed actions out.
+"""Runs the controllers while this manager is the leader: state and clock in, committed actions out.
 
 A stale leader is harmless: a plan takes effect only when a quorum has committed it, and `apply` rejects a plan that was
 made from an outdated view as a whole.
@@ -76,7 +76,7 @@ class LeaderLoop:
         return await self._propose(plan, context.now)
 
     def context(self) -> ReconcileContext | None:
-        """The controllers' current input; None unless this manager leads an initialized cluster."""
+        """The controllers' current input; None unless this manager is the leader of an initialized cluster."""
         if self._leading_since is None or not self._is_leader:
             return None
         state, now = self._store.state, self._store.now()
@@ -91,7 +91,7 @@ class LeaderLoop:
         if not self._is_leader:
             self._leading_since = None
         elif self._leading_since is None:
-            logger.info("leading")
+            logger.info("became leader")
             self._leading_since = self._store.now()
             self._observations.clear()
 

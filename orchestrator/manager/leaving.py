@@ -1,4 +1,4 @@
-"""Handles a node's departure: moves and drains its tasks before it may stop them, and removes it as a voter.
+"""Handles a leave request: moves and drains the node's tasks before it may stop them, and removes it as a voter.
 
 Runs on the leader, at the request of the leaving node. The node stops any tasks that cannot be moved in time.
 """
@@ -19,7 +19,7 @@ DRAIN_TIMEOUT_S = 75.0
 LEFT = "node left the swarm"
 
 
-class Leaving:
+class LeaveHandler:
     """The leader's part in `docker swarm leave`."""
 
     def __init__(self, store: Store, demote: Callable[[Node], Awaitable[None]]) -> None:
@@ -35,7 +35,7 @@ class Leaving:
         node = self._store.state.node(node_id)
         if not node.has_left:
             await self._store.propose((BeginLeaving(node_id),))
-            if not await wait_until(lambda: self._has_ended_tasks(node_id), self._store.subscribe, DRAIN_TIMEOUT_S):
+            if not await wait_until(lambda: self._has_no_active_tasks(node_id), self._store.subscribe, DRAIN_TIMEOUT_S):
                 logger.warning("node is leaving with tasks still on it node=%s", node_id)
         node = self._store.state.node(node_id)
         if node.role is NodeRole.MANAGER:
@@ -43,25 +43,25 @@ class Leaving:
         await self._store.propose((SetNodeState(node_id, NodeState.DOWN, LEFT),))
         logger.info("node left node=%s", node_id)
 
-    async def retire_previous(self, address: str, *, is_request_source: bool) -> None:
-        """Retire the previous node identities of a host that rejoins with this address.
+    async def evict_stale_nodes(self, address: str, *, is_request_source: bool) -> None:
+        """Evict the stale node identities of a host that rejoins with this address.
 
         `is_request_source` means that the request came from that address. Otherwise the address may be wrong, so a
         ready node with it is kept, and this raises `InvalidArgument`. It also raises the errors of `drain`: a manager
         that has lost its log must not vote under its old identity, because committed entries could be lost.
         """
-        for former in [node for node in self._store.state.nodes.values() if node.address == address]:
-            if former.has_left and former.role is NodeRole.WORKER:
+        for stale in [node for node in self._store.state.nodes.values() if node.address == address]:
+            if stale.has_left and stale.role is NodeRole.WORKER:
                 continue
-            if former.is_ready and not is_request_source:
+            if stale.is_ready and not is_request_source:
                 raise InvalidArgument(
-                    f"the address {address} belongs to node {former.description.hostname}, which is up: advertise an "
+                    f"the address {address} belongs to node {stale.description.hostname}, which is up: advertise an "
                     "address of this machine, or remove that node first"
                 )
-            if former.role is NodeRole.MANAGER:
-                await self._demote(former)
-            await self._store.propose((BeginLeaving(former.id), SetNodeState(former.id, NodeState.DOWN, LEFT)))
+            if stale.role is NodeRole.MANAGER:
+                await self._demote(stale)
+            await self._store.propose((BeginLeaving(stale.id), SetNodeState(stale.id, NodeState.DOWN, LEFT)))
 
-    def _has_ended_tasks(self, node_id: str) -> bool:
+    def _has_no_active_tasks(self, node_id: str) -> bool:
         """Whether the node has stopped its tasks, or this manager has lost leadership and cannot know."""
         return not self._store.is_leader or not self._store.state.has_active_tasks(node_id)

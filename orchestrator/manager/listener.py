@@ -31,7 +31,7 @@ ACCEPT_RETRY_DELAY_S = 0.1
 
 
 class Listener:
-    """Creates a protocol with `factory` for every admitted connection. `is_node` tests for a member's address.
+    """Creates a protocol with `factory` for every admitted connection.
 
     `tls` returns the current context, because certificates and roots are rotated.
     """
@@ -41,11 +41,11 @@ class Listener:
         factory: Callable[[], asyncio.Protocol],
         tls: Callable[[], ssl.SSLContext],
         *,
-        is_node: Callable[[str], bool],
+        is_member_address: Callable[[str], bool],
     ) -> None:
         self._factory = factory
         self._tls = tls
-        self._is_node = is_node
+        self._is_member_address = is_member_address
         self._limits = ConnectionLimits()
         self._handshake_slots = asyncio.Semaphore(CONCURRENT_HANDSHAKES_MAX)
         self._socket: socket.socket | None = None
@@ -91,11 +91,11 @@ class Listener:
             loop.remove_reader(self._socket)
             self._pause = loop.call_later(ACCEPT_RETRY_DELAY_S, self._resume)
             return
-        if not self._limits.admit(address, clock.monotonic(), is_node=self._is_node(address)):
+        if not self._limits.admit(address, clock.monotonic(), is_member_address=self._is_member_address(address)):
             raw.close()
             return
         raw.setblocking(False)
-        counted = _Counted(self._factory(), self._limits, address)
+        counted = _CountingProtocol(self._factory(), self._limits, address)
         handshake = asyncio.create_task(self._handshake(raw, counted))
         self._handshakes.add(handshake)
 
@@ -103,12 +103,12 @@ class Listener:
             # Clean up in a callback, because a task that is cancelled before its first step runs none of its code.
             self._handshakes.discard(ended)
             if not counted.is_connected:
-                self._limits.release(address, is_member=False)
+                self._limits.release(address, is_authenticated=False)
                 raw.close()
 
         handshake.add_done_callback(end)
 
-    async def _handshake(self, raw: socket.socket, counted: "_Counted") -> None:
+    async def _handshake(self, raw: socket.socket, counted: "_CountingProtocol") -> None:
         loop = asyncio.get_running_loop()
         async with self._handshake_slots:
             handshake = asyncio.create_task(
@@ -132,20 +132,20 @@ class Listener:
             loop.call_later(UNAUTHENTICATED_LIFETIME_S, transport.abort)
 
 
-class _Counted(asyncio.Protocol):
+class _CountingProtocol(asyncio.Protocol):
     """A protocol wrapper that updates the connection limits when the connection closes."""
 
     def __init__(self, inner: asyncio.Protocol, limits: ConnectionLimits, address: str) -> None:
         self._inner = inner
         self._limits = limits
         self.address = address
-        self._is_member = False
+        self._is_authenticated = False
         self._is_closed = False
         self.is_connected = False
 
     def authenticate(self) -> None:
         if not self._is_closed:
-            self._is_member = True
+            self._is_authenticated = True
             self._limits.authenticate(self.address)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -167,5 +167,5 @@ class _Counted(asyncio.Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._is_closed = True
-        self._limits.release(self.address, is_member=self._is_member)
+        self._limits.release(self.address, is_authenticated=self._is_authenticated)
         self._inner.connection_lost(exc)

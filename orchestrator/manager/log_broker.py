@@ -21,7 +21,7 @@ CREDIT_FRAMES = LOG_WINDOW_FRAMES // 2
 """Frames per credit grant: half the window, so that a steady reader never stalls."""
 
 
-class _OpenLog(Struct):
+class _LogStream(Struct):
     node_id: str
     request_id: int
     """The request id that the reader chose."""
@@ -38,7 +38,7 @@ class LogBroker:
 
     def __init__(self, send: Callable[[str, ManagerMessage], Awaitable[bool]]) -> None:
         self._send = send
-        self._logs: dict[int, _OpenLog] = {}
+        self._logs: dict[int, _LogStream] = {}
         self._last_request_id = 0
 
     async def logs(self, requests: Sequence[tuple[str, LogRequest]]) -> AsyncIterator[LogFrame]:
@@ -95,13 +95,13 @@ class LogBroker:
 
     def _open(self, node_id: str, request: LogRequest, frames: asyncio.Queue[LogFrame]) -> int:
         self._last_request_id += 1
-        self._logs[self._last_request_id] = _OpenLog(node_id, request.request_id, frames)
+        self._logs[self._last_request_id] = _LogStream(node_id, request.request_id, frames)
         return self._last_request_id
 
     def _end(self, request_id: int, error: str) -> None:
         self.deliver(self._logs[request_id].node_id, LogFrame(request_id, end=True, error=error))
 
-    async def _grant(self, request_id: int, log: _OpenLog) -> None:
+    async def _grant(self, request_id: int, log: _LogStream) -> None:
         log.read_frames += 1
         if log.read_frames >= CREDIT_FRAMES:
             await self._send(log.node_id, LogCredit(request_id, log.read_frames))

@@ -11,24 +11,24 @@ from orchestrator import clock, identity
 from orchestrator.control.allocator.networks import subnets_of_nodes
 from orchestrator.control.loop import Reconciler
 from orchestrator.interfaces import SecretVault, Store
-from orchestrator.manager.access import Access
+from orchestrator.manager.access import AuthorizationMiddleware
 from orchestrator.manager.dispatch_rules import Observations
 from orchestrator.manager.dispatcher import Dispatcher
-from orchestrator.manager.forwarding import FORWARD_PREFIX, Forwarder, LeaderWatch
-from orchestrator.manager.joining import Joining
+from orchestrator.manager.forwarding import FORWARD_PREFIX, Forwarder, LeaderTracker
+from orchestrator.manager.host_prober import HostProber
+from orchestrator.manager.joining import MembershipHandlers
 from orchestrator.manager.leader_loop import LeaderLoop
-from orchestrator.manager.leaving import Leaving
+from orchestrator.manager.leaving import LeaveHandler
 from orchestrator.manager.listener import Listener
 from orchestrator.manager.node_updates import NodeUpdates
 from orchestrator.manager.roles import RoleManager
 from orchestrator.manager.secret_vault import AesGcmVault
-from orchestrator.manager.silent_nodes import SilentNodeWatch
 from orchestrator.model.cluster import RootRotation
 from orchestrator.model.errors import Unavailable
 from orchestrator.model.limits import MAX_API_BODY_BYTES
 from orchestrator.model.session import LogFrame, LogRequest
 from orchestrator.pki import roots
-from orchestrator.pki.key_locker import new_unlock_key
+from orchestrator.pki.autolock import new_unlock_key
 from orchestrator.state.actions import Action
 from orchestrator.state.cluster_state import ClusterState
 from orchestrator.supervision import cancel_and_wait, start_supervised
@@ -56,9 +56,9 @@ class Manager:
         self._vault = AesGcmVault(secrets_key)
         self._observations = Observations()
         self._leader_loop = LeaderLoop(store, self._observations, Reconciler())
-        self._silent_nodes = SilentNodeWatch(self._leader_loop.context, self._observations, self._leader_loop.wake)
-        self._leaders = LeaderWatch(store)
-        self._forwarder = Forwarder(self._leaders, client_tls)
+        self._host_prober = HostProber(self._leader_loop.context, self._observations, self._leader_loop.wake)
+        self._leader_tracker = LeaderTracker(store)
+        self._forwarder = Forwarder(self._leader_tracker, client_tls)
         self._dispatcher = Dispatcher(
             store,
             self._observations,
@@ -68,10 +68,10 @@ class Manager:
         )
         self._updates = NodeUpdates(store, voters, self._observations.level_of)
         self._roles = RoleManager(store, remove_raft_member, voters)
-        self._joining = Joining(
+        self._joining = MembershipHandlers(
             store,
             add_raft_member=add_raft_member,
-            leaving=Leaving(store, self._roles.demote),
+            leave_handler=LeaveHandler(store, self._roles.demote),
             manager_addresses=self.manager_addresses,
             secrets_key=secrets_key,
         )
@@ -112,7 +112,7 @@ class Manager:
         return self._store.subscribe(callback)
 
     async def confirm_leadership(self, *, follower_reads: bool = False) -> bool:
-        return await self._leaders.catch_up(follower_reads=follower_reads)
+        return await self._leader_tracker.read_barrier(follower_reads=follower_reads)
 
     async def propose(self, actions: Sequence[Action]) -> None:
         """Commit a batch; see `Store.propose` and `NodeUpdates`."""
@@ -164,12 +164,12 @@ class Manager:
         """Start listening, and start the background tasks. Raises `OSError` if the address cannot be bound."""
         await self._runner.setup()
         assert self._runner.server is not None
-        self._listener = Listener(self._runner.server, self._server_tls, is_node=self._is_node)
+        self._listener = Listener(self._runner.server, self._server_tls, is_member_address=self._is_member_address)
         self._listener.start(address, port)
         self._background_tasks = [
             start_supervised(self._leader_loop.run, "leader loop"),
             start_supervised(self._dispatcher.run, "dispatcher"),
-            start_supervised(self._silent_nodes.run, "silent node monitor"),
+            start_supervised(self._host_prober.run, "silent node monitor"),
             start_supervised(self._roles.run, "role manager"),
         ]
 
@@ -185,11 +185,11 @@ class Manager:
             await self._listener.close()
         await self._runner.cleanup()
         await self._forwarder.close()
-        self._leaders.close()
+        self._leader_tracker.close()
         self._updates.close()
 
     def _application(self, api: web.Application) -> web.Application:
-        access = Access(self._store, self.confirm_leadership)
+        access = AuthorizationMiddleware(self._store, self.confirm_leadership)
         application = web.Application(middlewares=[access.check], client_max_size=MAX_API_BODY_BYTES)
         application.router.add_get("/ca", self._handle_ca)
         application.router.add_post("/join", self._joining.handle_join)
@@ -200,7 +200,7 @@ class Manager:
         application.add_subapp(FORWARD_PREFIX, api)
         return application
 
-    def _is_node(self, address: str) -> bool:
+    def _is_member_address(self, address: str) -> bool:
         return any(node.address == address for node in self._store.state.nodes.values())
 
     async def _handle_ca(self, _: web.Request) -> web.StreamResponse:

@@ -1,15 +1,15 @@
 """Commits operators' changes to nodes, even if the cluster itself has changed the node meanwhile.
 
-A client reads a node, and sends its change with the version that it has read. The cluster raises that version too: when
-the node takes on a role, gets an address on a network or misses a heartbeat. This happens often right after `docker
-node demote`. Docker's CLI does not retry, and would fail with a version conflict. A change is therefore proposed for
-the node's current version, unless another operator has changed the node since the client read it.
+A client reads a node, and sends its change with the version that it has read. The cluster bumps that version too: when
+the node is promoted or demoted, gets an address on a network or misses a heartbeat. This happens often right after
+`docker node demote`. Docker's CLI does not retry, and would fail with a version conflict. A change is therefore
+proposed for the node's current version, unless another operator has changed the node since the client read it.
 """
 
 from collections.abc import Callable, Collection, Sequence
 
 from orchestrator.interfaces import Store
-from orchestrator.manager.access_rules import check_version
+from orchestrator.manager.access_rules import check_feature_level
 from orchestrator.model.errors import OutOfSequence
 from orchestrator.model.node import Node, NodeRole, NodeSpec
 from orchestrator.model.replacing import replace
@@ -49,7 +49,7 @@ class NodeUpdates:
         for node_id in managers:
             level = self._level_of(node_id)
             if level is not None:
-                check_version(self._store.state, level, f"node {node_id}")
+                check_feature_level(self._store.state, level, f"node {node_id}")
         for attempt in range(1, ATTEMPTS_MAX + 1):
             current = [self._rebased(action) for action in actions]
             try:

@@ -21,7 +21,7 @@ RETRY_INTERVAL_S = 1.0
 
 
 class RoleManager:
-    """Reconciles the set of managers with the nodes' desired roles, while this manager leads."""
+    """Reconciles the set of managers with the nodes' desired roles, while this manager is the leader."""
 
     def __init__(
         self,
@@ -36,7 +36,7 @@ class RoleManager:
         self._changed = asyncio.Event()
 
     async def run(self) -> None:
-        """Demote whenever this manager leads, until cancelled."""
+        """Demote whenever this manager is the leader, until cancelled."""
         unsubscribe = self._store.subscribe(self._changed.set)
         try:
             while True:

@@ -1,6 +1,6 @@
 """A member's persistent state: its certificate and key, and a few settings.
 
-With autolock, a manager's keys are encrypted on disk (`pki/key_locker.py`).
+With autolock, a manager's keys are encrypted on disk (`pki/autolock.py`).
 
 Changes during membership are written in a thread. All nodes write at the same moment, and a busy disk is slow: if the
 event loop blocked on it, the leader would miss heartbeats and lose leadership.
@@ -21,7 +21,7 @@ from orchestrator.durable_files import remove, temporary_path, write_atomically
 from orchestrator.model.node import MANAGEMENT_PORT, NodeRole
 from orchestrator.model.replacing import replace
 from orchestrator.pki.authority import NodeIdentity
-from orchestrator.pki.key_locker import KeyLocker
+from orchestrator.pki.autolock import AutolockKeyStore
 
 logger = logging.getLogger(__name__)
 
@@ -80,7 +80,7 @@ class MembershipStorage:
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
-        self._locker = KeyLocker(directory / _LOCK)
+        self._key_store = AutolockKeyStore(directory / _LOCK)
         self.identity: NodeIdentity | None = None
         """None before `save` or `load`, and after `forget` or `relock`; so is `settings`."""
         self.settings: MemberSettings | None = None
@@ -103,7 +103,7 @@ class MembershipStorage:
 
     @property
     def is_locked(self) -> bool:
-        return self._locker.is_locked
+        return self._key_store.is_locked
 
     def save(self, identity: NodeIdentity, settings: MemberSettings) -> None:
         """Write the identity and settings, then adopt them in memory. A crash leaves the old or the new ones."""
@@ -152,8 +152,8 @@ class MembershipStorage:
     def load(self) -> tuple[NodeIdentity, MemberSettings]:
         """Read the membership. Raises `OSError` when there is none, `ValueError` when it is damaged or locked."""
         identity, settings = self.load_sealed()
-        unsealed = replace(settings, secrets_key=self._locker.open(settings.secrets_key))
-        self.identity, self.settings = replace(identity, key_pem=self._locker.open(identity.key_pem)), unsealed
+        unsealed = replace(settings, secrets_key=self._key_store.open(settings.secrets_key))
+        self.identity, self.settings = replace(identity, key_pem=self._key_store.open(identity.key_pem)), unsealed
         return self.pair
 
     def load_sealed(self) -> tuple[NodeIdentity, MemberSettings]:
@@ -173,7 +173,7 @@ class MembershipStorage:
 
     def unlock(self, unlock_key: str) -> None:
         """Let `load` decrypt the keys. Raises `InvalidArgument` for a malformed key, `WrongKey` for a wrong one."""
-        self._locker.unlock(unlock_key)
+        self._key_store.unlock(unlock_key)
         # After a crash, keys that should be sealed may still be in plaintext.
         self._is_lock_synced = False
 
@@ -181,14 +181,14 @@ class MembershipStorage:
         """Forget the unlock key, as after a restart."""
         with self._writing:
             self.identity = self.settings = None
-            self._locker.relock()
+            self._key_store.relock()
 
     def needs_resealing(self, unlock_key: str) -> bool:
         """Whether the keys still need to be sealed with `unlock_key`, or stored in plaintext if it is ""."""
         # The node may have left or been demoted. Workers are never locked, because no operator would unlock them.
         if self.identity is None or (unlock_key and self.identity.role is NodeRole.WORKER):
             return False
-        return not self._is_lock_synced or unlock_key != self._locker.unlock_key
+        return not self._is_lock_synced or unlock_key != self._key_store.unlock_key
 
     async def set_unlock_key(self, unlock_key: str) -> bool:
         """Seal the keys with `unlock_key`, or store them in plaintext if it is "". Returns whether that was needed."""
@@ -200,14 +200,14 @@ class MembershipStorage:
                 return False
             self._is_lock_synced = False
             if unlock_key:
-                self._locker.lock_with(unlock_key)
+                self._key_store.lock_with(unlock_key)
                 self._write_current()
             else:
                 # First write the keys in plaintext, then remove the lock. After a crash in between, the old key still
                 # opens it.
-                self._locker.stop_sealing()
+                self._key_store.stop_sealing()
                 self._write_current()
-                self._locker.remove()
+                self._key_store.remove()
             self._is_lock_synced = True
         return True
 
@@ -215,7 +215,7 @@ class MembershipStorage:
         """Delete this node's state files. The directory stays, because `swarmd` holds a lock on it."""
         with self._writing:
             self.identity = self.settings = None
-            self._locker.remove()
+            self._key_store.remove()
             # Delete this file first: a manager that has lost only its log would bootstrap a swarm of its own.
             remove(self._path)
         for file in (self._directory / name for name in OWN_FILES):
@@ -229,7 +229,7 @@ class MembershipStorage:
         return self._directory / MEMBERSHIP
 
     def _write(self, identity: NodeIdentity, settings: MemberSettings) -> None:
-        seal = self._locker.seal
+        seal = self._key_store.seal
         content = _Content(
             replace(identity, key_pem=seal(identity.key_pem)),
             replace(settings, secrets_key=seal(settings.secrets_key)),

@@ -71,7 +71,7 @@ class NodeCertificate:
                 signed = authority.issue(cluster, identity.node_id, identity.role, clock.now())
                 await self._install(signed, lambda settings: settings)
                 return
-        key, request = authority.certificate_request()
+        key, request = authority.generate_key_and_csr()
         try:
             reply = await joining.renew(
                 RenewRequest(request), self._managers, self._parts.client_context(), SWARM_CONNECT_TIMEOUT_S
@@ -95,7 +95,7 @@ class NodeCertificate:
         """Trust this root (PEM) and no other, from the next connection on."""
         async with self._membership_lock:
             if self._storage.identity is not None:
-                identity = self._storage.identity.trusting(root)
+                identity = self._storage.identity.with_trust_root(root)
                 await self._storage.renew(identity)
                 self._parts.make_contexts(identity)
 

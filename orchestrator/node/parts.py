@@ -150,7 +150,7 @@ class NodeComponents:
         self.store = RaftStore(
             settings.address,
             self.raft_directory,
-            PeerTls(lambda: self._contexts.consensus, self.client_context, authority.manager_of),
+            PeerTls(lambda: self._contexts.consensus, self.client_context, authority.peer_manager_id),
             peers=settings.raft_peers,
             log_key=settings.secrets_key,
         )

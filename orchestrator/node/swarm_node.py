@@ -24,7 +24,7 @@ from orchestrator.node import addresses, joining, store_waits
 from orchestrator.node.membership_storage import MemberSettings, MembershipStorage
 from orchestrator.node.own_certificate import NodeCertificate
 from orchestrator.node.parts import NodeComponents
-from orchestrator.pki import authority, key_locker
+from orchestrator.pki import authority, autolock
 from orchestrator.pki.authority import NodeIdentity
 from orchestrator.state.actions import AddNode, CreateCluster
 from orchestrator.state.levels import MAX_FEATURE_LEVEL
@@ -197,7 +197,7 @@ class SwarmNode:
             data_path_address = await addresses.choose_data_path(requested.data_path_address)
             remotes = [remote if ":" in remote else f"{remote}:{MANAGEMENT_PORT}" for remote in options.remote_managers]
             ca_certificate = await joining.download_root_ca(remotes, options.token, ROOT_TIMEOUT_S)
-            key, request = authority.certificate_request()
+            key, request = authority.generate_key_and_csr()
             description = replace(await self._engine.describe(), data_path_address=data_path_address)
             reply = await joining.join(
                 JoinRequest(
@@ -347,6 +347,6 @@ def _new_cluster(options: InitOptions) -> Cluster:
         cluster,
         default_address_pools=options.default_address_pools,
         subnet_size=options.subnet_size or cluster.subnet_size,
-        unlock_key=key_locker.new_unlock_key() if options.spec.auto_lock_managers else "",
+        unlock_key=autolock.new_unlock_key() if options.spec.auto_lock_managers else "",
         data_path_port=options.data_path_port or cluster.data_path_port,
     )

@@ -40,8 +40,8 @@ TOKEN = re.compile(r"SWMTKN-1-([0-9a-z]{50})-([0-9a-z]{25})")
 """Matches a join token; the groups are the root's digest and the secret."""
 _DIGEST_LENGTH = 50
 _ID_LENGTH = 25
-_UNIT_OF_ROLE = {NodeRole.MANAGER: "swarm-manager", NodeRole.WORKER: "swarm-worker"}
-_ROLE_OF_UNIT = {unit: role for role, unit in _UNIT_OF_ROLE.items()}
+_OU_BY_ROLE = {NodeRole.MANAGER: "swarm-manager", NodeRole.WORKER: "swarm-worker"}
+_ROLE_BY_OU = {ou: role for role, ou in _OU_BY_ROLE.items()}
 
 
 class PeerIdentity(Struct, frozen=True):
@@ -75,7 +75,7 @@ class NodeIdentity(Struct, frozen=True):
         """Whether the certificate is valid at `now`. One issued by a clock that was ahead is not valid yet."""
         return self.issued_at - BACKDATE <= now < self.expires_at
 
-    def trusting(self, ca_pem: str) -> "NodeIdentity":
+    def with_trust_root(self, ca_pem: str) -> "NodeIdentity":
         """The same identity with another trusted root."""
         return replace(self, ca_pem=ca_pem)
 
@@ -140,36 +140,36 @@ def digest_of(ca_pem: str) -> str:
 # Certificates ----------------------------------------------------------------------------------------------
 
 
-def certificate_request() -> tuple[str, str]:
+def generate_key_and_csr() -> tuple[str, str]:
     """A new key and its certificate signing request (CSR), both PEM; the key stays on the node."""
     key = ec.generate_private_key(ec.SECP256R1())
     request = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([])).sign(key, hashes.SHA256())
     return _key_pem(key), request.public_bytes(serialization.Encoding.PEM).decode()
 
 
-def sign(cluster: Cluster, request_pem: str, node_id: str, role: NodeRole, now: float) -> str:
+def sign(cluster: Cluster, csr_pem: str, node_id: str, role: NodeRole, now: float) -> str:
     """A certificate for the request's key, PEM. The caller gives the identity; the one in the request is ignored.
 
     During a root rotation, the new root issues it, and the cross-signed root is appended. Raises `InvalidArgument` when
     the request is malformed, or not signed with the P-256 key in it.
     """
-    return _certify(cluster, _requested_key(request_pem), node_id, role, now)
+    return _sign_leaf(cluster, _csr_public_key(csr_pem), node_id, role, now)
 
 
-def node_id_for(request_pem: str) -> str:
+def node_id_for(csr_pem: str) -> str:
     """The node id for the request's key. A node that missed the response and retries gets the same id.
 
     Every join makes a new key, so the ids are as unique as random ones. Raises `InvalidArgument` as `sign` does.
     """
-    key = _requested_key(request_pem).public_bytes(
+    key = _csr_public_key(csr_pem).public_bytes(
         serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
     )
     return identity.base36(int.from_bytes(hashlib.sha256(key).digest()), _ID_LENGTH)
 
 
-def _requested_key(request_pem: str) -> ec.EllipticCurvePublicKey:
+def _csr_public_key(csr_pem: str) -> ec.EllipticCurvePublicKey:
     try:
-        request = x509.load_pem_x509_csr(request_pem.encode())
+        request = x509.load_pem_x509_csr(csr_pem.encode())
         public_key = request.public_key()
         has_valid_signature = request.is_signature_valid
     except (ValueError, UnsupportedAlgorithm) as error:
@@ -185,25 +185,27 @@ def _requested_key(request_pem: str) -> ec.EllipticCurvePublicKey:
 
 def issue(cluster: Cluster, node_id: str, role: NodeRole, now: float) -> NodeIdentity:
     """Issue a complete identity locally, for a manager that has no other manager to request it from."""
-    key_pem, request_pem = certificate_request()
+    key_pem, csr_pem = generate_key_and_csr()
     return NodeIdentity(
         node_id=node_id,
         role=role,
-        certificate_pem=sign(cluster, request_pem, node_id, role, now),
+        certificate_pem=sign(cluster, csr_pem, node_id, role, now),
         key_pem=key_pem,
         ca_pem=cluster.ca_certificate,
         cluster_id=cluster.id,
     )
 
 
-def _certify(cluster: Cluster, public_key: ec.EllipticCurvePublicKey, node_id: str, role: NodeRole, now: float) -> str:
+def _sign_leaf(
+    cluster: Cluster, public_key: ec.EllipticCurvePublicKey, node_id: str, role: NodeRole, now: float
+) -> str:
     root = x509.load_pem_x509_certificate(cluster.issuer_certificate.encode())
     root_key = load_key(cluster.rotation.ca_key if cluster.rotation else cluster.ca_key)
-    unit = _UNIT_OF_ROLE[role]
+    ou = _OU_BY_ROLE[role]
     subject = x509.Name(
         [
             x509.NameAttribute(NameOID.ORGANIZATION_NAME, cluster.id),
-            x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, unit),
+            x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, ou),
             x509.NameAttribute(NameOID.COMMON_NAME, node_id),
         ]
     )
@@ -214,7 +216,7 @@ def _certify(cluster: Cluster, public_key: ec.EllipticCurvePublicKey, node_id: s
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(key_usage(signs_certificates=False), critical=True)
         .add_extension(x509.ExtendedKeyUsage(server_and_client), critical=False)
-        .add_extension(x509.SubjectAlternativeName([x509.DNSName(unit), x509.DNSName(node_id)]), critical=False)
+        .add_extension(x509.SubjectAlternativeName([x509.DNSName(ou), x509.DNSName(node_id)]), critical=False)
         .sign(root_key, hashes.SHA256())
     )
     own = certificate.public_bytes(serialization.Encoding.PEM).decode()
@@ -246,11 +248,11 @@ def certificate_builder(
         .not_valid_before(datetime.datetime.fromtimestamp(now - BACKDATE, datetime.UTC))
         .not_valid_after(datetime.datetime.fromtimestamp(now + validity, datetime.UTC))
         .add_extension(identifier, critical=False)
-        .add_extension(_issuer_identifier(issuer, public_key), critical=False)
+        .add_extension(_authority_key_identifier(issuer, public_key), critical=False)
     )
 
 
-def _issuer_identifier(
+def _authority_key_identifier(
     issuer: x509.Certificate | None, own_key: ec.EllipticCurvePublicKey | rsa.RSAPublicKey
 ) -> x509.AuthorityKeyIdentifier:
     if issuer is None:
@@ -290,7 +292,7 @@ def _key_pem(key: ec.EllipticCurvePrivateKey) -> str:
 # TLS -------------------------------------------------------------------------------------------------------
 
 
-_EXPECT_MANAGER = {"server_hostname": _UNIT_OF_ROLE[NodeRole.MANAGER]}
+_EXPECT_MANAGER = {"server_hostname": _OU_BY_ROLE[NodeRole.MANAGER]}
 
 
 class ManagerContext(ssl.SSLContext):
@@ -344,13 +346,13 @@ def peer_identity(ssl_object: Any) -> PeerIdentity | None:
     if not certificate:
         return None
     subject = {name: value for part in certificate["subject"] for name, value in part}
-    role = _ROLE_OF_UNIT.get(subject.get("organizationalUnitName", ""))
+    role = _ROLE_BY_OU.get(subject.get("organizationalUnitName", ""))
     if role is None:
         return None
     return PeerIdentity(subject["commonName"], role, subject["organizationName"])
 
 
-def manager_of(ssl_object: Any) -> str | None:
+def peer_manager_id(ssl_object: Any) -> str | None:
     """The node id of the peer, if it is a manager; else None."""
     peer = peer_identity(ssl_object)
     return peer.node_id if peer is not None and peer.role is NodeRole.MANAGER else None

@@ -121,7 +121,7 @@ def _test_handshake(cluster: Cluster, rotation: RootRotation, now: float) -> Non
     manager, worker = (authority.issue(rotating, "trial", role, now) for role in (NodeRole.MANAGER, NodeRole.WORKER))
     for root in (cluster.ca_certificate, rotation.ca_certificate):
         try:
-            _handshake(manager.trusting(root), worker.trusting(root))
+            _handshake(manager.with_trust_root(root), worker.with_trust_root(root))
         except ssl.SSLError as error:
             raise InvalidArgument(f"the desired CA certificate cannot be used: {error.reason or error}") from error
 

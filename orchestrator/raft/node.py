@@ -116,7 +116,7 @@ class RaftStore(Store):
 
     @property
     def leader_address(self) -> str | None:
-        """The leader's IPv4 address; None if it is unknown, or while this manager leads but has not caught up."""
+        """The leader's IPv4 address; None if it is unknown, or if this manager is the leader but has not caught up."""
         replica = self._replica
         if replica is None or replica.leader_id is None or (replica.is_leader and not self.is_leader):
             return None

@@ -22,7 +22,7 @@ class PeerTls(Struct, frozen=True):
     server_context: Callable[[], ssl.SSLContext]
     """Called for every connection, because certificates and roots change while the store runs."""
     client_context: Callable[[], ssl.SSLContext]
-    manager_of: Callable[[Any], str | None]
+    peer_manager_id: Callable[[Any], str | None]
     """Called with an `ssl.SSLSocket` after its handshake. Returns the node id of a manager, else None."""
 
 

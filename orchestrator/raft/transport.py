@@ -170,7 +170,7 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
         self._sendSelfAddress(connection)
 
     def _manager_id(self, tls: ssl.SSLSocket) -> str:
-        node_id = self._tls.manager_of(tls)
+        node_id = self._tls.peer_manager_id(tls)
         if node_id is None:
             raise ConnectionRefusedError("the peer is not a manager")
         return node_id

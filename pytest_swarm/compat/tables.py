@@ -29,8 +29,8 @@ MOVED = {
     "orchestrator.control.cluster_rules": "orchestrator.admission.cluster_rules",
     "orchestrator.control.container_validation": "orchestrator.admission.container_validation",
     "orchestrator.control.file_validation": "orchestrator.admission.file_validation",
-    "orchestrator.control.names": "orchestrator.assignments.names",
-    "orchestrator.control.needed_files": "orchestrator.assignments.needed_files",
+    "orchestrator.control.names": "orchestrator.assignments.dns_records",
+    "orchestrator.control.needed_files": "orchestrator.assignments.task_dependencies",
     "orchestrator.control.network_admission": "orchestrator.admission.network_admission",
     "orchestrator.control.network_configuration": "orchestrator.assignments.network_configuration",
     "orchestrator.control.per_node": "orchestrator.control.global_services",
@@ -45,7 +45,7 @@ MOVED = {
     "orchestrator.manager.admission_rules": "orchestrator.manager.connection_limit_rules",
     "orchestrator.manager.authority": "orchestrator.pki.authority",
     "orchestrator.manager.first_contact": "orchestrator.node.joining",
-    "orchestrator.manager.key_locker": "orchestrator.pki.key_locker",
+    "orchestrator.manager.key_locker": "orchestrator.pki.autolock",
     "orchestrator.manager.observations": "orchestrator.manager.dispatch_rules",
     "orchestrator.manager.roots": "orchestrator.pki.roots",
     "orchestrator.model.joining": "orchestrator.model.session",
@@ -188,6 +188,7 @@ RENAMED = {
     "orchestrator.admission.network_admission": {
         "NetworkWish": "orchestrator.earlier",
         "MAX_NAME_LENGTH": "orchestrator.admission.service_validation",
+        "SMALLEST_SUBNET": "MAX_PREFIX_LENGTH",
     },
     "orchestrator.agent.certificate_keeper": {
         "Membership": "RenewableCertificate",
@@ -256,12 +257,12 @@ RENAMED = {
     "orchestrator.api.wire.common": dict.fromkeys(_RESPONSE_CLASSES, "docker_object"),
     "orchestrator.api.wire.service": dict.fromkeys(_RESPONSE_CLASSES, "orchestrator.api.wire.common"),
     "orchestrator.api.wire.swarm": dict.fromkeys(_RESPONSE_CLASSES, "orchestrator.api.wire.common"),
-    "orchestrator.assignments.names": {
+    "orchestrator.assignments.dns_records": {
         "CommonNames": "orchestrator.earlier",
         **dict.fromkeys(("common_names", "names_for"), "orchestrator.earlier"),
     },
     "orchestrator.assignments.network_configuration": {
-        "reached_services": "reachable_services",
+        "reached_services": "services_with_endpoints",
         **dict.fromkeys(("balanced_services", "configuration_for"), "orchestrator.earlier"),
     },
     "orchestrator.control.allocator.networks": {
@@ -326,19 +327,21 @@ RENAMED = {
         "STRANGERS_PER_ADDRESS_MAX": "UNAUTHENTICATED_PER_ADDRESS_MAX",
         "REMEMBERED_MAX": "BUCKETS_MAX",
     },
-    "orchestrator.manager.dispatcher": {"HELLO_DEADLINE_S": "HELLO_TIMEOUT_S"},
+    "orchestrator.manager.dispatcher": {"HELLO_DEADLINE_S": "HELLO_TIMEOUT_S", "OPENING_MAX": "PENDING_HANDSHAKES_MAX"},
     "orchestrator.manager.forwarding": {
         "CONNECT_DEADLINE_S": "CONNECT_TIMEOUT_S",
         "ELECTION_PATIENCE_S": "ELECTION_WAIT_S",
         "PATIENCE_S": "FIND_LEADER_TIMEOUT_S",
         "ASK_DEADLINE_S": "QUERY_TIMEOUT_S",
+        "LeaderWatch": "LeaderTracker",
     },
+    "orchestrator.manager.joining": {"Joining": "MembershipHandlers"},
     "orchestrator.manager.leader_loop": {
         "FIRST_PAUSE_S": "BACKOFF_INITIAL_S",
         "LONGEST_PAUSE_S": "BACKOFF_MAX_S",
         "PORTION_SIZE": "BATCH_BYTES_MAX",
     },
-    "orchestrator.manager.leaving": {"DRAIN_DEADLINE_S": "DRAIN_TIMEOUT_S"},
+    "orchestrator.manager.leaving": {"DRAIN_DEADLINE_S": "DRAIN_TIMEOUT_S", "Leaving": "LeaveHandler"},
     "orchestrator.manager.listener": {
         "HANDSHAKE_DEADLINE_S": "HANDSHAKE_TIMEOUT_S",
         "STRANGER_LIFETIME_S": "UNAUTHENTICATED_LIFETIME_S",
@@ -442,7 +445,13 @@ RENAMED = {
         "LOCKED": "orchestrator.model.docker:SWARM_LOCKED",
         "ALREADY_A_MEMBER": "orchestrator.model.docker:ALREADY_IN_SWARM",
     },
-    "orchestrator.pki.authority": {"found": "bootstrap_cluster", "consensus_context": "raft_server_context"},
+    "orchestrator.pki.authority": {
+        "found": "bootstrap_cluster",
+        "consensus_context": "raft_server_context",
+        "certificate_request": "generate_key_and_csr",
+        "manager_of": "peer_manager_id",
+    },
+    "orchestrator.pki.autolock": {"KeyLocker": "AutolockKeyStore"},
     "orchestrator.pki.roots": {"wanted_trust": "desired_trust"},
     "orchestrator.raft.durable_transport": {"Outbox": "DurableTransport"},
     "orchestrator.raft.elections": {"Candidate": "ReplicaBase", "PROMISE": "PRE_VOTE_GRANTED", "BEHIND": "STALE_TERM"},

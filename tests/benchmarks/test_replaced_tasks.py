@@ -16,7 +16,7 @@ import pytest
 from orchestrator.control.loop import Reconciler
 from orchestrator.control.plan import ReconcileContext
 from orchestrator.manager.agent_session_rules import AgentSession
-from orchestrator.manager.dispatch_rules import Dispatch, Observations
+from orchestrator.manager.dispatch_rules import DispatcherCore, Observations
 from orchestrator.model.network import FIRST_VNI, Network
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import NetworkReference, UpdateConfig, UpdateOrder
@@ -44,11 +44,11 @@ class Leader:
         self.scene.apply(CreateNetwork(Network("front-id", "front", "10.1.0.0/16", FIRST_VNI)))
         self._observations = Observations()
         self._is_woken = self._has_news = True
-        self._dispatch = Dispatch(
+        self._dispatch = DispatcherCore(
             lambda: self.scene.state,
             lambda: self.scene.now,
             self._observations,
-            complete=lambda _, assignments: assignments,
+            populate=lambda _, assignments: assignments,
             wake_controllers=self._wake,
         )
         self._reconcile = Reconciler()

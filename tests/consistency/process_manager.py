@@ -59,7 +59,7 @@ async def serve(directory: Path, number: int) -> None:
     first_peers = [address_of(directory, other) for other in range(1, number)]
     peer_tls = authority.raft_server_context(identity)
     server_tls, client_tls = authority.server_context(identity), authority.client_context(identity)
-    tls = PeerTls(lambda: peer_tls, lambda: client_tls, authority.manager_of)
+    tls = PeerTls(lambda: peer_tls, lambda: client_tls, authority.peer_manager_id)
     store = RaftStore(address, directory / name_of(number) / "raft", tls, peers=first_peers)
     store.start()
     raft = Voters(store)

@@ -19,8 +19,8 @@ from orchestrator.control.plan import Plan, ReconcileContext
 from orchestrator.earlier import configuration_for
 from orchestrator.manager.access_rules import is_member
 from orchestrator.manager.agent_session_rules import AgentSession
-from orchestrator.manager.dispatch_rules import Dispatch, Observations, Proposals
-from orchestrator.manager.silent_nodes import PROBE_INTERVAL_S, PROBE_WINDOW_S, should_probe
+from orchestrator.manager.dispatch_rules import DispatcherCore, Observations, Proposals
+from orchestrator.manager.host_prober import PROBE_INTERVAL_S, PROBE_WINDOW_S, should_probe
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.errors import ClusterError
 from orchestrator.model.node import Node, NodeDescription, NodeRole, NodeSpec
@@ -76,11 +76,11 @@ class SimulatedCluster:
         self._term = 0
         self._ids = 0
         self._observations = Observations()
-        self._dispatch = Dispatch(
+        self._dispatch = DispatcherCore(
             lambda: self.state,
             lambda: self.clock.now,
             self._observations,
-            complete=lambda _, assignments: assignments,
+            populate=lambda _, assignments: assignments,
             wake_controllers=self._wake,
         )
         self._sessions: dict[str, _Session] = {}

@@ -14,7 +14,7 @@ from orchestrator.control.rolling_update import STEPS, Phase
 from orchestrator.manager import catalog_rules
 from orchestrator.manager.agent_session_rules import AgentSession
 from orchestrator.manager.catalog_rules import CatalogService
-from orchestrator.manager.dispatch_rules import Dispatch
+from orchestrator.manager.dispatch_rules import DispatcherCore
 from orchestrator.model import deltas
 from orchestrator.model.deltas import ServiceDelta
 from orchestrator.model.replacing import replace
@@ -129,17 +129,17 @@ def overlap_tasks_with_volumes(patch: pytest.MonkeyPatch) -> None:
 
 
 def send_assignments_only_once(patch: pytest.MonkeyPatch) -> None:
-    send, served = Dispatch.next_assignments, set[AgentSession]()
+    send, served = DispatcherCore.next_assignments, set[AgentSession]()
 
     def next_assignments(
-        dispatch: Dispatch, session: AgentSession, *, is_heartbeat_due: bool
+        dispatch: DispatcherCore, session: AgentSession, *, is_heartbeat_due: bool
     ) -> Assignments | AssignmentsDelta | None:
         if session in served:
             return None
         served.add(session)
         return send(dispatch, session, is_heartbeat_due=is_heartbeat_due)
 
-    patch.setattr(Dispatch, "next_assignments", next_assignments)
+    patch.setattr(DispatcherCore, "next_assignments", next_assignments)
 
 
 def omit_removed_endpoints_from_changes(patch: pytest.MonkeyPatch) -> None:

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from orchestrator import durable_files
-from orchestrator.pki.key_locker import KeyLocker, new_unlock_key
+from orchestrator.pki.autolock import AutolockKeyStore, new_unlock_key
 
 
 class Disk:
@@ -48,11 +48,11 @@ def test_temporary_file_is_removed_on_a_full_disk(tmp_path: Path, monkeypatch: p
 
 def test_unlock_key_rotation_is_durable(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     disk, path = Disk(tmp_path, monkeypatch), tmp_path / "lock"
-    locker, old, new = KeyLocker(path), new_unlock_key(), new_unlock_key()
+    locker, old, new = AutolockKeyStore(path), new_unlock_key(), new_unlock_key()
     locker.lock_with(old)
     locker.lock_with(new)
 
     assert disk.content == {"lock": path.read_bytes()}
-    KeyLocker(path).unlock(new)
+    AutolockKeyStore(path).unlock(new)
     locker.remove()
     assert disk.content == {}

@@ -7,7 +7,7 @@ from aiohttp import web
 
 from orchestrator.admission.service_admission import admit_rollback, admit_service, update_actions
 from orchestrator.admission.service_validation import validate_service, warnings_for
-from orchestrator.admission.spec_order import in_known_order
+from orchestrator.admission.spec_order import with_existing_order
 from orchestrator.api import requests
 from orchestrator.api.backend import ClusterBackend
 from orchestrator.api.convert.service import service_to_wire, spec_from_wire
@@ -107,7 +107,7 @@ async def update(request: web.Request, cluster: ClusterBackend) -> web.StreamRes
     spec = await _with_network_ids(request, spec_from_wire(body), cluster.state)
     service = find_service(cluster.state, request.match_info["id"])
     auth = _registry_auth(request) or _stored_auth(service, auth_from)
-    spec = _with_registry_auth(in_known_order(spec, service.spec, service.previous_spec), auth)
+    spec = _with_registry_auth(with_existing_order(spec, service.spec, service.previous_spec), auth)
     validate_service(spec)
     admit_service(cluster.state, spec, service)
     if rollback:

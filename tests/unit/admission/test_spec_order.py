@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from orchestrator.admission.spec_order import in_known_order
+from orchestrator.admission.spec_order import with_existing_order
 from orchestrator.model.container import ContainerSpec, DNSConfig, FileReference, Mount, Ulimit
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import EndpointSpec, NetworkReference, Placement, PortConfig, ServiceSpec
@@ -41,14 +41,14 @@ def with_placement(**changes: Any) -> ServiceSpec:
 def test_unordered_lists_are_normalized(build: Any, field: str, items: tuple[Any, ...]) -> None:
     present, reordered, other = build(**{field: items}), build(**{field: items[::-1]}), build(**{field: items[:1]})
     assert reordered != present
-    assert in_known_order(reordered, present) == present
-    assert in_known_order(reordered, other, None, present) == present
-    assert in_known_order(other, present) == other
+    assert with_existing_order(reordered, present) == present
+    assert with_existing_order(reordered, other, None, present) == present
+    assert with_existing_order(other, present) == other
 
 
 def test_aliases_are_unordered() -> None:
     present = make_spec(networks=(NetworkReference("n1", ("y", "x")),))
-    assert in_known_order(make_spec(networks=(NetworkReference("n1", ("x", "y")),)), present) == present
+    assert with_existing_order(make_spec(networks=(NetworkReference("n1", ("x", "y")),)), present) == present
 
 
 @pytest.mark.parametrize(
@@ -66,9 +66,9 @@ def test_aliases_are_unordered() -> None:
 def test_ordered_lists_are_preserved(build: Any, field: str, items: tuple[Any, ...]) -> None:
     one, other = items if field == "dns" else (items, items[::-1])
     changed = build(**{field: other})
-    assert in_known_order(changed, build(**{field: one})) == changed
+    assert with_existing_order(changed, build(**{field: one})) == changed
 
 
 def test_endpoint_without_ports_is_preserved() -> None:
     spec = replace(make_spec(), endpoint=EndpointSpec())
-    assert in_known_order(spec, make_spec(ports=(PortConfig(80),))) == spec
+    assert with_existing_order(spec, make_spec(ports=(PortConfig(80),))) == spec

@@ -9,10 +9,10 @@ from aiohttp.test_utils import TestServer
 
 from orchestrator import clock
 from orchestrator.agent.session import Session
-from orchestrator.manager.access import Access
+from orchestrator.manager.access import AuthorizationMiddleware
 from orchestrator.manager.dispatch_rules import Observations
 from orchestrator.manager.dispatcher import Dispatcher
-from orchestrator.manager.forwarding import LeaderWatch
+from orchestrator.manager.forwarding import LeaderTracker
 from orchestrator.model.cluster import Cluster, ClusterSpec
 from orchestrator.model.container import ContainerSpec
 from orchestrator.model.node import Node, NodeDescription, NodeRole, NodeSpec
@@ -150,7 +150,9 @@ class Rig:
                 AssignTask("t1", "n1"),
             )
         )
-        application = web.Application(middlewares=[Access(self.store, LeaderWatch(self.store).catch_up).check])
+        application = web.Application(
+            middlewares=[AuthorizationMiddleware(self.store, LeaderTracker(self.store).read_barrier).check]
+        )
         application.router.add_get("/session", self.dispatcher.handle_session)
         server = TestServer(application, scheme="https")
         await server.start_server(ssl=authority.server_context(_manager()))

@@ -6,7 +6,7 @@ from orchestrator.assignments.network_configuration import tasks_for
 from orchestrator.control.loop import reconcile
 from orchestrator.earlier import configuration_for
 from orchestrator.manager.agent_session_rules import AgentSession
-from orchestrator.manager.dispatch_rules import Dispatch, Observations
+from orchestrator.manager.dispatch_rules import DispatcherCore, Observations
 from orchestrator.model.assembly import AssignmentAssembler, MissedDelta
 from orchestrator.model.network import Network
 from orchestrator.model.service import NetworkReference, Placement, PortConfig
@@ -23,11 +23,11 @@ class Cluster:
 
     def __init__(self) -> None:
         self.scene = Scene([make_node(node_id, address=address) for node_id, address in NODES.items()])
-        self.dispatch = Dispatch(
+        self.dispatch = DispatcherCore(
             lambda: self.scene.state,
             lambda: self.scene.now,
             Observations(),
-            complete=lambda _, assignments: assignments,
+            populate=lambda _, assignments: assignments,
             wake_controllers=lambda: None,
         )
         self.sessions = {node_id: AgentSession(node_id) for node_id in NODES}

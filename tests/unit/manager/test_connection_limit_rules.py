@@ -11,8 +11,8 @@ from orchestrator.manager.connection_limit_rules import (
 )
 
 
-def admit(limits: ConnectionLimits, address: str, now: float = 0.0, *, is_node: bool = False) -> bool:
-    return limits.admit(address, now, is_node=is_node)
+def admit(limits: ConnectionLimits, address: str, now: float = 0.0, *, is_member_address: bool = False) -> bool:
+    return limits.admit(address, now, is_member_address=is_member_address)
 
 
 def test_unauthenticated_connections_are_limited_per_address() -> None:
@@ -20,7 +20,7 @@ def test_unauthenticated_connections_are_limited_per_address() -> None:
     admitted = [admit(limits, "10.0.0.1") for _ in range(UNAUTHENTICATED_PER_ADDRESS_MAX + 5)]
     assert admitted == [True] * UNAUTHENTICATED_PER_ADDRESS_MAX + [False] * 5
     assert admit(limits, "10.0.0.2")
-    limits.release("10.0.0.1", is_member=False)
+    limits.release("10.0.0.1", is_authenticated=False)
     assert admit(limits, "10.0.0.1")
 
 
@@ -28,17 +28,17 @@ def test_the_total_unauthenticated_limit_does_not_apply_to_members() -> None:
     limits = ConnectionLimits()
     admitted = sum(admit(limits, f"10.0.{number}.1") for number in range(2 * UNAUTHENTICATED_MAX))
     assert admitted == UNAUTHENTICATED_MAX
-    assert admit(limits, "10.9.0.1", is_node=True)
+    assert admit(limits, "10.9.0.1", is_member_address=True)
 
 
 def test_a_member_has_a_higher_connection_limit() -> None:
     limits = ConnectionLimits()
     for _ in range(PER_MEMBER_MAX):
-        assert admit(limits, "10.0.0.1", is_node=True)
+        assert admit(limits, "10.0.0.1", is_member_address=True)
         limits.authenticate("10.0.0.1")
-    assert not admit(limits, "10.0.0.1", is_node=True)
-    limits.release("10.0.0.1", is_member=True)
-    assert admit(limits, "10.0.0.1", is_node=True)
+    assert not admit(limits, "10.0.0.1", is_member_address=True)
+    limits.release("10.0.0.1", is_authenticated=True)
+    assert admit(limits, "10.0.0.1", is_member_address=True)
 
 
 def test_an_authenticated_connection_no_longer_counts_as_unauthenticated() -> None:
@@ -55,7 +55,7 @@ def test_new_connections_are_rate_limited_per_address() -> None:
     def admitted_at(now: float) -> int:
         admitted = 0
         while admit(limits, "10.0.0.1", now):
-            limits.release("10.0.0.1", is_member=False)
+            limits.release("10.0.0.1", is_authenticated=False)
             admitted += 1
         return admitted
 
@@ -69,5 +69,5 @@ def test_the_number_of_token_buckets_is_bounded() -> None:
     limits = ConnectionLimits()
     for number in range(3 * BUCKETS_MAX):
         if admit(limits, f"a{number}", number / 1000):
-            limits.release(f"a{number}", is_member=False)
+            limits.release(f"a{number}", is_authenticated=False)
     assert len(limits._buckets) <= BUCKETS_MAX

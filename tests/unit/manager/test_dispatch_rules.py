@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from orchestrator.manager.agent_session_rules import AgentSession
-from orchestrator.manager.dispatch_rules import Dispatch, Observations, Proposals
+from orchestrator.manager.dispatch_rules import DispatcherCore, Observations, Proposals
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.container import ContainerSpec
 from orchestrator.model.errors import ClusterError
@@ -28,11 +28,11 @@ class Leader:
         self.state = ClusterState()
         self.observations = Observations()
         self.woken = 0
-        self.dispatch = Dispatch(
+        self.dispatch = DispatcherCore(
             lambda: self.state,
             lambda: 100.0,
             self.observations,
-            complete=lambda _, assignments: assignments,
+            populate=lambda _, assignments: assignments,
             wake_controllers=self._wake,
         )
         self.commit([act.CreateCluster(Cluster("c1"))])

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 import pytest
 
 from orchestrator.manager import agent_session_rules
-from orchestrator.manager.dispatch_rules import Dispatch
+from orchestrator.manager.dispatch_rules import DispatcherCore
 from orchestrator.model.cluster import ClusterSpec
 from orchestrator.model.errors import Unavailable
 from orchestrator.model.gossip import GossipKey, Keyring
@@ -107,7 +107,7 @@ def test_a_change_during_a_send_is_sent_next(monkeypatch: pytest.MonkeyPatch) ->
             await until(lambda: bool(held))
             await rig.store.propose((SetDesiredState("t1", TaskState.SHUTDOWN),))
             for _ in range(3):
-                rig.dispatcher._rounds.request()
+                rig.dispatcher._broadcaster.request()
                 await asyncio.sleep(0.01)
             assert len(held) == 1
             resume.set()
@@ -122,7 +122,7 @@ def test_an_agent_gets_at_most_one_message_per_round(monkeypatch: pytest.MonkeyP
         async with rig.running():
             await until(lambda: bool(rig.agent.received))
             # There is always a message while the agent waits for a revision that it has not received yet.
-            monkeypatch.setattr(Dispatch, "next_assignments", lambda *_, **__: AssignmentsDelta(1, 0))
+            monkeypatch.setattr(DispatcherCore, "next_assignments", lambda *_, **__: AssignmentsDelta(1, 0))
             sent: list[object] = []
 
             async def record(connection: object, message: object) -> None:
@@ -130,7 +130,7 @@ def test_an_agent_gets_at_most_one_message_per_round(monkeypatch: pytest.MonkeyP
 
             monkeypatch.setattr(rig.dispatcher, "_send", record)
             for count in range(1, 4):
-                rig.dispatcher._rounds.request()
+                rig.dispatcher._broadcaster.request()
                 await until(lambda count=count: len(sent) >= count)
             await asyncio.sleep(0.05)
             assert len(sent) == 3
@@ -146,7 +146,7 @@ def test_an_agent_gets_heartbeats_during_rounds_that_do_not_affect_it() -> None:
             received = len(rig.agent.received)
             async with asyncio.timeout(DEADLINE_S):
                 while len(rig.agent.received) < received + 20:
-                    rig.dispatcher._rounds.request()
+                    rig.dispatcher._broadcaster.request()
                     await asyncio.sleep(0.01)
 
     asyncio.run(scenario())

@@ -12,7 +12,7 @@ from aiohttp.test_utils import TestClient, TestServer
 
 from orchestrator import clock
 from orchestrator.manager import forwarding
-from orchestrator.manager.forwarding import Forwarder, LeaderWatch
+from orchestrator.manager.forwarding import Forwarder, LeaderTracker
 from orchestrator.model.cluster import ClusterSpec
 from orchestrator.model.errors import ClusterError, LostLeadership, NoLeader
 from orchestrator.model.node import NodeRole
@@ -108,7 +108,7 @@ class Rig:
 async def rig(monkeypatch: pytest.MonkeyPatch, port: int) -> AsyncIterator[Rig]:
     monkeypatch.setattr(objects, "MANAGEMENT_PORT", port)
     store = FollowerStore()
-    leaders = LeaderWatch(store)
+    leaders = LeaderTracker(store)
     tls = authority.client_context(OWN)
     forwarder = Forwarder(leaders, lambda: tls)
 
@@ -167,7 +167,7 @@ def test_a_request_waits_a_bounded_time_for_an_election(monkeypatch: pytest.Monk
 def test_the_election_wait_starts_when_the_leader_is_lost(monkeypatch: pytest.MonkeyPatch) -> None:
     async def scenario() -> None:
         store = FollowerStore()
-        leaders = LeaderWatch(store)
+        leaders = LeaderTracker(store)
         store.follow("127.0.0.2")
         await asyncio.sleep(0)
         monkeypatch.setattr(forwarding, "clock", SimpleNamespace(monotonic=lambda: clock.monotonic() + 3600.0))
@@ -184,7 +184,7 @@ def test_the_election_wait_starts_when_the_leader_is_lost(monkeypatch: pytest.Mo
 def test_a_leader_that_is_deposed_while_it_catches_up_knows_its_successor() -> None:
     async def scenario() -> None:
         store = UnsteadyStore()
-        assert not await LeaderWatch(store).catch_up()
+        assert not await LeaderTracker(store).read_barrier()
         assert (store.leader, store.tries) == ("127.0.0.2", 1)
 
     asyncio.run(scenario())
@@ -193,7 +193,7 @@ def test_a_leader_that_is_deposed_while_it_catches_up_knows_its_successor() -> N
 def test_a_follower_read_catches_up_with_the_successor() -> None:
     async def scenario() -> None:
         store = UnsteadyStore()
-        assert not await LeaderWatch(store).catch_up(follower_reads=True)
+        assert not await LeaderTracker(store).read_barrier(follower_reads=True)
         assert store.tries == 2
 
     asyncio.run(scenario())
@@ -206,7 +206,7 @@ def test_catching_up_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
         store = UnsteadyStore()
         store.failures = 1000
         with pytest.raises(NoLeader):
-            await LeaderWatch(store).catch_up(follower_reads=True)
+            await LeaderTracker(store).read_barrier(follower_reads=True)
         assert store.tries > 1
 
     asyncio.run(scenario())

@@ -4,8 +4,8 @@ import asyncio
 
 import pytest
 
+from orchestrator.manager.broadcaster import MAX_BATCHING_DELAY_S, AssignmentBroadcaster, batching_delay
 from orchestrator.manager.group_commit import IN_FLIGHT_MAX, GroupCommit
-from orchestrator.manager.rounds import MAX_PAUSE_S, Rounds, pause_after
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.errors import Unavailable
 from orchestrator.model.node import Node, NodeDescription, NodeSpec, NodeState
@@ -61,7 +61,9 @@ def test_a_round_after_an_idle_period_notifies_all_agents_immediately() -> None:
     async def scenario() -> None:
         notified: list[int] = []
         parts = iter([False, False, True, True])
-        rounds = Rounds(lambda: next(parts), lambda: [lambda n=n: not notified.append(n) for n in range(50)])
+        rounds = AssignmentBroadcaster(
+            lambda: next(parts), lambda: [lambda n=n: not notified.append(n) for n in range(50)]
+        )
         task = asyncio.create_task(rounds.run())
         rounds.request()
         for _ in range(20):
@@ -73,5 +75,5 @@ def test_a_round_after_an_idle_period_notifies_all_agents_immediately() -> None:
 
 
 def test_the_pause_between_rounds_grows_with_the_number_of_agents() -> None:
-    pauses = [pause_after(took, agents) for took, agents in ((0.05, 4), (0.05, 100), (5.0, 1000))]
-    assert pauses == [0.004, 0.05, MAX_PAUSE_S]
+    pauses = [batching_delay(took, agents) for took, agents in ((0.05, 4), (0.05, 100), (5.0, 1000))]
+    assert pauses == [0.004, 0.05, MAX_BATCHING_DELAY_S]

@@ -9,10 +9,10 @@ from aiohttp.test_utils import TestClient, TestServer
 
 from orchestrator import clock
 from orchestrator.manager import forwarding
-from orchestrator.manager.access import Access
-from orchestrator.manager.forwarding import LeaderWatch
-from orchestrator.manager.joining import Joining
-from orchestrator.manager.leaving import Leaving
+from orchestrator.manager.access import AuthorizationMiddleware
+from orchestrator.manager.forwarding import LeaderTracker
+from orchestrator.manager.joining import MembershipHandlers
+from orchestrator.manager.leaving import LeaveHandler
 from orchestrator.model.cluster import ClusterSpec
 from orchestrator.model.errors import NoLeader, Unavailable
 from orchestrator.model.network import Network
@@ -29,7 +29,7 @@ CLUSTER = authority.bootstrap_cluster("c1", ClusterSpec(), clock.now())
 
 def a_request(token: str = CLUSTER.worker_token) -> JoinRequest:
     """The join request of a node with a new key."""
-    _, certificate_request = authority.certificate_request()
+    _, certificate_request = authority.generate_key_and_csr()
     return JoinRequest(token, certificate_request, NodeDescription("host"), "10.1.0.5", level=MAX_FEATURE_LEVEL)
 
 
@@ -42,14 +42,14 @@ async def post_joins(store: MemoryStore, *requests: JoinRequest) -> list[tuple[i
     async def demote(_: Node) -> None:
         raise AssertionError("there is no previous voter to demote")
 
-    joining = Joining(
+    joining = MembershipHandlers(
         store,
         add_raft_member=add_raft_member,
-        leaving=Leaving(store, demote),
+        leave_handler=LeaveHandler(store, demote),
         secrets_key="key",
         manager_addresses=lambda: ("10.1.0.1:2377",),
     )
-    application = web.Application(middlewares=[Access(store, LeaderWatch(store).catch_up).check])
+    application = web.Application(middlewares=[AuthorizationMiddleware(store, LeaderTracker(store).read_barrier).check])
     application.router.add_post("/join", joining.handle_join)
     responses = []
     async with TestClient(TestServer(application)) as client:

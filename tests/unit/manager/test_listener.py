@@ -25,7 +25,7 @@ def test_a_connection_that_arrives_during_close_is_closed(steps: int) -> None:
     context = authority.server_context(authority.issue(cluster, "node-1", NodeRole.MANAGER, clock.now()))
 
     async def scenario() -> None:
-        listener = Listener(asyncio.Protocol, lambda: context, is_node=lambda _: True)
+        listener = Listener(asyncio.Protocol, lambda: context, is_member_address=lambda _: True)
         listener.start("127.0.0.1", 0)
         client = socket.create_connection(("127.0.0.1", listener.port))
         client.settimeout(5.0)
@@ -48,7 +48,7 @@ def test_stalled_handshakes_do_not_block_other_clients_for_long() -> None:
     context = authority.server_context(own)
 
     async def scenario() -> None:
-        listener = Listener(asyncio.Protocol, lambda: context, is_node=lambda _: True)
+        listener = Listener(asyncio.Protocol, lambda: context, is_member_address=lambda _: True)
         listener.start("127.0.0.1", 0)
         silent = [socket.create_connection(("127.0.0.1", listener.port)) for _ in range(2 * CONCURRENT_HANDSHAKES_MAX)]
         while len(listener._handshakes) < len(silent):

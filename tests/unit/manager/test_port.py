@@ -182,7 +182,7 @@ def test_a_member_that_has_left_may_only_retry_leaving() -> None:
 
 
 def a_join(token: str, padding: str = "") -> bytes:
-    _, request = authority.certificate_request()
+    _, request = authority.generate_key_and_csr()
     return msgspec.json.encode(JoinRequest(token, request, NodeDescription(f"host{padding}"), "10.1.0.5"))
 
 

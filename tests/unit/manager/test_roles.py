@@ -6,7 +6,7 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from orchestrator.manager import leaving
-from orchestrator.manager.leaving import Leaving
+from orchestrator.manager.leaving import LeaveHandler
 from orchestrator.manager.roles import RoleManager
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.container import ContainerSpec
@@ -34,7 +34,7 @@ class Rig:
         self.stubborn: set[str] = set()
         self.voters = ["10.1.0.2", "10.1.0.3"]
         self.keeper = RoleManager(self.store, self._remove, lambda: list(self.voters))
-        self.leaving = Leaving(self.store, self.keeper.demote)
+        self.leaving = LeaveHandler(self.store, self.keeper.demote)
 
     async def _remove(self, address: str) -> None:
         if self.refusals:
@@ -258,7 +258,7 @@ def test_a_previous_identity_that_cannot_be_retired_is_unchanged() -> None:
     async def scenario(rig: Rig) -> None:
         rig.stubborn = {"10.1.0.3"}
         with pytest.raises(FailedPrecondition, match="loss of quorum"):
-            await rig.leaving.retire_previous("10.1.0.3", is_request_source=True)
+            await rig.leaving.evict_stale_nodes("10.1.0.3", is_request_source=True)
         node = rig.store.state.node("n3")
         assert (node.is_leaving, node.state, node.role) == (False, NodeState.READY, NodeRole.MANAGER)
 
@@ -268,15 +268,15 @@ def test_a_previous_identity_that_cannot_be_retired_is_unchanged() -> None:
 def test_a_rejoining_host_retires_its_previous_identity() -> None:
     async def scenario(rig: Rig) -> None:
         with pytest.raises(InvalidArgument, match="belongs to node h3, which is up"):
-            await rig.leaving.retire_previous("10.1.0.3", is_request_source=False)
+            await rig.leaving.evict_stale_nodes("10.1.0.3", is_request_source=False)
         assert rig.removed == []
-        await rig.leaving.retire_previous("10.1.0.3", is_request_source=True)
+        await rig.leaving.evict_stale_nodes("10.1.0.3", is_request_source=True)
         before = rig.store.state.node("n3")
         assert (before.is_leaving, before.state, before.role) == (True, NodeState.DOWN, NodeRole.WORKER)
         assert rig.removed == ["10.1.0.3"]
         commits = len(rig.store.batches)
-        await rig.leaving.retire_previous("10.1.0.3", is_request_source=False)
-        await rig.leaving.retire_previous("10.1.0.99", is_request_source=False)
+        await rig.leaving.evict_stale_nodes("10.1.0.3", is_request_source=False)
+        await rig.leaving.evict_stale_nodes("10.1.0.99", is_request_source=False)
         assert len(rig.store.batches) == commits
 
     run(scenario, keeping=False)

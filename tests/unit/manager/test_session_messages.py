@@ -5,7 +5,7 @@ import asyncio
 import aiohttp
 import pytest
 
-from orchestrator.manager.node_settings import fitting
+from orchestrator.manager.assignment_populator import truncate_to_size_limit
 from orchestrator.model.files import FilePayload
 from orchestrator.model.limits import MAX_AGENT_MESSAGE_BYTES, MAX_FILES_BYTES
 from orchestrator.model.node import NodeDescription
@@ -31,7 +31,7 @@ def test_a_message_that_is_too_long_ends_the_session() -> None:
 
 def test_files_are_limited_to_the_message_size() -> None:
     files = [FilePayload(f"f{number}", b"x" * 2**20) for number in range(40)]
-    assert fitting(files, "n1") == tuple(files[: MAX_FILES_BYTES // 2**20])
+    assert truncate_to_size_limit(files, "n1") == tuple(files[: MAX_FILES_BYTES // 2**20])
 
 
 @pytest.mark.parametrize(

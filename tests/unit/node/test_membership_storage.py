@@ -23,7 +23,7 @@ from orchestrator.model.replacing import replace
 from orchestrator.node import membership_storage
 from orchestrator.node.membership_storage import MemberSettings, MembershipStorage
 from orchestrator.pki import authority
-from orchestrator.pki.key_locker import KeyLocker, new_unlock_key
+from orchestrator.pki.autolock import AutolockKeyStore, new_unlock_key
 from tests.until import until
 
 CLUSTER = authority.bootstrap_cluster("c1", ClusterSpec(), clock.now())
@@ -244,7 +244,7 @@ def test_keys_that_could_not_be_sealed_are_sealed_the_next_time(tmp_path: Path) 
 
 def test_keys_that_a_crash_left_in_plaintext_are_sealed_after_the_unlock(tmp_path: Path) -> None:
     MembershipStorage(tmp_path).save(IDENTITY, SETTINGS)
-    KeyLocker(tmp_path / "lock").lock_with(KEY)
+    AutolockKeyStore(tmp_path / "lock").lock_with(KEY)
     again = MembershipStorage(tmp_path)
     again.unlock(KEY)
     again.load()

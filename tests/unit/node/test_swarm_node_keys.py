@@ -18,7 +18,7 @@ from orchestrator.model.node import MANAGEMENT_PORT
 from orchestrator.node.membership_storage import MembershipStorage
 from orchestrator.node.swarm_node import SwarmNode
 from orchestrator.pki import authority
-from orchestrator.pki.key_locker import new_unlock_key
+from orchestrator.pki.autolock import new_unlock_key
 from orchestrator.state.actions import BeginRootRotation, SetUnlockKey
 from tests.unit.node.swarm_of_nodes import Nodes, cluster_of, nodes, ready
 from tests.until import until
@@ -80,7 +80,7 @@ def test_root_rotation_reaches_every_node_and_none_goes_down(tmp_path: Path) -> 
         with pytest.raises((aiohttp.ClientError, ssl.SSLError)):
             await get_status(swarm.address(1), authority.client_context(stolen), "/session")
         with pytest.raises((aiohttp.ClientError, ssl.SSLError)):
-            await get_status(swarm.address(1), authority.client_context(stolen.trusting(root)), "/session")
+            await get_status(swarm.address(1), authority.client_context(stolen.with_trust_root(root)), "/session")
         with pytest.raises(InvalidArgument, match="remote CA does not match fingerprint"):
             await swarm.join(4, old_token)
         await swarm.join(4, cluster_of(first).worker_token)

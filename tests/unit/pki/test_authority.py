@@ -70,16 +70,16 @@ def test_certificate_is_backdated_and_has_the_configured_expiry() -> None:
 
 
 def test_request_cannot_choose_its_identity() -> None:
-    _, request = authority.certificate_request()
+    _, request = authority.generate_key_and_csr()
     signed = x509.load_pem_x509_certificate(authority.sign(CLUSTER, request, "n1", NodeRole.WORKER, NOW).encode())
     assert signed.subject.rfc4514_string() == "CN=n1,OU=swarm-worker,O=cluster-a"
     assert signed.extensions.get_extension_for_class(x509.BasicConstraints).value.ca is False
 
 
-@pytest.mark.parametrize("request_pem", ["", "junk", CLUSTER.ca_certificate], ids=["empty", "junk", "a-certificate"])
-def test_malformed_csr_is_rejected(request_pem: str) -> None:
+@pytest.mark.parametrize("csr_pem", ["", "junk", CLUSTER.ca_certificate], ids=["empty", "junk", "a-certificate"])
+def test_malformed_csr_is_rejected(csr_pem: str) -> None:
     with pytest.raises(InvalidArgument, match="invalid certificate signing request"):
-        authority.sign(CLUSTER, request_pem, "n1", NodeRole.WORKER, NOW)
+        authority.sign(CLUSTER, csr_pem, "n1", NodeRole.WORKER, NOW)
 
 
 def test_identity_reports_its_expiry() -> None:

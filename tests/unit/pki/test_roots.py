@@ -27,7 +27,7 @@ AFTER = replace(BEFORE, ca_certificate=ROTATION.ca_certificate, ca_key=ROTATION.
 
 
 def issued(cluster: Cluster, role: NodeRole, trusting: Cluster) -> NodeIdentity:
-    return authority.issue(cluster, "n1", role, NOW).trusting(trusting.ca_certificate)
+    return authority.issue(cluster, "n1", role, NOW).with_trust_root(trusting.ca_certificate)
 
 
 def accept_each_other(manager: NodeIdentity, worker: NodeIdentity) -> bool:
@@ -70,7 +70,7 @@ def test_node_reports_its_trust_root_and_issuer() -> None:
     wanted = roots.desired_trust(BEFORE.ca_certificate, DURING.issuer_certificate)
     assert roots.trust_of(during.certificate_pem, during.ca_pem) == wanted
     assert (wanted.issuer_public_key, wanted.root) == (new, BEFORE.ca_certificate)
-    after = during.trusting(AFTER.ca_certificate)
+    after = during.with_trust_root(AFTER.ca_certificate)
     assert roots.trust_of(after.certificate_pem, after.ca_pem) == roots.desired_trust(
         AFTER.ca_certificate, AFTER.issuer_certificate
     )

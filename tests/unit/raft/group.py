@@ -41,7 +41,7 @@ def peer_tls(number: int, role: NodeRole = NodeRole.MANAGER) -> PeerTls:
     """The TLS settings of a node with a certificate from the group's root CA."""
     own = authority.issue(_authority(), f"node-{number}", role, clock.now())
     accepting, connecting = authority.raft_server_context(own), authority.client_context(own)
-    return PeerTls(lambda: accepting, lambda: connecting, authority.manager_of)
+    return PeerTls(lambda: accepting, lambda: connecting, authority.peer_manager_id)
 
 
 def force_snapshot(store: RaftStore) -> None:

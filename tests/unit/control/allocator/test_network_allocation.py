@@ -5,7 +5,7 @@ from ipaddress import IPv4Address, IPv4Network
 import pytest
 
 from orchestrator.admission.service_admission import admit_rollback
-from orchestrator.assignments.network_configuration import reachable_services
+from orchestrator.assignments.network_configuration import services_with_endpoints
 from orchestrator.control.allocator.addresses import AddressPool
 from orchestrator.control.allocator.allocator import FIRST_NODE_TIMEOUT_S
 from orchestrator.control.allocator.allocator import reconcile as allocate
@@ -92,7 +92,7 @@ def test_dns_round_robin_has_no_virtual_address(scene: Scene) -> None:
     serve(scene, service)
     assert scene.state.service(service.id).virtual_ips == ()
     assert balanced_services(scene.state) == ()
-    (reached,) = reachable_services(scene.state)
+    (reached,) = services_with_endpoints(scene.state)
     assert [endpoint.address_on("front-id") for endpoint in reached.endpoints] == [
         task.attachments[0].address for task in scene.state.tasks_of_service(service.id)
     ]

@@ -1,4 +1,4 @@
-"""Probes whether the hosts of silent nodes, which have missed heartbeats, are still up.
+"""Probes whether the hosts of unresponsive nodes, which have missed heartbeats, are still up.
 
 On a busy host, a daemon may take half a minute to restart. Meanwhile the node's containers keep running, so it does not
 count as down, and its load balancers keep routing to the tasks that they know, so those must not stop yet. A host that
@@ -35,15 +35,15 @@ def should_probe(context: ReconcileContext, node: Node) -> bool:
         return False  # the node has removed its load balancers, or loses them when its host shuts down
     heartbeat_at = last_heartbeat_at(context, node)
     if heartbeat_at is None and node.state is NodeState.DOWN:
-        silent_since = node.updated_at  # marked DOWN by the previous leader, which has probed it since
+        unresponsive_since = node.updated_at  # marked DOWN by the previous leader, which has probed it since
     else:
         period = heartbeat_period_of(context, node)
-        silent_since = (heartbeat_at or context.leader_since) + MISSED_HEARTBEATS * period
-    return silent_since <= context.now < silent_since + PROBE_WINDOW_S
+        unresponsive_since = (heartbeat_at or context.leader_since) + MISSED_HEARTBEATS * period
+    return unresponsive_since <= context.now < unresponsive_since + PROBE_WINDOW_S
 
 
-class SilentNodeWatch:
-    """Probes the hosts of silent nodes and records the results for the controllers, while this manager leads."""
+class HostProber:
+    """Probes the hosts of unresponsive nodes and records the results for the controllers. Runs on the leader."""
 
     def __init__(
         self,
@@ -52,7 +52,7 @@ class SilentNodeWatch:
         wake_controllers: Callable[[], None],
         probe: Callable[[str], Awaitable[HostProbe | None]] | None = None,
     ) -> None:
-        """`context` returns None while another manager leads. `probe` defaults to `probe_host`."""
+        """`context` returns None while another manager is the leader. `probe` defaults to `probe_host`."""
         self._context = context
         self._observations = observations
         self._wake_controllers = wake_controllers
@@ -64,7 +64,7 @@ class SilentNodeWatch:
             await asyncio.sleep(PROBE_INTERVAL_S)
 
     async def probe_all(self) -> None:
-        """Probe each silent node once."""
+        """Probe each unresponsive node once."""
         context = self._context()
         if context is None:
             return
@@ -75,13 +75,13 @@ class SilentNodeWatch:
                 result = await self._probe(node.address)
             self._record(node, context.now, result)
 
-        silent = []
+        unresponsive = []
         for node in context.state.nodes.values():
             if should_probe(context, node):
-                silent.append(node)
+                unresponsive.append(node)
             elif node.id in context.observations:
                 self._record(node, context.now, None)
-        await asyncio.gather(*map(probe, silent))
+        await asyncio.gather(*map(probe, unresponsive))
 
     def _record(self, node: Node, probed_at: float, result: HostProbe | None) -> None:
         if self._observations.record_host_probe(node.id, probed_at, result):

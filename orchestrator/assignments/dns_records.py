@@ -38,18 +38,18 @@ def dns_records_of_service(
 ) -> tuple[list[tuple[str, ServiceRecords]], list[tuple[str, str, TaskRecords]]]:
     """The service's DNS records outside the ingress network: (network id, service) and (network id, task id, task)."""
     service = state.services.get(service_id)
-    services = _named_services(state, service) if service else []
+    services = _service_records(state, service) if service else []
     tasks = [
-        (attachment.network_id, task.id, _named_task(state, task, attachment))
+        (attachment.network_id, task.id, _task_records(state, task, attachment))
         for task in state.tasks_of_service(service_id)
         if _may_have_container(task)
         for attachment in task.attachments
-        if _has_names(state, attachment.network_id)
+        if _has_dns_zone(state, attachment.network_id)
     ]
-    return [(network_id, dns_record) for network_id, dns_record in services if _has_names(state, network_id)], tasks
+    return [(network_id, dns_record) for network_id, dns_record in services if _has_dns_zone(state, network_id)], tasks
 
 
-def _has_names(state: ClusterState, network_id: str) -> bool:
+def _has_dns_zone(state: ClusterState, network_id: str) -> bool:
     network = state.networks.get(network_id)
     return network is not None and not network.ingress
 
@@ -65,7 +65,7 @@ def _with_local_clients(zone: DnsZone, local: list[tuple[Task, bool]]) -> DnsZon
     return replace(zone, clients=tuple(clients))
 
 
-def _named_services(state: ClusterState, service: Service) -> list[tuple[str, ServiceRecords]]:
+def _service_records(state: ClusterState, service: Service) -> list[tuple[str, ServiceRecords]]:
     """(network id, DNS record) for each network that the spec references or that a serving task is still on."""
     tasks = sorted(state.tasks_of_service(service.id), key=lambda task: task.id)
     starting = _addresses(task for task in tasks if _is_starting(state, task))
@@ -93,7 +93,7 @@ def _addresses(tasks: Iterable[Task]) -> dict[str, list[str]]:
     return found
 
 
-def _named_task(state: ClusterState, task: Task, attachment: NetworkAttachment) -> TaskRecords:
+def _task_records(state: ClusterState, task: Task, attachment: NetworkAttachment) -> TaskRecords:
     service = state.services.get(task.service_id)
     of_service = _service_aliases(service).get(attachment.network_id, ()) if service else ()
     aliases = (
@@ -114,11 +114,11 @@ def _hostnames(state: ClusterState, task: Task) -> tuple[str, ...]:
     if node is None or not task.status.container_id:
         return ()
     try:
-        given = expand_template(task.spec.container.hostname, task, node.description)
+        configured_hostname = expand_template(task.spec.container.hostname, task, node.description)
     except InvalidArgument:
         # The container exists, so the agent expanded the template: it is a newer version that supports more syntax.
-        given = ""
-    names = (task.status.container_id[:_SHORT_ID_LENGTH], given)
+        configured_hostname = ""
+    names = (task.status.container_id[:_SHORT_ID_LENGTH], configured_hostname)
     return tuple(name for name in names if name)
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from orchestrator.control.plan import ReconcileContext
 from orchestrator.manager.dispatch_rules import Observations
-from orchestrator.manager.silent_nodes import PROBE_WINDOW_S, SilentNodeWatch, probe_host, should_probe
+from orchestrator.manager.host_prober import PROBE_WINDOW_S, HostProber, probe_host, should_probe
 from orchestrator.model.node import Node, NodeState
 from orchestrator.model.replacing import replace
 from orchestrator.model.session import Heartbeat, HostProbe, NodeObservation
@@ -56,9 +56,7 @@ def test_a_changed_probe_result_wakes_the_controllers() -> None:
         async def probe(address: str) -> HostProbe:
             return HostProbe.CONNECTED if address in running else HostProbe.NO_RESPONSE
 
-        watch = SilentNodeWatch(
-            lambda: situation_at(now, observations, nodes), observations, lambda: wakes.append(1), probe
-        )
+        watch = HostProber(lambda: situation_at(now, observations, nodes), observations, lambda: wakes.append(1), probe)
         await watch.probe_all()
         await watch.probe_all()
         assert {node_id for node_id, seen in observations.by_node.items() if seen.still_routes_traffic} == {"n1"}

@@ -11,17 +11,25 @@ from orchestrator.state.cluster_state import ClusterState
 
 def secrets_for(state: ClusterState, node_id: str) -> tuple[Secret, ...]:
     """The secrets that the node needs, ordered by id. Secrets that have since been removed are omitted."""
-    needed = {reference.object_id for container in _starting(state, node_id) for reference in container.secrets}
+    needed = {
+        reference.object_id
+        for container in _unstarted_container_specs(state, node_id)
+        for reference in container.secrets
+    }
     return tuple(state.secrets[object_id] for object_id in sorted(needed) if object_id in state.secrets)
 
 
 def configs_for(state: ClusterState, node_id: str) -> tuple[ConfigObject, ...]:
     """The configs that the node needs, ordered by id. Configs that have since been removed are omitted."""
-    needed = {reference.object_id for container in _starting(state, node_id) for reference in container.configs}
+    needed = {
+        reference.object_id
+        for container in _unstarted_container_specs(state, node_id)
+        for reference in container.configs
+    }
     return tuple(state.configs[object_id] for object_id in sorted(needed) if object_id in state.configs)
 
 
-def _starting(state: ClusterState, node_id: str) -> list[ContainerSpec]:
+def _unstarted_container_specs(state: ClusterState, node_id: str) -> list[ContainerSpec]:
     return [
         task.spec.container
         for task in state.tasks_on_node(node_id)

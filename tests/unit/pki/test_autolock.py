@@ -8,14 +8,14 @@ import pytest
 
 from orchestrator import durable_files
 from orchestrator.model.errors import InvalidArgument, WrongKey
-from orchestrator.pki.key_locker import KeyLocker, new_unlock_key
+from orchestrator.pki.autolock import AutolockKeyStore, new_unlock_key
 
 KEY = new_unlock_key()
 
 
-def locker(tmp_path: Path) -> KeyLocker:
+def locker(tmp_path: Path) -> AutolockKeyStore:
     """A locker as a restarted daemon has it."""
-    return KeyLocker(tmp_path / "swarm" / "lock")
+    return AutolockKeyStore(tmp_path / "swarm" / "lock")
 
 
 def test_unlock_key_has_swarm_mode_format() -> None:

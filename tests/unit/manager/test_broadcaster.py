@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 
 from orchestrator import clock
-from orchestrator.manager.rounds import AgentUpdate, Outbox
+from orchestrator.manager.broadcaster import AgentUpdate, Outbox
 from orchestrator.model.session import AssignmentsDelta
 from tests import virtual_time
 
@@ -22,7 +22,7 @@ def test_a_queued_update_is_sent_once_and_immediately() -> None:
         outbox = Outbox()
         waiting = asyncio.create_task(outbox.next(PERIOD_S))
         await asyncio.sleep(1.0)
-        assert outbox.fill(finding(FIRST))
+        assert outbox.offer(finding(FIRST))
         assert await waiting == FIRST
         assert clock.monotonic() == 1.0
         assert await outbox.next(PERIOD_S) is None
@@ -36,7 +36,7 @@ def test_a_round_without_an_update_does_not_wake_the_sender() -> None:
         outbox = Outbox()
         waiting = asyncio.create_task(outbox.next(PERIOD_S))
         await asyncio.sleep(1.0)
-        assert not outbox.fill(finding(None))
+        assert not outbox.offer(finding(None))
         assert await waiting is None
         assert clock.monotonic() == PERIOD_S
 
@@ -46,15 +46,15 @@ def test_a_round_without_an_update_does_not_wake_the_sender() -> None:
 def test_rounds_are_skipped_during_a_send_and_made_up_once_afterwards() -> None:
     async def scenario() -> None:
         outbox = Outbox()
-        assert outbox.fill(finding(FIRST))
-        assert not outbox.fill(finding())
+        assert outbox.offer(finding(FIRST))
+        assert not outbox.offer(finding())
         assert await outbox.next(PERIOD_S) == FIRST
         with outbox.sending():
-            assert not outbox.fill(finding())
+            assert not outbox.offer(finding())
         # The sender catches up on the skipped rounds immediately.
         assert await outbox.next(PERIOD_S) is None
         assert clock.monotonic() == 0.0
-        assert outbox.fill(finding(SECOND))
+        assert outbox.offer(finding(SECOND))
         assert await outbox.next(PERIOD_S) == SECOND
         with outbox.sending():
             pass

@@ -39,8 +39,8 @@ def _decode_key(unlock_key: str) -> bytes:
     return key
 
 
-class KeyLocker:
-    """One node's lock file. Every method that writes blocks on the disk, and raises `OSError`.
+class AutolockKeyStore:
+    """One node's wrapped DEK file. Every method that writes blocks on the disk, and raises `OSError`.
 
     Those methods may run in a thread, one at a time. The properties stay valid for the event loop meanwhile.
     """
@@ -48,7 +48,7 @@ class KeyLocker:
     def __init__(self, path: Path) -> None:
         self._path = path
         self._data_key: bytes | None = None
-        self._seals = True
+        self._is_encryption_enabled = True
         self.unlock_key = ""
         """The unlock key of the file; "" without a file, or while it is locked."""
 
@@ -70,22 +70,22 @@ class KeyLocker:
         """Require this key after the next restart. If there was no lock before, write the keys again after this."""
         if self._data_key is None:
             # Nothing may be sealed with the DEK until it is durable.
-            self._data_key, self._seals = identity.random_bytes(KEY_BYTES), False
+            self._data_key, self._is_encryption_enabled = identity.random_bytes(KEY_BYTES), False
         nonce = identity.random_bytes(_NONCE_BYTES)
         sealed = nonce + AESGCM(_decode_key(unlock_key)).encrypt(nonce, self._data_key, None)
         self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         durable_files.write_atomically(self._path, sealed)
         self.unlock_key = unlock_key
-        self._seals = True
+        self._is_encryption_enabled = True
 
     def stop_sealing(self) -> None:
         """Let `seal` return plaintext from now on. The lock stays until `remove`."""
-        self._seals = False
+        self._is_encryption_enabled = False
 
     def relock(self) -> None:
         """Forget the unlock key, as after a restart."""
         self._data_key = None
-        self._seals = True
+        self._is_encryption_enabled = True
         self.unlock_key = ""
 
     def remove(self) -> None:
@@ -96,7 +96,7 @@ class KeyLocker:
 
     def seal(self, text: str) -> str:
         """Encrypt the text for storage; without a lock, return it unchanged."""
-        if self._data_key is None or not self._seals or not text:
+        if self._data_key is None or not self._is_encryption_enabled or not text:
             return text
         nonce = identity.random_bytes(_NONCE_BYTES)
         sealed = nonce + AESGCM(self._data_key).encrypt(nonce, text.encode(), None)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestrator.assignments.needed_files import configs_for, secrets_for
+from orchestrator.assignments.task_dependencies import configs_for, secrets_for
 from orchestrator.model.container import FileReference
 from orchestrator.model.files import ConfigObject, Secret
 from orchestrator.model.replacing import replace
