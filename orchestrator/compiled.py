@@ -71,7 +71,7 @@ def use_compiled(path: str | os.PathLike[str] = FILE) -> None:
             # The file stays open: a node that becomes a manager loads more.
             sys.meta_path.insert(0, CompiledModules(file, _HEADER_BYTES + length, index))
             return
-    except (OSError, EOFError, TypeError, ValueError):  # the file is damaged
+    except (OSError, EOFError, TypeError, ValueError):  # the file is corrupt
         pass
     os.close(file)
 

@@ -39,7 +39,7 @@ class Store(Protocol):
         """IPv4 address of the leader's node; None while it is unknown."""
 
     @property
-    def leading_term(self) -> int | None:
+    def leader_term(self) -> int | None:
         """The Raft term in which this manager is the leader; None if it is not the leader."""
 
     def now(self) -> float:

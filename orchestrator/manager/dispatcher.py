@@ -258,7 +258,7 @@ class Dispatcher:
 
     async def _send(self, connection: _Connection, message: ManagerMessage) -> None:
         try:
-            term = self._store.leading_term
+            term = self._store.leader_term
             if term is None:
                 await connection.socket.close(message=b"this manager does not lead any more")
                 return

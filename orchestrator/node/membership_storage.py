@@ -150,7 +150,7 @@ class MembershipStorage:
                 self._write(identity, settings)
 
     def load(self) -> tuple[NodeIdentity, MemberSettings]:
-        """Read the membership. Raises `OSError` when there is none, `ValueError` when it is damaged or locked."""
+        """Read the membership. Raises `OSError` when there is none, `ValueError` when it is corrupt or locked."""
         identity, settings = self.load_sealed()
         unsealed = replace(settings, secrets_key=self._key_store.open(settings.secrets_key))
         self.identity, self.settings = replace(identity, key_pem=self._key_store.open(identity.key_pem)), unsealed

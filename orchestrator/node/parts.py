@@ -66,8 +66,8 @@ class NodeComponents:
         self.agent: Agent | None = None
         self.manager: Manager | None = None
         self.store: RaftStore | None = None
-        self.damage = ""
-        """Why this manager cannot participate, such as a damaged log, in one line."""
+        self.startup_error = ""
+        """Why this manager cannot participate, such as a corrupt log, in one line."""
         self._sealing: asyncio.Task[None] | None = None
         self._contexts: _Contexts
 
@@ -76,13 +76,13 @@ class NodeComponents:
         identity, settings = self._storage.pair
         self.make_contexts(identity)
         if identity.role is NodeRole.MANAGER:
-            from orchestrator.raft.journal import DamagedData
+            from orchestrator.raft.journal import CorruptData
 
             try:
                 await self.start_manager(settings)
-            except DamagedData as error:
+            except CorruptData as error:
                 # The agent starts anyway: the node's tasks are not affected, and a demotion repairs the node.
-                self.damage = str(error)
+                self.startup_error = str(error)
                 logger.error("this manager cannot participate in the cluster: %s", error)
         self.agent = self.make_agent(identity.node_id, self._storage.pair[1])
         self.agent.start()
@@ -123,7 +123,7 @@ class NodeComponents:
 
     async def change_role(self, role: NodeRole, settings: MemberSettings) -> None:
         """Start or stop being a manager. Tasks and the data path are not affected."""
-        self.damage = ""
+        self.startup_error = ""
         try:
             await self.stop_manager()
             # Any existing log is from an earlier period as manager. A voter's log is erased only when the others no
@@ -139,7 +139,7 @@ class NodeComponents:
             raise
 
     async def start_manager(self, settings: MemberSettings) -> None:
-        """Start the store and the manager, or neither. Raises `DamagedData` and `OSError`."""
+        """Start the store and the manager, or neither. Raises `CorruptData` and `OSError`."""
         from orchestrator.manager.manager import Manager
         from orchestrator.raft import recovery
         from orchestrator.raft.node import RaftStore
@@ -181,21 +181,21 @@ class NodeComponents:
     async def _complete_recovery(self, store: "RaftStore") -> None:
         """Bump the revisions beyond any that a node may know, and demote the other managers.
 
-        Raises `OSError`, or `DamagedData` if another attempt would not help.
+        Raises `OSError`, or `CorruptData` if another attempt would not help.
         """
         from orchestrator.manager.roles import demotions_of_others
         from orchestrator.raft import recovery
-        from orchestrator.raft.journal import DamagedData
+        from orchestrator.raft.journal import CorruptData
 
         identity, settings = self._storage.pair
         try:
             await store_waits.wait_recovered_leader(store)
             index = store.state.index
             others = demotions_of_others(store.state.nodes.values(), identity.node_id)
-            await store.propose((BumpRevisions(recovery.next_unused(index) - index), *others))
+            await store.propose((BumpRevisions(recovery.bump_past(index) - index), *others))
         except Unavailable as error:
-            kind = DamagedData if store.damage else OSError
-            raise kind(f"this manager cannot become the only manager: {store.damage or error}") from error
+            kind = CorruptData if store.corruption_reason else OSError
+            raise kind(f"this manager cannot become the only manager: {store.corruption_reason or error}") from error
         sole_manager = (settings.management_address,)
         await self._storage.renew(identity, lambda current: replace(current, managers=sole_manager, raft_peers=()))
         recovery.mark_revision_bumped(self.raft_directory)

@@ -29,12 +29,14 @@ async def wait_leader(store: Store) -> None:
 async def wait_recovered_leader(store: "RaftStore") -> None:
     """Wait until this manager is the leader of a forced new cluster, with its existing log.
 
-    Raises `Unavailable` after `RECOVERY_TIMEOUT_S`, or as soon as the store is damaged.
+    Raises `Unavailable` after `RECOVERY_TIMEOUT_S`, or as soon as the store is corrupt.
     """
-    if not await wait_until(lambda: store.is_leader or bool(store.damage), store.subscribe, RECOVERY_TIMEOUT_S):
+    if not await wait_until(
+        lambda: store.is_leader or bool(store.corruption_reason), store.subscribe, RECOVERY_TIMEOUT_S
+    ):
         raise Unavailable(f"it did not become leader within {RECOVERY_TIMEOUT_S:g}s")
-    if store.damage:
-        raise Unavailable(store.damage)
+    if store.corruption_reason:
+        raise Unavailable(store.corruption_reason)
 
 
 async def wait_initialized(store: Store, node_id: str) -> None:

@@ -70,15 +70,15 @@ class SwarmNode:
         if self._storage.identity is None:
             return LocalNode(LocalNodeState.PENDING if self._membership_lock.locked() else LocalNodeState.INACTIVE)
         node_identity, settings = self._storage.pair
-        damage = self._parts.damage
-        error = damage or self.certificate.expiry or self._foreign_log_error
+        startup_error = self._parts.startup_error
+        error = startup_error or self.certificate.expiry or self._foreign_log_error
         return LocalNode(
             state=LocalNodeState.ERROR if error else LocalNodeState.ACTIVE,
             # A manager whose state cannot be used still forwards requests to the leader.
-            error=error or (self._parts.store.damage if self._parts.store else ""),
+            error=error or (self._parts.store.corruption_reason if self._parts.store else ""),
             node_id=node_identity.node_id,
             address=settings.address,
-            is_manager=self.manager is not None or bool(damage),
+            is_manager=self.manager is not None or bool(startup_error),
             managers=self._parts.known_managers(),
         )
 
@@ -165,7 +165,7 @@ class SwarmNode:
     async def _force_new_cluster(self, advertise: str) -> str:
         """Force a new cluster without the other managers, which are lost. If they return, they are workers."""
         from orchestrator.raft import recovery
-        from orchestrator.raft.journal import DamagedData
+        from orchestrator.raft.journal import CorruptData
 
         node_identity, settings = self._storage.pair
         address = await addresses.choose_advertised(advertise) if advertise else settings.address
@@ -174,14 +174,14 @@ class SwarmNode:
         await self._parts.stop_manager()
         try:
             await asyncio.to_thread(recovery.force_new_cluster, self._parts.raft_directory)
-        except (OSError, DamagedData) as error:
+        except (OSError, CorruptData) as error:
             # Nothing has changed: the manager rejoins its Raft group.
             await self._parts.start_manager(settings)
             raise Unavailable(f"this manager cannot force a new cluster: {error}") from error
         try:
             await self._parts.start_manager(settings)
-        except DamagedData as error:
-            self._parts.damage = str(error)
+        except CorruptData as error:
+            self._parts.startup_error = str(error)
             raise Unavailable(str(error)) from error
         except OSError as error:
             raise Unavailable(f"{error}: use systemctl restart swarmd to try again") from error
@@ -266,7 +266,7 @@ class SwarmNode:
     async def _tear_down(self) -> None:
         """Stop all components, and erase the membership."""
         await self._parts.close()
-        self._parts.damage = ""
+        self._parts.startup_error = ""
         self._storage.forget()
 
     def _reject_if_member(self) -> None:
@@ -306,12 +306,12 @@ class SwarmNode:
         async with self._membership_lock:
             if self._storage.identity is None or self._parts.agent is not None:
                 return
-            self._parts.damage = ""
+            self._parts.startup_error = ""
             try:
                 await self._parts.start()
             except BaseException as error:
                 await self._parts.close()
-                self._parts.damage = f"this node cannot participate in the cluster yet: {error}"
+                self._parts.startup_error = f"this node cannot participate in the cluster yet: {error}"
                 raise
 
     async def unlock(self, key: str) -> None:

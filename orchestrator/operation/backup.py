@@ -22,7 +22,7 @@ from orchestrator.node.membership_storage import LOG, MEMBERSHIP, OWN_FILES, Mem
 from orchestrator.operation import signals, units
 from orchestrator.operation.commands import run
 from orchestrator.raft import recovery, snapshots
-from orchestrator.raft.journal import DamagedData
+from orchestrator.raft.journal import CorruptData
 from orchestrator.start_conditions import lock_state
 
 CONNECT_TIMEOUT_S = 2.0
@@ -106,7 +106,7 @@ def _unpack(file: Path, target: Path) -> None:
             raise InvalidArgument(f"{file} is not a manager backup: create one with swarmd backup")
         _reject_if_peer_reachable(target / LOG)
         recovery.force_new_cluster(target / LOG)
-    except (tarfile.TarError, gzip.BadGzipFile, zlib.error, EOFError, DamagedData) as error:
+    except (tarfile.TarError, gzip.BadGzipFile, zlib.error, EOFError, CorruptData) as error:
         raise InvalidArgument(f"{file} is not a manager backup, or is damaged: {error}") from error
     for path in (target, *target.rglob("*")):
         sync_path(path)

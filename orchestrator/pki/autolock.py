@@ -103,7 +103,7 @@ class AutolockKeyStore:
         return _SEALED + base64.b64encode(sealed).decode()
 
     def open(self, text: str) -> str:
-        """Decrypt the result of `seal`. Raises `ValueError` if it is damaged or the node is locked."""
+        """Decrypt the result of `seal`. Raises `ValueError` if it is corrupt or the node is locked."""
         if not text.startswith(_SEALED):
             return text
         sealed = base64.b64decode(text.removeprefix(_SEALED))

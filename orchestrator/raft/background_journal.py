@@ -2,8 +2,8 @@
 
 A busy disk takes seconds to sync. If the event loop waited for it, a leader's heartbeats would stop, and it would be
 deposed. So changes are written in the background, in order, one batch at a time (group commit). A batch contains all
-changes made while the previous one was written, and takes one sync. `change_count` counts the changes, and
-`durable_count` those that are durable. A message that depends on a change waits until `durable_count` has reached it
+changes made while the previous one was written, and takes one sync. `write_seq` counts the changes, and
+`durable_seq` those that are durable. A message that depends on a change waits until `durable_seq` has reached it
 (`raft/durable_transport.py`).
 
 On a full disk a batch is retried until there is space. Other failures are retried a few times. A failed sync is fatal:
@@ -38,7 +38,7 @@ class _WriteBatch(Struct):
     """Changes that are written with one sync."""
 
     changes: deque[Job]
-    change_count: int
+    write_seq: int
     last_index: int
     """The index of the last durable entry after this batch; lowered if entries are deleted meanwhile."""
     is_done: bool = False
@@ -60,13 +60,13 @@ class BackgroundJournal(Log):
         """The last commit index passed to the file."""
         self._changes: deque[Job] = deque()
         self._batch: _WriteBatch | None = None
-        self.change_count = 0
+        self.write_seq = 0
         """The number of changes so far."""
-        self.durable_count = 0
+        self.durable_seq = 0
         """The number of durable changes."""
         self.durable_index = self._last_index
         """The index up to which the log on disk matches the log in memory."""
-        self._vote_change = 0
+        self._vote_seq = 0
         self._pending_bytes = 0
         self._free_bytes, self._is_full = file.preallocate(PREALLOCATED_BYTES)
         self._needs_space = False
@@ -110,7 +110,7 @@ class BackgroundJournal(Log):
         if (term, votedForNodeId) != (self._term, self._vote):
             self._term, self._vote = term, votedForNodeId
             self.enqueue(partial(self._file.setCurrentTerm, term, votedForNodeId))
-            self._vote_change = self.change_count
+            self._vote_seq = self.write_seq
 
     def onOneSecondTimer(self) -> None:
         commit_index = self._commit_index
@@ -148,11 +148,11 @@ class BackgroundJournal(Log):
 
     @property
     def is_vote_durable(self) -> bool:
-        return self.durable_count >= self._vote_change
+        return self.durable_seq >= self._vote_seq
 
     def enqueue(self, change: Job) -> None:
         """Queue a write after all earlier changes. It is retried after an `OSError`."""
-        self.change_count += 1
+        self.write_seq += 1
         self._changes.append(change)
 
     def sync(self) -> None:
@@ -160,7 +160,7 @@ class BackgroundJournal(Log):
         self._collect_result()
         if self._batch is not None or not (self._changes or self._needs_space) or clock.monotonic() < self._retry_at:
             return
-        batch = self._batch = _WriteBatch(self._changes, self.change_count, self._last_index)
+        batch = self._batch = _WriteBatch(self._changes, self.write_seq, self._last_index)
         self._changes, self._pending_bytes, self._needs_space = deque(), 0, False
         self._run(partial(self._write, batch))
         self._collect_result()
@@ -204,7 +204,7 @@ class BackgroundJournal(Log):
             return
         self._batch = None
         if batch.error is None:
-            self.durable_count, self.durable_index = batch.change_count, batch.last_index
+            self.durable_seq, self.durable_index = batch.write_seq, batch.last_index
             self._free_bytes, self._is_full, self._attempts = batch.free_bytes, batch.is_full, 0
             return
         self._attempts += 1

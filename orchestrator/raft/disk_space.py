@@ -19,14 +19,14 @@ class DiskSpace:
         """Whether each peer has free space, from its last response."""
 
     @property
-    def is_enough_to_lead(self) -> bool:
+    def has_leader_headroom(self) -> bool:
         """Whether this manager's disk has space for more than a few entries. Its responses report this."""
         return self._replica.journal.has_space(_LEADER_MIN_FREE_BYTES)
 
     def on_response(self, peer: str, response: Message) -> None:
         self._peer_has_space[peer] = response["has_room"]
 
-    def is_enough_for(self, message: Message) -> bool:
+    def has_space_for(self, message: Message) -> bool:
         """Whether this manager's disk has space for the entries in the leader's message."""
         size = sum(len(command) + _ENTRY_OVERHEAD for command, _, _ in message.get("entries", ()))
         return size == 0 or self._replica.journal.has_space(size)

@@ -65,7 +65,7 @@ class Driver:
         self._failed_ticks = 0
 
     def start(self) -> None:
-        """Listen and start the replica. Raises `DamagedData` and `OSError`: see `RaftStore.start`."""
+        """Listen and start the replica. Raises `CorruptData` and `OSError`: see `RaftStore.start`."""
         file, known_peers = self._files.open()
         options = self._options
         if known_peers is not None:
@@ -76,7 +76,7 @@ class Driver:
         self._poller = poller
         asyncio.get_running_loop().add_reader(poller.fileno(), lambda: self._tick(force=False))
         self._tick()
-        context = {"address": options.node_id, "peers": options.peers, "beginning": options.start_mode.value}
+        context = {"address": options.node_id, "peers": options.peers, "start_mode": options.start_mode.value}
         logger.info("raft started", extra=context)
 
     def _make_replica(self, options: ReplicaOptions, file: DurableJournal, poller: EpollPoller) -> Replica:
@@ -95,10 +95,10 @@ class Driver:
                     options,
                     transport=transport,
                     journal=BackgroundJournal(file, write_log),
-                    dump=self._files.dump,
+                    snapshot_path=self._files.snapshot_path,
                     run_in_background=write_snapshot,
                     # A manager that acknowledged a configuration change must not restart with the old members.
-                    before_release=lambda replica: self._files.save_members(replica.peer_ids, replica.journal.enqueue),
+                    before_flush=lambda replica: self._files.save_members(replica.peer_ids, replica.journal.enqueue),
                 )
             )
         except SyncObjException as error:
@@ -220,11 +220,14 @@ def _is_idle(replica: Replica) -> bool:
     return (
         replica.raftLastApplied == replica.commit_index == replica.last_entry[1]
         and replica.leader_node is not None
-        and not replica.durable_transport.has_held_messages
+        and not replica.durable_transport.has_queued_messages
         and replica.journal.is_idle
         and replica.transport.is_fully_connected
         and not replica.reads.has_pending_reads
-        and not replica.corruption.damage
+        and not replica.corruption.corruption_reason
         and not replica.is_snapshot_forced()
-        and (snapshots is None or not (snapshots.is_writing or snapshots.is_written or snapshots.is_transferring))
+        and (
+            snapshots is None
+            or not (snapshots.is_writing or snapshots.has_uncollected_result or snapshots.is_transferring)
+        )
     )

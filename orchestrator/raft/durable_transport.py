@@ -11,11 +11,11 @@ from typing import Any
 
 from orchestrator.raft.background_journal import BackgroundJournal
 from orchestrator.raft.log_matching import HEARTBEAT_RESPONSE
+from orchestrator.raft.peer_node import PeerNode
 from orchestrator.raft.replica_base import Message
-from orchestrator.raft.stable_node import StableNode
 
 _HELD_MAX = 10_000
-"""Limit on held messages. Further ones are dropped, as a network may do, and the sender retries."""
+"""Limit on queued messages. Further ones are dropped, as a network may do, and the sender retries."""
 _NEED_DURABILITY = ("next_node_idx", "request_vote", "response_vote")
 
 
@@ -37,49 +37,49 @@ class DurableTransport:
         self._add_fields = add_fields
         self._journal = journal
         self._heartbeat_after = heartbeat_after
-        self._held: list[tuple[int, StableNode, Message]] = []
-        """Held messages, each with the number of journal changes that must be durable first."""
-        self._awaiting_ack: dict[StableNode, float | None] = {}
+        self._queued: list[tuple[int, PeerNode, Message]] = []
+        """Queued messages, each with the number of journal changes that must be durable first."""
+        self._awaiting_ack: dict[PeerNode, float | None] = {}
         """Peers that wait for an acknowledgement, and since when; None until the next `release`."""
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._transport, name)
 
-    def send(self, node: StableNode, message: Message) -> bool:
-        """Send the message, or hold it until `release`; returns whether it may arrive."""
+    def send(self, node: PeerNode, message: Message) -> bool:
+        """Send the message, or queue it until `release`; returns whether it may arrive."""
         message = self._add_fields(message)
         # Rejections and heartbeat responses do not depend on the disk.
         if message["type"] not in _NEED_DURABILITY or not message.get("success", True):
             return bool(self._transport.send(node, message))
-        if len(self._held) >= _HELD_MAX:
+        if len(self._queued) >= _HELD_MAX:
             return False
-        self._held.append((self._journal.change_count, node, message))
+        self._queued.append((self._journal.write_seq, node, message))
         if message["type"] == "next_node_idx":
             self._awaiting_ack.setdefault(node, None)
         return True
 
     @property
-    def has_held_messages(self) -> bool:
+    def has_queued_messages(self) -> bool:
         """Whether a message waits for the disk."""
-        return bool(self._held)
+        return bool(self._queued)
 
-    def drop(self, node: StableNode) -> None:
+    def drop(self, node: PeerNode) -> None:
         """Drop the peer's messages that wait for `release`."""
-        self._held = [held for held in self._held if held[1] != node]
+        self._queued = [queued for queued in self._queued if queued[1] != node]
 
     def release(self, now: float) -> None:
         """Send the messages that are now durable, and heartbeat responses to waiting peers. `now` is in seconds."""
-        if not self._held:
+        if not self._queued:
             # Fast path for most ticks.
             self._awaiting_ack.clear()
             return
-        held, self._held = self._held, []
-        for required, node, message in held:
-            if required <= self._journal.durable_count:
+        queued, self._queued = self._queued, []
+        for required, node, message in queued:
+            if required <= self._journal.durable_seq:
                 self._transport.send(node, message)
             else:
-                self._held.append((required, node, message))
-        waiting = {node for _, node, _ in self._held}
+                self._queued.append((required, node, message))
+        waiting = {node for _, node, _ in self._queued}
         self._awaiting_ack = {node: since or now for node, since in self._awaiting_ack.items() if node in waiting}
         for node in [
             node

@@ -16,7 +16,7 @@ dissertation (section 9.6) and etcd's Raft:
   after a short delay instead of a full election timeout. If the leader is alive, the other followers reject it.
 - **Elections wait for slow disks.** Until its latest vote is durable, a manager neither campaigns again nor grants a
   pre-vote. Otherwise the next election would start before the votes of this one are sent.
-- **A manager whose state is damaged never campaigns** (`raft/corruption_check.py`). It votes, because its log is
+- **A manager whose state is corrupt never campaigns** (`raft/corruption_check.py`). It votes, because its log is
   intact.
 - **A pre-vote that is rejected because there is a leader returns the member list** (`raft/peer_discovery.py`).
 """
@@ -25,8 +25,8 @@ from msgspec import Struct, field
 
 from orchestrator.raft.options import RaftTiming
 from orchestrator.raft.peer_discovery import MEMBERS
+from orchestrator.raft.peer_node import PeerNode
 from orchestrator.raft.replica_base import Message, ReplicaBase
-from orchestrator.raft.stable_node import StableNode
 
 PRE_VOTE, PRE_VOTE_GRANTED, STALE_TERM = "pre_vote", "promise", "behind"
 _NEVER = float("-inf")
@@ -43,7 +43,7 @@ class Elections(Struct):
     _pre_vote_term: int = 0
     """The term of the pre-vote in progress; 0 if there is none."""
     _pre_votes: set[str] = field(default_factory=set)
-    _voters: tuple[int, set[str]] = (0, set())
+    _votes_received: tuple[int, set[str]] = (0, set())
 
     def before_tick(self) -> None:
         """Start a pre-vote when the election timeout has expired, before PySyncObj would increment the term."""
@@ -73,10 +73,10 @@ class Elections(Struct):
         """Campaign soon if the disconnected peer was the leader."""
         replica = self.replica
         if peer_id == replica.leader_id and not replica.is_leader:
-            soon = replica.now + self.timing.succession_delay * replica.random()
+            soon = replica.now + self.timing.failover_election_jitter * replica.random()
             replica.election_deadline = min(replica.election_deadline, soon)
 
-    def admit(self, node: StableNode, message: Message) -> bool:
+    def intercept(self, node: PeerNode, message: Message) -> bool:
         """Handle a message before PySyncObj does; returns whether to pass it on to PySyncObj."""
         kind, term, replica = message["type"], message.get("term", 0), self.replica
         if kind == PRE_VOTE:
@@ -88,7 +88,7 @@ class Elections(Struct):
         elif kind == "request_vote":
             return self._may_vote(node, message)
         elif kind == "response_vote":
-            return self._is_new_voter(node, term)
+            return self._record_vote(node, term)
         elif kind == "next_node_idx":
             replica.become_follower(term)
             return bool(term == replica.term)
@@ -125,20 +125,22 @@ class Elections(Struct):
             {"type": PRE_VOTE, "term": self._pre_vote_term, "last_log_term": last_term, "last_log_index": last_index}
         )
 
-    def _on_pre_vote_request(self, node: StableNode, message: Message) -> None:
+    def _on_pre_vote_request(self, node: PeerNode, message: Message) -> None:
         replica, term = self.replica, message["term"]
         if term <= replica.term:
             replica.send(node, {"type": STALE_TERM, "term": replica.term})
         elif self._has_live_leader():
             # The sender may not know that the leader is a member, and would then reject its messages.
             replica.send(node, {"type": MEMBERS, "members": (replica.own_id, *replica.peer_ids)})
-        elif replica.is_vote_durable and self._yields_to(node, message):
+        elif replica.is_vote_durable and self._should_grant_pre_vote(node, message):
             # Give the candidate time to start its election.
             self._pre_vote_term = 0
-            replica.election_deadline = max(replica.election_deadline, replica.now + self.timing.succession_delay)
+            replica.election_deadline = max(
+                replica.election_deadline, replica.now + self.timing.failover_election_jitter
+            )
             replica.send(node, {"type": PRE_VOTE_GRANTED, "term": term})
 
-    def _on_pre_vote_granted(self, node: StableNode, message: Message) -> None:
+    def _on_pre_vote_granted(self, node: PeerNode, message: Message) -> None:
         replica, term = self.replica, message["term"]
         if term != self._pre_vote_term or term != replica.term + 1 or str(node.id) not in replica.peer_ids:
             return
@@ -150,28 +152,28 @@ class Elections(Struct):
         """Make PySyncObj start the election in its next tick."""
         self.replica.election_deadline = self.replica.now - 1.0
 
-    def _may_vote(self, node: StableNode, message: Message) -> bool:
+    def _may_vote(self, node: PeerNode, message: Message) -> bool:
         replica, term = self.replica, message["term"]
         if term < replica.term:
             replica.send(node, {"type": STALE_TERM, "term": replica.term})
             return False
         return bool(message.get("by_order")) or not self._has_live_leader()
 
-    def _yields_to(self, node: StableNode, message: Message) -> bool:
+    def _should_grant_pre_vote(self, node: PeerNode, message: Message) -> bool:
         """Whether the candidate's log is at least as up to date. Of two concurrent pre-candidates, only one yields."""
         replica, other_entry = self.replica, (message["last_log_term"], message["last_log_index"])
         if self._pre_vote_term == replica.term + 1:
             return (other_entry, str(node.id)) > (replica.last_entry, replica.own_id)
         return bool(other_entry >= replica.last_entry)
 
-    def _is_new_voter(self, node: StableNode, term: int) -> bool:
+    def _record_vote(self, node: PeerNode, term: int) -> bool:
         replica = self.replica
         if term != replica.term or str(node.id) not in replica.peer_ids:
             return False
-        counted_in, voters = self._voters
+        counted_in, voters = self._votes_received
         if counted_in != term:
             voters = set()
-            self._voters = (term, voters)
+            self._votes_received = (term, voters)
         if str(node.id) in voters:
             return False
         voters.add(str(node.id))

@@ -7,7 +7,7 @@ when `setCurrentTerm` returns. Its methods block on the disk, so a running manag
 The file has a header of four slots, then the records. The checksum of each record is chained to the previous one, so
 leftovers of deleted records never continue the log. Slots come in pairs and are written alternately: if one is torn,
 the other still has the previous value. One pair holds the term and the vote, the other records how far the records have
-been synced. Corruption *before* that mark means that acknowledged data is lost, and the file is damaged. A corrupt
+been synced. Corruption *before* that watermark means that acknowledged data is lost, and the file is corrupt. A corrupt
 record after it was never acknowledged, and is dropped as a torn write.
 
 Space is preallocated, so a full disk is detected (`has_space`) before an entry is accepted, not while it is written.
@@ -30,7 +30,7 @@ from orchestrator.durable_files import sync_path
 LogEntry = tuple[bytes, int, int]
 """(command, index, term), as PySyncObj keeps it."""
 
-SPARE_BYTES = 2**16
+RESERVED_BYTES = 2**16
 """Space that stays allocated after the last record. So even with a full disk a manager can write the first entries of
 its term as leader."""
 _ALLOCATION_STEP_BYTES = 2**16
@@ -41,7 +41,7 @@ _MAGIC = _MAGIC_PREFIX + b"1\n"
 """The file signature, including the format version."""
 _SLOT_SIZE = 512
 _VOTE_SLOTS = (_SLOT_SIZE, 2 * _SLOT_SIZE)
-_MARK_SLOTS = (3 * _SLOT_SIZE, 4 * _SLOT_SIZE)
+_WATERMARK_SLOTS = (3 * _SLOT_SIZE, 4 * _SLOT_SIZE)
 _RECORDS_START = 4096
 _CHECKSUM = struct.Struct("<I")
 _SLOT_HEADER = struct.Struct("<QQQH")
@@ -49,7 +49,7 @@ _RECORD_HEADER = struct.Struct("<II")
 _ENTRY_HEADER = struct.Struct("<QQ")
 
 
-class DamagedData(Exception):
+class CorruptData(Exception):
     """The Raft files of this manager cannot be used; `str(error)` is one line fit for the user."""
 
 
@@ -107,7 +107,7 @@ class MemoryJournal(_MemoryJournal):  # type: ignore[misc]  # the library has no
 class DurableJournal(Log):
     """An append-only file of log entries. One process at a time; `_destroy` closes it.
 
-    Opening it raises `DamagedData` when acknowledged data is not complete, and `OSError` when the file cannot be read
+    Opening it raises `CorruptData` when acknowledged data is not complete, and `OSError` when the file cannot be read
     or written. After a failed sync it accepts nothing more: the kernel may have dropped the data.
     """
 
@@ -117,8 +117,8 @@ class DurableJournal(Log):
         self._ends: list[tuple[int, int]] = []
         """For each entry: where its record ends in the file, and its checksum."""
         self._votes_written = 0
-        self._written_mark: tuple[int, int] | None = None
-        self._marks_written = 0
+        self._written_watermark: tuple[int, int] | None = None
+        self._watermarks_written = 0
         self._synced_end = _RECORDS_START
         self._is_dirty = False
         self._failure: OSError | None = None
@@ -162,9 +162,9 @@ class DurableJournal(Log):
             return
         del self._entries[entryFrom:], self._ends[entryFrom:]
         if self._end < self._synced_end:
-            # Move the mark first: missing records before it would count as damage.
+            # Move the watermark first: missing records before it would count as corruption.
             self._synced_end = self._end
-            self._write_mark()
+            self._write_watermark()
             self._sync_file()
         self._truncate()
 
@@ -182,17 +182,17 @@ class DurableJournal(Log):
         if (term, votedForNodeId) == (self._term, self._vote) and self._votes_written:
             return
         text = b"" if votedForNodeId is None else b"+" + str(votedForNodeId).encode()
-        number = self._votes_written + 1
-        _write_slot(self._file, _VOTE_SLOTS[number % 2], number, term, 0, text)
+        sequence = self._votes_written + 1
+        _write_slot(self._file, _VOTE_SLOTS[sequence % 2], sequence, term, 0, text)
         self._sync_file()
-        # Both slots get the vote, so that later damage to one of them does not bring an older vote back.
-        _write_slot(self._file, _VOTE_SLOTS[(number + 1) % 2], number, term, 0, text)
+        # Both slots get the vote, so that later corruption of one of them does not bring an older vote back.
+        _write_slot(self._file, _VOTE_SLOTS[(sequence + 1) % 2], sequence, term, 0, text)
         # This comes last: a vote that could not be written must not count as written when PySyncObj reads it.
-        self._term, self._vote, self._votes_written = term, votedForNodeId, number
+        self._term, self._vote, self._votes_written = term, votedForNodeId, sequence
 
     def onOneSecondTimer(self) -> None:
-        if self._failure is None and self._written_mark != (self._synced_end, self._commit_index):
-            self._write_mark()
+        if self._failure is None and self._written_watermark != (self._synced_end, self._commit_index):
+            self._write_watermark()
 
     def _destroy(self) -> None:
         os.close(self._file)
@@ -207,7 +207,7 @@ class DurableJournal(Log):
         self._sync_file()
         self._is_dirty = False
         self._synced_end = self._end
-        self._write_mark()
+        self._write_watermark()
 
     def rewrite(self, entries: Sequence[LogEntry]) -> None:
         """Replace all entries by these, durably. A crash or an `OSError` leaves the old ones."""
@@ -231,7 +231,7 @@ class DurableJournal(Log):
 
     def has_space(self, size: int) -> bool:
         """Whether entries of `size` bytes fit; allocates the space if needed."""
-        required = self._end + size + SPARE_BYTES
+        required = self._end + size + RESERVED_BYTES
         if required <= self._allocated:
             return True
         try:
@@ -245,7 +245,7 @@ class DurableJournal(Log):
     def preallocate(self, size: int) -> tuple[int, bool]:
         """Allocate `size` bytes for entries. Returns the free bytes, and whether the disk was too full."""
         is_full = not self.has_space(size)
-        return self._allocated - self._end - SPARE_BYTES, is_full
+        return self._allocated - self._end - RESERVED_BYTES, is_full
 
     @property
     def has_failed(self) -> bool:
@@ -264,31 +264,31 @@ class DurableJournal(Log):
 
     def _initialize(self) -> None:
         try:
-            self._allocate(_RECORDS_START + SPARE_BYTES)
+            self._allocate(_RECORDS_START + RESERVED_BYTES)
         except OSError:
             self._path.unlink()
             raise
         _write_at(self._file, 0, _MAGIC)
         self.setCurrentTerm(0, None)
-        self._write_mark()
+        self._write_watermark()
         self._sync_file()
         sync_path(self._path.parent)
 
     def _load(self) -> None:
         data = self._path.read_bytes()
         if data.startswith(_MAGIC_PREFIX) and not data.startswith(_MAGIC):
-            raise DamagedData(f"the journal {self._path} was written by a later version of swarmd: upgrade this node")
+            raise CorruptData(f"the journal {self._path} was written by a later version of swarmd: upgrade this node")
         if not data.startswith(_MAGIC):
-            raise DamagedData(f"the journal {self._path} is damaged: its header is invalid")
-        votes, marks = _read_slots(data, _VOTE_SLOTS), _read_slots(data, _MARK_SLOTS)
-        if votes is None or marks is None:
-            raise DamagedData(f"the journal {self._path} is damaged: its header is torn")
+            raise CorruptData(f"the journal {self._path} is damaged: its header is invalid")
+        votes, watermarks = _read_slots(data, _VOTE_SLOTS), _read_slots(data, _WATERMARK_SLOTS)
+        if votes is None or watermarks is None:
+            raise CorruptData(f"the journal {self._path} is damaged: its header is torn")
         self._votes_written, self._term, _, vote = votes
         self._vote = vote[1:].decode() if vote else None
-        self._marks_written, self._synced_end, self._commit_index, _ = marks
+        self._watermarks_written, self._synced_end, self._commit_index, _ = watermarks
         self._read_records(data)
         if self._end < self._synced_end:
-            raise DamagedData(
+            raise CorruptData(
                 f"the journal {self._path} is damaged: it is broken at byte {self._end}, "
                 f"but {self._synced_end} bytes had been written"
             )
@@ -316,7 +316,7 @@ class DurableJournal(Log):
     def _check_order(self) -> None:
         first = self._entries[0][1] if self._entries else 0
         if [index for _, index, _ in self._entries] != list(range(first, first + len(self._entries))):
-            raise DamagedData(f"the journal {self._path} is damaged: its entries are not consecutive")
+            raise CorruptData(f"the journal {self._path} is damaged: its entries are not consecutive")
 
     def _allocate(self, required: int) -> None:
         """Raises `OSError` when the disk has too little space."""
@@ -334,13 +334,19 @@ class DurableJournal(Log):
         """Remove everything after the last record."""
         os.ftruncate(self._file, self._end)
         self._allocated = self._end
-        self._allocate(self._end + SPARE_BYTES)
+        self._allocate(self._end + RESERVED_BYTES)
         self._sync_file()
 
-    def _write_mark(self) -> None:
-        self._written_mark = (self._synced_end, self._commit_index)
-        self._marks_written += 1
-        _write_slot(self._file, _MARK_SLOTS[self._marks_written % 2], self._marks_written, *self._written_mark, b"")
+    def _write_watermark(self) -> None:
+        self._written_watermark = (self._synced_end, self._commit_index)
+        self._watermarks_written += 1
+        _write_slot(
+            self._file,
+            _WATERMARK_SLOTS[self._watermarks_written % 2],
+            self._watermarks_written,
+            *self._written_watermark,
+            b"",
+        )
 
     def _sync_file(self) -> None:
         try:
@@ -361,25 +367,25 @@ def _write_at(file: int, offset: int, data: bytes) -> None:
         view, offset = view[written:], offset + written
 
 
-def _write_slot(file: int, offset: int, number: int, first: int, second: int, text: bytes) -> None:
-    body = _SLOT_HEADER.pack(number, first, second, len(text)) + text
+def _write_slot(file: int, offset: int, sequence: int, first: int, second: int, text: bytes) -> None:
+    body = _SLOT_HEADER.pack(sequence, first, second, len(text)) + text
     if _CHECKSUM.size + len(body) > _SLOT_SIZE:
         raise ValueError("the value is too large for a journal header slot")
     _write_at(file, offset, _CHECKSUM.pack(zlib.crc32(body)) + body)
 
 
 def _read_slots(data: bytes, offsets: Sequence[int]) -> tuple[int, int, int, bytes] | None:
-    """(number, first, second, text) of the latest intact slot; None without one."""
+    """(sequence, first, second, text) of the latest intact slot; None without one."""
     found = []
     for offset in offsets:
         slot = data[offset : offset + _SLOT_SIZE]
         if len(slot) < _SLOT_SIZE:
             continue
-        number, first, second, length = _SLOT_HEADER.unpack_from(slot, _CHECKSUM.size)
+        sequence, first, second, length = _SLOT_HEADER.unpack_from(slot, _CHECKSUM.size)
         end = _CHECKSUM.size + _SLOT_HEADER.size + length
         body = slot[_CHECKSUM.size : end]
-        if number and _CHECKSUM.pack(zlib.crc32(body)) == slot[: _CHECKSUM.size]:
-            found.append((number, first, second, body[_SLOT_HEADER.size :]))
+        if sequence and _CHECKSUM.pack(zlib.crc32(body)) == slot[: _CHECKSUM.size]:
+            found.append((sequence, first, second, body[_SLOT_HEADER.size :]))
     return max(found, default=None)
 
 

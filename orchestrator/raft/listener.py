@@ -1,7 +1,7 @@
 """The listener on the Raft port, which unauthenticated peers can also reach.
 
 PySyncObj's own listener reads from a connection as long as bytes arrive, buffers up to two gigabytes for one message,
-keeps silent connections forever, and stops listening permanently after one failed accept. Here a peer that has not yet
+keeps idle connections forever, and stops listening permanently after one failed accept. Here a peer that has not yet
 authenticated gets little memory and little time, and only a few such peers are accepted at once.
 """
 
@@ -46,10 +46,10 @@ class BoundedServer:
         *,
         buffer_sizes: tuple[int, int],
         timeout: float,
-        secure: Callable[[socket.socket], TlsSocket],
+        wrap_tls: Callable[[socket.socket], TlsSocket],
     ) -> None:
-        """`secure` wraps an accepted socket in TLS, and limits what an untrusted peer may send."""
-        self._secure = secure
+        """`wrap_tls` wraps an accepted socket in TLS, and limits what an untrusted peer may send."""
+        self._wrap_tls = wrap_tls
         self._poller = poller
         self._endpoint = (host, port)
         self._on_connection = on_connection
@@ -89,11 +89,11 @@ class BoundedServer:
         pending = self._pending.get(connection)
         return ("", "") if pending is None else (pending.tls.peer, pending.address)
 
-    def trust(self, connection: TcpConnection) -> None:
+    def mark_authenticated(self, connection: TcpConnection) -> None:
         """Accept the peer as the manager that it claims to be."""
         pending = self._pending.pop(connection, None)
         if pending is not None:
-            pending.tls.trust()
+            pending.tls.mark_authenticated()
 
     def forget(self, connection: TcpConnection) -> None:
         """Stop tracking a closed connection."""
@@ -129,7 +129,7 @@ class BoundedServer:
         raw.setblocking(False)
         raw.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         try:
-            tls = self._secure(raw)
+            tls = self._wrap_tls(raw)
         except OSError:  # the peer has disconnected
             raw.close()
             return

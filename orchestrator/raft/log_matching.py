@@ -33,7 +33,7 @@ def trim(message: Mapping[str, Any], term_at: TermAt) -> Mapping[str, Any]:
     return {**message, "prevLogIdx": index, "prevLogTerm": term, "entries": entries[known:]}
 
 
-def ends_before_log(message: Mapping[str, Any], term_at: TermAt) -> bool:
+def is_prefix_of_log(message: Mapping[str, Any], term_at: TermAt) -> bool:
     """Whether a trimmed message is empty and ends before the follower's log does. Then nothing conflicts."""
     previous = message["prevLogIdx"]
     matches = term_at(previous) == message["prevLogTerm"]

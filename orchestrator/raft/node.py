@@ -92,7 +92,7 @@ class RaftStore(Store):
         self._reads = Reads()
         self._subscribers: dict[object, Callable[[], None]] = {}
         self._notification: asyncio.Handle | None = None
-        self._leading_term: int | None = None
+        self._leader_term: int | None = None
         self._has_caught_up = False
         self._last_observed: object = None
         self.failure: BaseException | None = None
@@ -127,8 +127,8 @@ class RaftStore(Store):
         return 0 if self._replica is None else self._replica.term
 
     @property
-    def leading_term(self) -> int | None:
-        return self._leading_term if self._has_caught_up else None
+    def leader_term(self) -> int | None:
+        return self._leader_term if self._has_caught_up else None
 
     def now(self) -> float:
         return self._clock.now()
@@ -139,9 +139,9 @@ class RaftStore(Store):
         return self._replica is not None and bool(self._replica.isReady())
 
     @property
-    def damage(self) -> str:
+    def corruption_reason(self) -> str:
         """Why this manager's copy of the state cannot be used, in one line; empty if it is intact."""
-        return "" if self._replica is None else self._replica.corruption.damage
+        return "" if self._replica is None else self._replica.corruption.corruption_reason
 
     @property
     def has_foreign_log(self) -> bool:
@@ -165,14 +165,14 @@ class RaftStore(Store):
         replica = self._replica
         if replica is None:
             return ()
-        since = replica.now - self._timing.leader_fallback
+        since = replica.now - self._timing.check_quorum_timeout
         return tuple(peer.rpartition(":")[0] for peer in replica.peer_ids if replica.has_responded(peer, since))
 
     @property
     def status(self) -> ConsensusStatus | None:
         """The Raft status, for troubleshooting; None before `start` and after `close`."""
         replica = self._replica
-        return None if replica is None else status_of(replica, replica.now - self._timing.leader_fallback)
+        return None if replica is None else status_of(replica, replica.now - self._timing.check_quorum_timeout)
 
     def subscribe(self, callback: Callable[[], None]) -> Callable[[], None]:
         token = object()
@@ -194,7 +194,7 @@ class RaftStore(Store):
         if len(encoded) > BATCH_SIZE_MAX:
             raise InvalidArgument(TOO_LARGE)
         replica = self._replica
-        if replica is not None and self._leading_term is not None and not replica.disk_space.can_store(len(encoded)):
+        if replica is not None and self._leader_term is not None and not replica.disk_space.can_store(len(encoded)):
             replica.disk_space.transfer_leadership_if_full(len(encoded))
             self._driver.request_tick()  # the tick checks for freed space
             raise Unavailable(NO_SPACE)
@@ -203,8 +203,8 @@ class RaftStore(Store):
     async def read_barrier(self) -> None:
         if self._replica is None:
             raise NoLeader
-        if self.damage:
-            raise Unavailable(self.damage)
+        if self.corruption_reason:
+            raise Unavailable(self.corruption_reason)
         await self._reads.read(self._replica)
 
     async def commit(self, submit: Callable[[Replica, Callable[[Any, int], None]], None], timeout: float) -> None:
@@ -214,7 +214,7 @@ class RaftStore(Store):
         applying the entry returned.
         """
         replica = self._replica
-        if replica is None or self._leading_term is None:
+        if replica is None or self._leader_term is None:
             raise NoLeader if self.leader_address is None else LostLeadership
 
         def submit_and_tick(callback: Callable[[Any, int], None]) -> None:
@@ -237,7 +237,7 @@ class RaftStore(Store):
     def start(self) -> None:
         """Listen and start the replica. Call this once, on the event loop.
 
-        Raises `DamagedData` when the files of an earlier run are damaged, and `OSError` when the address is not
+        Raises `CorruptData` when the files of an earlier run are corrupt, and `OSError` when the address is not
         available or the directory not writable.
         """
         self._driver.start()
@@ -248,7 +248,7 @@ class RaftStore(Store):
         if replica is None:
             return
         self._last_state = replica.state
-        self._set_leading_term(None)
+        self._set_leader_term(None)
         self._proposals.fail(LostLeadership())
         replica.reads.fail_all()
         self._notify()
@@ -268,36 +268,36 @@ class RaftStore(Store):
         self._closing = asyncio.get_running_loop().create_task(self.close())
 
     def _observe(self, replica: Replica) -> None:
-        leading_term = replica.term if replica.is_leader else None
-        if leading_term != self._leading_term:
-            self._set_leading_term(leading_term)
-            if leading_term is not None:
-                replica.apply_batch(BARRIER, callback=partial(self._on_caught_up, leading_term))
+        leader_term = replica.term if replica.is_leader else None
+        if leader_term != self._leader_term:
+            self._set_leader_term(leader_term)
+            if leader_term is not None:
+                replica.apply_batch(BARRIER, callback=partial(self._on_caught_up, leader_term))
                 self._driver.request_tick()
         self._reads.observe(replica)
         if self._proposals and not replica.disk_space.can_store(0):
             self._proposals.fail(Unavailable(NO_SPACE))
-        leadership = (self._leading_term, self._has_caught_up, replica.leader_id)
-        observed = (replica.state.index, self.damage, *leadership, self._files.members)
+        leadership = (self._leader_term, self._has_caught_up, replica.leader_id)
+        observed = (replica.state.index, self.corruption_reason, *leadership, self._files.members)
         if observed != self._last_observed:
             self._last_observed = observed
             self._notify()
 
-    def _set_leading_term(self, term: int | None) -> None:
+    def _set_leader_term(self, term: int | None) -> None:
         """Record that this manager is the leader in `term`, or no longer the leader if `term` is None.
 
         In-flight proposals of an earlier term wait briefly for their result: the next leader may commit them.
         """
-        if self._leading_term is not None or term is not None:
+        if self._leader_term is not None or term is not None:
             logger.info("raft leadership", extra={"address": self.address, "leading_term": term})
-        self._leading_term = term
+        self._leader_term = term
         self._has_caught_up = False
         if in_flight := self._proposals.in_flight:
             loop = asyncio.get_running_loop()
             loop.call_later(_DEPOSED_PROPOSAL_TIMEOUT_S, self._proposals.fail, LostLeadership(), in_flight)
 
     def _on_caught_up(self, term: int, _result: None, reason: int) -> None:
-        if reason == FAIL_REASON.SUCCESS and term == self._leading_term:
+        if reason == FAIL_REASON.SUCCESS and term == self._leader_term:
             self._has_caught_up = True
 
     def _notify(self) -> None:
@@ -324,7 +324,7 @@ def status_of(replica: Replica, since: float) -> ConsensusStatus:
         state_index=replica.state.index,
         state_digest=replica.state.digest,
         state_level=replica.state.level,
-        state_corruption=replica.corruption.damage,
+        state_corruption=replica.corruption.corruption_reason,
         is_ready=bool(replica.isReady()),
         election_timeout_remaining=round(replica.election_deadline - replica.now, 3),
         peers=tuple(replica.peer_status(peer, since) for peer in replica.peer_ids),

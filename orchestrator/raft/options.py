@@ -12,13 +12,13 @@ from orchestrator.raft.background_journal import BackgroundJournal, Job, run_inl
 from orchestrator.raft.cluster_clock import ClusterClock
 from orchestrator.raft.entry_cipher import EntryCipher, NoCipher
 from orchestrator.raft.journal import MemoryJournal
-from orchestrator.raft.snapshot_exchange import SnapshotExchange
+from orchestrator.raft.snapshot_serializer import SnapshotSerializer
 
 
 class RaftTiming(Struct, frozen=True):
     """All Raft timeouts, in seconds.
 
-    A healthy leader stays leader if: `election_timeout_min` > 3 x `heartbeat_period`; `leader_fallback` >=
+    A healthy leader stays leader if: `election_timeout_min` > 3 x `heartbeat_period`; `check_quorum_timeout` >=
     `election_timeout_max`, so that a leader does not step down before its followers time out; `connection_timeout` > 3
     x `keepalive_period` and >= `election_timeout_max`.
 
@@ -33,9 +33,9 @@ class RaftTiming(Struct, frozen=True):
     election_timeout_min: float = 0.85
     election_timeout_max: float = 1.6
     """A follower campaigns after a random time between these two without a message from the leader."""
-    succession_delay: float = 0.15
+    failover_election_jitter: float = 0.15
     """When the connection to the leader breaks, a follower campaigns after a random fraction of this delay."""
-    leader_fallback: float = 1.8
+    check_quorum_timeout: float = 1.8
     """A leader steps down when no quorum has responded for this long (CheckQuorum)."""
     connection_timeout: float = 2.0
     """A connection is closed when nothing has arrived for this long. It is also the time limit for opening one."""
@@ -62,11 +62,11 @@ _NEVER = 1e9
 class StartMode(Enum):
     """How a manager starts, which determines its first election timeout."""
 
-    SINGLE = "alone"
+    SINGLE = "single"
     """There is no other manager: this one elects itself immediately."""
     JOINING = "joining"
     """The manager joins a running cluster: it waits indefinitely for the leader, and does not campaign."""
-    RESTARTING = "returning"
+    RESTARTING = "restarting"
     """The manager restarts as a member: it waits one election timeout."""
 
 
@@ -80,14 +80,14 @@ class ReplicaOptions(Struct, frozen=True):
     timing: RaftTiming = field(default_factory=RaftTiming)
     journal: BackgroundJournal = field(default_factory=lambda: BackgroundJournal(MemoryJournal()))
     """The replica owns and closes the journal."""
-    dump: Path | None = None
+    snapshot_path: Path | None = None
     """Where snapshots are kept; None keeps them in memory."""
     run_in_background: Callable[[Job], None] = run_inline
     """Runs a job that writes a snapshot, inline or in the background."""
     cipher: EntryCipher | NoCipher = field(default_factory=NoCipher)
     """Encrypts batches and snapshots."""
     clock: ClusterClock = field(default_factory=ClusterClock)
-    before_release: Callable[[Any], None] = lambda replica: None
+    before_flush: Callable[[Any], None] = lambda replica: None
     """Called with the replica before each journal flush. Writes that it enqueues are durable before any later message
     is sent."""
 
@@ -111,7 +111,7 @@ def configuration(options: ReplicaOptions) -> Any:
         connectionTimeout=max(timing.connection_timeout, longest),
         # With batching, a proposal would wait for the next heartbeat.
         appendEntriesUseBatch=False,
-        leaderFallbackTimeout=timing.leader_fallback,
+        leaderFallbackTimeout=timing.check_quorum_timeout,
         connectionRetryTime=timing.connection_retry,
         # PySyncObj splits a longer entry wrongly when its length is just below a multiple of this.
         appendEntriesBatchSizeBytes=MESSAGE_SIZE_MAX,
@@ -124,8 +124,8 @@ def configuration(options: ReplicaOptions) -> Any:
         logCompactionMinEntries=timing.compaction_entries,
         logCompactionMinTime=timing.compaction_period,
         journalFile=options.journal,
-        fullDumpFile=None if options.dump is None else str(options.dump),
+        fullDumpFile=None if options.snapshot_path is None else str(options.snapshot_path),
         # Any value but None keeps PySyncObj from adding the replica's attributes to a snapshot.
-        serializer=None if options.dump is None else SnapshotExchange,
-        deserializer=None if options.dump is None else SnapshotExchange,
+        serializer=None if options.snapshot_path is None else SnapshotSerializer,
+        deserializer=None if options.snapshot_path is None else SnapshotSerializer,
     )

@@ -3,13 +3,13 @@
 A manager that was offline during membership changes knows only the old members. If a new member is the leader, this
 manager would never catch up: it accepts no entries from an unknown manager, and no known one is the leader. So managers
 that reject its pre-vote because they have a leader also send it the member list. It then accepts entries from those
-members, and the log eventually adds them. Until then it neither counts them nor requests their votes.
+members, and the log eventually adds them. Until then it neither counts them toward the quorum nor requests their votes.
 """
 
 from collections.abc import Iterable
 
+from orchestrator.raft.peer_node import PeerNode
 from orchestrator.raft.replica_base import Message, ReplicaBase
-from orchestrator.raft.stable_node import StableNode
 
 MEMBERS = "members"
 """Message type: `members` has the "address:port" of all managers that the sender knows."""
@@ -18,9 +18,9 @@ MEMBERS = "members"
 class PeerDiscovery:
     def __init__(self, replica: ReplicaBase) -> None:
         self._replica = replica
-        self._discovered: dict[StableNode, None] = {}
+        self._discovered: dict[PeerNode, None] = {}
 
-    def admit(self, node: StableNode, message: Message) -> bool:
+    def intercept(self, node: PeerNode, message: Message) -> bool:
         """Whether to accept a message from this manager. Discovered peers may send only AppendEntries."""
         if node not in self._replica.otherNodes:
             return node in self._discovered and message["type"] == "append_entries"
@@ -40,7 +40,7 @@ class PeerDiscovery:
 
     def _discover(self, members: Iterable[str]) -> None:
         replica = self._replica
-        for node in map(StableNode, members):
+        for node in map(PeerNode, members):
             if node.id != replica.own_id and node not in replica.otherNodes and node not in self._discovered:
                 self._discovered[node] = None
                 replica.transport.addNode(node)

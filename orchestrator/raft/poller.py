@@ -35,7 +35,7 @@ class EpollPoller(Poller):  # type: ignore[misc]  # the library has no types
         except FileNotFoundError:
             self._epoll.register(descr, events)
 
-    def await_writable(self, descriptor: int) -> None:
+    def watch_writable(self, descriptor: int) -> None:
         """Also watch a subscribed connection for writability. PySyncObj resets this when its buffer is empty."""
         if descriptor in self._callbacks:
             self._epoll.modify(descriptor, select.EPOLLIN | select.EPOLLOUT)

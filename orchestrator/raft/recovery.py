@@ -16,10 +16,10 @@ from orchestrator.raft.journal import DurableJournal, LogEntry
 from orchestrator.raft.replica_base import is_conf_change
 
 FALLBACK_INCREMENT = 1_000_000
-"""What `next_unused` adds if this machine's clock is behind the known value."""
+"""What `bump_past` adds if this machine's clock is behind the known value."""
 
 
-def next_unused(known: int) -> int:
+def bump_past(known: int) -> int:
     """A term or revision above any that a node has seen, even a node that knows later ones than this manager.
 
     It is the time in milliseconds: no swarm has that many elections or changes. So a second recovery gets a higher
@@ -33,15 +33,15 @@ def force_new_cluster(directory: Path) -> None:
     """Rewrite a closed store's files so that it starts as the only manager, in a term that nodes accept.
 
     Once it is the leader, the state's revisions must be bumped too: see `needs_revision_bump`. After a crash the store
-    is either unchanged or the only manager. Raises `DamagedData` and `OSError`.
+    is either unchanged or the only manager. Raises `CorruptData` and `OSError`.
     """
-    dump = directory / "dump"
+    snapshot = directory / "dump"
     # PySyncObj compares the last entries of the snapshot with the first of the log, and applies only what follows them.
-    snapshot_index = snapshots.read_dump(dump).last_entry[1] if dump.exists() else 0
+    snapshot_index = snapshots.read_snapshot(snapshot).last_entry[1] if snapshot.exists() else 0
     journal = DurableJournal(directory / "journal")
     try:
         journal.rewrite([entry if entry[1] <= snapshot_index else _without_membership(entry) for entry in journal[:]])
-        journal.setCurrentTerm(next_unused(journal.getCurrentTerm()), None)
+        journal.setCurrentTerm(bump_past(journal.getCurrentTerm()), None)
     finally:
         journal._destroy()
     write_atomically(_marker_file(directory), b"")
@@ -63,6 +63,7 @@ def mark_revision_bumped(directory: Path) -> None:
 
 
 def _marker_file(directory: Path) -> Path:
+    """The marker of a pending `BumpRevisions`. Its name is from earlier versions."""
     return directory / "must-leap"
 
 

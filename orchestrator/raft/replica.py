@@ -18,10 +18,10 @@ from orchestrator.raft.durable_transport import DurableTransport
 from orchestrator.raft.elections import Elections
 from orchestrator.raft.options import ReplicaOptions, configuration
 from orchestrator.raft.peer_discovery import PeerDiscovery
+from orchestrator.raft.peer_node import PeerNode
 from orchestrator.raft.read_index import ReadIndex
 from orchestrator.raft.replica_base import Message, ReplicaBase, is_conf_change, is_superseded
-from orchestrator.raft.snapshot_exchange import SnapshotExchange
-from orchestrator.raft.stable_node import StableNode
+from orchestrator.raft.snapshot_serializer import SnapshotSerializer
 from orchestrator.raft.state_transfer import StateTransfer
 from orchestrator.state.actions import Batch, RaiseLevel
 from orchestrator.state.apply import apply
@@ -56,23 +56,25 @@ class Replica(ReplicaBase):
         self.disk_space = DiskSpace(self)
         self._peer_levels: dict[str, int] = {}
         """On the leader: the feature level that each follower supports, from its latest response."""
-        self._raised_level_in = 0
+        self._level_bump_term = 0
         """The latest term in which this manager has proposed to raise the state's level."""
         self.transfer = StateTransfer(self, self.corruption, options)
         self.snapshots = None
-        if options.dump is not None:
-            make, load = self.transfer.make_dump, self.transfer.load_dump
-            self.snapshots = SnapshotExchange(options.dump, self.journal, options.run_in_background, make, load)
+        if options.snapshot_path is not None:
+            make, load = self.transfer.make_snapshot, self.transfer.load_snapshot
+            self.snapshots = SnapshotSerializer(
+                options.snapshot_path, self.journal, options.run_in_background, make, load
+            )
         self._committed = 1
         """The commit index at the start of the tick."""
-        self._mismatches: dict[tuple[int, str], int] = {}
+        self._next_index_hints: dict[tuple[int, str], int] = {}
         """On the leader, by (term, follower): the lowest nextIndex that the follower requested and has not yet
         received."""
         super().__init__(
-            StableNode(options.node_id),
-            [StableNode(peer) for peer in options.peers],
+            PeerNode(options.node_id),
+            [PeerNode(peer) for peer in options.peers],
             conf=configuration(options),
-            nodeClass=StableNode,
+            nodeClass=PeerNode,
             transportClass=self._make_transport,
         )
         if self.snapshots is not None:
@@ -103,7 +105,7 @@ class Replica(ReplicaBase):
             raise ApplyHalted from error
         except Exception as error:
             logger.exception("a committed change could not be applied")
-            self.corruption.mark_damaged(index, error)
+            self.corruption.mark_corrupt(index, error)
             raise ApplyHalted from error
         self.corruption.record_digest(index)
         if self.state.level > level and self.snapshots is not None:
@@ -111,7 +113,7 @@ class Replica(ReplicaBase):
             self.forceLogCompaction()
         return rejection
 
-    def _raise_level(self) -> None:
+    def _bump_level(self) -> None:
         """On the leader: propose the highest level that all managers support, once per term (`state/levels.py`).
 
         Followers report their level in responses. Versions that predate levels report none, and count as the first
@@ -119,16 +121,16 @@ class Replica(ReplicaBase):
         """
         if self.state.level >= MAX_FEATURE_LEVEL or not self.is_leader or not self.has_committed_in_term:
             return
-        if self._raised_level_in == self.term:
+        if self._level_bump_term == self.term:
             return
         if all(self._peer_levels.get(peer, MIN_FEATURE_LEVEL) >= MAX_FEATURE_LEVEL for peer in self.peer_ids):
-            self._raised_level_in = self.term
+            self._level_bump_term = self.term
             batch = Batch(self.options.clock.now(), (RaiseLevel(MAX_FEATURE_LEVEL),))
             self.apply_batch(self.options.cipher.seal(encode_batch(batch)))
 
     @property
     def is_electable(self) -> bool:
-        return not self.corruption.damage
+        return not self.corruption.corruption_reason
 
     @property
     def has_recent_quorum(self) -> bool:
@@ -145,7 +147,7 @@ class Replica(ReplicaBase):
         interval = default if cluster is None else cluster.spec.snapshot_interval
         return self.options.timing.compaction_entries if interval == default else max(interval, _SNAPSHOT_INTERVAL_MIN)
 
-    def _make_transport(self, _: object, self_node: StableNode, other_nodes: Iterable[StableNode]) -> Any:
+    def _make_transport(self, _: object, self_node: PeerNode, other_nodes: Iterable[PeerNode]) -> Any:
         """Called by PySyncObj's constructor after it has chosen the first election deadline.
 
         Later deadlines use the configuration as it is then, and so do the timeouts of new connections. So this is the
@@ -168,7 +170,7 @@ class Replica(ReplicaBase):
             if self.corruption.needs_upgrade and message["reset"]:
                 # Otherwise the leader would keep sending a snapshot that this version cannot read.
                 message = log_matching.HEARTBEAT_RESPONSE
-            defaults = {"has_room": self.disk_space.is_enough_to_lead}
+            defaults = {"has_room": self.disk_space.has_leader_headroom}
             return {
                 **defaults,
                 **message,
@@ -186,19 +188,19 @@ class Replica(ReplicaBase):
             return {**message, "last_index": index, "last_term": term, "members": (self.own_id, *self.peer_ids)}
         return message
 
-    def _on_disconnect(self, node: StableNode) -> None:
+    def _on_disconnect(self, node: PeerNode) -> None:
         self._handle_disconnect(node)
         self.elections.on_disconnect(str(node.id))
 
-    def _receive(self, node: StableNode, message: Message) -> None:
+    def _receive(self, node: PeerNode, message: Message) -> None:
         """Correct PySyncObj's handling of a message where it differs from Raft."""
         for handler in (self.discovery, self.elections, self.reads, self.corruption, self.transfer):
-            if not handler.admit(node, message):
+            if not handler.intercept(node, message):
                 return
         if message["type"] == "append_entries":
             if message["term"] >= self.term:
                 self.options.clock.set(message["time"])
-            if not self.disk_space.is_enough_for(message):
+            if not self.disk_space.has_space_for(message):
                 message = self._reject_entries(node, message)
             elif "entries" in message:
                 message = self._match(node, message)
@@ -212,7 +214,7 @@ class Replica(ReplicaBase):
             self.snapshots.is_installed = True
             self.durable_transport.drop(node)
 
-    def _on_append_response(self, node: StableNode, message: Message) -> Message:
+    def _on_append_response(self, node: PeerNode, message: Message) -> Message:
         """Record what a follower's AppendEntries response reports about its log and its disk.
 
         PySyncObj sets nextIndex from the follower's last response, even if an earlier response requested a lower index.
@@ -224,27 +226,29 @@ class Replica(ReplicaBase):
         self._peer_levels[peer] = message.get("level", MIN_FEATURE_LEVEL)
         self.corruption.on_response(node, message)
         if message["success"]:
-            self._mismatches.pop((self.term, peer), None)
+            self._next_index_hints.pop((self.term, peer), None)
         if not message["reset"]:
             return message
-        before = self._mismatches.get((self.term, peer))
+        before = self._next_index_hints.get((self.term, peer))
         next_index = message["next_node_idx"] if before is None else min(before, message["next_node_idx"])
         if next_index != before:
-            self._mismatches = {key: index for key, index in self._mismatches.items() if key[0] == self.term}
-            self._mismatches[self.term, peer] = next_index
+            self._next_index_hints = {
+                key: index for key, index in self._next_index_hints.items() if key[0] == self.term
+            }
+            self._next_index_hints[self.term, peer] = next_index
             self.replicate_now()
         return {**message, "next_node_idx": next_index}
 
-    def _match(self, node: StableNode, message: Message) -> Message:
+    def _match(self, node: PeerNode, message: Message) -> Message:
         message = log_matching.trim(message, self.term_at)
-        if log_matching.ends_before_log(message, self.term_at):
+        if log_matching.is_prefix_of_log(message, self.term_at):
             self.send(node, log_matching.acknowledgement(message["prevLogIdx"]))
             # Later entries may come from a deposed leader.
             index = min(message["commit_index"], message["prevLogIdx"])
             message = log_matching.as_heartbeat(message, index)
         return message
 
-    def _reject_entries(self, node: StableNode, message: Message) -> Message:
+    def _reject_entries(self, node: PeerNode, message: Message) -> Message:
         """The disk is full: remain a follower, but neither store nor acknowledge the entries.
 
         The leader continues with later entries. Those do not match the log, so PySyncObj requests the missing ones when
@@ -256,12 +260,14 @@ class Replica(ReplicaBase):
     def _compact_log(self) -> None:
         """Called by PySyncObj in each tick. If a snapshot was written synchronously, finish it in the same tick.
 
-        A damaged state is never snapshotted.
+        A corrupt state is never snapshotted.
         """
-        if self.corruption.damage and not (self.snapshots is not None and self.snapshots.is_written):
+        if self.corruption.corruption_reason and not (
+            self.snapshots is not None and self.snapshots.has_uncollected_result
+        ):
             return
         super()._compact_log()
-        if self.snapshots is not None and self.snapshots.is_written:
+        if self.snapshots is not None and self.snapshots.has_uncollected_result:
             super()._compact_log()
 
     def _change_members(self, request: Sequence[Any], reverse: bool = False) -> bool:
@@ -291,12 +297,12 @@ class Replica(ReplicaBase):
         """Called by PySyncObj after it has advanced the commit index.
 
         PySyncObj counts the leader toward the quorum immediately. Here the leader counts only when the entry is on its
-        disk. Nothing is applied while the state is damaged.
+        disk. Nothing is applied while the state is corrupt.
 
         If this returns true, PySyncObj broadcasts the commit index immediately. The waiting proposer has priority, so
         followers get the index `COMMIT_BROADCAST_DELAY` later, or with the next entry.
         """
-        if self.corruption.damage:
+        if self.corruption.corruption_reason:
             return False
         if self.is_leader:
             self.set_commit_index(self._quorum_commit_index())
@@ -337,11 +343,11 @@ class Replica(ReplicaBase):
         super().doTick(timeToWait)
         self.elections.after_tick()
         self.corruption.after_tick()
-        self._raise_level()
+        self._bump_level()
         self.flush()
 
     def flush(self) -> None:
         """Start writing pending changes, and send the messages whose changes are durable. Raises as `doTick` does."""
-        self.options.before_release(self)
+        self.options.before_flush(self)
         self.journal.sync()
         self.durable_transport.release(self.now)

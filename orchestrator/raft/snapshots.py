@@ -1,6 +1,6 @@
 """The files of a manager's store: journal, snapshot, and the list of the other managers.
 
-PySyncObj ignores errors when it reads its dump, and starts with an empty state instead. So the files are read and
+PySyncObj ignores errors when it reads its snapshot, and starts with an empty state instead. So the files are read and
 checked here first.
 """
 
@@ -12,65 +12,65 @@ from functools import partial
 from pathlib import Path
 
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, field
 
 from orchestrator.durable_files import write_atomically
-from orchestrator.raft.journal import DamagedData, DurableJournal, LogEntry
+from orchestrator.raft.journal import CorruptData, DurableJournal, LogEntry
 from orchestrator.state.levels import MAX_FEATURE_LEVEL, MIN_FEATURE_LEVEL
 
 logger = logging.getLogger(__name__)
 
 _MAGIC = b"SWARMDUMP"
 """The signature is followed by the level, "1" for the first. Versions that predate levels treat any other level as
-damage, so they never drop data that a later version wrote."""
+corruption, so they never drop data that a later version wrote."""
 _HEADER_SIZE = len(_MAGIC) + 1
 _CHECKSUM = struct.Struct("<I")
 
 
-class Dump(Struct, frozen=True):
+class Snapshot(Struct, frozen=True):
     """A snapshot of the state, with the last two entries that it covers and the managers at that moment."""
 
     state: bytes
     last_entry: LogEntry
-    entry_before: LogEntry
+    prev_entry: LogEntry = field(name="entry_before")
     members: tuple[str, ...]
     """"address:port" of every manager, including this one."""
     level: int = MIN_FEATURE_LEVEL
     """The state's feature level: see `state/levels.py`."""
 
 
-def write_dump(path: Path, dump: Dump) -> None:
-    """Write a dump with its checksum to `path`, atomically and durably. Raises `OSError`."""
-    body = msgspec.msgpack.encode(dump)
-    write_atomically(path, _MAGIC + bytes([ord("0") + dump.level]) + _CHECKSUM.pack(zlib.crc32(body)) + body)
+def write_snapshot(path: Path, snapshot: Snapshot) -> None:
+    """Write a snapshot with its checksum to `path`, atomically and durably. Raises `OSError`."""
+    body = msgspec.msgpack.encode(snapshot)
+    write_atomically(path, _MAGIC + bytes([ord("0") + snapshot.level]) + _CHECKSUM.pack(zlib.crc32(body)) + body)
 
 
-def read_dump(path: Path) -> Dump:
-    """Read a file written by `write_dump`. Raises `DamagedData`."""
-    return decode_dump(path.read_bytes(), path)
+def read_snapshot(path: Path) -> Snapshot:
+    """Read a file written by `write_snapshot`. Raises `CorruptData`."""
+    return decode_snapshot(path.read_bytes(), path)
 
 
-def decode_dump(data: bytes, path: Path) -> Dump:
-    """Decode a dump file's content; `path` is only for the error message. Raises `DamagedData`."""
+def decode_snapshot(data: bytes, path: Path) -> Snapshot:
+    """Decode a snapshot file's content; `path` is only for the error message. Raises `CorruptData`."""
     start = _HEADER_SIZE + _CHECKSUM.size
     body = data[start:]
     if data[: len(_MAGIC)] != _MAGIC or _CHECKSUM.pack(zlib.crc32(body)) != data[_HEADER_SIZE:start]:
-        raise DamagedData(f"the snapshot {path} is damaged")
-    return msgspec.msgpack.decode(body, type=Dump)
+        raise CorruptData(f"the snapshot {path} is damaged")
+    return msgspec.msgpack.decode(body, type=Snapshot)
 
 
-def open_journal(path: Path, dump_path: Path) -> DurableJournal:
-    """Open the journal, truncated to match the snapshot. Raises `DamagedData` when either is damaged or too new."""
-    dump = read_dump(dump_path) if dump_path.exists() else None
-    if dump is not None and dump.level > MAX_FEATURE_LEVEL:
-        raise DamagedData(f"the snapshot {dump_path} was written by a later version of swarmd: upgrade this node")
+def open_journal(path: Path, snapshot_path: Path) -> DurableJournal:
+    """Open the journal, truncated to match the snapshot. Raises `CorruptData` when either is corrupt or too new."""
+    snapshot = read_snapshot(snapshot_path) if snapshot_path.exists() else None
+    if snapshot is not None and snapshot.level > MAX_FEATURE_LEVEL:
+        raise CorruptData(f"the snapshot {snapshot_path} was written by a later version of swarmd: upgrade this node")
     journal = DurableJournal(path)
-    if dump is not None:
-        truncate_to_snapshot(journal, dump.entry_before, dump.last_entry)
+    if snapshot is not None:
+        truncate_to_snapshot(journal, snapshot.prev_entry, snapshot.last_entry)
     elif len(journal) and journal[0][1] != 1:
         first = journal[0][1]
         journal._destroy()
-        raise DamagedData(f"the snapshot {dump_path} is missing: the journal begins at entry {first}")
+        raise CorruptData(f"the snapshot {snapshot_path} is missing: the journal begins at entry {first}")
     return journal
 
 
@@ -99,7 +99,7 @@ def read_members(path: Path) -> tuple[str, ...] | None:
     try:
         return msgspec.json.decode(data, type=tuple[str, ...])
     except msgspec.DecodeError as error:
-        raise DamagedData(f"the list of managers {path} is damaged") from error
+        raise CorruptData(f"the list of managers {path} is damaged") from error
 
 
 def write_members(path: Path, members: Sequence[str]) -> None:
@@ -118,7 +118,7 @@ class StoreFiles:
         """The other managers in the list; None before the first `save_members`."""
 
     @property
-    def dump(self) -> Path:
+    def snapshot_path(self) -> Path:
         return self._directory / "dump"
 
     @property
@@ -128,7 +128,7 @@ class StoreFiles:
     def open(self) -> tuple[DurableJournal, tuple[str, ...] | None]:
         """The journal, and the other managers of an earlier run; None if this node was no manager before.
 
-        Raises `DamagedData` when the files of an earlier run are damaged, `OSError` when the directory is not usable.
+        Raises `CorruptData` when the files of an earlier run are corrupt, `OSError` when the directory is not usable.
         """
         self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         known = read_members(self._members_path)
@@ -136,11 +136,11 @@ class StoreFiles:
         if known is None:
             # Any existing files come from a start that was interrupted before this manager joined anything.
             path.unlink(missing_ok=True)
-            self.dump.unlink(missing_ok=True)
+            self.snapshot_path.unlink(missing_ok=True)
             return DurableJournal(path), None
         if not path.exists():
-            raise DamagedData(f"the journal {path} is missing")
-        return open_journal(path, self.dump), known
+            raise CorruptData(f"the journal {path} is missing")
+        return open_journal(path, self.snapshot_path), known
 
     def save_members(self, members: tuple[str, ...], write: Callable[[Callable[[], None]], None]) -> None:
         """Write the list if it has changed, or could not be written."""

@@ -1,6 +1,6 @@
-"""State transfer: a manager that lacks entries, or whose state is damaged, gets the leader's state as a snapshot.
+"""State transfer: a manager that lacks entries, or whose state is corrupt, gets the leader's state as a snapshot.
 
-`SnapshotExchange` writes, sends and receives snapshots for PySyncObj. This module defines what they contain, which
+`SnapshotSerializer` writes, sends and receives snapshots for PySyncObj. This module defines what they contain, which
 followers get one although they lack no entries, and when the leader's snapshot replaces this manager's state.
 """
 
@@ -11,9 +11,9 @@ from orchestrator.raft import log_matching
 from orchestrator.raft.corruption_check import SNAPSHOT_REQUEST, CorruptionCheck
 from orchestrator.raft.journal import LogEntry
 from orchestrator.raft.options import ReplicaOptions
+from orchestrator.raft.peer_node import PeerNode
 from orchestrator.raft.replica_base import Message, ReplicaBase
-from orchestrator.raft.snapshots import Dump
-from orchestrator.raft.stable_node import StableNode
+from orchestrator.raft.snapshots import Snapshot
 from orchestrator.state.codec import decode_state, encode_state
 from orchestrator.state.levels import UnsupportedFeature
 
@@ -27,14 +27,14 @@ class StateTransfer:
         self._options = options
         self._members: Sequence[str] = ()
         """The managers, as the leader that sends a snapshot knows them."""
-        self._requested: dict[StableNode, int] = {}
+        self._requested: dict[PeerNode, int] = {}
         """On the leader: the followers that requested a snapshot, and the index that it must cover."""
-        self._sending: set[StableNode] = set()
+        self._sending: set[PeerNode] = set()
         """The requesting followers whose transfer has started."""
 
     # Sending -----------------------------------------------------------------------------------------------
 
-    def admit(self, node: StableNode, message: Message) -> bool:
+    def intercept(self, node: PeerNode, message: Message) -> bool:
         """Handle a message before PySyncObj does; returns whether to pass it on to PySyncObj."""
         if message["type"] != SNAPSHOT_REQUEST:
             return True
@@ -60,15 +60,15 @@ class StateTransfer:
                 # No snapshot covers that index yet.
                 replica.forceLogCompaction()
 
-    def make_dump(self, last_entry: LogEntry, entry_before: LogEntry, cluster: Iterable[StableNode]) -> Dump:
-        """This manager's state as a snapshot: `snapshot_exchange.MakeDump`."""
+    def make_snapshot(self, last_entry: LogEntry, prev_entry: LogEntry, cluster: Iterable[PeerNode]) -> Snapshot:
+        """This manager's state as a snapshot: `snapshot_serializer.MakeSnapshot`."""
         members = tuple(sorted(str(node.id) for node in cluster))
         state = self._replica.state
-        return Dump(self._options.cipher.seal(encode_state(state)), last_entry, entry_before, members, state.level)
+        return Snapshot(self._options.cipher.seal(encode_state(state)), last_entry, prev_entry, members, state.level)
 
     # Receiving ---------------------------------------------------------------------------------------------
 
-    def receive_chunk(self, node: StableNode, message: Message) -> Message:
+    def receive_chunk(self, node: PeerNode, message: Message) -> Message:
         """Handle a chunk of the leader's snapshot; returns the message to pass on to PySyncObj."""
         replica = self._replica
         if self._can_repair(message):
@@ -90,12 +90,12 @@ class StateTransfer:
         return is_older or log_matching.is_old_snapshot(message, self._replica.term_at)
 
     def _can_repair(self, message: Message) -> bool:
-        """Whether the message is a chunk of a snapshot that can replace a damaged state and ends within the log."""
+        """Whether the message is a chunk of a snapshot that can replace a corrupt state and ends within the log."""
         index, term_at = message.get("last_index", 0), self._replica.term_at
         is_covered = log_matching.is_old_snapshot(message, term_at) and term_at(index - 1) is not None
-        return is_covered and bool(self._corruption.damage) and index >= self._corruption.damaged_since
+        return is_covered and bool(self._corruption.corruption_reason) and index >= self._corruption.corrupt_since_index
 
-    def _repair(self, node: StableNode, message: Message) -> Message:
+    def _repair(self, node: PeerNode, message: Message) -> Message:
         """Replace the state by that of the leader's snapshot, and apply what follows it in the log.
 
         PySyncObj would discard the log, but this manager has acknowledged it.
@@ -111,28 +111,28 @@ class StateTransfer:
             else:
                 if replica.term_at(index) != term:
                     # The leader has written a newer snapshot meanwhile.
-                    self._corruption.mark_damaged(index, "the leader's snapshot is ahead of its log")
+                    self._corruption.mark_corrupt(index, "the leader's snapshot is ahead of its log")
                     return log_matching.as_heartbeat(message, replica.commit_index)
                 replica.set_applied_index(index)
                 replica.journal.deleteEntriesTo(index - 1 - replica.journal[0][1])
         return log_matching.as_heartbeat(message, replica.commit_index)
 
-    def load_dump(self, dump: Dump, is_own: bool) -> tuple[LogEntry, LogEntry, Sequence[StableNode]]:
-        """Load the state from a snapshot: `snapshot_exchange.LoadDump`. Raises `ValueError`."""
+    def load_snapshot(self, snapshot: Snapshot, is_own: bool) -> tuple[LogEntry, LogEntry, Sequence[PeerNode]]:
+        """Load the state from a snapshot: `snapshot_serializer.LoadSnapshot`. Raises `ValueError`."""
         try:
-            state = decode_state(self._options.cipher.open(dump.state))
+            state = decode_state(self._options.cipher.open(snapshot.state))
         except UnsupportedFeature as error:
-            self._corruption.mark_unsupported(dump.last_entry[1], error)
+            self._corruption.mark_unsupported(snapshot.last_entry[1], error)
             raise
         except ValueError as error:
             if is_own:
                 # PySyncObj would continue without the snapshot.
-                self._corruption.mark_damaged(dump.last_entry[1], error)
+                self._corruption.mark_corrupt(snapshot.last_entry[1], error)
             raise
         self._options.clock.advance_to(state.last_write_time)
         self._replica.state = state
         self._corruption.restored()
-        # The dump's member list may be outdated and lack the leader, and a follower accepts no entries from an unknown
-        # manager. Replaying the log after the dump restores the current list.
+        # The snapshot's member list may be outdated and lack the leader, and a follower accepts no entries from an
+        # unknown manager. Replaying the log after the snapshot restores the current list.
         members = (self._options.node_id, *self._options.peers) if is_own else self._members
-        return dump.last_entry, dump.entry_before, [StableNode(member) for member in members]
+        return snapshot.last_entry, snapshot.prev_entry, [PeerNode(member) for member in members]

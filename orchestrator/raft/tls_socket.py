@@ -34,37 +34,38 @@ class TlsSocket:
     """
 
     def __init__(
-        self, tls: ssl.SSLSocket, admit: Callable[[ssl.SSLSocket], str], *, untrusted_max: int | None = None
+        self, tls: ssl.SSLSocket, verify_peer: Callable[[ssl.SSLSocket], str], *, pre_auth_bytes_max: int | None = None
     ) -> None:
-        """`admit` is called after the handshake. It returns the peer's identity, or raises `OSError`.
+        """`verify_peer` is called after the handshake. It returns the peer's identity, or raises `OSError`.
 
-        The connection ends if the peer sends more than `untrusted_max` bytes before `trust` is called.
+        The connection ends if the peer sends more than `pre_auth_bytes_max` bytes before `mark_authenticated` is
+        called.
         """
         self._tls = tls
-        self._admit = admit
-        self._untrusted_budget = untrusted_max
-        self._is_secure = False
+        self._verify_peer = verify_peer
+        self._pre_auth_budget = pre_auth_bytes_max
+        self._is_handshake_done = False
         self._unsent = b""
         self.peer = ""
-        """The result of `admit`."""
+        """The result of `verify_peer`."""
         self.failure = ""
         """Why the handshake failed."""
 
-    def trust(self) -> None:
+    def mark_authenticated(self) -> None:
         """Accept any amount of data from the peer."""
-        self._untrusted_budget = None
+        self._pre_auth_budget = None
 
     def recv(self, size: int) -> bytes:
-        if not self._is_secure:
+        if not self._is_handshake_done:
             self._handshake()
-        if self._untrusted_budget is None:
+        if self._pre_auth_budget is None:
             return self._read(size)
-        data = self._read(min(size, self._untrusted_budget + 1))
-        self._untrusted_budget -= len(data)
-        return data if self._untrusted_budget >= 0 else b""
+        data = self._read(min(size, self._pre_auth_budget + 1))
+        self._pre_auth_budget -= len(data)
+        return data if self._pre_auth_budget >= 0 else b""
 
     def send(self, data: bytes) -> int:
-        if not self._is_secure:
+        if not self._is_handshake_done:
             if len(self._unsent) + len(data) > UNSENT_MAX:
                 raise OSError(errno.ENOBUFS, "too much data queued before the end of the handshake")
             self._unsent += data
@@ -84,8 +85,8 @@ class TlsSocket:
         except ssl.SSLError as error:
             self.failure = error.reason or str(error)
             raise
-        self.peer = self._admit(self._tls)
-        self._is_secure = True
+        self.peer = self._verify_peer(self._tls)
+        self._is_handshake_done = True
         unsent, self._unsent = self._unsent, b""
         if self._write(unsent) < len(unsent):
             raise OSError(errno.ENOBUFS, "the send buffer of a new connection is full")
@@ -123,20 +124,20 @@ class TlsSocket:
         return sent
 
 
-def secure(
+def wrap_tls(
     raw: socket.socket,
     context: ssl.SSLContext,
-    admit: Callable[[ssl.SSLSocket], str],
+    verify_peer: Callable[[ssl.SSLSocket], str],
     *,
     server_side: bool,
-    untrusted_max: int | None = None,
+    pre_auth_bytes_max: int | None = None,
 ) -> TlsSocket:
     """Wrap a connected non-blocking socket in TLS, taking ownership. For the parameters see `TlsSocket`.
 
     Raises `OSError` when the peer has disconnected.
     """
     tls = context.wrap_socket(raw, server_side=server_side, do_handshake_on_connect=False)
-    return TlsSocket(tls, admit, untrusted_max=untrusted_max)
+    return TlsSocket(tls, verify_peer, pre_auth_bytes_max=pre_auth_bytes_max)
 
 
 def _would_block() -> BlockingIOError:

@@ -3,8 +3,8 @@
 1. Followers send each other nothing, and PySyncObj closes an idle connection on the first message after
    `connectionTimeout`. That message is the request for a vote, so a failover would take a second election. Keepalives
    in both directions prevent that. PySyncObj ignores messages of unknown types.
-2. PySyncObj never gives up a connection attempt or handshake with a silent peer, while the kernel's retries become
-   minutes apart. Here it is abandoned after `connection_timeout`, and a new one begins.
+2. PySyncObj never gives up a connection attempt or handshake with an unresponsive peer, while the kernel's retries
+   become minutes apart. Here it is abandoned after `connection_timeout`, and a new one begins.
 3. PySyncObj may send a request for a vote during the handshake, which breaks it. `send` waits for the end.
 4. If the kernel accepts only a part of a message, PySyncObj sends the rest with the next message. Here it is sent as
    soon as the socket is writable.
@@ -34,9 +34,9 @@ from pysyncobj.transport import TCPTransport, Transport
 from orchestrator.raft.internals import replace_socket, socket_of
 from orchestrator.raft.listener import HANDSHAKE_BYTES_MAX, BoundedServer
 from orchestrator.raft.options import RaftTiming
+from orchestrator.raft.peer_node import PeerNode
 from orchestrator.raft.poller import EpollPoller
-from orchestrator.raft.stable_node import StableNode
-from orchestrator.raft.tls_socket import PeerTls, TlsSocket, secure
+from orchestrator.raft.tls_socket import PeerTls, TlsSocket, wrap_tls
 
 logger = logging.getLogger(__name__)
 
@@ -72,8 +72,8 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
     def __init__(
         self,
         replica: Any,
-        self_node: StableNode,
-        other_nodes: Iterable[StableNode],
+        self_node: PeerNode,
+        other_nodes: Iterable[PeerNode],
         *,
         poller: EpollPoller,
         timing: RaftTiming,
@@ -91,7 +91,7 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
         self._tls = tls
         self._has_address = has_address
         self._outgoing: dict[TcpConnection, TlsSocket] = {}
-        self._failures: dict[StableNode, str] = {}
+        self._failures: dict[PeerNode, str] = {}
         self.keepalive_due = 0.0
         """When to send the next keepalives."""
         super().__init__(replica, self_node, other_nodes)
@@ -107,19 +107,19 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
             self._onNewIncomingConnection,
             buffer_sizes=(conf.sendBufferSize, conf.recvBufferSize),
             timeout=conf.connectionTimeout,
-            secure=self._secure_incoming,
+            wrap_tls=self._wrap_incoming,
         )
 
-    def send(self, node: StableNode, message: Any) -> bool:
+    def send(self, node: PeerNode, message: Any) -> bool:
         """Send to a peer after its handshake. Returns whether the connection is still open."""
         if not self._syncObj.isNodeConnected(node) or not super().send(node, message):
             return False
         connection = self._connections[node]
         if connection.getSendBufferSize() > 0:
-            self._poller.await_writable(connection.fileno())
+            self._poller.watch_writable(connection.fileno())
         return True
 
-    def addNode(self, node: StableNode) -> None:
+    def addNode(self, node: PeerNode) -> None:
         """Connect with a new peer. Called by PySyncObj, and by `PeerDiscovery`."""
         if node not in self._nodes:
             super().addNode(node)
@@ -135,9 +135,9 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
 
     # Peer authentication ---------------------------------------------------------------------------------------
 
-    def _secure_incoming(self, raw: socket.socket) -> TlsSocket:
+    def _wrap_incoming(self, raw: socket.socket) -> TlsSocket:
         context = self._tls.server_context()
-        return secure(raw, context, self._manager_id, server_side=True, untrusted_max=HANDSHAKE_BYTES_MAX)
+        return wrap_tls(raw, context, self._manager_id, server_side=True, pre_auth_bytes_max=HANDSHAKE_BYTES_MAX)
 
     def _onIncomingMessageReceived(self, connection: TcpConnection, message: Any) -> None:
         """Called by PySyncObj with a peer's first message, which must be its address. Other requests are refused."""
@@ -153,7 +153,7 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
         """Called by PySyncObj when TCP has connected."""
         node = self._connToNode(connection)
 
-        def admit(tls: ssl.SSLSocket) -> str:
+        def verify_peer(tls: ssl.SSLSocket) -> str:
             node_id = self._manager_id(tls)
             if not self._has_address(node_id, node.id.rpartition(":")[0], True):
                 raise ConnectionRefusedError(f"node {node_id} is not at {node.id}")
@@ -161,7 +161,7 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
             return node_id
 
         try:
-            tls = secure(socket_of(connection), self._tls.client_context(), admit, server_side=False)
+            tls = wrap_tls(socket_of(connection), self._tls.client_context(), verify_peer, server_side=False)
         except OSError:
             connection.disconnect()
             return
@@ -183,14 +183,14 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
             self._log_failure(node, tls.failure)
         super()._onDisconnected(connection)
 
-    def _log_failure(self, node: StableNode, failure: str) -> None:
+    def _log_failure(self, node: PeerNode, failure: str) -> None:
         """Log the failure once: connections are retried many times a second."""
         if failure and self._failures.get(node) != failure:
             logger.warning("no connection with the manager at %s: %s", node.id, failure)
         self._failures[node] = failure
 
-    def _onNodeConnected(self, node: StableNode) -> None:
-        self._server.trust(self._connections[node])
+    def _onNodeConnected(self, node: PeerNode) -> None:
+        self._server.mark_authenticated(self._connections[node])
         super()._onNodeConnected(node)
         self._syncObj.replicate_now()
 

@@ -52,7 +52,7 @@ class _Store:
     """The state that `RaftStore` keeps besides its replica."""
 
     replica: Replica
-    leading_term: int | None = None
+    leader_term: int | None = None
     is_leader: bool = False
     pending: dict[int, Reply] = field(default_factory=dict)
     reads: list[tuple[int, Callable[[], None]]] = field(default_factory=list)
@@ -211,18 +211,18 @@ class SimulatedApi:
             store.reads = [(index, read) for index, read in store.reads if index > replica.raftLastApplied]
             for read in ready:
                 read()
-        leading_term = replica.term if replica.is_leader else None
-        if leading_term == store.leading_term:
+        leader_term = replica.term if replica.is_leader else None
+        if leader_term == store.leader_term:
             return
-        store.leading_term, store.is_leader = leading_term, False
+        store.leader_term, store.is_leader = leader_term, False
         pending, store.pending = store.pending, {}
         for reply in pending.values():
             reply(replace(_INDETERMINATE, note="node lost leader status"))
-        if leading_term is not None:
-            replica.apply_batch(BARRIER, callback=partial(self._on_caught_up, store, leading_term))
+        if leader_term is not None:
+            replica.apply_batch(BARRIER, callback=partial(self._on_caught_up, store, leader_term))
 
     def _on_caught_up(self, store: _Store, term: int, _: Any, reason: int) -> None:
-        if reason == FAIL_REASON.SUCCESS and store.leading_term == term:
+        if reason == FAIL_REASON.SUCCESS and store.leader_term == term:
             store.is_leader = True
 
 

@@ -43,7 +43,7 @@ class MemoryStore:
         return self._address if self._is_leader else None
 
     @property
-    def leading_term(self) -> int | None:
+    def leader_term(self) -> int | None:
         """The term, which each `elect` increments; None after `depose`."""
         return self._term if self._is_leader else None
 

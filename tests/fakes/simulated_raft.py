@@ -39,7 +39,7 @@ class SimulatedJournal(BackgroundJournal):
     @property
     def is_at_risk(self) -> bool:
         """Whether a crash now would lose unsynced writes."""
-        return self.durable_count < self.change_count
+        return self.durable_seq < self.write_seq
 
 
 @dataclass
@@ -94,7 +94,7 @@ class SimulatedManagers(SimulatedLinks):
             transport=lambda replica, own, others: SimulatedTransport(replica, own, others, self),
             timing=self.timing,
             journal=journal,
-            dump=None if directory is None else directory / f"{name}.dump",
+            snapshot_path=None if directory is None else directory / f"{name}.dump",
             run_in_background=write,
             clock=ClusterClock(lambda: self.now + self.skews.get(name, 0.0), lambda: self.now),
         )

@@ -84,7 +84,7 @@ def test_one_seed() -> None:
 
 @pytest.mark.parametrize("seed", [22, pytest.param(23, marks=pytest.mark.soak)])
 def test_stale_reads_without_read_index_are_detected(seed: int) -> None:
-    """An isolated leader keeps serving reads for `leader_fallback`, and its successor is elected sooner."""
+    """An isolated leader keeps serving reads for `check_quorum_timeout`, and its successor is elected sooner."""
     isolations = [fault for fault in FAULTS if fault.name == "isolate leader"]
     findings = SimulatedRun(seed, seconds=20.0, faults=isolations, use_read_index=False).run()
     assert {finding.verdict for finding in findings} == {Verdict.INVALID_READ}
@@ -116,7 +116,7 @@ def verdicts(seed: int, *names: str) -> set[Verdict]:
 @pytest.mark.soak
 def test_unsynced_journal_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
     def skip_sync(journal: SimulatedJournal) -> None:
-        journal.durable_count, journal.durable_index = journal.change_count, journal[-1][1]
+        journal.durable_seq, journal.durable_index = journal.write_seq, journal[-1][1]
 
     monkeypatch.setattr(SimulatedJournal, "sync", skip_sync)
     assert Verdict.BROKEN in verdicts(1, "kill all")

@@ -102,9 +102,9 @@ def test_acknowledgement_before_sync_is_detected(
     def report_synced_early(journal: BackgroundJournal) -> None:
         sync(journal)
         if unsynced == "votes" and not journal.is_vote_durable:
-            journal.durable_count = journal._vote_change
+            journal.durable_seq = journal._vote_seq
         if unsynced == "entries":
-            journal.durable_count, journal.durable_index = journal.change_count, journal[-1][1]
+            journal.durable_seq, journal.durable_index = journal.write_seq, journal[-1][1]
 
     monkeypatch.setattr(BackgroundJournal, "sync", report_synced_early)
     with pytest.raises(AssertionError):

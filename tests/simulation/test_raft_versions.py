@@ -66,7 +66,7 @@ def test_mixed_versions_keep_the_same_state_during_an_upgrade(
         assert group.run(10.0, lambda count=count: one_leader(group) and len(checker.acknowledged) > count + 3)
     assert group.run(5.0, lambda: {replica.state.level for replica in group.replicas.values()} == {MAX_FEATURE_LEVEL})
     quiesce(checker)
-    assert [replica.corruption.damage for replica in group.replicas.values()] == ["", "", ""]
+    assert [replica.corruption.corruption_reason for replica in group.replicas.values()] == ["", "", ""]
 
 
 def start_with_leader(group: SimulatedManagers, directory: Path) -> tuple[SafetyChecker, Replica]:
@@ -89,7 +89,7 @@ def test_diverged_follower_restores_the_leaders_snapshot(
     new = AddNode(Node("new", NodeSpec(), NodeDescription("h"), ""))
     group.replicas[group.leaders[0]].apply_batch(encode_batch(Batch(group.now, (new,))))
     assert group.run(2.0, lambda: not diverged.is_electable)
-    assert "damaged (it differs from the leader's after entry" in diverged.corruption.damage
+    assert "damaged (it differs from the leader's after entry" in diverged.corruption.corruption_reason
     last = diverged.last_entry[1]
     assert group.run(10.0, lambda: diverged.is_electable)
     assert diverged.last_entry[1] >= last, "it has acknowledged its log"
@@ -110,7 +110,7 @@ def test_diverged_leader_steps_down(managers: Callable[[int], SimulatedManagers]
     check, group.after_step = group.after_step, lambda: None
     diverged.apply_batch(encode_batch(Batch(group.now, (AddNode(Node("new", NodeSpec(), NodeDescription("h"), "")),))))
     assert group.run(5.0, lambda: not diverged.is_electable)
-    assert "damaged (it differs from the other managers' after entry" in diverged.corruption.damage
+    assert "damaged (it differs from the other managers' after entry" in diverged.corruption.corruption_reason
     assert group.run(10.0, lambda: diverged.is_electable and one_leader(group))
     group.after_step = check
     group.run(1.0)
@@ -132,7 +132,7 @@ def test_follower_that_fails_to_apply_an_entry_restores_the_leaders_snapshot(
     with monkeypatch.context() as patched:
         patched.setattr(failing.options.clock, "advance_to", fail)
         assert group.run(2.0, lambda: not failing.is_electable)
-        assert failing.corruption.damage == (
+        assert failing.corruption.corruption_reason == (
             "this manager's copy of the swarm's state is damaged (injected error): waiting for the leader's snapshot"
         )
         group.run(0.5)
@@ -180,7 +180,7 @@ def test_outdated_manager_stops_applying_but_still_votes_and_never_leads(
 
     monkeypatch.setattr(outdated.options.clock, "advance_to", raise_unsupported)
     assert group.run(2.0, lambda: not outdated.is_electable)
-    assert outdated.corruption.damage == (
+    assert outdated.corruption.corruption_reason == (
         "this node's version of swarmd is too old for its swarm and does not support the change Teleport: upgrade it"
     )
     applied_index = outdated.state.index

@@ -137,11 +137,13 @@ def test_both_versions_read_what_the_other_wrote(
         (given / name).write_bytes(encoders[name.partition(".")[2]](value))
     state = codec.encode_state(scene.state)
     (given / "cluster.state").write_bytes(state)
-    snapshots.write_dump(given / "dump", snapshots.Dump(state, ENTRIES[1], ENTRIES[0], ("10.9.0.1:2378",), level))
+    snapshots.write_snapshot(
+        given / "dump", snapshots.Snapshot(state, ENTRIES[1], ENTRIES[0], ("10.9.0.1:2378",), level)
+    )
     scene.state.level = level + 1
     later_state = codec.encode_state(scene.state)
-    later = snapshots.Dump(later_state, ENTRIES[1], ENTRIES[0], ("10.9.0.1:2378",), level + 1)
-    snapshots.write_dump(given / "later-dump", later)
+    later = snapshots.Snapshot(later_state, ENTRIES[1], ENTRIES[0], ("10.9.0.1:2378",), level + 1)
+    snapshots.write_snapshot(given / "later-dump", later)
     journal = snapshots.open_journal(given / "journal", given / "nothing")
     MembershipStorage(given / "swarm").save(OWN, REMEMBERED)
     for entry in ENTRIES:
@@ -155,7 +157,7 @@ def test_both_versions_read_what_the_other_wrote(
         assert decoders[name.partition(".")[2]]((returned / name).read_bytes()) == value
     read = codec.decode_state((returned / "cluster.state").read_bytes())
     assert codec.encode_state(read) == state
-    assert snapshots.read_dump(returned / "dump").members == ("10.9.0.1:2378",)
+    assert snapshots.read_snapshot(returned / "dump").members == ("10.9.0.1:2378",)
     opened = snapshots.open_journal(returned / "journal", returned / "dump")
     assert (list(opened[:]), opened.getCurrentTerm(), opened.getVotedForNodeId()) == (ENTRIES, 3, "n1")
     assert MembershipStorage(returned / "swarm").load() == (OWN, REMEMBERED)

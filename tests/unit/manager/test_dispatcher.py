@@ -200,7 +200,7 @@ def test_assignments_carry_the_term_and_the_agent_leaves_a_deposed_leader() -> N
         rig = Rig()
         async with rig.running() as session:
             await until(lambda: bool(rig.agent.received))
-            assert rig.agent.received[-1].term == rig.agent.term == rig.store.leading_term == 1
+            assert rig.agent.received[-1].term == rig.agent.term == rig.store.leader_term == 1
             # The agent has seen a later term; this leader does not know, and keeps sending assignments.
             rig.agent.term = 2
             received = len(rig.agent.received)

@@ -59,12 +59,12 @@ def test_changes_during_a_write_go_into_the_next_batch(disk: Disk) -> None:
     journal.add(*entry(2))
     journal.setCurrentTerm(4, VOTER)
     journal.sync()
-    assert (len(disk.jobs), journal.durable_count, journal.durable_index, journal.is_vote_durable) == (1, 0, 0, False)
+    assert (len(disk.jobs), journal.durable_seq, journal.durable_index, journal.is_vote_durable) == (1, 0, 0, False)
     disk.jobs.pop()()
     journal.sync()
-    assert (journal.durable_count, journal.durable_index, journal.is_vote_durable) == (1, 1, False)
+    assert (journal.durable_seq, journal.durable_index, journal.is_vote_durable) == (1, 1, False)
     disk.run_jobs()
-    assert (journal.durable_count, journal.durable_index, journal.is_vote_durable) == (3, 2, True)
+    assert (journal.durable_seq, journal.durable_index, journal.is_vote_durable) == (3, 2, True)
     assert disk.content() == ([entry(1), entry(2)], 4, VOTER)
 
 
@@ -109,9 +109,9 @@ def test_full_disk_delays_the_write_until_there_is_space(disk: Disk, monkeypatch
             journal.sync()
             disk.jobs.pop()()
         journal.sync()
-        assert (journal.has_space(1), journal.durable_count) == (False, 0)
+        assert (journal.has_space(1), journal.durable_seq) == (False, 0)
     disk.run_jobs()
-    assert (journal.has_space(1), journal.durable_count) == (True, 1)
+    assert (journal.has_space(1), journal.durable_seq) == (True, 1)
     assert disk.content()[0] == [large]
 
 
@@ -127,7 +127,7 @@ def test_failed_sync_is_fatal(disk: Disk, monkeypatch: pytest.MonkeyPatch) -> No
     for _ in range(2):
         with pytest.raises(OSError, match="Input/output error"):
             disk.journal.sync()
-    assert disk.journal.durable_count == 0
+    assert disk.journal.durable_seq == 0
 
 
 def test_file_is_closed_after_the_last_batch(disk: Disk) -> None:

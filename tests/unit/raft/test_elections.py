@@ -9,10 +9,10 @@ import pytest
 from orchestrator.raft.elections import PRE_VOTE, PRE_VOTE_GRANTED, STALE_TERM, Elections
 from orchestrator.raft.options import RaftTiming
 from orchestrator.raft.peer_discovery import MEMBERS
-from orchestrator.raft.stable_node import StableNode
+from orchestrator.raft.peer_node import PeerNode
 
 PEERS = ("p1:1", "p2:1", "p3:1", "p4:1")
-NODES = {peer: StableNode(peer) for peer in PEERS}
+NODES = {peer: PeerNode(peer) for peer in PEERS}
 
 
 @dataclass
@@ -53,7 +53,7 @@ class FakeReplica:
     def forget_leader(self) -> None:
         self.leader_id = None
 
-    def send(self, node: StableNode, message: Mapping[str, Any]) -> None:
+    def send(self, node: PeerNode, message: Mapping[str, Any]) -> None:
         self.sent.append((str(node.id), message))
 
     def broadcast(self, message: Mapping[str, Any]) -> None:
@@ -63,7 +63,7 @@ class FakeReplica:
 def elections(replica: FakeReplica) -> Elections:
     """The election state of a follower that has just received a heartbeat."""
     created = Elections(replica, RaftTiming())
-    assert created.admit(NODES["p1:1"], {"type": "append_entries", "term": 5})
+    assert created.intercept(NODES["p1:1"], {"type": "append_entries", "term": 5})
     return created
 
 
@@ -78,7 +78,7 @@ def expire_leader(replica: FakeReplica) -> None:
 
 def test_pre_vote_is_rejected_while_the_leader_is_live() -> None:
     replica = FakeReplica()
-    assert not elections(replica).admit(NODES["p2:1"], vote_request())
+    assert not elections(replica).intercept(NODES["p2:1"], vote_request())
     assert replica.sent == [("p2:1", {"type": MEMBERS, "members": ("own:1", *PEERS)})]
 
 
@@ -92,29 +92,29 @@ def test_pre_vote_is_granted_without_a_live_leader(reason: str) -> None:
         replica.connected.discard("p1:1")
     else:
         replica.leader_id = None
-    tested.admit(NODES["p2:1"], vote_request())
+    tested.intercept(NODES["p2:1"], vote_request())
     assert replica.sent == [("p2:1", {"type": PRE_VOTE_GRANTED, "term": 6})]
 
 
 def test_pre_vote_is_rejected_for_a_shorter_log() -> None:
     replica = FakeReplica(leader_id=None)
-    elections(replica).admit(NODES["p2:1"], vote_request(last=(5, 8)))
+    elections(replica).intercept(NODES["p2:1"], vote_request(last=(5, 8)))
     assert replica.sent == []
 
 
 def test_pre_vote_in_a_stale_term_returns_the_current_term() -> None:
     replica = FakeReplica(leader_id=None)
-    elections(replica).admit(NODES["p2:1"], vote_request(term=5))
+    elections(replica).intercept(NODES["p2:1"], vote_request(term=5))
     assert replica.sent == [("p2:1", {"type": STALE_TERM, "term": 5})]
 
 
 def test_leader_with_an_active_quorum_grants_no_vote() -> None:
     replica = FakeReplica(is_leader=True, leader_id="own:1")
     tested = Elections(replica, RaftTiming())
-    assert not tested.admit(NODES["p2:1"], vote_request(kind="request_vote"))
-    assert tested.admit(NODES["p2:1"], vote_request(kind="request_vote", by_order=True))
+    assert not tested.intercept(NODES["p2:1"], vote_request(kind="request_vote"))
+    assert tested.intercept(NODES["p2:1"], vote_request(kind="request_vote", by_order=True))
     replica.is_quorum_active = False
-    assert tested.admit(NODES["p2:1"], vote_request(kind="request_vote"))
+    assert tested.intercept(NODES["p2:1"], vote_request(kind="request_vote"))
 
 
 def test_no_pre_vote_is_granted_or_requested_until_the_vote_is_durable() -> None:
@@ -123,11 +123,11 @@ def test_no_pre_vote_is_granted_or_requested_until_the_vote_is_durable() -> None
     tested = elections(replica)
     expire_leader(replica)
     tested.before_tick()
-    tested.admit(NODES["p2:1"], vote_request())
+    tested.intercept(NODES["p2:1"], vote_request())
     assert replica.sent == []
     assert replica.election_deadline > replica.now
     replica.is_vote_durable = True
-    tested.admit(NODES["p2:1"], vote_request())
+    tested.intercept(NODES["p2:1"], vote_request())
     assert [message["type"] for _, message in replica.sent] == [PRE_VOTE_GRANTED]
 
 
@@ -139,9 +139,9 @@ def test_quorum_of_pre_votes_starts_the_election() -> None:
     assert replica.leader_id is None
     assert [(peer, message["type"]) for peer, message in replica.sent] == [(peer, PRE_VOTE) for peer in PEERS]
     for _ in range(5):
-        assert not tested.admit(NODES["p2:1"], {"type": PRE_VOTE_GRANTED, "term": 6})
+        assert not tested.intercept(NODES["p2:1"], {"type": PRE_VOTE_GRANTED, "term": 6})
     assert replica.election_deadline > replica.now
-    tested.admit(NODES["p3:1"], {"type": PRE_VOTE_GRANTED, "term": 6})
+    tested.intercept(NODES["p3:1"], {"type": PRE_VOTE_GRANTED, "term": 6})
     assert replica.election_deadline < replica.now
     tested.before_tick()
     assert replica.election_deadline < replica.now, "PySyncObj must start the election in this tick"
@@ -157,10 +157,10 @@ def test_one_of_two_concurrent_pre_candidates_yields(own_id: str, last: tuple[in
     expire_leader(replica)
     tested.before_tick()
     replica.sent.clear()
-    tested.admit(NODES["p2:1"], vote_request(last=last))
+    tested.intercept(NODES["p2:1"], vote_request(last=last))
     assert bool(replica.sent) is yields
     for peer in PEERS:
-        tested.admit(NODES[peer], {"type": PRE_VOTE_GRANTED, "term": 6})
+        tested.intercept(NODES[peer], {"type": PRE_VOTE_GRANTED, "term": 6})
     assert (replica.election_deadline < replica.now) is not yields
 
 
@@ -170,7 +170,7 @@ def test_pre_votes_for_another_term_do_not_count() -> None:
     expire_leader(replica)
     tested.before_tick()
     for peer in PEERS:
-        tested.admit(NODES[peer], {"type": PRE_VOTE_GRANTED, "term": 7})
+        tested.intercept(NODES[peer], {"type": PRE_VOTE_GRANTED, "term": 7})
     assert replica.election_deadline > replica.now
 
 
@@ -179,9 +179,9 @@ def test_heartbeat_cancels_the_pre_vote() -> None:
     tested = elections(replica)
     expire_leader(replica)
     tested.before_tick()
-    tested.admit(NODES["p1:1"], {"type": "append_entries", "term": 5})
+    tested.intercept(NODES["p1:1"], {"type": "append_entries", "term": 5})
     for peer in PEERS:
-        tested.admit(NODES[peer], {"type": PRE_VOTE_GRANTED, "term": 6})
+        tested.intercept(NODES[peer], {"type": PRE_VOTE_GRANTED, "term": 6})
     assert replica.election_deadline > replica.now
 
 
@@ -189,29 +189,29 @@ def test_a_vote_counts_once_per_voter_and_term() -> None:
     replica = FakeReplica(term=6)
     tested = Elections(replica, RaftTiming())
     vote = {"type": "response_vote", "term": 6}
-    assert tested.admit(NODES["p2:1"], vote)
-    assert not tested.admit(NODES["p2:1"], vote)
-    assert tested.admit(NODES["p3:1"], vote)
-    assert not tested.admit(StableNode("stranger:1"), vote)
-    assert not tested.admit(NODES["p4:1"], {"type": "response_vote", "term": 5})
+    assert tested.intercept(NODES["p2:1"], vote)
+    assert not tested.intercept(NODES["p2:1"], vote)
+    assert tested.intercept(NODES["p3:1"], vote)
+    assert not tested.intercept(PeerNode("stranger:1"), vote)
+    assert not tested.intercept(NODES["p4:1"], {"type": "response_vote", "term": 5})
     replica.term = 7
-    assert tested.admit(NODES["p2:1"], {"type": "response_vote", "term": 7})
+    assert tested.intercept(NODES["p2:1"], {"type": "response_vote", "term": 7})
 
 
 def test_responses_of_a_stale_term_are_ignored() -> None:
     replica = FakeReplica(is_leader=True)
     tested = Elections(replica, RaftTiming())
-    assert tested.admit(NODES["p2:1"], {"type": "next_node_idx", "term": 5})
-    assert not tested.admit(NODES["p2:1"], {"type": "next_node_idx", "term": 4})
+    assert tested.intercept(NODES["p2:1"], {"type": "next_node_idx", "term": 5})
+    assert not tested.intercept(NODES["p2:1"], {"type": "next_node_idx", "term": 4})
 
 
 def test_deposed_leader_learns_the_term_from_a_follower() -> None:
     replica = FakeReplica(term=6)
     tested = Elections(replica, RaftTiming())
-    assert not tested.admit(NODES["p1:1"], {"type": "append_entries", "term": 5})
+    assert not tested.intercept(NODES["p1:1"], {"type": "append_entries", "term": 5})
     assert replica.sent == [("p1:1", {"type": STALE_TERM, "term": 6})]
     leader = FakeReplica(is_leader=True)
-    assert not Elections(leader, RaftTiming()).admit(NODES["p2:1"], {"type": STALE_TERM, "term": 6})
+    assert not Elections(leader, RaftTiming()).intercept(NODES["p2:1"], {"type": STALE_TERM, "term": 6})
     assert (leader.term, leader.is_leader) == (6, False)
 
 
@@ -221,7 +221,7 @@ def test_leader_disconnect_shortens_the_election_timeout() -> None:
     tested.on_disconnect("p2:1")
     assert replica.election_deadline == 101.0
     tested.on_disconnect("p1:1")
-    assert 100.0 < replica.election_deadline <= 100.0 + RaftTiming().succession_delay
+    assert 100.0 < replica.election_deadline <= 100.0 + RaftTiming().failover_election_jitter
 
 
 def test_leadership_transfer_skips_the_pre_vote() -> None:

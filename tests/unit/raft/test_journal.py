@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from orchestrator.raft import journal as journals
-from orchestrator.raft.journal import DamagedData, DurableJournal, LogEntry
+from orchestrator.raft.journal import CorruptData, DurableJournal, LogEntry
 from orchestrator.raft.snapshots import truncate_to_snapshot
 
 VOTER = "10.0.0.2:2378"
@@ -90,7 +90,7 @@ def test_vote_is_synced_immediately(tmp_path: Path, monkeypatch: pytest.MonkeyPa
 def test_damaged_record_is_reported(tmp_path: Path, offset: int) -> None:
     path = write(tmp_path, 1, 2, 3)
     damage(path, RECORDS_START + offset)
-    with pytest.raises(DamagedData, match=r"^the journal \S+ is damaged: it is broken at byte \d+, but \d+ bytes"):
+    with pytest.raises(CorruptData, match=r"^the journal \S+ is damaged: it is broken at byte \d+, but \d+ bytes"):
         DurableJournal(path)
 
 
@@ -98,7 +98,7 @@ def test_damaged_record_is_reported(tmp_path: Path, offset: int) -> None:
 def test_truncated_journal_is_reported(tmp_path: Path, length: int) -> None:
     path = write(tmp_path, 1, 2, 3)
     os.truncate(path, length)
-    with pytest.raises(DamagedData, match="is broken at byte"):
+    with pytest.raises(CorruptData, match="is broken at byte"):
         DurableJournal(path)
 
 
@@ -106,7 +106,7 @@ def test_truncated_journal_is_reported(tmp_path: Path, length: int) -> None:
 def test_truncated_header_is_reported(tmp_path: Path, length: int) -> None:
     path = write(tmp_path, 1)
     os.truncate(path, length)
-    with pytest.raises(DamagedData, match="its header is"):
+    with pytest.raises(CorruptData, match="its header is"):
         DurableJournal(path)
 
 
@@ -216,7 +216,7 @@ def test_clear_leaves_nothing(tmp_path: Path) -> None:
 
 
 def test_non_consecutive_entries_are_reported(tmp_path: Path) -> None:
-    with pytest.raises(DamagedData, match="are not consecutive"):
+    with pytest.raises(CorruptData, match="are not consecutive"):
         DurableJournal(write(tmp_path, 1, 3))
 
 
@@ -287,6 +287,6 @@ def test_a_journal_of_a_later_version_is_refused(tmp_path: Path) -> None:
     path = write(tmp_path, 1)
     path.write_bytes(path.read_bytes().replace(b"SWARMLOG1", b"SWARMLOG2", 1))
     with pytest.raises(
-        DamagedData, match=r"^the journal \S+ was written by a later version of swarmd: upgrade this node$"
+        CorruptData, match=r"^the journal \S+ was written by a later version of swarmd: upgrade this node$"
     ):
         DurableJournal(path)

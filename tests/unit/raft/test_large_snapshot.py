@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
-from orchestrator.raft import snapshot_exchange
+from orchestrator.raft import snapshot_serializer
+from orchestrator.raft.peer_node import PeerNode
 from orchestrator.raft.replica import Replica
-from orchestrator.raft.stable_node import StableNode
 from orchestrator.raft.voters import Voters
 from orchestrator.state.actions import RotateJoinTokens
 from orchestrator.state.codec import encode_state
@@ -41,7 +41,7 @@ def test_a_manager_joins_by_a_snapshot_of_any_size(tmp_path: Path, size: int) ->
 def test_a_snapshot_that_is_not_on_the_disk_is_not_acknowledged(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    write, attempts = snapshot_exchange.write_atomically, 0
+    write, attempts = snapshot_serializer.write_atomically, 0
 
     def fails_at_first(path: Path, data: bytes) -> None:
         nonlocal attempts
@@ -52,7 +52,7 @@ def test_a_snapshot_that_is_not_on_the_disk_is_not_acknowledged(
 
     on_append_response, acknowledged_at = Replica._on_append_response, set[int]()
 
-    def watched(replica: Replica, node: StableNode, message: Mapping[str, Any]) -> Mapping[str, Any]:
+    def watched(replica: Replica, node: PeerNode, message: Mapping[str, Any]) -> Mapping[str, Any]:
         if message["success"] and str(node.id).startswith("127.0.0.4:"):
             acknowledged_at.add(attempts)
         return on_append_response(replica, node, message)
@@ -63,7 +63,7 @@ def test_a_snapshot_that_is_not_on_the_disk_is_not_acknowledged(
             await first.propose([RotateJoinTokens(worker_token="x")])
             force_snapshot(first)
             await first.propose([RotateJoinTokens(manager_token="y")])
-            monkeypatch.setattr(snapshot_exchange, "write_atomically", fails_at_first)
+            monkeypatch.setattr(snapshot_serializer, "write_atomically", fails_at_first)
             monkeypatch.setattr(Replica, "_on_append_response", watched)
             fourth = group.start(4, [1, 2, 3])
             await Voters(first).add_manager(fourth.address)

@@ -59,7 +59,7 @@ def test_known_entries_are_trimmed(message: dict[str, Any], previous: tuple[int,
     ids=["ends before", "ends together", "does not match", "conflicts"],
 )
 def test_a_message_that_ends_before_the_log_conflicts_with_nothing(message: dict[str, Any], covers_less: bool) -> None:
-    assert log_matching.ends_before_log(message, FOLLOWER) is covers_less
+    assert log_matching.is_prefix_of_log(message, FOLLOWER) is covers_less
 
 
 def test_heartbeat_keeps_only_the_given_commit_index() -> None:

@@ -17,7 +17,7 @@ from orchestrator.model.errors import (
 )
 from orchestrator.model.files import ConfigObject
 from orchestrator.model.replacing import replace
-from orchestrator.raft.journal import DamagedData
+from orchestrator.raft.journal import CorruptData
 from orchestrator.raft.replica import Replica
 from orchestrator.state.actions import CreateConfig, RotateJoinTokens, UpdateClusterSpec
 from orchestrator.state.codec import encode_state
@@ -186,7 +186,7 @@ def test_a_damaged_journal_stops_the_start(tmp_path: Path) -> None:
             data = bytearray(journal.read_bytes())
             data[4100] ^= 0xFF
             journal.write_bytes(data)
-            with pytest.raises(DamagedData, match="is damaged"):
+            with pytest.raises(CorruptData, match="is damaged"):
                 group.start(1)
 
     asyncio.run(scenario())
@@ -207,7 +207,7 @@ def test_a_missing_journal_stops_the_start(tmp_path: Path) -> None:
             store = await group.bootstrap()
             await store.close()
             (tmp_path / "1" / "journal").unlink()
-            with pytest.raises(DamagedData, match="is missing"):
+            with pytest.raises(CorruptData, match="is missing"):
                 group.start(1)
 
     asyncio.run(scenario())

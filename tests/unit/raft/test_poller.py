@@ -50,7 +50,7 @@ def test_subscription_can_change(poller: EpollPoller, pair: tuple[socket.socket,
     seen: list[int] = []
     poller.subscribe(ours.fileno(), lambda _, mask: seen.append(mask), READ)
     poller.dispatch()
-    poller.await_writable(ours.fileno())
+    poller.watch_writable(ours.fileno())
     poller.dispatch()
     poller.subscribe(ours.fileno(), lambda _, mask: seen.append(mask), READ)
     poller.dispatch()

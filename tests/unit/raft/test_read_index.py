@@ -50,9 +50,9 @@ def test_ack_of_a_removed_manager_does_not_count() -> None:
     leader, indexes = Leader("n2", "n3", "n4", "n5"), []
     reads = ReadIndex(leader, retry_period=0.1)
     reads.request(indexes.append)
-    reads.admit(Peer("n2"), {"type": CONFIRM_ACK, "term": 3, "number": 1})
+    reads.intercept(Peer("n2"), {"type": CONFIRM_ACK, "term": 3, "number": 1})
     leader.peer_ids = ("n4", "n5")
     reads.before_tick()
     assert indexes == []
-    reads.admit(Peer("n4"), {"type": CONFIRM_ACK, "term": 3, "number": 1})
+    reads.intercept(Peer("n4"), {"type": CONFIRM_ACK, "term": 3, "number": 1})
     assert indexes == [7]

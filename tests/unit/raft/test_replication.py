@@ -16,7 +16,7 @@ from orchestrator.model.errors import (
     Unavailable,
 )
 from orchestrator.model.replacing import replace
-from orchestrator.raft.snapshot_exchange import RETRY_SECONDS
+from orchestrator.raft.snapshot_serializer import RETRY_SECONDS
 from orchestrator.state.actions import RotateJoinTokens, UpdateClusterSpec
 from orchestrator.state.apply import HANDLERS
 from orchestrator.state.codec import encode_state
@@ -72,7 +72,7 @@ def test_a_proposal_that_the_next_leader_commits_has_not_failed(tmp_path: Path) 
                 proposals = [leader.propose([RotateJoinTokens(worker_token=f"{number} {n}")]) for n in range(20)]
                 waiting = asyncio.gather(*proposals)
                 await asyncio.sleep(0)
-                leader._set_leading_term(None)  # as if another manager was elected
+                leader._set_leader_term(None)  # as if another manager was elected
                 await waiting
 
     asyncio.run(scenario())
@@ -161,7 +161,7 @@ def test_a_snapshot_that_fails_is_tried_again_later(tmp_path: Path, monkeypatch:
     async def scenario() -> None:
         async with Group(tmp_path) as group:
             store = await group.bootstrap()
-            monkeypatch.setattr("orchestrator.raft.snapshots.write_dump", full)
+            monkeypatch.setattr("orchestrator.raft.snapshots.write_snapshot", full)
             store._timing = replace(TIMING, compaction_entries=3)
             store._replica.options = replace(store._replica.options, timing=store._timing)  # type: ignore[union-attr]
             for number in range(30):
@@ -169,7 +169,7 @@ def test_a_snapshot_that_fails_is_tried_again_later(tmp_path: Path, monkeypatch:
             assert len(tries) == 1
             monkeypatch.undo()
             later = SimpleNamespace(monotonic=lambda: time.monotonic() + RETRY_SECONDS)
-            monkeypatch.setattr("orchestrator.raft.snapshot_exchange.clock", later)
+            monkeypatch.setattr("orchestrator.raft.snapshot_serializer.clock", later)
             await store.propose([RotateJoinTokens(worker_token="after")])
             async with asyncio.timeout(10.0):
                 while len(store._replica.journal) >= 10:  # type: ignore[union-attr]
@@ -184,11 +184,11 @@ def test_diverged_manager_serves_no_reads_until_it_is_repaired(tmp_path: Path) -
             first, second, _ = await group.start_three()
             second.state.digest = "another"
             await first.propose([RotateJoinTokens(worker_token="a")])
-            await until(second, lambda: bool(second.damage))
-            assert "this manager's copy of the swarm's state is damaged" in second.damage
+            await until(second, lambda: bool(second.corruption_reason))
+            assert "this manager's copy of the swarm's state is damaged" in second.corruption_reason
             with pytest.raises(Unavailable, match="state is damaged"):
                 await second.read_barrier()
-            await until(second, lambda: not second.damage)
+            await until(second, lambda: not second.corruption_reason)
             await second.read_barrier()
             assert encode_state(second.state) == encode_state(first.state)
 

@@ -6,11 +6,11 @@ import pytest
 
 from orchestrator.model.replacing import replace
 from orchestrator.raft import snapshots
-from orchestrator.raft.journal import DamagedData, DurableJournal
-from orchestrator.raft.snapshots import Dump
+from orchestrator.raft.journal import CorruptData, DurableJournal
+from orchestrator.raft.snapshots import Snapshot
 from orchestrator.state.levels import MAX_FEATURE_LEVEL
 
-DUMP = Dump(state=b"{}", last_entry=(b"b", 8, 2), entry_before=(b"a", 7, 2), members=("10.0.0.1:2378",))
+DUMP = Snapshot(state=b"{}", last_entry=(b"b", 8, 2), prev_entry=(b"a", 7, 2), members=("10.0.0.1:2378",))
 
 
 def damage(path: Path, offset: int) -> None:
@@ -20,24 +20,24 @@ def damage(path: Path, offset: int) -> None:
 
 
 def test_dump_round_trip(tmp_path: Path) -> None:
-    snapshots.write_dump(tmp_path / "dump", DUMP)
-    assert snapshots.read_dump(tmp_path / "dump") == DUMP
+    snapshots.write_snapshot(tmp_path / "dump", DUMP)
+    assert snapshots.read_snapshot(tmp_path / "dump") == DUMP
 
 
 @pytest.mark.parametrize("offset", [0, 12, 20, -1])
 def test_damaged_dump_is_detected(tmp_path: Path, offset: int) -> None:
     path = tmp_path / "dump"
-    snapshots.write_dump(path, DUMP)
+    snapshots.write_snapshot(path, DUMP)
     damage(path, offset)
-    with pytest.raises(DamagedData, match=r"^the snapshot .* is damaged$"):
-        snapshots.read_dump(path)
+    with pytest.raises(CorruptData, match=r"^the snapshot .* is damaged$"):
+        snapshots.read_snapshot(path)
 
 
 def test_truncated_dump_is_detected(tmp_path: Path) -> None:
     path = tmp_path / "dump"
     path.write_bytes(b"SWARM")
-    with pytest.raises(DamagedData):
-        snapshots.read_dump(path)
+    with pytest.raises(CorruptData):
+        snapshots.read_snapshot(path)
 
 
 def test_members_round_trip(tmp_path: Path) -> None:
@@ -46,7 +46,7 @@ def test_members_round_trip(tmp_path: Path) -> None:
     snapshots.write_members(path, ["10.0.0.2:2378"])
     assert snapshots.read_members(path) == ("10.0.0.2:2378",)
     path.write_text("[1")
-    with pytest.raises(DamagedData, match="list of managers"):
+    with pytest.raises(CorruptData, match="list of managers"):
         snapshots.read_members(path)
 
 
@@ -57,14 +57,14 @@ def test_missing_or_newer_snapshot_is_reported(tmp_path: Path) -> None:
         journal.add(b"x", index, 2)
     journal.sync()
     journal._destroy()
-    with pytest.raises(DamagedData, match=r"the snapshot .* is missing: the journal begins at entry 7"):
+    with pytest.raises(CorruptData, match=r"the snapshot .* is missing: the journal begins at entry 7"):
         snapshots.open_journal(path, dump)
-    snapshots.write_dump(dump, replace(DUMP, level=MAX_FEATURE_LEVEL + 1))
+    snapshots.write_snapshot(dump, replace(DUMP, level=MAX_FEATURE_LEVEL + 1))
     with pytest.raises(
-        DamagedData, match=r"the snapshot .* was written by a later version of swarmd: upgrade this node"
+        CorruptData, match=r"the snapshot .* was written by a later version of swarmd: upgrade this node"
     ):
         snapshots.open_journal(path, dump)
-    snapshots.write_dump(dump, DUMP)
+    snapshots.write_snapshot(dump, DUMP)
     opened = snapshots.open_journal(path, dump)
     assert len(opened) == 3
     opened._destroy()

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from orchestrator.model.node import Node, NodeDescription, NodeRole, NodeSpec
-from orchestrator.raft.tls_socket import UNSENT_MAX, TlsSocket, secure
+from orchestrator.raft.tls_socket import UNSENT_MAX, TlsSocket, wrap_tls
 from orchestrator.raft.voters import Voters
 from orchestrator.state.actions import AddNode
 from tests.unit.raft.group import Group, peer_tls, until, wait_caught_up
@@ -123,8 +123,8 @@ def pair() -> tuple[TlsSocket, TlsSocket]:
         raw.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 2**16)
     tls = peer_tls(1)
     return (
-        secure(accepting, tls.server_context(), lambda _: "client", server_side=True),
-        secure(connecting, tls.client_context(), lambda _: "server", server_side=False),
+        wrap_tls(accepting, tls.server_context(), lambda _: "client", server_side=True),
+        wrap_tls(connecting, tls.client_context(), lambda _: "server", server_side=False),
     )
 
 
@@ -179,8 +179,8 @@ def test_admit_callback_can_reject_the_peer() -> None:
     for raw in (accepting, connecting):
         raw.setblocking(False)
     tls = peer_tls(1)
-    server = secure(accepting, tls.server_context(), refuse, server_side=True)
-    client = secure(connecting, tls.client_context(), lambda _: "server", server_side=False)
+    server = wrap_tls(accepting, tls.server_context(), refuse, server_side=True)
+    client = wrap_tls(connecting, tls.client_context(), lambda _: "server", server_side=False)
 
     def handshake() -> None:
         client.send(b"name")

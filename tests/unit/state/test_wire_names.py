@@ -14,7 +14,7 @@ from orchestrator.model.consensus import ConsensusStatus
 from orchestrator.model.session import JoinReply, JoinRequest, RenewRequest
 from orchestrator.network.gossip.message_rules import Message
 from orchestrator.node import membership_storage
-from orchestrator.raft.snapshots import Dump
+from orchestrator.raft.snapshots import Snapshot
 from orchestrator.state import codec
 from tests.unit.state.stored_names import stored_names
 
@@ -25,7 +25,7 @@ ROOTS = {
     "join-reply": JoinReply,
     "renew-request": RenewRequest,
     "gossip": Message,
-    "snapshot": Dump,
+    "snapshot": Snapshot,
     "membership": membership_storage._Content,
     "raft-status": ConsensusStatus,
 }

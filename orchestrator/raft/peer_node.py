@@ -9,7 +9,7 @@ import zlib
 from pysyncobj.node import TCPNode
 
 
-class StableNode(TCPNode):  # type: ignore[misc]  # the library has no types
+class PeerNode(TCPNode):  # type: ignore[misc]  # the library has no types
     """A peer, compared and hashed by its "address:port"."""
 
     def __init__(self, address: str) -> None:

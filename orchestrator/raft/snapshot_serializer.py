@@ -20,17 +20,17 @@ from orchestrator.raft import snapshots
 from orchestrator.raft.background_journal import BackgroundJournal, Job
 from orchestrator.raft.internals import SerializerInternals
 from orchestrator.raft.journal import LogEntry
-from orchestrator.raft.snapshots import Dump
-from orchestrator.raft.stable_node import StableNode
+from orchestrator.raft.peer_node import PeerNode
+from orchestrator.raft.snapshots import Snapshot
 
 logger = logging.getLogger(__name__)
 
 CHUNK_BYTES = 2**16
 RETRY_SECONDS = 60.0
 
-MakeDump = Callable[[LogEntry, LogEntry, Iterable[StableNode]], Dump]
+MakeSnapshot = Callable[[LogEntry, LogEntry, Iterable[PeerNode]], Snapshot]
 """Called with the last entry that the snapshot covers, the one before it, and all managers."""
-LoadDump = Callable[[Dump, bool], tuple[LogEntry, LogEntry, Sequence[StableNode]]]
+LoadSnapshot = Callable[[Snapshot, bool], tuple[LogEntry, LogEntry, Sequence[PeerNode]]]
 """Called with a snapshot, and whether it is this manager's own. Returns both entries, and all managers."""
 
 
@@ -40,9 +40,9 @@ class _SnapshotWrite(Struct):
     error: Exception | None = None
 
 
-class SnapshotExchange(SerializerInternals):
+class SnapshotSerializer(SerializerInternals):
     def __init__(
-        self, path: Path, journal: BackgroundJournal, run: Callable[[Job], None], make: MakeDump, load: LoadDump
+        self, path: Path, journal: BackgroundJournal, run: Callable[[Job], None], make: MakeSnapshot, load: LoadSnapshot
     ) -> None:
         """`run` executes a job, inline or in the background. At most one job is outstanding."""
         super().__init__(str(path), CHUNK_BYTES, False, None, None, None)
@@ -69,7 +69,7 @@ class SnapshotExchange(SerializerInternals):
     def exists(self) -> bool:
         return self._path.exists()
 
-    def is_sending(self, node: StableNode) -> bool:
+    def is_sending(self, node: PeerNode) -> bool:
         """Whether the peer has been sent some chunks of the snapshot, but not the last."""
         return node in self.outgoing_transfers
 
@@ -79,7 +79,7 @@ class SnapshotExchange(SerializerInternals):
         return self._incoming is not None or bool(self.outgoing_transfers)
 
     @property
-    def is_written(self) -> bool:
+    def has_uncollected_result(self) -> bool:
         """Whether a write has finished or failed, and PySyncObj has not yet collected the result."""
         return self._writing is not None and self._writing.is_done
 
@@ -101,9 +101,9 @@ class SnapshotExchange(SerializerInternals):
         self.outgoing_transfers.clear()
         return SERIALIZER_STATE.SUCCESS, writing.last_index
 
-    def serialize(self, data: tuple[Any, LogEntry, LogEntry, Iterable[StableNode]], id_: int) -> None:
+    def serialize(self, data: tuple[Any, LogEntry, LogEntry, Iterable[PeerNode]], id_: int) -> None:
         """Begin to write a snapshot that covers the log up to entry `id_`."""
-        if self._writing is not None or self._journal.durable_count < self._durable_after:
+        if self._writing is not None or self._journal.durable_seq < self._durable_after:
             return
         # A later snapshot must not be replaced by an earlier one.
         self._incoming = None
@@ -114,11 +114,11 @@ class SnapshotExchange(SerializerInternals):
         """The latest received snapshot; at the start, the one on the disk."""
         self.is_installed = False
         data, self._received = self._received, None
-        dump = snapshots.read_dump(self._path) if data is None else snapshots.decode_dump(data, self._path)
-        loaded = self._load(dump, data is None)
+        snapshot = snapshots.read_snapshot(self._path) if data is None else snapshots.decode_snapshot(data, self._path)
+        loaded = self._load(snapshot, data is None)
         if data is not None:
             self._journal.enqueue(partial(write_atomically, self._path, data))
-            self._durable_after = self._journal.change_count
+            self._durable_after = self._journal.write_seq
         self.is_installed = True
         return (None, *loaded)
 
@@ -137,9 +137,9 @@ class SnapshotExchange(SerializerInternals):
             self._received, self._incoming = bytes(self._incoming), None
         return is_last
 
-    def _write(self, writing: _SnapshotWrite, dump: Dump) -> None:
+    def _write(self, writing: _SnapshotWrite, snapshot: Snapshot) -> None:
         try:
-            snapshots.write_dump(self._path, dump)
+            snapshots.write_snapshot(self._path, snapshot)
         except Exception as error:  # noqa: BLE001 - `checkSerializing` reports it
             writing.error = error
         writing.is_done = True
