@@ -20,7 +20,7 @@ from aiohttp import web
 from orchestrator.api.app import create_app
 from orchestrator.api.engine_proxy import EngineProxy
 from orchestrator.api.errors import EngineResponseError
-from orchestrator.api.held_sockets import reject_queued_clients, take_sockets
+from orchestrator.api.held_sockets import inherit_or_create_sockets, reject_queued_clients
 from orchestrator.api.routes import is_swarm_path
 from orchestrator.config import Config
 from orchestrator.executor.bridge_networks import DockerBridgeNetworks
@@ -110,7 +110,7 @@ async def serving(config: Config, failing: FailingJobs | None = None) -> AsyncIt
     Clients can connect before the daemon is ready: they wait, and get an error if it does not start.
     """
     config.run_directory.mkdir(parents=True, exist_ok=True, mode=0o700)
-    listeners = take_sockets(config.api_sockets, config.inherited_sockets)
+    listeners = inherit_or_create_sockets(config.api_sockets, config.inherited_sockets)
     async with contextlib.AsyncExitStack() as stack:
         for listener in listeners:
             stack.callback(listener.close)
@@ -151,7 +151,7 @@ async def serving(config: Config, failing: FailingJobs | None = None) -> AsyncIt
         gateway = _EngineGateway(
             client, resolver_files, managed_mount_dirs, lambda: [*failing.warnings(), *data_plane.warnings]
         )
-        node = SwarmNode(config.state_directory, adapters, make_api=lambda node: _api(node, gateway, forwards=False))
+        node = SwarmNode(config.state_directory, adapters, make_api=lambda node: _api(node, gateway, can_forward=False))
         stack.push_async_callback(node.close)
         await node.start()
         await engine_wait
@@ -244,8 +244,8 @@ def _translate_errors() -> Iterator[None]:
         raise Unavailable(f"the node's engine is not responding: {error}") from error
 
 
-def _api(node: SwarmNode, gateway: _EngineGateway, *, forwards: bool = True) -> web.Application:
-    return create_app(node, lambda: node.manager, gateway, forwards=forwards)
+def _api(node: SwarmNode, gateway: _EngineGateway, *, can_forward: bool = True) -> web.Application:
+    return create_app(node, lambda: node.manager, gateway, can_forward=can_forward)
 
 
 async def _wait_engine(client: EngineClient) -> None:

@@ -25,17 +25,17 @@ def create_app(
     cluster: Callable[[], ClusterBackend | None],
     engine: EngineClient,
     *,
-    forwards: bool = True,
+    can_forward: bool = True,
 ) -> web.Application:
     """Create the Docker Engine API application for swarm mode.
 
-    `cluster` returns the cluster while this node is a running manager, else None. `forwards` is False for the instance
-    that serves other managers, so that a request is forwarded at most once.
+    `cluster` returns the cluster while this node is a running manager, else None. `can_forward` is False for the
+    instance that serves other managers, so that a request is forwarded at most once.
     """
     application = web.Application(
         middlewares=[error_middleware, version_middleware], client_max_size=MAX_API_BODY_BYTES
     )
-    application[CONTEXT] = Context(lifecycle, cluster, engine, EngineNetworks(engine), forwards)
+    application[CONTEXT] = Context(lifecycle, cluster, engine, EngineNetworks(engine), can_forward)
     application.on_response_prepare.append(_add_headers)
     add_routes(application)
     return application

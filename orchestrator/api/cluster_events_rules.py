@@ -74,9 +74,9 @@ def _node_differences(before: Node, after: Node) -> tuple[tuple[str, str], ...] 
     if _visible_fields(before) == _visible_fields(after) and _internal_fields(before) != _internal_fields(after):
         return None
     # Reachability is set and cleared along with the manager role, so it is not reported when the role changes.
-    is_manager = before.role is after.role
+    is_role_unchanged = before.role is after.role
     attributes = [pair for name, old, new in pairs for pair in _pair(name, old, new)]
-    return tuple(pair for pair in attributes if is_manager or not pair[0].startswith("reachability"))
+    return tuple(pair for pair in attributes if is_role_unchanged or not pair[0].startswith("reachability"))
 
 
 def _visible_fields(node: Node) -> tuple[object, ...]:

@@ -70,9 +70,9 @@ def rewrite_container(
     host = dict(container.get("HostConfig") or {})
     if host.get("Mounts"):
         host["Mounts"] = _user_mounts(host["Mounts"], managed_mount_dirs)
-    own_servers = {network.gateway for network in bridged.values()}
-    if not own_servers.isdisjoint(host.get("Dns") or ()):
-        host["Dns"] = [server for server in host["Dns"] if server not in own_servers]
+    cluster_dns_servers = {network.gateway for network in bridged.values()}
+    if not cluster_dns_servers.isdisjoint(host.get("Dns") or ()):
+        host["Dns"] = [server for server in host["Dns"] if server not in cluster_dns_servers]
         if host.get("DnsOptions") == forwarding_options(()):
             host["DnsOptions"] = []
     if host.get("NetworkMode"):

@@ -55,7 +55,7 @@ class EngineNetworks(Struct):
     _local_ids: set[str] = field(default_factory=set)
     """Ids of networks that are local to the engine, or were removed."""
 
-    async def of(self, ids: Iterable[str]) -> BridgedNetworks:
+    async def lookup(self, ids: Iterable[str]) -> BridgedNetworks:
         """The cached cluster networks, refreshed first if one of these engine ids is unknown."""
         unknown = set(ids) - self._bridged.keys() - self._local_ids
         if unknown:
@@ -83,7 +83,7 @@ class Context(Struct, frozen=True):
     engine: EngineClient
     engine_networks: EngineNetworks
     """Maps the engine's networks to the cluster's."""
-    forwards: bool = True
+    can_forward: bool = True
     """False for the application that serves other managers, so that a request is never forwarded twice."""
     stream_clients: StreamClients = field(default_factory=StreamClients)
     """Counts the clients of unbounded streams."""
@@ -104,7 +104,7 @@ class Context(Struct, frozen=True):
 
     async def forward(self, request: web.Request, cluster: ClusterBackend) -> web.StreamResponse:
         """Forward the request to the leader. Raises `Unavailable` or `NotAvailable` if there is no leader."""
-        if not self.forwards:
+        if not self.can_forward:
             raise NoLeader
         return await cluster.forward(request)
 

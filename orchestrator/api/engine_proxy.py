@@ -18,7 +18,7 @@ from collections.abc import Callable
 from enum import Enum, auto
 from http import HTTPStatus
 
-from orchestrator.api import direct_link
+from orchestrator.api import memory_transport
 from orchestrator.api.held_sockets import error_response
 from orchestrator.api.http_head_rules import (
     END_OF_HEAD,
@@ -28,9 +28,9 @@ from orchestrator.api.http_head_rules import (
     parse_request_head,
     with_connection_close,
 )
-from orchestrator.api.spliced_sides import OwnBackend, Side, UpgradeBackend
+from orchestrator.api.proxy_connections import ProxyConnection, SwarmApiBackend, UpgradeBackend
 
-IsOurs = Callable[[str, str], bool]
+IsSwarmPath = Callable[[str, str], bool]
 """(method, path without query) -> whether our own API handles the request."""
 
 HEAD_TIMEOUT_S = 30.0
@@ -49,13 +49,13 @@ logger = logging.getLogger(__name__)
 class EngineProxy:
     """Listens on the node's API sockets, and reaches the engine through its Unix socket.
 
-    `serve_own` is the protocol factory of our own API, which runs in this process.
+    `swarm_api_factory` is the protocol factory of our own API, which runs in this process.
     """
 
     def __init__(
         self,
-        is_ours: IsOurs,
-        serve_own: Callable[[], asyncio.Protocol],
+        is_swarm_path: IsSwarmPath,
+        swarm_api_factory: Callable[[], asyncio.Protocol],
         engine_socket: str,
         *,
         head_timeout_s: float = HEAD_TIMEOUT_S,
@@ -63,15 +63,15 @@ class EngineProxy:
         linger_s: float = LINGER_S,
         max_connections: int = MAX_CONNECTIONS,
     ) -> None:
-        self.is_ours = is_ours
-        self.serve_own = serve_own
+        self.is_swarm_path = is_swarm_path
+        self.swarm_api_factory = swarm_api_factory
         self.engine_socket = engine_socket
         self.head_timeout_s = head_timeout_s
         self.keep_alive_timeout_s = keep_alive_timeout_s
         self.linger_s = linger_s
         self._max_connections = max_connections
         self._servers: list[asyncio.Server] = []
-        self._connections: dict[_ClientSide, None] = {}
+        self._connections: dict[_ClientConnection, None] = {}
         self._all_closed = asyncio.Event()
         self.is_closing = False
 
@@ -108,7 +108,7 @@ class EngineProxy:
         """Whether the number of connections exceeds the limit."""
         return len(self._connections) > self._max_connections
 
-    def opened(self, connection: "_ClientSide") -> None:
+    def register(self, connection: "_ClientConnection") -> None:
         """Register a new client connection."""
         self._connections[connection] = None
         self._all_closed.clear()
@@ -116,14 +116,14 @@ class EngineProxy:
             # Evict an idle connection to make room.
             any(other.close_if_idle() for other in list(self._connections))
 
-    def closed(self, connection: "_ClientSide") -> None:
+    def unregister(self, connection: "_ClientConnection") -> None:
         """Unregister a closed client connection."""
         self._connections.pop(connection, None)
         if not self._connections:
             self._all_closed.set()
 
-    def _accept(self) -> "_ClientSide":
-        return _ClientSide(self)
+    def _accept(self) -> "_ClientConnection":
+        return _ClientConnection(self)
 
 
 class _Phase(Enum):
@@ -137,7 +137,7 @@ class _Phase(Enum):
     """Copying raw bytes or, if the request was rejected, discarding further input."""
 
 
-class _ClientSide(Side):
+class _ClientConnection(ProxyConnection):
     """A client connection: buffers the request head, selects the backend, then splices the two.
 
     After an exchange with our own API, that backend stays connected for the next request.
@@ -157,7 +157,7 @@ class _ClientSide(Side):
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
-        self._proxy.opened(self)
+        self._proxy.register(self)
         self._expect_head(self._proxy.head_timeout_s)
         if self._proxy.is_full:
             self._reject(HTTPStatus.SERVICE_UNAVAILABLE, "too many connections")
@@ -181,7 +181,7 @@ class _ClientSide(Side):
         is_idle = self._phase is _Phase.HEAD and self.peer is not None and not self._buffer
         if is_idle and self.transport is not None:
             self.transport.close()
-            self._proxy.closed(self)
+            self._proxy.unregister(self)
         return is_idle
 
     def write(self, data: bytes) -> None:
@@ -233,10 +233,10 @@ class _ClientSide(Side):
             return True
         return super().eof_received()
 
-    def end_output(self) -> None:
+    def half_close(self) -> None:
         if self.close_if_idle():
             return
-        super().end_output()
+        super().half_close()
         # After an upgrade, the client may keep sending as long as the backend reads.
         if not self._is_upgrade:
             self._linger()
@@ -245,7 +245,7 @@ class _ClientSide(Side):
         self.close_if_idle()
         self.peer, self._phase = None, _Phase.SPLICED
         self.resume_reading()
-        super().end_output()
+        super().half_close()
         self._linger()
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -253,7 +253,7 @@ class _ClientSide(Side):
         self._stop_timer()
         if self._connecting is not None:
             self._connecting.cancel()
-        self._proxy.closed(self)
+        self._proxy.unregister(self)
 
     def _route(self, head_bytes: int) -> None:
         self._stop_timer()
@@ -261,30 +261,32 @@ class _ClientSide(Side):
             if head_bytes > MAX_HEAD_BYTES:
                 raise MalformedHead("request head too large")
             head = parse_request_head(bytes(self._buffer[:head_bytes]))
-            is_ours = self._proxy.is_ours(head.method, head.path)
-            can_keep_alive = is_ours and head.body_bytes is not None
-            first = head.raw if head.is_upgrade or can_keep_alive else with_connection_close(head.raw)
+            is_swarm_path = self._proxy.is_swarm_path(head.method, head.path)
+            can_keep_alive = is_swarm_path and head.body_bytes is not None
+            request_head = head.raw if head.is_upgrade or can_keep_alive else with_connection_close(head.raw)
         except MalformedHead as error:
             self._reject(HTTPStatus.BAD_REQUEST, str(error))
             return
         del self._buffer[:head_bytes]
         self._is_upgrade = head.is_upgrade
-        if can_keep_alive and isinstance(self.peer, OwnBackend):
+        if can_keep_alive and isinstance(self.peer, SwarmApiBackend):
             self._exchange(self.peer, head)
             return
         self._close_backend()
-        backend = OwnBackend(self) if can_keep_alive else UpgradeBackend() if head.is_upgrade else Side()
-        if not is_ours:
+        backend = (
+            SwarmApiBackend(self) if can_keep_alive else UpgradeBackend() if head.is_upgrade else ProxyConnection()
+        )
+        if not is_swarm_path:
             self._phase = _Phase.CONNECTING
             assert self.transport is not None
             self.transport.pause_reading()
-            self._connecting = asyncio.get_running_loop().create_task(self._connect(backend, first))
+            self._connecting = asyncio.get_running_loop().create_task(self._connect(backend, request_head))
             return
-        direct_link.connect(backend, self._proxy.serve_own())
-        if isinstance(backend, OwnBackend):
+        memory_transport.connect(backend, self._proxy.swarm_api_factory())
+        if isinstance(backend, SwarmApiBackend):
             self._exchange(backend, head)
         else:
-            self._splice(backend, first)
+            self._splice(backend, request_head)
 
     def _close_backend(self) -> None:
         """Close the backend connection that earlier requests used."""
@@ -293,7 +295,7 @@ class _ClientSide(Side):
             backend.peer = None
             backend.abort()
 
-    async def _connect(self, backend: Side, first: bytes) -> None:
+    async def _connect(self, backend: ProxyConnection, request_head: bytes) -> None:
         path = self._proxy.engine_socket
         try:
             async with asyncio.timeout(CONNECT_TIMEOUT_S):
@@ -308,9 +310,9 @@ class _ClientSide(Side):
         if self.transport is None or self.transport.is_closing():
             backend.abort()
         else:
-            self._splice(backend, first)
+            self._splice(backend, request_head)
 
-    def _exchange(self, backend: OwnBackend, head: RequestHead) -> None:
+    def _exchange(self, backend: SwarmApiBackend, head: RequestHead) -> None:
         self._phase, self._is_response_complete, self._body_remaining = _Phase.EXCHANGE, False, head.body_bytes or 0
         self.peer, backend.peer = backend, self
         backend.expect_response(head.method)
@@ -318,7 +320,7 @@ class _ClientSide(Side):
         self.resume_reading()
         self._forward_body()
         if self.at_eof:
-            backend.end_output()
+            backend.half_close()
 
     def _forward_body(self) -> None:
         """Forward the buffered part of the request body. Any further bytes are a pipelined request, which must wait."""
@@ -344,13 +346,13 @@ class _ClientSide(Side):
         if self._buffer:
             self._parse_head()
 
-    def _splice(self, backend: Side, first: bytes) -> None:
+    def _splice(self, backend: ProxyConnection, request_head: bytes) -> None:
         self._phase = _Phase.SPLICED
         self.peer, backend.peer = backend, self
-        backend.write(first + bytes(self._buffer))
+        backend.write(request_head + bytes(self._buffer))
         self._buffer.clear()
         if self.at_eof:
-            backend.end_output()
+            backend.half_close()
         self.resume_reading()
 
     def _expect_head(self, timeout_s: float) -> None:
@@ -371,7 +373,7 @@ class _ClientSide(Side):
         self._buffer.clear()
         self.write(error_response(f"{status.value} {status.phrase}", message))
         self.resume_reading()
-        self.end_output()
+        self.half_close()
 
     def _linger(self) -> None:
         if self.transport is None or self.transport.is_closing() or self._timer is not None:

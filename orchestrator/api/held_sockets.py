@@ -1,4 +1,4 @@
-"""The Unix sockets of a node's Docker API, which outlive the daemon that serves them.
+"""Socket activation for a node's Docker API, so that its Unix sockets outlive the daemon that serves them.
 
 The supervisor of `swarmd` may create the sockets and keep them open while `swarmd` restarts. The socket files then keep
 their inodes, so a socket that is mounted into a container keeps working, and clients queue for the next `swarmd`. The
@@ -29,7 +29,7 @@ BACKLOG = 1024
 REJECT_TIMEOUT_S = 0.5
 _SOCKET_MODE = 0o660
 _SOCKET_GROUP = "docker"
-_SPARE_DESCRIPTOR = 64
+_MIN_TEMP_FD = 64
 
 
 def make_socket(path: str) -> socket.socket:
@@ -74,7 +74,7 @@ def _remove_stale(path: str) -> None:
         )
 
 
-def take_sockets(paths: Sequence[Path], inherited: int) -> list[socket.socket]:
+def inherit_or_create_sockets(paths: Sequence[Path], inherited: int) -> list[socket.socket]:
     """Return all inherited sockets, and a new socket for each path that none of them is bound to.
 
     Raises `InvalidArgument` for an unusable inherited socket, and `OSError`.
@@ -150,12 +150,12 @@ def _inherited_sockets(count: int) -> list[socket.socket]:
     return [socket.socket(fileno=SD_LISTEN_FDS_START + number) for number in range(count)]
 
 
-def hold(paths: Sequence[Path], command: list[str]) -> None:
+def exec_with_sockets(paths: Sequence[Path], command: list[str]) -> None:
     """Create the sockets and execute the command, which inherits them from descriptor 3 upwards. Raises `OSError`."""
     # Move all sockets to high descriptors first, because one may occupy the descriptor that another needs.
-    spares = [fcntl.fcntl(make_socket(str(path)).detach(), fcntl.F_DUPFD_CLOEXEC, _SPARE_DESCRIPTOR) for path in paths]
-    for number, spare in enumerate(spares):
-        os.dup2(spare, SD_LISTEN_FDS_START + number)
+    temp_fds = [fcntl.fcntl(make_socket(str(path)).detach(), fcntl.F_DUPFD_CLOEXEC, _MIN_TEMP_FD) for path in paths]
+    for number, fd in enumerate(temp_fds):
+        os.dup2(fd, SD_LISTEN_FDS_START + number)
     os.execvpe(command[0], command, os.environ | {"LISTEN_FDS": str(len(paths))})
 
 
@@ -164,7 +164,7 @@ def main(command: list[str]) -> int:
     try:
         if not command:
             raise InvalidArgument("a command is missing")
-        hold(from_environment().api_sockets, command)
+        exec_with_sockets(from_environment().api_sockets, command)
     except (InvalidArgument, OSError) as error:
         sys.stderr.write(f"cannot hold the Docker API sockets: {error}\n")
     return 1

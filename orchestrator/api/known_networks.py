@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from orchestrator.api.backend import ClusterBackend, LocalNodeState
 from orchestrator.api.context import CONTEXT, Context
-from orchestrator.api.convert.network import network_from_attached, peers_of, resource_of, services_on
+from orchestrator.api.convert.network import network_from_attached, network_to_summary, peers_of, services_on
 from orchestrator.api.errors import BadRequest, EngineResponseError, NotAllowed, ObjectNotFound
 from orchestrator.api.lookup import find_network_in
 from orchestrator.api.wire.common import JSONObject
@@ -82,24 +82,24 @@ class KnownNetworks(Struct, frozen=True):
         if cluster_network_id is not None:
             # The text may be the id of the network's bridge, which a client can obtain directly from the engine.
             return self.networks.get(cluster_network_id) if in_swarm_scope else None
-        own = found if found is not None and scope in ("", found["Scope"]) else None
-        if own is not None and text in (own["Id"], own["Name"]):
-            return own
+        local_network = found if found is not None and scope in ("", found["Scope"]) else None
+        if local_network is not None and text in (local_network["Id"], local_network["Name"]):
+            return local_network
         by_prefix = self.find(text) if in_swarm_scope else None
-        if own is not None and by_prefix is not None:
+        if local_network is not None and by_prefix is not None:
             raise BadRequest(f"network {text} is ambiguous (2 matches found on ID)")
-        return by_prefix or own
+        return by_prefix or local_network
 
     async def local(self, params: Mapping[str, str]) -> list[JSONObject]:
         """The engine's local networks; empty for a request that another manager forwarded."""
-        if not self.context.forwards:
+        if not self.context.can_forward:
             return []
         listed: list[JSONObject] = await self.context.engine.request("GET", "/networks", params)
         return [item for item in listed if LABEL_NETWORK_ID not in (item.get("Labels") or {})]
 
     async def find_in_engine(self, text: str) -> JSONObject | None:
         """The engine's network with that id or name, including bridges of cluster networks; None if there is none."""
-        if not self.context.forwards:
+        if not self.context.can_forward:
             return None
         try:
             found: JSONObject = await self.context.engine.request("GET", f"/networks/{text}")
@@ -111,18 +111,18 @@ class KnownNetworks(Struct, frozen=True):
 
     async def bridge_of(self, network: Network) -> JSONObject | None:
         """The local bridge network that implements the cluster network; None if this node is not attached."""
-        if not self.context.forwards:
+        if not self.context.can_forward:
             return None
         filters = f'{{"label":["{LABEL_NETWORK_ID}={network.id}"]}}'
         listed = await self.context.engine.request("GET", "/networks", {"filters": filters})
         return await self.find_in_engine(listed[0]["Id"]) if listed else None
 
-    async def inspected(self, network: Network, *, verbose: bool) -> JSONObject:
+    async def inspect(self, network: Network, *, verbose: bool) -> JSONObject:
         """The cluster network with its local containers and, if there are any, the nodes that are attached to it.
 
         `verbose` adds the network's services. Docker shows them only on nodes that run one of their tasks.
         """
-        resource: JSONObject = resource_of(network)
+        resource: JSONObject = network_to_summary(network)
         containers = (await self.bridge_of(network) or {}).get("Containers")
         if containers:
             resource["Containers"] = containers

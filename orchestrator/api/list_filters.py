@@ -14,12 +14,12 @@ from msgspec import Struct
 from orchestrator.api.errors import BadRequest
 
 MAX_PATTERN_LENGTH = 1024
-MAX_CHOICES = 3
+MAX_BACKTRACKING_OPERATORS = 3
 """The maximum number of quantifiers and alternatives. Each may multiply the matching time by the name's length."""
 
 _ESCAPED = re.compile(r"\\.|\[\^?\]?[^\]\\]*(?:\\.[^\]\\]*)*\]", re.DOTALL)
 """Escapes and character classes, which match one character and contain no operators."""
-_CHOICE = re.compile(r"[*+?|{]")
+_BACKTRACKING_OPERATOR = re.compile(r"[*+?|{]")
 _REPEATED_GROUP = re.compile(r"\)[*+?{]")
 
 
@@ -34,7 +34,7 @@ class Pattern(Struct, frozen=True):
     compiled: re.Pattern[str] | None
     """None if the text is not a valid regular expression, in which case only an equal name matches."""
 
-    def is_in(self, name: str) -> bool:
+    def matches(self, name: str) -> bool:
         """Whether the name equals the pattern's text, or contains a match."""
         return name == self.text or (self.compiled is not None and self.compiled.search(name) is not None)
 
@@ -44,7 +44,7 @@ def pattern_of(text: str) -> Pattern:
     if len(text) > MAX_PATTERN_LENGTH:
         raise TooComplex("it is too long")
     operators = _ESCAPED.sub("x", text)
-    if _REPEATED_GROUP.search(operators) or len(_CHOICE.findall(operators)) > MAX_CHOICES:
+    if _REPEATED_GROUP.search(operators) or len(_BACKTRACKING_OPERATOR.findall(operators)) > MAX_BACKTRACKING_OPERATORS:
         raise TooComplex("it repeats a group, or has more than a few alternatives")
     try:
         return Pattern(text, re.compile(text))

@@ -67,16 +67,16 @@ class LogStream:
         """Return all lines that the frame completes and, at the end of a log, its unterminated last line."""
         if frame.request_id not in self._details:
             return b""
-        written = b""
+        output = b""
         if frame.data:
             partial = self._partial.setdefault((frame.request_id, frame.stream), bytearray())
             partial += frame.data.encode("latin-1", errors="replace")
-            written = b"".join(self._line(frame.request_id, frame.stream, line) for line in _take_lines(partial))
+            output = b"".join(self._line(frame.request_id, frame.stream, line) for line in _take_lines(partial))
         if frame.end:
-            written += self._flush(frame.request_id)
+            output += self._flush(frame.request_id)
         if frame.error:
             self._errors[" ".join(frame.error.split())] = None
-        return written
+        return output
 
     def close(self) -> bytes:
         """Return the trailer that reports missing logs, with swarmkit's message; empty if no log is missing."""
@@ -87,12 +87,12 @@ class LogStream:
         return _HEADER.pack(_SYSTEM_ERROR, len(text)) + text if self._format.multiplexed else text
 
     def _flush(self, request_id: int) -> bytes:
-        written = b""
+        output = b""
         for stream in (1, 2):
             rest = self._partial.pop((request_id, stream), None)
             if rest:
-                written += self._line(request_id, stream, bytes(rest))
-        return written
+                output += self._line(request_id, stream, bytes(rest))
+        return output
 
     def _line(self, request_id: int, stream: int, line: bytes) -> bytes:
         if self._format.details:

@@ -35,12 +35,12 @@ async def list_response(items: Sequence[Item], convert: Callable[[Item], Any]) -
     A cluster may have thousands of tasks. The conversion yields to the event loop between batches, because a leader
     that stalls for half a second may lose leadership.
     """
-    written = []
+    encoded = []
     for first in range(0, len(items), ITEMS_PER_BATCH):
         if first:
             await asyncio.sleep(0)
-        written += [msgspec.json.encode(convert(item)) for item in items[first : first + ITEMS_PER_BATCH]]
-    return web.Response(body=b"[" + b",".join(written) + b"]\n", content_type="application/json")
+        encoded += [msgspec.json.encode(convert(item)) for item in items[first : first + ITEMS_PER_BATCH]]
+    return web.Response(body=b"[" + b",".join(encoded) + b"]\n", content_type="application/json")
 
 
 def message_response(status: HTTPStatus, message: str) -> web.Response:

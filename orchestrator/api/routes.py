@@ -92,7 +92,7 @@ ROUTES = (
 )
 
 VERSION_PREFIX = "/v{major:[0-9]{1,9}}.{minor:[0-9]{1,9}}"
-_OURS = re.compile(
+_SWARM_PATHS = re.compile(
     r"(?:/v\d+\.\d+)?/(?:(?:_ping|version|info|events|containers/create|volumes/create|debug/swarm)/?|(?:swarm|nodes|services|tasks|secrets|configs|networks)(?:/.*)?)"
 )
 _CONTAINER_JSON = re.compile(r"(?:/v\d+\.\d+)?/containers/(?:[^/]+/)?json/?")
@@ -110,7 +110,7 @@ def is_swarm_path(method: str, path: str) -> bool:
         return True
     if method == "PUT" and _CLUSTER_VOLUME.fullmatch(path):
         return True
-    return _OURS.fullmatch(path) is not None
+    return _SWARM_PATHS.fullmatch(path) is not None
 
 
 def add_routes(application: web.Application) -> None:

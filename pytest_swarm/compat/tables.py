@@ -14,6 +14,7 @@ MOVED = {
     "orchestrator.api.convert.task_template": "orchestrator.api.convert.service",
     "orchestrator.api.hand_started_rules": "orchestrator.api.standalone_container_rules",
     "orchestrator.api.handlers.debug": "orchestrator.api.handlers.system",
+    "orchestrator.api.log_follower": "orchestrator.api.log_tailer",
     "orchestrator.api.pattern_rules": "orchestrator.api.list_filters",
     "orchestrator.api.prune_until": "orchestrator.api.handlers.networks",
     "orchestrator.api.responses": "orchestrator.api.requests",
@@ -208,7 +209,10 @@ RENAMED = {
     "orchestrator.agent.worker": {"LONGEST_RETRY_S": "MAX_RETRY_S", "ERASURE_ATTEMPTS": "REMOVAL_ATTEMPTS"},
     "orchestrator.api.app": {"refusals": "error_middleware", "versions": "version_middleware"},
     "orchestrator.api.context": {"Following": "StreamClients", "MAX_FOLLOWERS": "MAX_STREAM_CLIENTS"},
-    "orchestrator.api.convert.network": {"wish_from_wire": "requested_network_from_wire"},
+    "orchestrator.api.convert.network": {
+        "wish_from_wire": "requested_network_from_wire",
+        "resource_of": "network_to_summary",
+    },
     "orchestrator.api.convert.service": {
         **dict.fromkeys(
             (
@@ -224,8 +228,17 @@ RENAMED = {
         "claims_to_wire": "assigned_resources_to_wire",
     },
     "orchestrator.api.convert.swarm": {"trust_to_wire": "orchestrator.api.convert.node"},
-    "orchestrator.api.convert.units": {"where_given": "map_optional"},
-    "orchestrator.api.engine_proxy": {"HEAD_DEADLINE_S": "HEAD_TIMEOUT_S", "CONNECT_DEADLINE_S": "CONNECT_TIMEOUT_S"},
+    "orchestrator.api.convert.units": {
+        "where_given": "map_optional",
+        "Choice": "EnumT",
+        "Given": "Source",
+        "choice": "parse_enum",
+    },
+    "orchestrator.api.engine_proxy": {
+        "HEAD_DEADLINE_S": "HEAD_TIMEOUT_S",
+        "CONNECT_DEADLINE_S": "CONNECT_TIMEOUT_S",
+        "IsOurs": "IsSwarmPath",
+    },
     "orchestrator.api.errors": {
         "EngineRefusal": "EngineResponseError",
         "answer_to": "status_and_message",
@@ -235,9 +248,13 @@ RENAMED = {
         ),
     },
     "orchestrator.api.handlers.events": {"moment": "parse_timestamp", "DISCONNECT_CHECK_S": "orchestrator.api.context"},
-    "orchestrator.api.handlers.files": {"filters_of": "orchestrator.api.list_filters"},
+    "orchestrator.api.handlers.files": {
+        "filters_of": "orchestrator.api.list_filters",
+        "read_new": "read_create_request",
+        "removed": "no_content_response",
+    },
     "orchestrator.api.handlers.logs": {"DISCONNECT_CHECK_S": "orchestrator.api.context"},
-    "orchestrator.api.handlers.networks": {"until_moment": "parse_until", "NAME_DEADLINE_S": "NAME_TIMEOUT_S"},
+    "orchestrator.api.handlers.networks": {"until_moment": "parse_until", "NAME_DEADLINE_S": "NAME_RELEASE_TIMEOUT_S"},
     "orchestrator.api.handlers.swarm": {"JOIN_TIMEOUT": "JOIN_TIMEOUT_MESSAGE"},
     "orchestrator.api.known_networks": {
         "CARRY_DEADLINE_S": "ATTACH_TIMEOUT_S",
@@ -245,6 +262,8 @@ RENAMED = {
         "refuse_nodes_own": "reject_node_local_network",
         "UNHEARD_DEADLINE_S": "UNKNOWN_NETWORK_TIMEOUT_S",
     },
+    "orchestrator.api.list_filters": {"MAX_CHOICES": "MAX_BACKTRACKING_OPERATORS"},
+    "orchestrator.api.log_tailer": {"LogFollower": "LogTailer"},
     "orchestrator.api.proposals": {"DEADLINE_S": "TIMEOUT_S"},
     "orchestrator.api.standalone_container_rules": {
         "networks_asked": "requested_networks",

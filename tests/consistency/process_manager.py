@@ -73,7 +73,7 @@ async def serve(directory: Path, number: int) -> None:
         add_raft_member=raft.add_manager,
         remove_raft_member=raft.remove_manager,
         voters=raft.voters,
-        api=_api(lifecycle, lambda: manager, forwards=False),
+        api=_api(lifecycle, lambda: manager, can_forward=False),
     )
     await manager.start(address, MANAGEMENT_PORT)
     runner = web.AppRunner(_api(lifecycle, lambda: manager))
@@ -88,9 +88,11 @@ async def serve(directory: Path, number: int) -> None:
     await asyncio.Event().wait()
 
 
-def _api(lifecycle: FakeLifecycle, manager: Callable[[], ClusterBackend], *, forwards: bool = True) -> web.Application:
+def _api(
+    lifecycle: FakeLifecycle, manager: Callable[[], ClusterBackend], *, can_forward: bool = True
+) -> web.Application:
     # The API only requests the list of networks from the engine.
-    return create_app(lifecycle, manager, FakeEngineClient(), forwards=forwards)
+    return create_app(lifecycle, manager, FakeEngineClient(), can_forward=can_forward)
 
 
 async def _bootstrap(directory: Path, store: RaftStore, raft: Voters, cluster: Cluster) -> None:

@@ -13,7 +13,7 @@ from orchestrator.admission.file_validation import validate_file
 from orchestrator.admission.network_admission import admit_network
 from orchestrator.admission.service_admission import admit_service
 from orchestrator.admission.service_validation import validate_service
-from orchestrator.api.convert.network import requested_network_from_wire, resource_of
+from orchestrator.api.convert.network import network_to_summary, requested_network_from_wire
 from orchestrator.api.convert.node import spec_from_wire as node_from_wire
 from orchestrator.api.convert.service import service_to_wire, spec_from_wire
 from orchestrator.api.convert.swarm import cluster_to_wire
@@ -177,7 +177,7 @@ def test_networks(body: Any) -> None:
     except REJECTIONS:
         return
     reconcile_once(scene)
-    assert fits_int64(serialized(resource_of(network)))
+    assert fits_int64(serialized(network_to_summary(network)))
 
 
 @bounded(25)
@@ -267,14 +267,14 @@ def test_accepted_patterns_match_quickly(text: str) -> None:
     except RequestError:
         assume(False)
     for pattern in patterns:
-        pattern.is_in("a" * 62 + "!")
+        pattern.matches("a" * 62 + "!")
 
 
 @pytest.mark.parametrize("pattern", ["^web$", "web", "we.*", "(web|db)", r"^w\.b|web$", "[*+?|(){]|web"])
 def test_common_patterns_match(pattern: str) -> None:
     (found,) = parse_filters(json.dumps({"name": [pattern]})).patterns("name")
-    assert found.is_in("web")
-    assert not found.is_in("xyz")
+    assert found.matches("web")
+    assert not found.matches("xyz")
 
 
 @pytest.mark.parametrize("depth", [100, 900, 5000, 100_000])

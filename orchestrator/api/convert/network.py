@@ -68,7 +68,7 @@ def network_from_attached(attached: AttachedNetwork) -> Network:
     return convert_struct(attached, Network, id=attached.network_id, gateway="")
 
 
-def resource_of(network: Network) -> JSONObject:
+def network_to_summary(network: Network) -> JSONObject:
     """Convert a network to the format of `GET /networks`."""
     config: JSONObject = {"Subnet": network.subnet, "Gateway": _displayed_gateway(network)}
     if network.address_range:

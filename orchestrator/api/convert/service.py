@@ -3,7 +3,7 @@
 from typing import Any
 
 from orchestrator.api.convert.container import container_from_wire, container_to_wire
-from orchestrator.api.convert.units import choice, cluster_object, convert_struct, map_optional, timestamp
+from orchestrator.api.convert.units import cluster_object, convert_struct, map_optional, parse_enum, timestamp
 from orchestrator.api.errors import BadRequest
 from orchestrator.api.wire import common
 from orchestrator.api.wire import service as wire
@@ -71,13 +71,13 @@ def _port_from_wire(port: common.PortConfig) -> PortConfig:
     protocol = port.protocol.lower() or "tcp"
     if protocol not in _PROTOCOLS:
         raise BadRequest(f'invalid port protocol: "{port.protocol}"')
-    publish_mode = choice(PublishMode, port.publish_mode.lower(), PublishMode.INGRESS)
+    publish_mode = parse_enum(PublishMode, port.publish_mode.lower(), PublishMode.INGRESS)
     return convert_struct(port, PortConfig, protocol=protocol, publish_mode=publish_mode)
 
 
 def _endpoint_from_wire(endpoint: wire.EndpointSpec) -> EndpointSpec:
     return EndpointSpec(
-        mode=choice(EndpointMode, endpoint.mode.lower(), EndpointMode.VIP),
+        mode=parse_enum(EndpointMode, endpoint.mode.lower(), EndpointMode.VIP),
         ports=tuple(_port_from_wire(port) for port in endpoint.ports),
     )
 
@@ -179,35 +179,37 @@ def _placement_to_wire(placement: Placement) -> wire.Placement:
 
 def resources_from_wire(resources: common.Resources) -> Resources:
     """Convert a task's reservations, summing the amounts of each kind."""
-    amounts = (item.discrete_resource_spec for item in resources.generic_resources)
+    discrete = (item.discrete_resource_spec for item in resources.generic_resources)
     names = (item.named_resource_spec for item in resources.generic_resources)
     return convert_struct(
         resources,
         Resources,
-        generic=sum_by_kind((amount.kind, amount.value) for amount in amounts if amount is not None),
+        generic=sum_by_kind((spec.kind, spec.value) for spec in discrete if spec is not None),
         named=tuple(sorted((name.kind, name.value) for name in names if name is not None)),
     )
 
 
 def resources_to_wire(resources: Resources) -> common.Resources:
     """Convert a node's resources or a task's reservations."""
-    generic = (*map(_amount, resources.generic), *map(_name, resources.named))
+    generic = (*map(_discrete_resource, resources.generic), *map(_named_resource, resources.named))
     return convert_struct(resources, common.Resources, generic_resources=generic)
 
 
 def assigned_resources_to_wire(assigned_generic_resources: tuple[tuple[str, str], ...]) -> common.GenericResources:
     """Convert a task's assigned generic resources. As in the engine, a number is an amount, never a name."""
     return tuple(
-        _amount((kind, int(value))) if value.isascii() and value.isdigit() else _name((kind, value))
+        _discrete_resource((kind, int(value)))
+        if value.isascii() and value.isdigit()
+        else _named_resource((kind, value))
         for kind, value in assigned_generic_resources
     )
 
 
-def _amount(resource: tuple[str, int]) -> common.GenericResource:
+def _discrete_resource(resource: tuple[str, int]) -> common.GenericResource:
     kind, value = resource
     return common.GenericResource(discrete_resource_spec=common.DiscreteResource(kind=kind, value=value))
 
 
-def _name(resource: tuple[str, str]) -> common.GenericResource:
+def _named_resource(resource: tuple[str, str]) -> common.GenericResource:
     kind, value = resource
     return common.GenericResource(named_resource_spec=common.NamedResource(kind=kind, value=value))

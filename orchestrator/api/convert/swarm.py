@@ -1,4 +1,4 @@
-"""Converts the cluster's record and settings between Docker's JSON and the model."""
+"""Converts the cluster object and its spec between Docker's JSON and the model."""
 
 import base64
 from functools import lru_cache
@@ -21,8 +21,8 @@ def spec_from_wire(spec: wire.SwarmSpec) -> ClusterSpec:
     """
     if spec.name not in ("", "default"):
         raise BadRequest('swarm spec must be named "default"')
-    authority = spec.ca_config or wire.CAConfig()
-    if authority.external_cas:
+    ca_config = spec.ca_config or wire.CAConfig()
+    if ca_config.external_cas:
         raise NotSupported("external certificate authorities are not supported")
     raft = spec.raft or wire.RaftConfig()
     history = spec.orchestration.task_history_limit if spec.orchestration else None
@@ -32,15 +32,15 @@ def spec_from_wire(spec: wire.SwarmSpec) -> ClusterSpec:
         labels=labels(spec.labels),
         task_history_limit=default.task_history_limit if history is None else history,
         heartbeat_period=seconds(heartbeat) or default.heartbeat_period,
-        node_certificate_expiry=seconds(authority.node_certificate_expiry) or default.node_certificate_expiry,
+        node_certificate_expiry=seconds(ca_config.node_certificate_expiry) or default.node_certificate_expiry,
         snapshot_interval=raft.snapshot_interval or default.snapshot_interval,
         keep_old_snapshots=raft.keep_old_snapshots or 0,
         log_entries_for_slow_followers=raft.log_entries_for_slow_followers or default.log_entries_for_slow_followers,
         election_tick=raft.election_tick or default.election_tick,
         heartbeat_tick=raft.heartbeat_tick or default.heartbeat_tick,
         auto_lock_managers=bool(spec.encryption_config and spec.encryption_config.auto_lock_managers),
-        force_rotate=authority.force_rotate,
-        signing_certificate=_normalised(authority.signing_certificate),
+        force_rotate=ca_config.force_rotate,
+        signing_certificate=_normalised(ca_config.signing_certificate),
     )
 
 

@@ -30,8 +30,8 @@ _ERROR_MESSAGES: dict[type[StrEnum], str] = {
     RestartCondition: 'invalid RestartCondition: "{}"',
     UpdateOrder: "unrecognized update order {}",
 }
-Choice = TypeVar("Choice", bound=StrEnum)
-Given = TypeVar("Given")
+EnumT = TypeVar("EnumT", bound=StrEnum)
+Source = TypeVar("Source")
 Converted = TypeVar("Converted")
 Target = TypeVar("Target", bound=Struct)
 
@@ -52,18 +52,20 @@ def convert_struct(source: Struct, kind: type[Target], **overrides: Any) -> Targ
 @cache
 def _common_fields(source: type[Struct], kind: type[Struct]) -> list[tuple[str, Callable[[Any], Any]]]:
     """The field names that both structs have, each with the function that converts the value in `source`."""
-    given = {field.name: field.type for field in fields(source)}
+    source_types = {field.name: field.type for field in fields(source)}
     from_wire = issubclass(source, WireObject)
     return [
-        (field.name, _conversion(given[field.name], field, from_wire)) for field in fields(kind) if field.name in given
+        (field.name, _conversion(source_types[field.name], field, from_wire))
+        for field in fields(kind)
+        if field.name in source_types
     ]
 
 
-def _conversion(given: Any, field: FieldInfo, from_wire: bool) -> Callable[[Any], Any]:
-    before, after = _plain(given), _plain(field.type)
-    was_optional, is_optional = NoneType in typing.get_args(given), NoneType in typing.get_args(field.type)
+def _conversion(source_type: Any, field: FieldInfo, from_wire: bool) -> Callable[[Any], Any]:
+    before, after = _unwrap_type(source_type), _unwrap_type(field.type)
+    was_optional, is_optional = NoneType in typing.get_args(source_type), NoneType in typing.get_args(field.type)
     if _is_a(after, StrEnum) and not _is_a(before, StrEnum):
-        return partial(choice, after, default=field.default)
+        return partial(parse_enum, after, default=field.default)
     if typing.get_origin(after) is tuple and _is_a(item := typing.get_args(after)[0], Struct):
         return lambda values: tuple(convert_struct(value, item) for value in values)
     convert = partial(convert_struct, kind=after) if _is_a(after, Struct) else _UNITS.get((before, after), _unchanged)
@@ -76,7 +78,7 @@ def _conversion(given: Any, field: FieldInfo, from_wire: bool) -> Callable[[Any]
     return partial(map_optional, convert) if is_optional and convert is not _unchanged else convert
 
 
-def _plain(kind: Any) -> Any:
+def _unwrap_type(kind: Any) -> Any:
     """The type without None and without constraint annotations."""
     kind = without_none(kind)
     return kind.__origin__ if typing.get_origin(kind) is typing.Annotated else kind
@@ -101,7 +103,7 @@ def cluster_object(item: EventObject | Task | Cluster, **fields: Any) -> JSONObj
     )
 
 
-def map_optional(convert: Callable[[Given], Converted], value: Given | None) -> Converted | None:
+def map_optional(convert: Callable[[Source], Converted], value: Source | None) -> Converted | None:
     """Convert an optional value. None, which means unset, stays None."""
     return None if value is None else convert(value)
 
@@ -129,7 +131,7 @@ def labels(pairs: Mapping[str, str] | None) -> Labels:
     return tuple(sorted((pairs or {}).items()))
 
 
-def choice(kind: type[Choice], text: str, default: Choice) -> Choice:
+def parse_enum(kind: type[EnumT], text: str, default: EnumT) -> EnumT:
     """The enum member with that value; `default` for "". Raises `BadRequest` with Docker's message."""
     try:
         return kind(text) if text else default

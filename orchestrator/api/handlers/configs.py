@@ -27,7 +27,7 @@ async def list_configs(request: web.Request, cluster: ClusterBackend) -> web.Str
 
 async def create(request: web.Request, cluster: ClusterBackend) -> web.StreamResponse:
     """`POST /configs/create`."""
-    spec, payload = await files.read_new(request, FileKind.CONFIG)
+    spec, payload = await files.read_create_request(request, FileKind.CONFIG)
     validate_file(FileKind.CONFIG, spec.name, payload)
     config = ConfigObject(
         id=cluster.new_id(),
@@ -57,4 +57,4 @@ async def remove(request: web.Request, cluster: ClusterBackend) -> web.StreamRes
     """`DELETE /configs/{id}`."""
     config = find_config(cluster.state, request.match_info["id"])
     await propose(cluster, [RemoveConfig(config.id)])
-    return files.removed()
+    return files.no_content_response()

@@ -34,7 +34,7 @@ async def list_containers(request: web.Request) -> web.StreamResponse:
     if "network" in query.get("filters", ""):
         query["filters"] = engine_filters(query["filters"], await context.engine_networks.refresh())
     listed = await context.engine.request("GET", request.rel_url.raw_path, query, None, TIMEOUT_S)
-    bridged = await context.engine_networks.of(text for container in listed for text in network_ids(container))
+    bridged = await context.engine_networks.lookup(text for container in listed for text in network_ids(container))
     return json_response(
         [rewrite_container(container, bridged, context.engine.managed_mount_dirs) for container in listed]
     )
@@ -44,7 +44,7 @@ async def inspect(request: web.Request) -> web.StreamResponse:
     """`GET /containers/{id}/json`: the engine's response, rewritten as in `list_containers`."""
     context = request.app[CONTEXT]
     container = await context.engine.request("GET", request.rel_url.raw_path, dict(request.query), None, TIMEOUT_S)
-    bridged = await context.engine_networks.of(network_ids(container))
+    bridged = await context.engine_networks.lookup(network_ids(container))
     return json_response(rewrite_container(container, bridged, context.engine.managed_mount_dirs))
 
 

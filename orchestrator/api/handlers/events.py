@@ -50,7 +50,7 @@ async def _rewritten(lines: AsyncIterator[bytes], context: Context) -> AsyncIter
     async for line in lines:
         if b'"Type":"network"' in line:
             event = msgspec.json.decode(line)
-            bridged = await context.engine_networks.of([event["Actor"]["ID"]])
+            bridged = await context.engine_networks.lookup([event["Actor"]["ID"]])
             yield msgspec.json.encode(rewrite_event(event, bridged)) + b"\n"
         else:
             yield line

@@ -30,7 +30,7 @@ def matches(item: Secret | ConfigObject, filters: Filters) -> bool:
     )
 
 
-async def read_new(request: web.Request, kind: FileKind) -> tuple[wire.FileSpec, bytes]:
+async def read_create_request(request: web.Request, kind: FileKind) -> tuple[wire.FileSpec, bytes]:
     """Read the spec and content of a new file. Raises `BadRequest`, and `NotSupported` for unsupported options."""
     spec = await requests.read_body(request, wire.FileSpec)
     if kind is FileKind.SECRET and spec.driver is not None:
@@ -84,7 +84,7 @@ def _to_wire(item: Secret | ConfigObject, data: bytes) -> JSONObject:
     return cluster_object(item, spec=spec)
 
 
-def removed() -> web.Response:
+def no_content_response() -> web.Response:
     """The response to a successful removal."""
     return web.Response(status=HTTPStatus.NO_CONTENT)
 

@@ -10,8 +10,8 @@ from orchestrator.api import requests
 from orchestrator.api.backend import ClusterBackend
 from orchestrator.api.context import CONTEXT, api_version, wait_for_disconnect
 from orchestrator.api.errors import BadRequest
-from orchestrator.api.log_follower import LogFollower
 from orchestrator.api.log_stream import LogFormat, LogStream, context_details, has_own_details
+from orchestrator.api.log_tailer import LogTailer
 from orchestrator.api.lookup import find_service, find_task
 from orchestrator.model.replacing import replace
 from orchestrator.model.session import LogFrame, LogRequest
@@ -28,7 +28,7 @@ async def service_logs(request: web.Request, cluster: ClusterBackend) -> web.Str
     service = find_service(cluster.state, request.match_info["id"])
     log = _Log(request, tty=service.spec.task.container.tty)
     if log.options.follow:
-        return await log.send(LogFollower(cluster, service.id, log.options, log.open).frames())
+        return await log.send(LogTailer(cluster, service.id, log.options, log.open).frames())
     tasks = [task for task in cluster.state.tasks_of_service(service.id) if task.node_id]
     return await log.send(cluster.logs([log.open(request_id, task) for request_id, task in enumerate(tasks)]))
 

@@ -15,7 +15,7 @@ from orchestrator.admission.network_admission import admit_network, is_subnet_pe
 from orchestrator.api import requests
 from orchestrator.api.backend import ClusterBackend
 from orchestrator.api.context import CONTEXT
-from orchestrator.api.convert.network import requested_network_from_wire, resource_of
+from orchestrator.api.convert.network import network_to_summary, requested_network_from_wire
 from orchestrator.api.errors import BadRequest, Conflict, NotAllowed, ObjectNotFound
 from orchestrator.api.known_networks import KnownNetworks, reject_node_local_network, wait_for_networks
 from orchestrator.api.list_filters import Filters, filters_of, has_label
@@ -28,8 +28,8 @@ from orchestrator.model.errors import ClusterError, FailedPrecondition, Forbidde
 from orchestrator.model.network import Network
 from orchestrator.state.actions import CreateNetwork, RemoveNetwork
 
-NAME_TIMEOUT_S = 20.0
-SUBNET_TIMEOUT_S = 30.0
+NAME_RELEASE_TIMEOUT_S = 20.0
+SUBNET_RELEASE_TIMEOUT_S = 30.0
 """How long a new network waits for the subnet of a removed one. Clients such as docker-py time out after 60 s."""
 CREATE_ATTEMPTS = 20
 """The maximum number of attempts when concurrent network creations conflict."""
@@ -50,7 +50,7 @@ async def list_networks(request: web.Request) -> web.StreamResponse:
     known = await KnownNetworks.of(request)
     found = await known.local(dict(request.query))
     for network in known.networks.values():
-        resource = resource_of(network)
+        resource = network_to_summary(network)
         if _matches(network, filters) and kinds != ("builtin",) and await _matches_dangling(known, network, filters):
             found.append(resource)
     return json_response(found)
@@ -68,8 +68,13 @@ async def inspect(request: web.Request) -> web.StreamResponse:
         # The network may have been created or removed in the meantime, so this node's state may be stale.
         raise NoLeader
     if network is not None:
-        return json_response(await known.inspected(network, verbose=verbose))
-    if scope in ("", "swarm") and known.cluster is not None and not known.cluster.is_leader and known.context.forwards:
+        return json_response(await known.inspect(network, verbose=verbose))
+    if (
+        scope in ("", "swarm")
+        and known.cluster is not None
+        and not known.cluster.is_leader
+        and known.context.can_forward
+    ):
         # The network may be so new that this follower has not replicated it yet.
         return await known.context.forward(request, known.cluster)
     if scope == "swarm":
@@ -108,11 +113,11 @@ async def create(request: web.Request) -> web.StreamResponse:
 async def _create(cluster: ClusterBackend, requested: Network) -> str:
     """Commit the network and return its id. Raises `NotAllowed`, or the `ClusterError` of a rejection."""
     for attempt in range(1, CREATE_ATTEMPTS + 1):
-        record = cluster.state.cluster
-        if record is None:
+        cluster_object = cluster.state.cluster
+        if cluster_object is None:
             raise FailedPrecondition("the cluster is not initialized yet")
         try:
-            network = admit_network(cluster.state, record, requested, cluster.new_id(), cluster.node_subnets)
+            network = admit_network(cluster.state, cluster_object, requested, cluster.new_id(), cluster.node_subnets)
         except Forbidden as error:
             raise NotAllowed(str(error)) from error
         try:
@@ -164,12 +169,12 @@ async def prune(request: web.Request) -> web.StreamResponse:
     passed = {name: list(filters.values(name)) for name in PRUNE_FILTERS if name in filters}
     passed["label!"] = [*passed.get("label!", []), LABEL_NETWORK_ID]
     pruned: dict[str, Any] = {}
-    if known.context.forwards:
+    if known.context.can_forward:
         pruned = await known.context.engine.request("POST", "/networks/prune", {"filters": json.dumps(passed)})
     deleted = list(pruned.get("NetworksDeleted") or [])
     if known.cluster is not None and known.cluster.is_leader:
         deleted += await _prune_cluster(known, known.cluster, filters)
-    elif known.cluster is not None and known.context.forwards:
+    elif known.cluster is not None and known.context.can_forward:
         response = await known.cluster.request_leader("POST", "/networks/prune", dict(request.query))
         deleted += response["NetworksDeleted"] or []
     return json_response({"NetworksDeleted": deleted or None})
@@ -182,26 +187,26 @@ async def _wait_for_removed(cluster: ClusterBackend, requested: Network) -> None
     if the old network outlasts the timeout, the new one gets a different name there. The subnet has no such fallback.
     """
 
-    def is_name_held() -> bool:
+    def is_name_reserved() -> bool:
         return any(network.removing and network.name == requested.name for network in cluster.state.networks.values())
 
-    def is_subnet_held() -> bool:
-        record = cluster.state.cluster
-        return record is not None and is_subnet_pending_release(cluster.state, record, requested)
+    def is_subnet_reserved() -> bool:
+        cluster_object = cluster.state.cluster
+        return cluster_object is not None and is_subnet_pending_release(cluster.state, cluster_object, requested)
 
-    await _wait_while(cluster, is_name_held, NAME_TIMEOUT_S)
-    await _wait_while(cluster, is_subnet_held, SUBNET_TIMEOUT_S)
+    await _wait_while(cluster, is_name_reserved, NAME_RELEASE_TIMEOUT_S)
+    await _wait_while(cluster, is_subnet_reserved, SUBNET_RELEASE_TIMEOUT_S)
 
 
-async def _wait_while(cluster: ClusterBackend, is_held: Callable[[], bool], timeout_s: float) -> None:
-    """Wait until `is_held` returns False or the timeout expires."""
-    if not is_held():
+async def _wait_while(cluster: ClusterBackend, is_reserved: Callable[[], bool], timeout_s: float) -> None:
+    """Wait until `is_reserved` returns False or the timeout expires."""
+    if not is_reserved():
         return
     changed = asyncio.Event()
     unsubscribe = cluster.subscribe(changed.set)
     try:
         async with asyncio.timeout(timeout_s):
-            while is_held():
+            while is_reserved():
                 changed.clear()
                 await changed.wait()
     except TimeoutError:
@@ -214,9 +219,9 @@ async def _prune_cluster(known: KnownNetworks, cluster: ClusterBackend, filters:
     deleted = []
     cutoffs = [parse_until(value, cluster.now()) for value in filters.values("until")]
     for network in known.networks.values():
-        held = any(has_label(dict(network.labels), value) for value in filters.values("label!"))
+        is_excluded = any(has_label(dict(network.labels), value) for value in filters.values("label!"))
         is_too_new = any(network.created_at > moment for moment in cutoffs)
-        if network.ingress or held or is_too_new or not filters.labels("label", network.labels):
+        if network.ingress or is_excluded or is_too_new or not filters.labels("label", network.labels):
             continue
         try:
             await _check_unattached(cluster, network)
@@ -305,4 +310,4 @@ def _matches(network: Network, filters: Filters) -> bool:
 def _matches_pattern(filters: Filters, name: str, text: str) -> bool:
     """Match names and ids as the engine does: by equality, or by a regular expression."""
     patterns = filters.patterns(name)
-    return not patterns or any(pattern.is_in(text) for pattern in patterns)
+    return not patterns or any(pattern.matches(text) for pattern in patterns)

@@ -27,7 +27,7 @@ async def list_secrets(request: web.Request, cluster: ClusterBackend) -> web.Str
 
 async def create(request: web.Request, cluster: ClusterBackend) -> web.StreamResponse:
     """`POST /secrets/create`."""
-    spec, payload = await files.read_new(request, FileKind.SECRET)
+    spec, payload = await files.read_create_request(request, FileKind.SECRET)
     validate_file(FileKind.SECRET, spec.name, payload)
     secret_id = cluster.new_id()
     sealed = cluster.vault.seal(secret_id, payload)
@@ -56,4 +56,4 @@ async def remove(request: web.Request, cluster: ClusterBackend) -> web.StreamRes
     """`DELETE /secrets/{id}`."""
     secret = find_secret(cluster.state, request.match_info["id"])
     await propose(cluster, [RemoveSecret(secret.id)])
-    return files.removed()
+    return files.no_content_response()

@@ -190,12 +190,12 @@ async def _network_id(request: web.Request, state: ClusterState, text: str) -> s
         return find_network(state, text).id
     except ObjectNotFound:
         reject_node_local_network(text)
-        own = await (await KnownNetworks.of(request)).find_in_engine(text)
-        if own is None:
+        local_network = await (await KnownNetworks.of(request)).find_in_engine(text)
+        if local_network is None:
             raise
     raise NotAllowed(
-        f"The network {own['Name']} cannot be used with services. Only networks scoped to the swarm can be used, such "
-        "as those created with the overlay driver."
+        f"The network {local_network['Name']} cannot be used with services. Only networks scoped to the swarm can be "
+        "used, such as those created with the overlay driver."
     )
 
 

@@ -10,7 +10,7 @@ from orchestrator.api import errors, requests
 from orchestrator.api.backend import Addresses, ClusterBackend, InitOptions, JoinOptions, LocalNodeState
 from orchestrator.api.context import CONTEXT, Context
 from orchestrator.api.convert.swarm import cluster_to_wire, spec_from_wire
-from orchestrator.api.convert.units import choice
+from orchestrator.api.convert.units import parse_enum
 from orchestrator.api.proposals import propose
 from orchestrator.api.requests import empty_response, json_response
 from orchestrator.api.wire import swarm as wire
@@ -141,12 +141,12 @@ async def unlock(request: web.Request) -> web.StreamResponse:
 
 async def inspect(request: web.Request, cluster: ClusterBackend) -> web.StreamResponse:
     """`GET /swarm`: the cluster with its join tokens."""
-    return json_response(cluster_to_wire(_record(cluster), with_tokens=True))
+    return json_response(cluster_to_wire(_cluster_object(cluster), with_tokens=True))
 
 
 async def unlock_key(request: web.Request, cluster: ClusterBackend) -> web.StreamResponse:
     """`GET /swarm/unlockkey`: the key is empty while autolock is off."""
-    return json_response({"UnlockKey": _record(cluster).unlock_key})
+    return json_response({"UnlockKey": _cluster_object(cluster).unlock_key})
 
 
 async def update(request: web.Request, cluster: ClusterBackend) -> web.StreamResponse:
@@ -158,40 +158,46 @@ async def update(request: web.Request, cluster: ClusterBackend) -> web.StreamRes
     rotate_unlock_key = requests.strict_flag(request, "rotateManagerUnlockKey")
     spec = spec_from_wire(body)
     validate_cluster_spec(spec)
-    record = _record(cluster)
+    cluster_object = _cluster_object(cluster)
     actions: list[Action] = [UpdateClusterSpec(version=version, spec=spec)]
-    actions.extend(_rotation(cluster, record, spec, body.ca_config.signing_ca_key if body.ca_config else ""))
-    actions.extend(_lock(cluster, record, spec, rotate=rotate_unlock_key))
+    actions.extend(
+        _rotation_actions(cluster, cluster_object, spec, body.ca_config.signing_ca_key if body.ca_config else "")
+    )
+    actions.extend(_autolock_actions(cluster, cluster_object, spec, rotate=rotate_unlock_key))
     if rotate_worker or rotate_manager:
         actions.append(
             RotateJoinTokens(
-                worker_token=_next_token(record.worker_token, cluster) if rotate_worker else None,
-                manager_token=_next_token(record.manager_token, cluster) if rotate_manager else None,
+                worker_token=_next_token(cluster_object.worker_token, cluster) if rotate_worker else None,
+                manager_token=_next_token(cluster_object.manager_token, cluster) if rotate_manager else None,
             )
         )
     await propose(cluster, actions)
     return empty_response()
 
 
-def _lock(cluster: ClusterBackend, record: Cluster, spec: ClusterSpec, *, rotate: bool) -> Iterator[Action]:
+def _autolock_actions(
+    cluster: ClusterBackend, cluster_object: Cluster, spec: ClusterSpec, *, rotate: bool
+) -> Iterator[Action]:
     """Yield the actions that set or clear the unlock key for the new settings."""
     if not spec.auto_lock_managers:
-        if record.unlock_key:
+        if cluster_object.unlock_key:
             yield SetUnlockKey("")
-    elif rotate or not record.unlock_key:
+    elif rotate or not cluster_object.unlock_key:
         yield SetUnlockKey(cluster.new_unlock_key())
 
 
-def _rotation(cluster: ClusterBackend, record: Cluster, spec: ClusterSpec, key: str) -> Iterator[Action]:
+def _rotation_actions(
+    cluster: ClusterBackend, cluster_object: Cluster, spec: ClusterSpec, key: str
+) -> Iterator[Action]:
     """Yield the actions that begin or abort a root CA rotation for the new settings."""
-    step = rotation_step(record, spec, key)
+    step = rotation_step(cluster_object, spec, key)
     if step is RotationStep.BEGIN:
         yield BeginRootRotation(cluster.new_root(spec.signing_certificate, key))
     elif step is RotationStep.ABORT:
         yield AbortRootRotation()
 
 
-def _record(cluster: ClusterBackend) -> Cluster:
+def _cluster_object(cluster: ClusterBackend) -> Cluster:
     if cluster.state.cluster is None:
         raise errors.NotAvailable(NO_SWARM)
     return cluster.state.cluster
@@ -237,4 +243,4 @@ def _check_network_defaults(body: wire.InitRequest) -> None:
 
 
 def _availability(text: str) -> Availability:
-    return choice(Availability, text, Availability.ACTIVE)
+    return parse_enum(Availability, text, Availability.ACTIVE)

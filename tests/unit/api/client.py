@@ -57,13 +57,13 @@ def run(
     *,
     lifecycle: FakeLifecycle | None = None,
     engine: FakeEngineClient | None = None,
-    forwards: bool = True,
+    can_forward: bool = True,
 ) -> None:
     """Run the scenario against an application; by default on the only manager of a cluster."""
     node = lifecycle or manager(single_node_cluster())
 
     async def serve() -> None:
-        application = create_app(node, node.cluster, engine or FakeEngineClient(), forwards=forwards)
+        application = create_app(node, node.cluster, engine or FakeEngineClient(), can_forward=can_forward)
         async with TestClient(TestServer(application)) as client:
             await scenario(Api(client, node.backend or FakeClusterBackend()))
 

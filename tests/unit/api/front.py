@@ -55,12 +55,12 @@ class ProxyHarness:
 async def front(
     engine: ConnectionHandler | None, own: ConnectionHandler | None = None, **settings: Any
 ) -> AsyncIterator[ProxyHarness]:
-    """Run a proxy. With `engine=None` the engine is unreachable; `own` or `serve_own` is our own API."""
+    """Run a proxy. With `engine=None` the engine is unreachable; `own` or `swarm_api_factory` is our own API."""
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
         serving: list[asyncio.Task[None]] = []
 
-        def serve_own() -> asyncio.Protocol:
+        def swarm_api_factory() -> asyncio.Protocol:
             assert own is not None
             reader = asyncio.StreamReader(limit=1 << 20)
             return asyncio.StreamReaderProtocol(reader, _backend(made, "own", own, serving))
@@ -68,7 +68,7 @@ async def front(
         proxy = EngineProxy(
             lambda method, path: path.endswith("/swarm"),
             engine_socket=str(directory / "engine"),
-            **{"serve_own": serve_own, **settings},
+            **{"swarm_api_factory": swarm_api_factory, **settings},
         )
         made = ProxyHarness(directory, proxy)
         async with contextlib.AsyncExitStack() as stack:

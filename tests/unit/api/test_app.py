@@ -118,7 +118,7 @@ def test_forwarded_request_is_never_forwarded_again() -> None:
         )
         assert not backend.forwarded
 
-    run(scenario, lifecycle=manager(backend), forwards=False)
+    run(scenario, lifecycle=manager(backend), can_forward=False)
 
 
 def test_unsupported_api_versions_are_rejected() -> None:
@@ -246,7 +246,7 @@ def test_without_a_leader_no_request_is_served_from_local_state(method: str, pat
         assert await api.call(method, path, body) == NO_LEADER
         assert not backend.proposed[2:]
 
-    run(scenario, lifecycle=manager(backend), forwards=False)
+    run(scenario, lifecycle=manager(backend), can_forward=False)
 
 
 def test_without_a_leader_only_attached_networks_are_listed() -> None:

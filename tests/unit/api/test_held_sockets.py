@@ -16,7 +16,7 @@ import uvloop
 
 from orchestrator.api import held_sockets
 from orchestrator.api.engine_proxy import EngineProxy
-from orchestrator.api.held_sockets import make_socket, reject_queued_clients, take_sockets
+from orchestrator.api.held_sockets import inherit_or_create_sockets, make_socket, reject_queued_clients
 from orchestrator.model.errors import InvalidArgument
 from tests.until import until
 
@@ -28,10 +28,10 @@ TAKER = """
 import os, socket
 os.environ["LISTEN_PID"] = str(os.getpid())
 from pathlib import Path
-from orchestrator.api.held_sockets import take_sockets
+from orchestrator.api.held_sockets import inherit_or_create_sockets
 from orchestrator.config import from_environment
 paths = [Path(name) for name in {names}]
-for listener in take_sockets(paths, from_environment().inherited_sockets):
+for listener in inherit_or_create_sockets(paths, from_environment().inherited_sockets):
     print(listener.fileno(), listener.getsockname(), flush=True)
     client, _ = listener.accept()
     client.sendall(b"taken")
@@ -47,9 +47,9 @@ def connected(path: Path) -> socket.socket:
 
 def test_command_inherits_the_sockets(tmp_path: Path) -> None:
     names = [str(tmp_path / "one"), str(tmp_path / "two")]
-    held = f"from pathlib import Path; from orchestrator.api.held_sockets import hold; names = {names}; "
+    held = f"from pathlib import Path; from orchestrator.api.held_sockets import exec_with_sockets; names = {names}; "
     command = [sys.executable, "-c", TAKER.format(names=names)]
-    code = f"{held}hold([Path(name) for name in names], {command})"
+    code = f"{held}exec_with_sockets([Path(name) for name in names], {command})"
     with subprocess.Popen([sys.executable, "-c", code], stdout=subprocess.PIPE, text=True) as holder:
         assert holder.stdout is not None
         try:
@@ -66,11 +66,11 @@ def test_listening_socket_is_not_replaced(tmp_path: Path) -> None:
     path = tmp_path / "docker.sock"
     with make_socket(str(path)) as theirs:
         with pytest.raises(OSError, match=r"docker\.sock is in use: another daemon is listening on it"):
-            take_sockets([tmp_path / "free", path], 0)
+            inherit_or_create_sockets([tmp_path / "free", path], 0)
         with connected(path), theirs.accept()[0] as accepted:
             assert accepted.getsockname() == str(path)
     # The socket file remains, but no process is listening.
-    (ours,) = take_sockets([path], 0)
+    (ours,) = inherit_or_create_sockets([path], 0)
     with ours, connected(path), ours.accept()[0] as accepted:
         assert accepted.getsockname() == str(path)
 
@@ -96,7 +96,7 @@ def test_inherited_sockets_are_matched_through_symlinks(tmp_path: Path, monkeypa
     (tmp_path / "var-run").symlink_to("run")
     with make_socket(str(tmp_path / "run/docker.sock")) as passed, make_socket(str(tmp_path / "run/other")) as other:
         monkeypatch.setattr(held_sockets, "_inherited_sockets", lambda _: [passed, other])
-        taken = take_sockets([tmp_path / "var-run/docker.sock", tmp_path / "new"], 2)
+        taken = inherit_or_create_sockets([tmp_path / "var-run/docker.sock", tmp_path / "new"], 2)
         assert taken[:2] == [passed, other]
         assert [listener.getsockname() for listener in taken[2:]] == [str(tmp_path / "new")]
         taken[2].close()
@@ -106,7 +106,7 @@ def test_unusable_inherited_socket_is_named_in_the_error(tmp_path: Path, monkeyp
     with socket.create_server(("127.0.0.1", 0)) as passed:
         monkeypatch.setattr(held_sockets, "_inherited_sockets", lambda _: [passed])
         with pytest.raises(InvalidArgument, match=r"passed the socket \('127\.0\.0\.1', .*only listening Unix sockets"):
-            take_sockets([tmp_path / "docker.sock"], 1)
+            inherit_or_create_sockets([tmp_path / "docker.sock"], 1)
     assert list(tmp_path.iterdir()) == []
 
 

@@ -16,7 +16,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from orchestrator.api.convert.network import resource_of
+from orchestrator.api.convert.network import network_to_summary
 from orchestrator.api.convert.node import node_to_wire
 from orchestrator.api.convert.service import service_to_wire
 from orchestrator.api.convert.swarm import cluster_to_wire
@@ -43,7 +43,7 @@ def _node(item: Any) -> object:
 ROUND_TRIPS: dict[str, Callable[[Any], object]] = {
     "services": lambda item: service_to_wire(read.service(item)),
     "tasks": _task,
-    "networks": lambda item: resource_of(read.network(item)),
+    "networks": lambda item: network_to_summary(read.network(item)),
     "nodes": _node,
     "swarm": lambda item: cluster_to_wire(read.cluster(item), with_tokens=True),
     "secrets": lambda item: secret_to_wire(read.secret(item)),

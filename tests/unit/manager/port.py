@@ -93,7 +93,7 @@ async def served(*, is_leader: bool = True) -> AsyncIterator[Port]:
         raise AssertionError("no request may get this far")
 
     serving, connecting = authority.server_context(own), authority.client_context(own)
-    api: web.Application = create_app(FakeLifecycle(), lambda: found[0], FakeEngineClient(), forwards=False)
+    api: web.Application = create_app(FakeLifecycle(), lambda: found[0], FakeEngineClient(), can_forward=False)
     manager = Manager(
         store,
         server_tls=lambda: serving,

@@ -58,7 +58,7 @@ class Nodes:
         node = SwarmNode(
             self.directory(number),
             fake_adapters(hostname=f"n{number}"),
-            make_api=lambda node: create_app(node, lambda: node.manager, client, forwards=False),
+            make_api=lambda node: create_app(node, lambda: node.manager, client, can_forward=False),
         )
         self.running[number] = node
         return node

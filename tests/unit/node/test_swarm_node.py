@@ -37,7 +37,7 @@ async def a_node(directory: Path, data_plane: FakeDataPlane) -> AsyncIterator[Sw
     node = SwarmNode(
         directory,
         fake_adapters(data_plane=data_plane),
-        make_api=lambda node: create_app(node, lambda: node.manager, FakeEngineClient(), forwards=False),
+        make_api=lambda node: create_app(node, lambda: node.manager, FakeEngineClient(), can_forward=False),
     )
     try:
         yield node

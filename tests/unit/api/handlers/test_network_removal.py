@@ -32,8 +32,8 @@ def test_network_in_use_cannot_be_removed() -> None:
     run(scenario, engine=Engine())
 
 
-@pytest.mark.parametrize("forwards", [True, False])
-def test_standalone_container_on_any_node_blocks_removal(forwards: bool) -> None:
+@pytest.mark.parametrize("can_forward", [True, False])
+def test_standalone_container_on_any_node_blocks_removal(can_forward: bool) -> None:
     backend = single_node_cluster()
 
     async def scenario(api: Api) -> None:
@@ -49,7 +49,7 @@ def test_standalone_container_on_any_node_blocks_removal(forwards: bool) -> None
         del backend.attachments[held.id]
         assert (await api.call("DELETE", f"/networks/{held.id}"))[0] == 204
 
-    run(scenario, lifecycle=manager(backend), engine=Engine(), forwards=forwards)
+    run(scenario, lifecycle=manager(backend), engine=Engine(), can_forward=can_forward)
 
 
 def test_prune_skips_bridges_and_networks_in_use() -> None:
@@ -133,7 +133,7 @@ def test_create_waits_for_the_name_and_subnet_of_a_removed_network(name: str, op
 
 
 def test_subnet_still_held_after_the_timeout_is_rejected_with_the_reason(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(networks, "SUBNET_TIMEOUT_S", 0.05)
+    monkeypatch.setattr(networks, "SUBNET_RELEASE_TIMEOUT_S", 0.05)
 
     async def scenario(api: Api) -> None:
         await remove_with_a_task_that_ends(api)

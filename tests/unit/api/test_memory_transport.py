@@ -57,7 +57,7 @@ async def served() -> AsyncIterator[tuple[Served, ProxyHarness]]:
     application.router.add_get("/swarm", it.follow)
     runner = web.AppRunner(application, shutdown_timeout=0.1)
     await runner.setup()
-    async with front(respond_once, serve_own=runner.server) as made:
+    async with front(respond_once, swarm_api_factory=runner.server) as made:
         yield it, made
     await runner.cleanup()
 

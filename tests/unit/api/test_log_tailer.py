@@ -5,7 +5,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 
 import pytest
 
-from orchestrator.api.log_follower import LogFollower
+from orchestrator.api.log_tailer import LogTailer
 from orchestrator.model.container import ContainerSpec
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import Service, ServiceSpec, TaskSpec
@@ -53,7 +53,7 @@ class Cluster:
 
     def follow(self) -> AsyncIterator[LogFrame]:
         options = LogRequest(0, "", follow=True, tail="1")
-        return LogFollower(
+        return LogTailer(
             self.backend, "s", options, lambda number, task: replace(options, request_id=number, task_id=task.id)
         ).frames()
 

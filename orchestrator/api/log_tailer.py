@@ -13,19 +13,19 @@ QUEUE_FRAMES = 64
 """A full queue applies backpressure to the nodes that send the logs, so a slow client cannot exhaust memory."""
 
 
-class LogFollower:
+class LogTailer:
     """Follows one service until it is removed and its last log has ended, or until this manager loses leadership.
 
-    `opened` is called with the request id and task of each log before its first frame.
+    `on_open` is called with the request id and task of each log before its first frame.
     """
 
     def __init__(
-        self, cluster: ClusterBackend, service_id: str, options: LogRequest, opened: Callable[[int, Task], LogRequest]
+        self, cluster: ClusterBackend, service_id: str, options: LogRequest, on_open: Callable[[int, Task], LogRequest]
     ) -> None:
         self._cluster = cluster
         self._service_id = service_id
         self._options = options
-        self._opened = opened
+        self._on_open = on_open
         self._followed: set[str] = set()
         """Ids of the tasks whose logs have been opened, limited to tasks that are still in the state."""
         self._opened_logs = 0
@@ -60,9 +60,9 @@ class LogFollower:
 
     def _on_state_change(self) -> None:
         self._may_have_new_tasks = True
-        self._wake_reader()
+        self._wake_consumer()
 
-    def _wake_reader(self) -> None:
+    def _wake_consumer(self) -> None:
         # A full queue already wakes the consumer.
         with contextlib.suppress(asyncio.QueueFull):
             self._frames.put_nowait(None)
@@ -79,19 +79,19 @@ class LogFollower:
         self._followed.intersection_update(task.id for task in tasks)
         for task in tasks:
             if task.id not in self._followed and task.status.state >= TaskState.STARTING and task.node_id:
-                request = self._opened(self._opened_logs, task)
+                request = self._on_open(self._opened_logs, task)
                 self._followed.add(task.id)
                 self._opened_logs += 1
                 pump = asyncio.create_task(self._pump(replace(request, tail=options.tail)), name=f"log of {task.id}")
                 self._pumps.add(pump)
-                pump.add_done_callback(self._end)
+                pump.add_done_callback(self._on_pump_done)
 
     async def _pump(self, request: LogRequest) -> None:
         async for frame in self._cluster.logs([request]):
             await self._frames.put(frame)
 
-    def _end(self, pump: asyncio.Task[None]) -> None:
+    def _on_pump_done(self, pump: asyncio.Task[None]) -> None:
         self._pumps.discard(pump)
         if not pump.cancelled():
             self._failure = self._failure or pump.exception()
-        self._wake_reader()
+        self._wake_consumer()

@@ -21,12 +21,12 @@ _BUFFER_BYTES = 1024 * 1024
 logger = logging.getLogger(__name__)
 
 
-class Side(asyncio.Protocol):
+class ProxyConnection(asyncio.Protocol):
     """One end of a spliced connection. It copies what it reads to its peer, with backpressure."""
 
     def __init__(self) -> None:
         self.transport: asyncio.Transport | None = None
-        self.peer: Side | None = None
+        self.peer: ProxyConnection | None = None
         self.at_eof = False
         """Whether this side's input has reached EOF."""
 
@@ -45,7 +45,7 @@ class Side(asyncio.Protocol):
         if self.transport is not None and not self.transport.is_closing():
             self.transport.write(data)
 
-    def end_output(self) -> None:
+    def half_close(self) -> None:
         """Half-close this side after the peer has reached EOF. The remote end may keep sending."""
         transport = self.transport
         if transport is None or transport.is_closing():
@@ -60,7 +60,7 @@ class Side(asyncio.Protocol):
         peer = self.peer
         if peer is None:
             return None
-        peer.end_output()
+        peer.half_close()
         # Close when both directions have ended, or if this transport does not support half-close.
         return not peer.at_eof and self.transport is not None and self.transport.can_write_eof()
 
@@ -95,7 +95,7 @@ class Side(asyncio.Protocol):
             self.transport.abort()
 
 
-class HeadReader(Side):
+class HeadReader(ProxyConnection):
     """A backend side that parses each response head before forwarding it."""
 
     def __init__(self) -> None:
@@ -137,7 +137,7 @@ class UpgradeBackend(HeadReader):
 
 
 class Client(Protocol):
-    """The client side's interface to `OwnBackend`."""
+    """The client side's interface to `SwarmApiBackend`."""
 
     @property
     def is_last_response(self) -> bool:
@@ -154,7 +154,7 @@ class Client(Protocol):
         ...
 
 
-class OwnBackend(HeadReader):
+class SwarmApiBackend(HeadReader):
     """The backend side for our own API. It tracks where each response ends, so that the connection can be reused."""
 
     def __init__(self, client: Client) -> None:

@@ -9,13 +9,13 @@ from collections.abc import Iterable
 from typing import Any
 
 
-class _End(asyncio.Transport):
+class _MemoryTransport(asyncio.Transport):
     """The transport of one of the two protocols."""
 
     def __init__(self, protocol: asyncio.Protocol) -> None:
         super().__init__()
         self.protocol = protocol
-        self.other: _End
+        self.other: _MemoryTransport
         self._is_closing = False
         self._has_paused = False
 
@@ -60,7 +60,7 @@ class _End(asyncio.Transport):
 
 def connect(first: asyncio.Protocol, second: asyncio.Protocol) -> None:
     """Connect the two protocols. Closing either end closes both."""
-    ends = _End(first), _End(second)
+    ends = _MemoryTransport(first), _MemoryTransport(second)
     ends[0].other, ends[1].other = ends[1], ends[0]
     for end in ends:
         end.protocol.connection_made(end)
