@@ -4,8 +4,8 @@ Startup order: arguments, settings, machine requirements, the lock, and only the
 therefore never disturbs a running daemon.
 
 The daemon's modules are imported lazily, so `--help` works without its libraries. Startup imports those that every node
-needs for its API and membership. When a node becomes a manager, `node/parts.py` imports the Raft store and the manager.
-Four nodes that start together on a small machine spend most of that time here.
+needs for its API and membership. When a node becomes a manager, `node/components.py` imports the Raft store and the
+manager. Four nodes that start together on a small machine spend most of that time here.
 """
 
 import argparse
@@ -17,11 +17,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from orchestrator import __version__
+from orchestrator.admin.subcommands import add_subcommands, run_subcommand
 from orchestrator.api.held_sockets import reject_all_queued_clients
 from orchestrator.config import from_environment
 from orchestrator.model.errors import ClusterError, InvalidArgument
-from orchestrator.operation.subcommands import add_subcommands, run_subcommand
-from orchestrator.start_conditions import check_machine, lock_state
+from orchestrator.preflight import check_machine, lock_state
 
 _SETTINGS = """\
 environment variables (defaults in parentheses):
@@ -48,13 +48,13 @@ def main(arguments: Sequence[str] | None = None) -> int:
     )
     parser.add_argument("-v", "--version", action="version", version=f"swarmd version {__version__}")
     add_subcommands(parser)
-    given = parser.parse_args(arguments)
+    args = parser.parse_args(arguments)
     try:
         config = from_environment()
     except InvalidArgument as error:
         return _fail(str(error), 2)
-    if given.run is not None:
-        return run_subcommand(config, given)
+    if args.run is not None:
+        return run_subcommand(config, args)
     try:
         check_machine()
     except ClusterError as error:
@@ -129,10 +129,10 @@ class LineFormatter(logging.Formatter):
         super().__init__(_LOG_FORMAT)
 
     def formatMessage(self, record: logging.LogRecord) -> str:
-        given = [
+        extras = [
             f" {key}={_quoted(value)}" for key, value in vars(record).items() if key not in _STANDARD_RECORD_ATTRIBUTES
         ]
-        return super().formatMessage(record) + "".join(given)
+        return super().formatMessage(record) + "".join(extras)
 
 
 def _quoted(value: object) -> str:

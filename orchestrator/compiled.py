@@ -50,10 +50,10 @@ class _Loader(SourceFileLoader):
 
     def get_code(self, fullname: str) -> CodeType | None:
         # The module keeps its loader forever, so release the bytes. Later calls compile the source.
-        written, self._code = self._code, b""
-        if not written:
+        marshalled, self._code = self._code, b""
+        if not marshalled:
             return super().get_code(fullname)
-        code: CodeType = marshal.loads(written)
+        code: CodeType = marshal.loads(marshalled)
         return code
 
 
@@ -87,9 +87,9 @@ def write_compiled(imported: Mapping[str, ModuleType], path: str | os.PathLike[s
             begin = len(code)
             code += marshal.dumps(loader.get_code(name))
             index[name] = str(loader.path), begin, len(code)
-    written = marshal.dumps(index)
+    marshalled = marshal.dumps(index)
     with open(path, "wb") as file:
-        file.write(MAGIC_NUMBER + len(written).to_bytes(4) + written + code)
+        file.write(MAGIC_NUMBER + len(marshalled).to_bytes(4) + marshalled + code)
 
 
 if __name__ == "__main__":

@@ -18,7 +18,7 @@ class Config(NamedTuple):
     api_sockets: tuple[Path, ...] = (Path("/var/run/docker.sock"),)
     """`SWARM_API_SOCKET`: a Unix socket that serves the Docker API in addition to /var/run/docker.sock."""
     engine_socket: Path = Path("/run/engine/docker.sock")
-    """`SWARM_ENGINE_SOCKET`: the inner engine's own socket."""
+    """`SWARM_ENGINE_SOCKET`: the socket of the node's Docker Engine."""
     state_directory: Path = Path("/var/lib/swarm")
     """`SWARM_STATE_DIRECTORY`: identity, certificates, Raft journal and snapshots."""
     run_directory: Path = Path("/run/swarm")

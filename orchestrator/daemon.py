@@ -1,6 +1,6 @@
 """`swarmd`: creates the components that every node has, listens for clients, and shuts down in order.
 
-`node/parts.py` creates the components that only members of a swarm, or only managers, have.
+`node/components.py` creates the components that only members of a swarm, or only managers, have.
 """
 
 import asyncio
@@ -17,6 +17,7 @@ from typing import Any
 
 from aiohttp import web
 
+from orchestrator.admin.metrics import serving_metrics
 from orchestrator.api.app import create_app
 from orchestrator.api.engine_proxy import EngineProxy
 from orchestrator.api.errors import EngineResponseError
@@ -41,7 +42,6 @@ from orchestrator.network.names.forwarding import Forwarder
 from orchestrator.network.names.server import NameServer
 from orchestrator.node.resolver import NodeResolver
 from orchestrator.node.swarm_node import SwarmNode
-from orchestrator.operation.metrics import serving_metrics
 from orchestrator.service_manager import READY, STOPPING, extend_timeout, is_machine_shutting_down, notify
 from orchestrator.supervision import CRASHED, FAILING, FailingJobs, cancel_and_wait
 

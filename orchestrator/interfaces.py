@@ -130,7 +130,7 @@ class Engine(Protocol):
     async def wait_healthy(self, task: Task) -> None:
         """Wait until the container is healthy. Returns immediately if it has no healthcheck.
 
-        Raises `TaskFailed` when it becomes unhealthy or ends, or when the healthcheck's start period and retries are
+        Raises `TaskFailed` when it becomes unhealthy or exits, or when the healthcheck's start period and retries are
         exhausted.
         """
 
@@ -138,10 +138,10 @@ class Engine(Protocol):
         """Whether the task's container has a healthcheck, its own or the image's. The container must be started."""
 
     async def wait_exit(self, task: Task, *, watch_health: bool = True) -> TaskStatus:
-        """Wait until the container has ended: COMPLETE for exit code 0, else FAILED with the code and a message.
+        """Wait until the container has exited: COMPLETE for exit code 0, else FAILED with the code and a message.
 
         An unhealthy container is FAILED immediately, with `is_running_unhealthy`. It is stopped later, when it gets no
-        more requests. With `watch_health=False`, only the container's end counts. Raises `TaskFailed` when there is no
+        more requests. With `watch_health=False`, only the container's exit counts. Raises `TaskFailed` when there is no
         such container, and `OSError` when the engine does not respond.
         """
 
@@ -151,7 +151,7 @@ class Engine(Protocol):
         Raises `OSError` when the engine fails. The container may then still run.
         """
 
-    async def attached(self) -> Mapping[str, str]:
+    async def standalone_containers(self) -> Mapping[str, str]:
         """Running containers that users attached to our networks: network id -> the name of one of them.
 
         Raises `OSError`.
@@ -168,7 +168,7 @@ class Engine(Protocol):
 
 
 class TaskFailed(Exception):
-    """The task's container ended, or cannot run. `str(error)` is the task's error text."""
+    """The task's container exited, or cannot run. `str(error)` is the task's error text."""
 
 
 class TaskRejected(TaskFailed):
@@ -183,8 +183,8 @@ class DataPlane(Protocol):
 
         Balancers change atomically. After the call, new connections go only to endpoints in the configuration. The
         conntrack entries of closed connections to withdrawn endpoints are deleted, so that a reused source port is
-        balanced again. Returns the ids of networks that the engine refused for now: call again later. Raises `OSError`
-        when the kernel refuses; the previous configuration then stays.
+        balanced again. Returns the ids of networks that the engine rejected for now: call again later. Raises `OSError`
+        when the kernel rejects a change; the previous configuration then stays.
         """
 
     async def exclude_nodes(self, node_ids: frozenset[str]) -> None:
@@ -245,17 +245,17 @@ class Connections(Protocol):
     async def listening(self, process_id: int) -> tuple[int, ...]:
         """The TCP ports on which servers in the process's namespace accept connections from outside, sorted."""
 
-    async def open_count(
+    async def count_in_flight(
         self,
         process_id: int,
-        idle_after: float = inf,
-        known: Set[tuple[str, int]] = frozenset(),
+        idle_timeout: float = inf,
+        ingress_sockets: Set[tuple[str, int]] = frozenset(),
         min_request_age: float = 0.0,
     ) -> int:
         """Count the open connections to servers in the process's namespace, including those with unread responses.
 
-        A connection does not count if its last request got a response and it has been idle for `idle_after` seconds. At
-        a `known` (address, port), the response alone is enough. A request counts once it has been in flight for
+        A connection does not count if its last request got a response and it has been idle for `idle_timeout` seconds.
+        At one of the `ingress_sockets`, the response alone is enough. A request counts once it has been in flight for
         `min_request_age` seconds.
         """
 
@@ -276,7 +276,7 @@ class Memory(Protocol):
         """
 
 
-class NetworkRefused(OSError):
+class NetworkRejected(OSError):
     """The engine cannot create the network, for example because its subnet is in use on the node."""
 
 
@@ -291,7 +291,7 @@ class BridgeNetworks(Protocol):
         """Create the network, with a bridge of this name, or replace it if it differs.
 
         Returns False if another network of the engine has its name, and users may attach containers by that name: call
-        again later. Raises `NetworkRefused` besides `OSError`.
+        again later. Raises `NetworkRejected` besides `OSError`.
         """
 
     async def remove(self, network_id: str) -> None:

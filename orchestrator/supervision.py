@@ -144,11 +144,11 @@ async def wait_until(
     """
     changed = asyncio.Event()
     unsubscribe = subscribe(changed.set)
-    ends_at = clock.monotonic() + timeout_s
+    deadline = clock.monotonic() + timeout_s
     try:
         while not condition():
             changed.clear()
-            if not await wait_set(changed, ends_at - clock.monotonic()):
+            if not await wait_set(changed, deadline - clock.monotonic()):
                 return False
         return True
     finally:

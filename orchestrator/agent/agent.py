@@ -1,4 +1,4 @@
-"""The agent: worker, network follower and session of one node, wired together."""
+"""The agent: worker, network reconciler and session of one node, wired together."""
 
 import asyncio
 import logging
@@ -7,9 +7,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 
 from orchestrator import clock
 from orchestrator.agent.agent_rules import Fence, ShutdownWait, runs_or_routes_to_tasks
-from orchestrator.agent.certificate_keeper import CertificateRenewer
-from orchestrator.agent.failure_follower import FailureFollower
-from orchestrator.agent.network_follower import NetworkFollower
+from orchestrator.agent.certificate_renewer import CertificateRenewer
+from orchestrator.agent.failure_watcher import FailureWatcher
+from orchestrator.agent.network_reconciler import NetworkReconciler
 from orchestrator.agent.session import Session
 from orchestrator.agent.worker import Worker
 from orchestrator.interfaces import Adapters
@@ -58,7 +58,7 @@ class Agent:
         self._description: NodeDescription | None = None
         self._persist_managers = persist_managers
         self._session = Session(self, lambda: self._managers, tls)
-        self._network = NetworkFollower(
+        self._network = NetworkReconciler(
             adapters.data_plane,
             adapters.connections,
             adapters.memory,
@@ -66,8 +66,8 @@ class Agent:
             task=lambda task_id: self._worker.task(task_id),
             report_progress=self._session.report_progress,
         )
-        self._failures = FailureFollower(
-            adapters.failure_detector, adapters.data_plane, on_dead_changed=self._avoid_dead_managers
+        self._failures = FailureWatcher(
+            adapters.failure_detector, adapters.data_plane, on_dead_changed=self._exclude_dead_managers
         )
         self._worker = Worker(
             adapters.engine,
@@ -113,7 +113,7 @@ class Agent:
         """
         self._is_shutting_down, self._assignments = True, None
         wait = ShutdownWait(clock.monotonic(), timeout)
-        self._session.renew()
+        self._session.reconnect()
         while not (
             reason := wait.end_reason(clock.monotonic(), self._assignments if self._session.connected_to else None)
         ):
@@ -173,7 +173,7 @@ class Agent:
                 async for description in self._engine.descriptions():
                     if self._description not in (None, description):
                         logger.info("node description changed: reconnecting to the manager")
-                        self._session.renew()
+                        self._session.reconnect()
             except OSError as error:
                 logger.debug("could not get the node description from the engine: %s", error)
             await asyncio.sleep(ENGINE_RETRY_INTERVAL_S)
@@ -181,9 +181,9 @@ class Agent:
     def progress(self) -> Heartbeat:
         return self._network.progress
 
-    def _avoid_dead_managers(self, node_ids: frozenset[str]) -> None:
+    def _exclude_dead_managers(self, node_ids: frozenset[str]) -> None:
         peers = self.network_configuration.peers
-        self._session.avoid(frozenset(peer.address for peer in peers if peer.node_id in node_ids))
+        self._session.exclude(frozenset(peer.address for peer in peers if peer.node_id in node_ids))
 
     async def accepts_leader(self, term: int) -> bool:
         """Whether to accept the leader of this term: no higher term is known, including from before a restart."""
@@ -217,5 +217,5 @@ class Agent:
         async for frame in self._engine.logs(request):
             yield frame
 
-    async def attached(self) -> Mapping[str, str]:
-        return await self._engine.attached()
+    async def standalone_containers(self) -> Mapping[str, str]:
+        return await self._engine.standalone_containers()

@@ -19,11 +19,11 @@ SCAN_INTERVAL_S = 0.5
 LONG_REQUEST_S = 1.0
 """A request in flight for this long may take much longer, and would delay other requests."""
 IDLE_REPORT_S = 1.0
-"""How long an idle moment stays reported: enough for a round trip to the managers on a busy machine."""
+"""How long an idle period stays reported: enough for a round trip to the managers on a busy machine."""
 _SOCKETS = ("/var/run/docker.sock", "/run/docker.sock")
 
 
-def idle_after(task: Task | None) -> float:
+def idle_timeout(task: Task | None) -> float:
     """Seconds of inactivity after which a connection to the task counts as idle."""
     return zero_loss_settings(task.labels).drain_idle_timeout if task else DEFAULT_DRAIN_IDLE_TIMEOUT_S
 
@@ -46,7 +46,7 @@ def ingress_sockets(configuration: NetworkConfiguration, task_id: str) -> frozen
     )
 
 
-def reads_api(task: Task | None) -> bool:
+def mounts_docker_socket(task: Task | None) -> bool:
     mounts = task.spec.container.mounts if task else ()
     sources = [mount.source.rstrip("/") for mount in mounts if mount.type == "bind"]
     return any(socket == source or socket.startswith(f"{source}/") for source in sources for socket in _SOCKETS)
@@ -64,11 +64,11 @@ def possible_clients(configuration: NetworkConfiguration) -> frozenset[str]:
 
 
 def clients_of_draining(
-    configuration: NetworkConfiguration, idle_connections: Iterable[tuple[str, str]], readers: Set[str]
+    configuration: NetworkConfiguration, idle_connections: Iterable[tuple[str, str]], api_clients: Set[str]
 ) -> Mapping[str, frozenset[str]]:
     """Map each draining task's address to the addresses of local tasks that may reconnect to it.
 
-    `idle_connections` has (local address, server address) pairs. `readers` has the ids of tasks that poll the API.
+    `idle_connections` has (local address, server address) pairs. `api_clients` has the ids of tasks that poll the API.
     """
     draining = _draining(configuration)
     addresses = {address for _, address in draining}
@@ -78,7 +78,7 @@ def clients_of_draining(
             found.setdefault(server, set()).add(client_address)
     for zone in configuration.dns_zones:
         for client in zone.clients:
-            if client.task_id in readers:
+            if client.task_id in api_clients:
                 for network_id, address in draining:
                     if network_id == zone.network_id:
                         found.setdefault(address, set()).add(client.address)
@@ -90,8 +90,8 @@ def _draining(configuration: NetworkConfiguration) -> list[tuple[str, str]]:
     return [pair for service in configuration.services for task in service.draining for pair in task.addresses]
 
 
-class IdleMoments:
-    """Extends the brief moments in which a withdrawn task has only very recent requests, so that the managers see them.
+class IdleLatch:
+    """Extends the brief periods in which a withdrawn task has only very recent requests, so that the managers see them.
 
     A busy proxy sends its next request milliseconds later, and any request may be slow. Each idle report would be
     superseded before the managers could act on it, so a zero count stays reported for `IDLE_REPORT_S`. No request is

@@ -3,7 +3,7 @@
 The managers rely on these reports: a task may stop only after every ready node has reported that it no longer routes to
 the task and has no connections to it.
 
-`network_follower.py` runs these rules against the real kernel, the simulated node against a fake. Pure: no clock, no
+`network_reconciler.py` runs these rules against the real kernel, the simulated node against a fake. Pure: no clock, no
 I/O. All times are seconds on one monotonic clock.
 """
 
@@ -24,8 +24,8 @@ class NetworkProgress:
         self.desired: NetworkConfiguration | None = None
         """The desired configuration; None before the first assignments."""
         self._applied: NetworkConfiguration | None = None
-        self._refused: frozenset[str] = frozenset()
-        """Ids of the networks that the engine currently refuses to create or update."""
+        self._rejected: frozenset[str] = frozenset()
+        """Ids of the networks that the engine currently fails to create or update."""
         self._retry_at = 0.0
         self._flows: Flows = ()
         self._resolved: tuple[str, ...] | None = None
@@ -44,21 +44,21 @@ class NetworkProgress:
         self.desired = configuration
         return True
 
-    def idle_for(self, now: float) -> float | None:
+    def next_poll_delay(self, now: float) -> float | None:
         """Seconds until the next work is due, unless a new configuration arrives; None if no work is pending."""
         if self.desired is not self._applied:
             return 0.0
         if self._has_draining:
             return FLOW_POLL_INTERVAL_S
-        return max(self._retry_at - now, 0.0) if self._refused else None
+        return max(self._retry_at - now, 0.0) if self._rejected else None
 
     def must_apply(self, now: float) -> bool:
         """Whether the desired configuration must be applied before the flows are measured."""
-        return self.desired is not self._applied or (bool(self._refused) and self._retry_at <= now)
+        return self.desired is not self._applied or (bool(self._rejected) and self._retry_at <= now)
 
     def record_rejected(self, network_ids: frozenset[str], now: float) -> None:
         """Record that a configuration was applied, and which networks the engine rejected."""
-        self._refused = network_ids
+        self._rejected = network_ids
         self._retry_at = now + RETRY_INTERVAL_S
 
     def record_applied(
@@ -85,7 +85,7 @@ class NetworkProgress:
         if self._applied is None or self.desired is None:
             return not task.attachments
         up_to_date = set(self._applied.networks) & set(self.desired.networks)
-        ready = {network.network_id for network in up_to_date} - self._refused
+        ready = {network.network_id for network in up_to_date} - self._rejected
         return {attachment.network_id for attachment in task.attachments} <= ready
 
 

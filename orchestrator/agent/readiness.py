@@ -81,15 +81,15 @@ class ReadinessGate:
 
         Tasks with a healthcheck are watched too, because later tasks may have none.
         """
-        known: tuple[int, ...] = ()
+        reported_ports: tuple[int, ...] = ()
         missing = set(task.tcp_target_ports)
         backoff = Backoff(FIRST_POLL_DELAY_S, MAX_POLL_DELAY_S)
-        while _is_reachable(task) and (missing or not known):
+        while _is_reachable(task) and (missing or not reported_ports):
             await asyncio.sleep(backoff.next())
             ports = await self._connections.listening(process_id)
             # The managers store each report, and a task may open and close other ports all the time.
-            if missing.intersection(ports) or (ports and not known):
-                known, missing = ports, missing.difference(ports)
+            if missing.intersection(ports) or (ports and not reported_ports):
+                reported_ports, missing = ports, missing.difference(ports)
                 yield ports
 
     async def _wait_published(self, task: Task, status: TaskStatus, timeout: float, report: WaitReporter) -> None:
@@ -109,11 +109,11 @@ class ReadinessGate:
                 await self._wait_ports(process_id, ports, at_least, None)
         await self._wait_ports(process_id, published, len(published), short_wait)
 
-    async def _wait_ports(self, process_id: int, ports: list[int], at_least: int, limit: float | None) -> list[int]:
+    async def _wait_ports(self, process_id: int, ports: list[int], at_least: int, timeout_s: float | None) -> list[int]:
         """Wait until `at_least` ports accept connections. On timeout, return the ports that do not."""
         missing = ports
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(limit):
+            async with asyncio.timeout(timeout_s):
                 while True:
                     missing = [port for port in ports if not await self._connections.accepts(process_id, port)]
                     if len(ports) - len(missing) >= at_least:
@@ -122,18 +122,18 @@ class ReadinessGate:
         return missing
 
     async def _wait_unpublished(
-        self, task: Task, process_id: int, settings: ZeroLossSettings, known: tuple[int, ...]
+        self, task: Task, process_id: int, settings: ZeroLossSettings, expected_ports: tuple[int, ...]
     ) -> None:
         max_wait = settings.readiness_timeout
         try:
-            async with asyncio.timeout(max_wait if known else min(UNPUBLISHED_WAIT_S, max_wait)):
+            async with asyncio.timeout(max_wait if expected_ports else min(UNPUBLISHED_WAIT_S, max_wait)):
                 await self._wait_listening(process_id)
             async with asyncio.timeout(min(OTHER_PORTS_WAIT_S, max_wait)):
-                for port in known:
+                for port in expected_ports:
                     if port < FIRST_EPHEMERAL_PORT:
                         await self._wait_listening(process_id, port)
         except TimeoutError:
-            ports = f"ports {', '.join(map(str, known))}" if known else "no port"
+            ports = f"ports {', '.join(map(str, expected_ports))}" if expected_ports else "no port"
             logger.info("readiness wait timed out: earlier tasks listened on %s", ports, extra={"task_id": task.id})
 
     async def _wait_listening(self, process_id: int, port: int | None = None) -> None:

@@ -48,14 +48,14 @@ MAX_BACKOFF_S = 1.0
 """Short, because a new leader can do nothing until the agents have reconnected; swarmkit waits up to 8 s."""
 PING_PERIOD_S = 4.0
 """WebSocket ping interval. The pong timeout is half of it, so the agent disconnects from a stalled leader within 6 s
-instead of after three heartbeat periods. The failure detector detects a dead leader sooner (`avoid`)."""
+instead of after three heartbeat periods. The failure detector detects a dead leader sooner (`exclude`)."""
 HEARTBEAT_PERIOD_S = 5.0
 """The default, until the first assignments bring the cluster's heartbeat period."""
 OUTBOX_SIZE = 10_000
 LOG_STREAMS_MAX = 100
 
 
-class AgentParts(Protocol):
+class SessionHandler(Protocol):
     """The agent operations that a session uses."""
 
     async def hello(self) -> Hello:
@@ -73,7 +73,7 @@ class AgentParts(Protocol):
     def logs(self, request: LogRequest) -> AsyncIterator[LogFrame]:
         """Yield the frames of a task's log."""
 
-    async def attached(self) -> Mapping[str, str]:
+    async def standalone_containers(self) -> Mapping[str, str]:
         """Map network ids to the name of an attached standalone container. Raises `OSError`."""
 
 
@@ -93,14 +93,14 @@ class Session:
     """Keeps a session open; `report` and `report_progress` may be called at any time."""
 
     def __init__(
-        self, parts: AgentParts, managers: Callable[[], Sequence[str]], tls: Callable[[], ssl.SSLContext]
+        self, handler: SessionHandler, managers: Callable[[], Sequence[str]], tls: Callable[[], ssl.SSLContext]
     ) -> None:
-        self._parts = parts
+        self._handler = handler
         self._managers = managers
         self._tls = tls
         self._outbox: asyncio.Queue[AgentMessage] | None = None
         self._attempt: _Attempt | None = None
-        self._avoided: frozenset[str] = frozenset()
+        self._excluded: frozenset[str] = frozenset()
         self._period = HEARTBEAT_PERIOD_S
         self._period_changed = asyncio.Event()
         self._logs: dict[int, asyncio.Task[None]] = {}
@@ -118,25 +118,25 @@ class Session:
 
     def report_progress(self) -> None:
         """Send the data plane's progress immediately."""
-        self._send(self._parts.progress())
+        self._send(self._handler.progress())
 
     def report_trust(self, trust: NodeTrust) -> None:
         """Send the node's root CA and certificate issuer; without a session the next `Hello` will carry them."""
         self._send(TrustUpdate(trust))
 
-    def avoid(self, hosts: frozenset[str]) -> None:
-        """Avoid managers on these hosts, whose nodes are considered dead. Replaces the hosts of the previous call.
+    def exclude(self, hosts: frozenset[str]) -> None:
+        """Exclude managers on these hosts, whose nodes are considered dead. Replaces the hosts of the previous call.
 
         A session with such a manager is closed. The manager is tried again only if another manager redirects to it, or
         if no other exists. The failure detector may be wrong, so a session that is established later stays open.
         """
-        newly_dead = hosts - self._avoided
-        self._avoided = hosts
+        newly_dead = hosts - self._excluded
+        self._excluded = hosts
         if self._attempt is not None and _host(self._attempt.address) in newly_dead:
             logger.info("disconnecting from the manager at %s: its node is considered dead", self._attempt.address)
             self._attempt.abort()
 
-    def renew(self) -> None:
+    def reconnect(self) -> None:
         """Reconnect, so that a new `Hello` describes the node's current state. All manager versions support this."""
         if self.connected_to is not None and self._attempt is not None:
             self._attempt.abort()
@@ -163,7 +163,7 @@ class Session:
             return leader
         managers = self._managers()
         # A dead machine does not even refuse connections, so each attempt would last until the timeout.
-        alive = [address for address in managers if _host(address) not in self._avoided] or managers
+        alive = [address for address in managers if _host(address) not in self._excluded] or managers
         untried = [address for address in alive if address not in tried]
         return min(untried, key=lambda address: address == self._previous_manager, default=None)
 
@@ -202,7 +202,7 @@ class Session:
     async def _run_session(self, socket: aiohttp.ClientWebSocketResponse, address: str) -> None:
         self._outbox = asyncio.Queue(OUTBOX_SIZE)
         self.connected_to = address
-        hello = replace(await self._parts.hello(), supports_deltas=True, level=MAX_FEATURE_LEVEL)
+        hello = replace(await self._handler.hello(), supports_deltas=True, level=MAX_FEATURE_LEVEL)
         self._assembler = AssignmentAssembler(hello.node_id, hello.address)
         await socket.send_bytes(encode_message(hello))
         try:
@@ -237,7 +237,7 @@ class Session:
             if received.type not in (aiohttp.WSMsgType.BINARY, aiohttp.WSMsgType.TEXT):
                 return
             message = decode_message(received.data)
-            if isinstance(message, ManagerMessage) and not await self._parts.accepts_leader(message.term):
+            if isinstance(message, ManagerMessage) and not await self._handler.accepts_leader(message.term):
                 return
             if isinstance(message, AssignmentsDelta):
                 message = self._assembler.apply(message)
@@ -246,7 +246,7 @@ class Session:
                     # An immediate heartbeat shows the managers when the new period starts.
                     self._period = message.heartbeat_period
                     self._period_changed.set()
-                await self._parts.apply_assignments(message)
+                await self._handler.apply_assignments(message)
             elif isinstance(message, LogRequest):
                 self._open_log(message)
             elif isinstance(message, LogCredit) and message.request_id in self._credits:
@@ -262,7 +262,7 @@ class Session:
         if previous is not None:
             await previous
         try:
-            found = await self._parts.attached()
+            found = await self._handler.standalone_containers()
         except OSError as error:
             # No response is safer than a guess, because the manager may remove a network based on it.
             logger.warning("could not get the networks' containers from the engine: %s", error)
@@ -284,7 +284,7 @@ class Session:
         self._credits.pop(request_id, None)
 
     async def _stream_log(self, request: LogRequest, credit: asyncio.Semaphore) -> None:
-        async for frame in self._parts.logs(request):
+        async for frame in self._handler.logs(request):
             if not frame.end:
                 await credit.acquire()
             outbox = self._outbox

@@ -18,7 +18,7 @@ from orchestrator.model.zero_loss import zero_loss_settings
 
 WITHDRAWAL_TIMEOUT_S = 20.0
 """How long a stop waits for this node's own load balancers, which the managers no longer wait for."""
-LAST_RESPONSES_TIMEOUT_S = 10.0
+IN_FLIGHT_TIMEOUT_S = 10.0
 """The minimum timeout for requests that arrived after the managers found the task's connections idle."""
 NETWORK_TIMEOUT_S = 30.0
 """How long a task waits for its networks to be set up on this node before it is rejected."""
@@ -51,7 +51,7 @@ class Step(StrEnum):
     STOP = "stop"
     """Stop the container: stop signal, grace period, kill."""
     IDLE = "idle"
-    """Do nothing until the ordered state changes."""
+    """Do nothing until the desired state changes."""
 
 
 _S = TaskState
@@ -66,14 +66,14 @@ TOWARDS_RUNNING: dict[TaskState, Step] = {
 }
 
 
-def next_step(observed: TaskState, ordered: TaskState) -> Step:
+def next_step(observed: TaskState, desired: TaskState) -> Step:
     """Return the step that moves a task from its observed state towards `Task.dispatched_state`."""
     if observed.is_terminal:
         return Step.IDLE
     # A job task's desired state is COMPLETE: it runs like any other task, but is not stopped.
-    if ordered > _S.COMPLETE:
+    if desired > _S.COMPLETE:
         return Step.STOP
-    if observed is _S.READY and ordered is _S.READY:
+    if observed is _S.READY and desired is _S.READY:
         return Step.IDLE
     return TOWARDS_RUNNING[observed]
 
@@ -112,7 +112,7 @@ class OperationKind(StrEnum):
 
     AWAIT_NETWORKS = "await networks"
     """Wait until the task's networks are set up on the node."""
-    FETCH = "fetch"
+    PULL = "pull"
     """Write the task's files and pull its image. This may take minutes."""
     CREATE = "create"
     """Create the container."""
@@ -122,7 +122,7 @@ class OperationKind(StrEnum):
     """Wait until the container is ready or has exited."""
     AWAIT_EXIT = "await exit"
     """Wait until the container exits or becomes unhealthy."""
-    AWAIT_END = "await end"
+    AWAIT_EXIT_IGNORING_HEALTH = "await exit ignoring health"
     """Wait until the container exits, regardless of its health."""
     AWAIT_WITHDRAWAL = "await withdrawal"
     """Wait until this node's load balancers no longer route to the task."""
@@ -131,7 +131,7 @@ class OperationKind(StrEnum):
     STOP = "stop"
     """Stop the container."""
     IDLE = "idle"
-    """Wait until the ordered state changes."""
+    """Wait until the desired state changes."""
 
 
 class Operation(Struct, frozen=True):
@@ -140,7 +140,7 @@ class Operation(Struct, frozen=True):
     kind: OperationKind
     timeout_s: float | None = None
     """The operation's timeout, in seconds."""
-    is_obsolete: Callable[[], bool] | None = None
+    should_cancel: Callable[[], bool] | None = None
     """Whether to cancel the operation, evaluated whenever the assignment changes. None: it is never cancelled."""
 
 
@@ -149,7 +149,7 @@ class Result(Struct, frozen=True):
 
     status: TaskStatus | None = None
     """The container's status afterwards, for operations on the container."""
-    is_obsolete: bool = False
+    cancelled: bool = False
     timed_out: bool = False
 
 
@@ -187,8 +187,8 @@ class TaskStateMachine:
     def report_not_ready(self, reason: str, timed_out: bool) -> None:
         """Report why the task is not ready. After the readiness timeout (`timed_out`), its update stops."""
         status = self.status
-        late, early = replace(status, error=reason), replace(status, message=f"starting: {reason}")
-        self._set_status(late if timed_out else early)
+        timed_out_status, waiting_status = replace(status, error=reason), replace(status, message=f"starting: {reason}")
+        self._set_status(timed_out_status if timed_out else waiting_status)
 
     def record_ports(self, ports: tuple[int, ...]) -> None:
         """Record the task's listening ports for later tasks, and report published ports without a listener."""
@@ -217,8 +217,8 @@ class TaskStateMachine:
             self.fail(_S.REJECTED, f"the task's networks are not ready on the node after {NETWORK_TIMEOUT_S:g}s")
         if (
             networks.timed_out
-            or networks.is_obsolete
-            or (yield Operation(OperationKind.FETCH, is_obsolete=self._must_stop)).is_obsolete
+            or networks.cancelled
+            or (yield Operation(OperationKind.PULL, should_cancel=self._must_stop)).cancelled
         ):
             return
         created = (yield Operation(OperationKind.CREATE)).status
@@ -232,14 +232,14 @@ class TaskStateMachine:
         self._set_status(replace(started, state=_S.STARTING, message="starting", at=self._now()))
 
     def _await_readiness(self) -> Operations:
-        result = yield Operation(OperationKind.AWAIT_READINESS, is_obsolete=self._must_stop)
+        result = yield Operation(OperationKind.AWAIT_READINESS, should_cancel=self._must_stop)
         if result.status is not None:
             self._record_exit(result.status)
-        elif not result.is_obsolete:
+        elif not result.cancelled:
             self._observe(_S.RUNNING, "started")
 
     def _await_exit(self) -> Operations:
-        result = yield Operation(OperationKind.AWAIT_EXIT, is_obsolete=self._must_stop)
+        result = yield Operation(OperationKind.AWAIT_EXIT, should_cancel=self._must_stop)
         if result.status is not None:
             self._record_exit(result.status)
 
@@ -250,7 +250,7 @@ class TaskStateMachine:
     def _stop_once_released(self) -> Operations:
         """Stop a task that failed its healthcheck. It may still serve requests, so it is drained like any other."""
         timeout_s = WITHDRAWAL_TIMEOUT_S + zero_loss_settings(self.task.labels).drain_timeout
-        yield Operation(OperationKind.AWAIT_END, timeout_s, self._is_released)
+        yield Operation(OperationKind.AWAIT_EXIT_IGNORING_HEALTH, timeout_s, self._is_released)
         yield from self._drain_and_stop()
         self._set_status(replace(self.status.without_published_ports, is_running_unhealthy=False, process_id=0))
 
@@ -261,11 +261,9 @@ class TaskStateMachine:
         # An idle connection may have received a request in the meantime. A drain timeout skips this wait.
         settings = zero_loss_settings(self.task.labels)
         if self.status.process_id and not self.task.dropped_connections and settings.drain:
-            # If clients retry, the managers have not waited for the most recent requests (`network_follower`).
+            # If clients retry, the managers have not waited for the most recent requests (`network_reconciler`).
             timeout_s = (
-                max(LAST_RESPONSES_TIMEOUT_S, settings.drain_timeout)
-                if settings.clients_retry
-                else LAST_RESPONSES_TIMEOUT_S
+                max(IN_FLIGHT_TIMEOUT_S, settings.drain_timeout) if settings.clients_retry else IN_FLIGHT_TIMEOUT_S
             )
             yield Operation(OperationKind.AWAIT_RESPONSES, timeout_s)
         yield Operation(OperationKind.STOP)
@@ -273,7 +271,7 @@ class TaskStateMachine:
     def _idle(self) -> Operations:
         state = self.status.state
         yield Operation(
-            OperationKind.IDLE, is_obsolete=lambda: next_step(state, self.task.dispatched_state) is not Step.IDLE
+            OperationKind.IDLE, should_cancel=lambda: next_step(state, self.task.dispatched_state) is not Step.IDLE
         )
 
     def _must_stop(self) -> bool:

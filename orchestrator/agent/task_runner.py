@@ -43,12 +43,14 @@ class TaskRunner:
         self._updated = asyncio.Event()
         self._handlers: dict[OperationKind, Callable[[], Coroutine[Any, Any, TaskStatus | None]]] = {
             OperationKind.AWAIT_NETWORKS: lambda: self._node.wait_networks_ready(self._task),
-            OperationKind.FETCH: self._fetch,
+            OperationKind.PULL: self._pull,
             OperationKind.CREATE: self._create,
             OperationKind.START: lambda: self._node.engine.start(self._task),
             OperationKind.AWAIT_READINESS: self._await_readiness,
             OperationKind.AWAIT_EXIT: self._await_exit,
-            OperationKind.AWAIT_END: lambda: self._node.engine.wait_exit(self._task, watch_health=False),
+            OperationKind.AWAIT_EXIT_IGNORING_HEALTH: lambda: self._node.engine.wait_exit(
+                self._task, watch_health=False
+            ),
             OperationKind.AWAIT_WITHDRAWAL: lambda: self._node.wait_revision_applied(self._task.withdrawn_revision),
             OperationKind.AWAIT_RESPONSES: self._await_responses,
             OperationKind.STOP: lambda: self._node.engine.stop(self._task),
@@ -97,7 +99,7 @@ class TaskRunner:
 
     async def _execute(self, operation: Operation) -> Result:
         work = self._handlers[operation.kind]
-        if operation.is_obsolete is None and operation.timeout_s is None:
+        if operation.should_cancel is None and operation.timeout_s is None:
             return Result(await work())
         done, obsolete = await first_completed(work(), self._wait_obsolete(operation), timeout_s=operation.timeout_s)
         if done:
@@ -106,14 +108,14 @@ class TaskRunner:
             logger.warning(
                 "timed out after %gs task=%s operation=%s", operation.timeout_s, self._task.id, operation.kind
             )
-        return Result(is_obsolete=obsolete is not None, timed_out=obsolete is None)
+        return Result(cancelled=obsolete is not None, timed_out=obsolete is None)
 
     async def _wait_obsolete(self, operation: Operation) -> None:
-        while operation.is_obsolete is None or not operation.is_obsolete():
+        while operation.should_cancel is None or not operation.should_cancel():
             self._updated.clear()
             await self._updated.wait()
 
-    async def _fetch(self) -> None:
+    async def _pull(self) -> None:
         self._node.files.write(self._task, self._node.payloads())
         await self._node.engine.pull(self._task)
 
@@ -150,7 +152,7 @@ class TaskRunner:
     async def _await_responses(self) -> None:
         process_id = self._machine.status.process_id
         must_block = zero_loss_settings(self._task.labels).clients_retry
-        while await self._node.connections.open_count(process_id, idle_after=0.0):
+        while await self._node.connections.count_in_flight(process_id, idle_timeout=0.0):
             if must_block:
                 await self._node.connections.block_new_requests(process_id)
                 must_block = False

@@ -91,7 +91,7 @@ class Lifecycle(Protocol):
         ...
 
     @property
-    def consensus(self) -> ConsensusStatus | None:
+    def raft_status(self) -> ConsensusStatus | None:
         """This node's Raft status; None if it is not a manager."""
         ...
 

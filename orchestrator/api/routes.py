@@ -101,9 +101,9 @@ _CLUSTER_VOLUME = re.compile(r"(?:/v\d+\.\d+)?/volumes/[^/]+/?")
 
 
 def is_swarm_path(method: str, path: str) -> bool:
-    """Whether our API handles the request. All other requests go to the inner engine.
+    """Whether our API handles the request. All other requests go to the node's engine.
 
-    Our API handles everything below some paths, including unknown routes: the inner engine is not in a swarm, so its
+    Our API handles everything below some paths, including unknown routes: the node's engine is not in a swarm, so its
     responses would mislead. `path` excludes the query.
     """
     if method == "GET" and _CONTAINER_JSON.fullmatch(path):

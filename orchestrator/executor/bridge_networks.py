@@ -1,4 +1,4 @@
-"""The inner engine's bridge networks: one per cluster network, with the same subnet on every node.
+"""The Docker Engine's bridge networks: one per cluster network, with the same subnet on every node.
 
 The engine owns the bridge device and the tasks' interfaces on it. The data
 plane connects the bridges of different nodes.
@@ -12,7 +12,7 @@ from typing import Any
 
 from orchestrator.executor.container_rules import bridge_network_name
 from orchestrator.executor.engine_client import EngineClient, EngineError, ignore_not_found
-from orchestrator.interfaces import BridgeNetworks, NetworkRefused
+from orchestrator.interfaces import BridgeNetworks, NetworkRejected
 from orchestrator.model import docker
 from orchestrator.model.network import AttachedNetwork
 
@@ -78,14 +78,14 @@ class DockerBridgeNetworks(BridgeNetworks):
     async def _remove_outdated(self, network: AttachedNetwork) -> None:
         """Remove the network's outdated version.
 
-        Raises `NetworkRefused` while a container is attached to it. The node then continues with its other networks, so
-        that the container can be stopped.
+        Raises `NetworkRejected` while a container is attached to it. The node then continues with its other networks,
+        so that the container can be stopped.
         """
         try:
             await self.remove(network.network_id)
         except EngineError as error:
             if error.status in _PERMANENT_ERRORS:
-                raise NetworkRefused(f"network {network.name}: {error}") from error
+                raise NetworkRejected(f"network {network.name}: {error}") from error
             raise
 
     async def remove(self, network_id: str) -> None:
@@ -110,7 +110,7 @@ class DockerBridgeNetworks(BridgeNetworks):
             await self._client.call("POST", "networks/create", body=body)
         except EngineError as error:
             if error.status in _PERMANENT_ERRORS:
-                raise NetworkRefused(f"network {network.name}: {error}") from error
+                raise NetworkRejected(f"network {network.name}: {error}") from error
             raise
         self._names[network.network_id] = body["Name"]
         return bool(body["Name"] == name or not network.standalone_ip_range)

@@ -30,7 +30,7 @@ _OPTIONS_FIELD = {"bind": "BindOptions", "volume": "VolumeOptions", "tmpfs": "Tm
 
 
 def bridge_network_name(network_id: str) -> str:
-    """The inner engine's name for a cluster network's bridge, if another network has the cluster network's name."""
+    """The engine's name for a cluster network's bridge, if another network has the cluster network's name."""
     return f"swarm-{network_id}"
 
 

@@ -172,7 +172,7 @@ class DockerEngine(Engine):
             container = await self._inspect(task)
             if not status_rules.has_healthcheck(container):
                 return
-            timeout_s = status_rules.health_seconds(container)
+            timeout_s = status_rules.health_timeout_s(container)
             try:
                 async with asyncio.timeout(timeout_s):
                     await self._wait_health(task, "healthy")
@@ -221,7 +221,7 @@ class DockerEngine(Engine):
         if self._resolver_files is not None:
             await self._resolver_files.remove(task.id)
 
-    async def attached(self) -> Mapping[str, str]:
+    async def standalone_containers(self) -> Mapping[str, str]:
         filters = json.dumps({"label": [LABEL_NETWORK_ID]})
         networks = await self._client.call("GET", "networks", {"filters": filters})
         cluster_networks = {network["Id"]: network["Labels"][LABEL_NETWORK_ID] for network in networks}
@@ -276,7 +276,7 @@ class DockerEngine(Engine):
                 "details": str(int(request.details)),
             }
             async with self._client.stream("GET", f"containers/{container['Id']}/logs", params) as content:
-                demultiplexer = Demultiplexer(has_streams=not container["Config"]["Tty"])
+                demultiplexer = Demultiplexer(is_multiplexed=not container["Config"]["Tty"])
                 async for chunk in content.iter_chunked(MAX_FRAME_BYTES):
                     for stream, data in demultiplexer.feed(chunk):
                         yield LogFrame(request_id=request.request_id, stream=stream, data=data.decode("latin-1"))
@@ -344,9 +344,11 @@ class DockerEngine(Engine):
     async def _wait_exit_or_unhealthy(self, task: Task, watch_health: bool) -> str:
         """Wait until the container exits (returns "") or becomes unhealthy (returns the reason)."""
         if watch_health:
-            end, health_watch = await first_completed(self._wait_exit(task), self._wait_health(task, "unhealthy"))
-            if end:
-                return end.result()
+            exit_watch, health_watch = await first_completed(
+                self._wait_exit(task), self._wait_health(task, "unhealthy")
+            )
+            if exit_watch:
+                return exit_watch.result()
             if health_watch and _became_unhealthy(health_watch, task):
                 logger.warning("container is unhealthy", extra={"task_id": task.id})
                 return status_rules.UNHEALTHY

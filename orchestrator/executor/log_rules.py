@@ -18,8 +18,8 @@ class Demultiplexer:
     The log of a container with a TTY is not multiplexed: all of it is standard output.
     """
 
-    def __init__(self, *, has_streams: bool = True) -> None:
-        self._has_streams = has_streams
+    def __init__(self, *, is_multiplexed: bool = True) -> None:
+        self._has_streams = is_multiplexed
         self._buffer = bytearray()
         self._stream = 0
         self._remaining = 0

@@ -11,7 +11,7 @@ from orchestrator.model.service import Resources, sum_by_kind
 from orchestrator.model.task import TaskState, TaskStatus
 
 UNHEALTHY = "dockerexec: unhealthy container"
-_HEALTH_NANOSECONDS = 30_000_000_000
+_DEFAULT_HEALTH_INTERVAL_NS = 30_000_000_000
 _HEALTH_RETRIES = 3
 _LIVE_STATES = ("running", "paused", "restarting")
 
@@ -87,14 +87,14 @@ def has_healthcheck(container: Mapping[str, Any]) -> bool:
     return bool(test) and test[0] != "NONE"
 
 
-def health_seconds(container: Mapping[str, Any]) -> float:
+def health_timeout_s(container: Mapping[str, Any]) -> float:
     """Seconds from the start until the engine has determined the container's health, plus one probe.
 
     Failed probes count after the start period. Then `retries` consecutive failures, one every `interval`, make the
     container unhealthy (Docker's HEALTHCHECK reference, which also has the defaults).
     """
     check = container["Config"]["Healthcheck"]
-    interval, timeout = ((check.get(name) or _HEALTH_NANOSECONDS) / 1e9 for name in ("Interval", "Timeout"))
+    interval, timeout = ((check.get(name) or _DEFAULT_HEALTH_INTERVAL_NS) / 1e9 for name in ("Interval", "Timeout"))
     return float(
         (check.get("StartPeriod") or 0) / 1e9 + ((check.get("Retries") or _HEALTH_RETRIES) + 2) * (interval + timeout)
     )

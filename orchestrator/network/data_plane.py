@@ -76,8 +76,8 @@ class KernelDataPlane(DataPlane):
         self._serving: frozenset[str] = frozenset()
         self._applied: NetworkConfiguration | None = None
         self._released = ReleasedAddresses()
-        self._avoided: frozenset[str] = frozenset()
-        self._refused: frozenset[str] = frozenset()
+        self._excluded: frozenset[str] = frozenset()
+        self._rejected: frozenset[str] = frozenset()
         """Ids of the networks that the engine rejected at the last attempt. Only DNS depends on this: networks are
         isolated even while an outdated bridge still has containers."""
         self._devices = ChangeMonitor()
@@ -107,10 +107,10 @@ class KernelDataPlane(DataPlane):
         released = self._released.update(configuration, asyncio.get_running_loop().time())
         await asyncio.to_thread(kernel_settings.set_node_settings)
         await self._tunnel_guard.load(guard_rules.tunnels_script(configuration))
-        self._refused = await self._overlay.apply(configuration)
+        self._rejected = await self._overlay.apply(configuration)
         await self._overlay.flush_neighbours(sorted(serving - self._serving))
         await asyncio.to_thread(lambda: self._addresses.remove_others((*desired, *released)))
-        alive = without_nodes(configuration, self._avoided)
+        alive = without_nodes(configuration, self._excluded)
         await self._apply_balancers(alive)
         await asyncio.to_thread(lambda: self._addresses.add(desired))
         if released:
@@ -120,23 +120,23 @@ class KernelDataPlane(DataPlane):
         self._serving = serving
         await self._name_firewall.load(guard_rules.names_script(configuration))
         if self._name_server is not None:
-            await self._name_server.apply(alive, unavailable=self._refused)
+            await self._name_server.apply(alive, unavailable=self._rejected)
         await self._flows.sync(alive)
         if self._applied is None:
             # This comes last, because the rules of an earlier version depend on these sysctls.
             await asyncio.to_thread(kernel_settings.restore_retired_settings)
         self._applied = configuration
-        return self._refused
+        return self._rejected
 
     async def exclude_nodes(self, node_ids: frozenset[str]) -> None:
         async with self._lock:
-            self._avoided = node_ids
+            self._excluded = node_ids
             if self._applied is None:
                 return
             alive = without_nodes(self._applied, node_ids)
             await self._apply_balancers(alive)
             if self._name_server is not None:
-                await self._name_server.apply(alive, unavailable=self._refused)
+                await self._name_server.apply(alive, unavailable=self._rejected)
             # This deletes no established connection: until the managers agree, the detection may be a false positive.
             await self._flows.sync(alive)
 
@@ -188,7 +188,7 @@ class KernelDataPlane(DataPlane):
                 elif self._released.has_expired(asyncio.get_running_loop().time()):
                     await self._apply(self._applied)
                 elif check_number % _DEVICES_EVERY == 0:
-                    if self._refused:
+                    if self._rejected:
                         await self._apply(self._applied)
                     await self._find_conflicts(self._applied)
 
@@ -229,7 +229,7 @@ class KernelDataPlane(DataPlane):
         """Find ports, subnets and addresses on which the cluster conflicts with the node's other users."""
         if self._ports.refused:
             # The ports may be free by now.
-            await self._apply_balancers(without_nodes(configuration, self._avoided))
+            await self._apply_balancers(without_nodes(configuration, self._excluded))
         if self._subnets is None:
             self._subnets = await asyncio.to_thread(own_subnets)
         found = explain_overlaps(configuration.networks, self._subnets)
@@ -268,7 +268,7 @@ class KernelDataPlane(DataPlane):
             if self._http_ingress is not None:
                 await self._http_ingress.remove()
             self._serving = frozenset()
-            self._applied, self._avoided, self._refused = None, frozenset(), frozenset()
-            self._released.forget()
+            self._applied, self._excluded, self._rejected = None, frozenset(), frozenset()
+            self._released.clear()
             await self._overlay.remove()
             await asyncio.to_thread(kernel_settings.restore_node_settings)

@@ -11,7 +11,7 @@ from orchestrator.network.rtnetlink import BRIDGE, VXLAN, Address, Link, address
 _MAX_PORT = 65535
 _NOT_ADVERTISABLE = "advertise address must be a non-zero IP address or network interface (with optional port number)"
 _NO_DATA_PATH = "data path address must be a non-zero IP address or network interface (without a port number)"
-_CONTAINER_SIDE = ("veth", "tun", VXLAN)
+_VIRTUAL_LINK_KINDS = ("veth", "tun", VXLAN)
 """The link kinds attached to a bridge for containers or virtual machines. A host bridge also has a NIC."""
 
 
@@ -26,16 +26,16 @@ def machine_addresses() -> list[tuple[str, str]]:
     return with_interface_names(without_container_networks(found), addresses())
 
 
-def with_interface_names(interfaces: Sequence[Link], known: Sequence[Address]) -> list[tuple[str, str]]:
+def with_interface_names(interfaces: Sequence[Link], local_addresses: Sequence[Address]) -> list[tuple[str, str]]:
     """(interface name, address) of these interfaces."""
     names = {link.index: link.name for link in interfaces}
     # An interface that appeared between the two netlink dumps has no name yet. It is left out.
-    return [(names[each.index], each.address) for each in known if each.index in names]
+    return [(names[each.index], each.address) for each in local_addresses if each.index in names]
 
 
 def without_container_networks(interfaces: Sequence[Link]) -> list[Link]:
     """All interfaces except bridges without a NIC."""
-    with_nic = {link.master for link in interfaces if link.kind not in _CONTAINER_SIDE}
+    with_nic = {link.master for link in interfaces if link.kind not in _VIRTUAL_LINK_KINDS}
     return [link for link in interfaces if link.kind != BRIDGE or link.index in with_nic]
 
 
@@ -48,18 +48,18 @@ def is_address(requested: str) -> bool:
     return True
 
 
-def advertised(requested: str, known: Sequence[tuple[str, str]]) -> str:
+def advertised(requested: str, local_addresses: Sequence[tuple[str, str]]) -> str:
     """The address to advertise: `requested` may be an address, "address:port", an interface, or empty to choose one.
 
     Raises `InvalidArgument` with Docker's message if there is no candidate, or more than one.
     """
     host = requested.rsplit(":", 1)[0] if ":" in requested else requested
     if host:
-        by_interface = [address for name, address in known if name == host]
+        by_interface = [address for name, address in local_addresses if name == host]
         if by_interface:
             return by_interface[0]
         return _parse_address(host)
-    candidates = [address for _, address in known if not ipaddress.IPv4Address(address).is_loopback]
+    candidates = [address for _, address in local_addresses if not ipaddress.IPv4Address(address).is_loopback]
     if len(candidates) == 1:
         return candidates[0]
     if not candidates:
@@ -70,20 +70,20 @@ def advertised(requested: str, known: Sequence[tuple[str, str]]) -> str:
     )
 
 
-def data_path_address(requested: str, known: Sequence[tuple[str, str]]) -> str:
+def data_path_address(requested: str, local_addresses: Sequence[tuple[str, str]]) -> str:
     """Resolve an address or interface name to an address. Raises `InvalidArgument` with Docker's message."""
     try:
         if ":" in requested:
             raise InvalidArgument(_NO_DATA_PATH)
-        return advertised(requested, known)
+        return advertised(requested, local_addresses)
     except InvalidArgument:
         raise InvalidArgument(_NO_DATA_PATH) from None
 
 
-def check_listening(requested: str, known: Sequence[tuple[str, str]]) -> None:
+def check_listen_address(requested: str, local_addresses: Sequence[tuple[str, str]]) -> None:
     """Raise `InvalidArgument` unless this machine has `requested`: an address or interface, with or without a port."""
     host, _, port = requested.rpartition(":") if ":" in requested else (requested, "", "")
-    is_known = is_address(requested) or any(name == host for name, _ in known)
+    is_known = is_address(requested) or any(name == host for name, _ in local_addresses)
     if not is_known or (":" in requested and not _is_port(port)):
         raise InvalidArgument("listen address must be an IP address or network interface (with optional port number)")
 
@@ -99,12 +99,12 @@ async def choose_advertised(requested: str) -> str:
 
     Raises `InvalidArgument` as `advertised` does.
     """
-    known = (
+    local_addresses = (
         []
         if is_address(requested)
         else await asyncio.to_thread(interface_addresses if requested else machine_addresses)
     )
-    return advertised(requested, known)
+    return advertised(requested, local_addresses)
 
 
 async def choose_data_path(requested: str) -> str:
@@ -114,14 +114,14 @@ async def choose_data_path(requested: str) -> str:
     """
     if not requested:
         return ""
-    known = [] if is_address(requested) else await asyncio.to_thread(interface_addresses)
-    return data_path_address(requested, known)
+    local_addresses = [] if is_address(requested) else await asyncio.to_thread(interface_addresses)
+    return data_path_address(requested, local_addresses)
 
 
-async def ensure_listening(requested: str) -> None:
-    """Raise `InvalidArgument` as `check_listening` does, with this machine's interfaces."""
-    known = [] if is_address(requested) else await asyncio.to_thread(interface_addresses)
-    check_listening(requested, known)
+async def validate_listen_address(requested: str) -> None:
+    """Raise `InvalidArgument` as `check_listen_address` does, with this machine's interfaces."""
+    local_addresses = [] if is_address(requested) else await asyncio.to_thread(interface_addresses)
+    check_listen_address(requested, local_addresses)
 
 
 def management_port(listen_address: str, advertise_address: str) -> int:

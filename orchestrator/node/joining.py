@@ -23,7 +23,7 @@ CONNECT_TIMEOUT_S = 2.0
 ROOT_ATTEMPT_TIMEOUT_S = 5.0
 LEAVE_ATTEMPTS = 8
 
-FOREIGN_ROOT = "remote CA does not match fingerprint"
+CA_FINGERPRINT_MISMATCH = "remote CA does not match fingerprint"
 """Docker's message for a root CA that does not match the token's digest."""
 _ROOT_SIZE_MAX = 64 * 2**10
 
@@ -158,11 +158,11 @@ async def _fetch_root(http: aiohttp.ClientSession, remote: str) -> str:
         async for chunk in response.content.iter_any():
             received += chunk
             if len(received) > _ROOT_SIZE_MAX:
-                raise InvalidArgument(FOREIGN_ROOT)
+                raise InvalidArgument(CA_FINGERPRINT_MISMATCH)
         return received.decode()
 
 
 def _check_root(ca_pem: str, digest: str) -> str:
     if not hmac.compare_digest(digest_of(ca_pem), digest):
-        raise InvalidArgument(f"{FOREIGN_ROOT}. Expected: {int(digest, 36):064x}")
+        raise InvalidArgument(f"{CA_FINGERPRINT_MISMATCH}. Expected: {int(digest, 36):064x}")
     return ca_pem

@@ -25,10 +25,10 @@ from orchestrator.pki.autolock import AutolockKeyStore
 
 logger = logging.getLogger(__name__)
 
-LOG = "raft"
+RAFT_DIRECTORY = "raft"
 MEMBERSHIP = "membership.json"
 _LOCK = "lock"
-OWN_FILES = (LOG, "resolvers", _LOCK, MEMBERSHIP)
+STATE_FILES = (RAFT_DIRECTORY, "resolvers", _LOCK, MEMBERSHIP)
 """Everything that `swarmd` stores in its state directory. An administrator may keep other files there."""
 FORMAT = 1
 """The format version of `membership.json`. An older `swarmd` rejects a higher one, so raise it only for changes that it
@@ -65,7 +65,7 @@ class _Content(Struct, frozen=True):
     """
 
     identity: NodeIdentity
-    remembered: MemberSettings
+    settings: MemberSettings = field(name="remembered")
     format: int = FORMAT
 
 
@@ -82,7 +82,7 @@ class MembershipStorage:
         self._directory = directory
         self._key_store = AutolockKeyStore(directory / _LOCK)
         self.identity: NodeIdentity | None = None
-        """None before `save` or `load`, and after `forget` or `relock`; so is `settings`."""
+        """None before `save` or `load`, and after `delete` or `relock`; so is `settings`."""
         self.settings: MemberSettings | None = None
         self._writing = threading.RLock()
         self._settings_lock = threading.Lock()
@@ -91,7 +91,7 @@ class MembershipStorage:
         """Whether the latest `set_unlock_key` is completely on disk."""
 
     @property
-    def pair(self) -> tuple[NodeIdentity, MemberSettings]:
+    def identity_and_settings(self) -> tuple[NodeIdentity, MemberSettings]:
         """The identity and the settings. The node must be a member."""
         assert self.identity is not None
         assert self.settings is not None
@@ -111,18 +111,18 @@ class MembershipStorage:
             self._write(identity, settings)
             self.identity, self.settings = identity, settings
 
-    async def renew(
+    async def update(
         self, identity: NodeIdentity, change: Callable[[MemberSettings], MemberSettings] = lambda current: current
     ) -> None:
         """Like `save`, but in a thread; `change` is applied to the settings that are current at that time."""
-        await asyncio.to_thread(self._renew, identity, change)
+        await asyncio.to_thread(self._update, identity, change)
 
-    def _renew(self, identity: NodeIdentity, change: Callable[[MemberSettings], MemberSettings]) -> None:
+    def _update(self, identity: NodeIdentity, change: Callable[[MemberSettings], MemberSettings]) -> None:
         with self._writing:
-            self._write(identity, change(self.pair[1]))
+            self._write(identity, change(self.identity_and_settings[1]))
             with self._settings_lock:
                 # The node may have accepted another leader during the write.
-                self.identity, self.settings = identity, change(self.pair[1])
+                self.identity, self.settings = identity, change(self.identity_and_settings[1])
 
     async def save_managers(self, managers: tuple[str, ...]) -> None:
         """Save the current managers. A disk error is only logged: the node must keep running."""
@@ -154,7 +154,7 @@ class MembershipStorage:
         identity, settings = self.load_sealed()
         unsealed = replace(settings, secrets_key=self._key_store.open(settings.secrets_key))
         self.identity, self.settings = replace(identity, key_pem=self._key_store.open(identity.key_pem)), unsealed
-        return self.pair
+        return self.identity_and_settings
 
     def load_sealed(self) -> tuple[NodeIdentity, MemberSettings]:
         """As `load`, but with the keys still sealed, and without keeping anything in memory."""
@@ -169,7 +169,7 @@ class MembershipStorage:
             content = msgspec.json.decode(data, type=_Content)
         except msgspec.DecodeError as error:
             raise ValueError(f"{self._path} is damaged: {error}") from error
-        return content.identity, content.remembered
+        return content.identity, content.settings
 
     def unlock(self, unlock_key: str) -> None:
         """Let `load` decrypt the keys. Raises `InvalidArgument` for a malformed key, `WrongKey` for a wrong one."""
@@ -211,14 +211,14 @@ class MembershipStorage:
             self._is_lock_synced = True
         return True
 
-    def forget(self) -> None:
+    def delete(self) -> None:
         """Delete this node's state files. The directory stays, because `swarmd` holds a lock on it."""
         with self._writing:
             self.identity = self.settings = None
             self._key_store.remove()
             # Delete this file first: a manager that has lost only its log would bootstrap a swarm of its own.
             remove(self._path)
-        for file in (self._directory / name for name in OWN_FILES):
+        for file in (self._directory / name for name in STATE_FILES):
             for path in (file, temporary_path(file)):
                 shutil.rmtree(path, ignore_errors=True)
                 with contextlib.suppress(OSError):

@@ -13,16 +13,16 @@ class NodeResolver:
 
     def __init__(self, path: Path = Path("/etc/resolv.conf")) -> None:
         self._path = path
-        self._changed_at: int | None = None
+        self._mtime_ns: int | None = None
         self._settings = ResolverSettings()
 
     def settings(self) -> ResolverSettings:
         """The settings in the file; empty without a file."""
         try:
             changed_at = self._path.stat().st_mtime_ns
-            if changed_at != self._changed_at:
+            if changed_at != self._mtime_ns:
                 self._settings = parse_resolv_conf(self._path.read_text("utf-8", "replace"))
-                self._changed_at = changed_at
+                self._mtime_ns = changed_at
         except OSError as error:
             logger.warning("the resolver settings of this node cannot be read: %s", error)
             return ResolverSettings()

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from aiohttp import web
 
 from orchestrator import clock, identity
-from orchestrator.agent.certificate_keeper import CertificateRenewer
+from orchestrator.agent.certificate_renewer import CertificateRenewer
 from orchestrator.api.backend import InitOptions, JoinOptions, LocalNode, LocalNodeState
 from orchestrator.interfaces import Adapters
 from orchestrator.model.cluster import Cluster
@@ -21,9 +21,9 @@ from orchestrator.model.node import MANAGEMENT_PORT, Availability, Node, NodeRol
 from orchestrator.model.replacing import replace
 from orchestrator.model.session import SWARM_CONNECT_TIMEOUT_S, JoinRequest
 from orchestrator.node import addresses, joining, store_waits
+from orchestrator.node.components import NodeComponents
 from orchestrator.node.membership_storage import MemberSettings, MembershipStorage
-from orchestrator.node.own_certificate import NodeCertificate
-from orchestrator.node.parts import NodeComponents
+from orchestrator.node.node_certificate import NodeCertificate
 from orchestrator.pki import authority, autolock
 from orchestrator.pki.authority import NodeIdentity
 from orchestrator.state.actions import AddNode, CreateCluster
@@ -51,14 +51,14 @@ class SwarmNode:
         self._membership_lock = asyncio.Lock()
         self._retry: asyncio.Task[None] | None = None
         self._storage = MembershipStorage(directory)
-        self._parts = NodeComponents(
+        self._components = NodeComponents(
             directory,
             self._storage,
             adapters,
             make_api=lambda: make_api(self),
             make_renewer=lambda: CertificateRenewer(self.certificate),
         )
-        self.certificate = NodeCertificate(self._storage, self._parts, self._membership_lock)
+        self.certificate = NodeCertificate(self._storage, self._components, self._membership_lock)
 
     # Status for the API ------------------------------------------------------------------------------------
 
@@ -69,23 +69,23 @@ class SwarmNode:
             return LocalNode(LocalNodeState.LOCKED, is_manager=True)
         if self._storage.identity is None:
             return LocalNode(LocalNodeState.PENDING if self._membership_lock.locked() else LocalNodeState.INACTIVE)
-        node_identity, settings = self._storage.pair
-        startup_error = self._parts.startup_error
-        error = startup_error or self.certificate.expiry or self._foreign_log_error
+        node_identity, settings = self._storage.identity_and_settings
+        startup_error = self._components.startup_error
+        error = startup_error or self.certificate.expiry or self._cluster_id_mismatch_error
         return LocalNode(
             state=LocalNodeState.ERROR if error else LocalNodeState.ACTIVE,
             # A manager whose state cannot be used still forwards requests to the leader.
-            error=error or (self._parts.store.corruption_reason if self._parts.store else ""),
+            error=error or (self._components.store.corruption_reason if self._components.store else ""),
             node_id=node_identity.node_id,
             address=settings.address,
             is_manager=self.manager is not None or bool(startup_error),
-            managers=self._parts.known_managers(),
+            managers=self._components.known_managers(),
         )
 
     @property
-    def _foreign_log_error(self) -> str:
+    def _cluster_id_mismatch_error(self) -> str:
         """A one-line error if this manager's log belongs to another swarm; otherwise ""."""
-        store, node_identity = self._parts.store, self._storage.identity
+        store, node_identity = self._components.store, self._storage.identity
         if store is None or node_identity is None or self._membership_lock.locked():
             return ""
         # Without a leader the state may not be complete yet.
@@ -93,22 +93,22 @@ class SwarmNode:
         has_other_cluster = store.state.cluster is None or store.state.cluster.id != node_identity.cluster_id
         if not store.has_foreign_log and not (is_complete and has_other_cluster):
             return ""
-        directory = self._parts.raft_directory
+        directory = self._components.raft_directory
         return f"{directory} is not the Raft log of this swarm: stop swarmd, and restore all of {directory.parent}"
 
     @property
     def manager(self) -> "Manager | None":
-        return self._parts.manager
+        return self._components.manager
 
     @property
     def network_configuration(self) -> NetworkConfiguration:
         """The latest network configuration from the managers; empty outside of a cluster."""
-        return self._parts.agent.network_configuration if self._parts.agent else NetworkConfiguration()
+        return self._components.agent.network_configuration if self._components.agent else NetworkConfiguration()
 
     @property
-    def consensus(self) -> ConsensusStatus | None:
+    def raft_status(self) -> ConsensusStatus | None:
         """This node's Raft status; None if it is not a manager."""
-        return self._parts.store.status if self._parts.store else None
+        return self._components.store.status if self._components.store else None
 
     # Init, join and leave ------------------------------------------------------------------------------------
 
@@ -118,12 +118,12 @@ class SwarmNode:
 
         requested = options.addresses
         async with self._membership_lock:
-            if options.force_new_cluster and self._parts.store is not None:
+            if options.force_new_cluster and self._components.store is not None:
                 return await self._force_new_cluster(requested.advertise)
             self._reject_if_member()
             if options.force_new_cluster:
                 raise FailedPrecondition("--force-new-cluster needs the state of a former manager: this node has none")
-            await addresses.ensure_listening(requested.listen)
+            await addresses.validate_listen_address(requested.listen)
             port = addresses.management_port(requested.listen, requested.advertise)
             address = await addresses.choose_advertised(requested.advertise)
             data_path_address = await addresses.choose_data_path(requested.data_path_address)
@@ -136,7 +136,7 @@ class SwarmNode:
                 MemberSettings(address, managers, key, management_port=port, data_path_address=data_path_address),
             )
             try:
-                await self._parts.start()
+                await self._components.start()
                 await self._bootstrap(cluster, node_identity, options.availability)
             except BaseException as error:
                 await self._tear_down()
@@ -147,7 +147,7 @@ class SwarmNode:
             return node_identity.node_id
 
     async def _bootstrap(self, cluster: Cluster, node_identity: NodeIdentity, availability: Availability) -> None:
-        store, (_, settings) = self._parts.store, self._storage.pair
+        store, (_, settings) = self._components.store, self._storage.identity_and_settings
         assert store is not None
         await store_waits.wait_leader(store)
         node = Node(
@@ -167,21 +167,21 @@ class SwarmNode:
         from orchestrator.raft import recovery
         from orchestrator.raft.journal import CorruptData
 
-        node_identity, settings = self._storage.pair
+        node_identity, settings = self._storage.identity_and_settings
         address = await addresses.choose_advertised(advertise) if advertise else settings.address
         if address != settings.address:
             raise InvalidArgument(f"advertised address {address} must stay {settings.address}")
-        await self._parts.stop_manager()
+        await self._components.stop_manager()
         try:
-            await asyncio.to_thread(recovery.force_new_cluster, self._parts.raft_directory)
+            await asyncio.to_thread(recovery.force_new_cluster, self._components.raft_directory)
         except (OSError, CorruptData) as error:
             # Nothing has changed: the manager rejoins its Raft group.
-            await self._parts.start_manager(settings)
+            await self._components.start_manager(settings)
             raise Unavailable(f"this manager cannot force a new cluster: {error}") from error
         try:
-            await self._parts.start_manager(settings)
+            await self._components.start_manager(settings)
         except CorruptData as error:
-            self._parts.startup_error = str(error)
+            self._components.startup_error = str(error)
             raise Unavailable(str(error)) from error
         except OSError as error:
             raise Unavailable(f"{error}: use systemctl restart swarmd to try again") from error
@@ -191,7 +191,7 @@ class SwarmNode:
         requested = options.addresses
         async with self._membership_lock:
             self._reject_if_member()
-            await addresses.ensure_listening(requested.listen)
+            await addresses.validate_listen_address(requested.listen)
             port = addresses.management_port(requested.listen, requested.advertise)
             address = await addresses.choose_advertised(requested.advertise)
             data_path_address = await addresses.choose_data_path(requested.data_path_address)
@@ -225,7 +225,7 @@ class SwarmNode:
             )
             self._storage.save(node_identity, settings)
             try:
-                await self._parts.start()
+                await self._components.start()
                 if node_identity.role is NodeRole.MANAGER:
                     await joining.become_raft_member(
                         reply.managers, authority.client_context(node_identity), SWARM_CONNECT_TIMEOUT_S
@@ -242,39 +242,39 @@ class SwarmNode:
                 return
             if self._storage.identity is None:
                 raise Unavailable(NO_SWARM)
-            await self._parts.transfer_leadership()
-            agent = self._parts.agent
+            await self._components.transfer_leadership()
+            agent = self._components.agent
             if agent is not None:
                 await self._notify_leave(agent.managers)
-                self._parts.agent = None
+                self._components.agent = None
                 await agent.leave()
             await self._tear_down()
 
     async def _leave_locked(self) -> None:
         """Leave while the keys are locked, without notifying the managers."""
         node_identity, settings = self._storage.load_sealed()
-        agent = self._parts.make_agent(node_identity.node_id, settings)
-        self._storage.forget()
+        agent = self._components.make_agent(node_identity.node_id, settings)
+        self._storage.delete()
         await agent.leave()
 
     async def _notify_leave(self, managers: Sequence[str]) -> None:
-        _, settings = self._storage.pair
+        _, settings = self._storage.identity_and_settings
         others = [manager for manager in managers if manager != settings.management_address]
-        if others and not await joining.leave(others, self._parts.client_context(), LEAVE_TIMEOUT_S):
+        if others and not await joining.leave(others, self._components.client_context(), LEAVE_TIMEOUT_S):
             logger.warning("no manager confirmed that this node is leaving: leaving anyway")
 
     async def _tear_down(self) -> None:
         """Stop all components, and erase the membership."""
-        await self._parts.close()
-        self._parts.startup_error = ""
-        self._storage.forget()
+        await self._components.close()
+        self._components.startup_error = ""
+        self._storage.delete()
 
     def _reject_if_member(self) -> None:
         if self._storage.is_locked:
             raise Unavailable(SWARM_LOCKED)
         if self._storage.identity is not None:
             raise Unavailable(ALREADY_IN_SWARM)
-        directory = self._parts.raft_directory
+        directory = self._components.raft_directory
         if (directory / "members.json").exists():
             raise FailedPrecondition(
                 f"{directory} contains a swarm's Raft log, but {directory.parent}/membership.json is missing: "
@@ -304,14 +304,14 @@ class SwarmNode:
     async def _resume(self) -> None:
         """Start the components for the stored membership, unless it has changed since. Raises `OSError`."""
         async with self._membership_lock:
-            if self._storage.identity is None or self._parts.agent is not None:
+            if self._storage.identity is None or self._components.agent is not None:
                 return
-            self._parts.startup_error = ""
+            self._components.startup_error = ""
             try:
-                await self._parts.start()
+                await self._components.start()
             except BaseException as error:
-                await self._parts.close()
-                self._parts.startup_error = f"this node cannot participate in the cluster yet: {error}"
+                await self._components.close()
+                self._components.startup_error = f"this node cannot participate in the cluster yet: {error}"
                 raise
 
     async def unlock(self, key: str) -> None:
@@ -321,24 +321,24 @@ class SwarmNode:
                 self._storage.unlock(key)
                 try:
                     self._storage.load()
-                    await self._parts.start()
+                    await self._components.start()
                 except BaseException:
-                    await self._parts.close()
+                    await self._components.close()
                     self._storage.relock()
                     raise
 
     async def drain_for_shutdown(self, timeout: float) -> None:
         """Drain this node for the duration of a machine shutdown; see `Agent`."""
-        if self._parts.agent is not None:
-            await self._parts.agent.drain_for_shutdown(timeout)
+        if self._components.agent is not None:
+            await self._components.agent.drain_for_shutdown(timeout)
 
     async def close(self) -> None:
-        """Stop all components. Tasks and the data path keep running. A leader first transfers leadership."""
+        """Stop all components. Tasks and the data plane keep running. A leader first transfers leadership."""
         if self._retry is not None:
             await cancel_and_wait(self._retry)
         async with self._membership_lock:
-            await self._parts.transfer_leadership()
-            await self._parts.close()
+            await self._components.transfer_leadership()
+            await self._components.close()
 
 
 def _new_cluster(options: InitOptions) -> Cluster:

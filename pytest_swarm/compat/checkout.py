@@ -1,7 +1,7 @@
 """The rows of `tables.py` for test helpers, which moved to `tests`. Neither they nor this file are distributed."""
 
 MOVED = {
-    "orchestrator.testing": "orchestrator.earlier",
+    "orchestrator.testing": "orchestrator.deprecated",
     "orchestrator.testing.cluster_backend": "tests.fakes.cluster_backend",
     "orchestrator.testing.conformance_engine": "tests.fakes.conformance_engine",
     "orchestrator.testing.fake_data_plane": "tests.fakes.fake_data_plane",

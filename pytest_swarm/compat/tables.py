@@ -4,7 +4,10 @@ import contextlib
 
 MOVED = {
     "orchestrator.addresses": "orchestrator.node.addresses",
+    "orchestrator.agent.certificate_keeper": "orchestrator.agent.certificate_renewer",
+    "orchestrator.agent.failure_follower": "orchestrator.agent.failure_watcher",
     "orchestrator.agent.joining": "orchestrator.node.joining",
+    "orchestrator.agent.network_follower": "orchestrator.agent.network_reconciler",
     "orchestrator.agent.task_machine": "orchestrator.agent.task_rules",
     "orchestrator.api.carried_networks": "orchestrator.api.known_networks",
     "orchestrator.api.convert.certificate": "orchestrator.api.convert.swarm",
@@ -35,8 +38,8 @@ MOVED = {
     "orchestrator.control.network_admission": "orchestrator.admission.network_admission",
     "orchestrator.control.network_configuration": "orchestrator.assignments.network_configuration",
     "orchestrator.control.per_node": "orchestrator.control.global_services",
-    "orchestrator.control.scheduler.pipeline": "orchestrator.earlier",
-    "orchestrator.control.scheduler.spread": "orchestrator.earlier",
+    "orchestrator.control.scheduler.pipeline": "orchestrator.deprecated",
+    "orchestrator.control.scheduler.spread": "orchestrator.deprecated",
     "orchestrator.control.service_admission": "orchestrator.admission.service_admission",
     "orchestrator.control.service_validation": "orchestrator.admission.service_validation",
     "orchestrator.duties": "orchestrator.supervision",
@@ -82,9 +85,9 @@ MOVED = {
     "orchestrator.network.overlay": "orchestrator.network.overlay.overlay",
     "orchestrator.network.overlay_rules": "orchestrator.network.overlay.overlay_rules",
     "orchestrator.network.tunnels": "orchestrator.network.overlay.overlay",
-    "orchestrator.node_parts": "orchestrator.node.parts",
+    "orchestrator.node_parts": "orchestrator.node.components",
     "orchestrator.node_resolver": "orchestrator.node.resolver",
-    "orchestrator.own_certificate": "orchestrator.node.own_certificate",
+    "orchestrator.own_certificate": "orchestrator.node.node_certificate",
     "orchestrator.raft.acquaintances": "orchestrator.raft.peer_discovery",
     "orchestrator.raft.membership": "orchestrator.raft.voters",
     "orchestrator.raft.named_sync_obj": "orchestrator.raft.replica_base",
@@ -188,19 +191,27 @@ _RESPONSE_CLASSES = (
 RENAMED = {
     "orchestrator.admission.cluster_rules": {"leave_refusal": "leave_error_message"},
     "orchestrator.admission.network_admission": {
-        "NetworkWish": "orchestrator.earlier",
+        "NetworkWish": "orchestrator.deprecated",
         "MAX_NAME_LENGTH": "orchestrator.admission.service_validation",
         "SMALLEST_SUBNET": "MAX_PREFIX_LENGTH",
     },
-    "orchestrator.agent.certificate_keeper": {
+    "orchestrator.agent.certificate_renewer": {
         "Membership": "RenewableCertificate",
         "CertificateKeeper": "CertificateRenewer",
         "EARLIEST": "RENEWAL_RANGE_START",
         "LATEST": "RENEWAL_RANGE_END",
         "SPREAD_S": "JITTER_S",
     },
-    "orchestrator.agent.network_follower": {"FLOW_POLL_INTERVAL_S": "orchestrator.agent.network_rules"},
-    "orchestrator.agent.session": {"CONNECT_DEADLINE_S": "CONNECT_TIMEOUT_S", "LONGEST_BACKOFF_S": "MAX_BACKOFF_S"},
+    "orchestrator.agent.failure_watcher": {"FailureFollower": "FailureWatcher"},
+    "orchestrator.agent.network_reconciler": {
+        "FLOW_POLL_INTERVAL_S": "orchestrator.agent.network_rules",
+        "NetworkFollower": "NetworkReconciler",
+    },
+    "orchestrator.agent.session": {
+        "CONNECT_DEADLINE_S": "CONNECT_TIMEOUT_S",
+        "LONGEST_BACKOFF_S": "MAX_BACKOFF_S",
+        "AgentParts": "SessionHandler",
+    },
     "orchestrator.agent.task_runner": {
         "LONGEST_RETRY_S": "MAX_RETRY_S",
         "WITHDRAWAL_DEADLINE_S": "orchestrator.agent.task_rules:WITHDRAWAL_TIMEOUT_S",
@@ -223,7 +234,7 @@ RENAMED = {
                 "port_to_wire",
                 "requirements_to_wire",
             ),
-            "orchestrator.earlier",
+            "orchestrator.deprecated",
         ),
         "claims_to_wire": "assigned_resources_to_wire",
     },
@@ -278,12 +289,12 @@ RENAMED = {
     "orchestrator.api.wire.service": dict.fromkeys(_RESPONSE_CLASSES, "orchestrator.api.wire.common"),
     "orchestrator.api.wire.swarm": dict.fromkeys(_RESPONSE_CLASSES, "orchestrator.api.wire.common"),
     "orchestrator.assignments.dns_records": {
-        "CommonNames": "orchestrator.earlier",
-        **dict.fromkeys(("common_names", "names_for"), "orchestrator.earlier"),
+        "CommonNames": "orchestrator.deprecated",
+        **dict.fromkeys(("common_names", "names_for"), "orchestrator.deprecated"),
     },
     "orchestrator.assignments.network_configuration": {
         "reached_services": "services_with_endpoints",
-        **dict.fromkeys(("balanced_services", "configuration_for"), "orchestrator.earlier"),
+        **dict.fromkeys(("balanced_services", "configuration_for"), "orchestrator.deprecated"),
     },
     "orchestrator.control.allocator.networks": {
         "Gateways": "GatewayAllocation",
@@ -314,12 +325,12 @@ RENAMED = {
     },
     "orchestrator.control.withdrawal": {"NAMES_REST_S": "DNS_CACHE_WAIT_S", "switches_for": "settings_for"},
     "orchestrator.daemon": {"ENGINE_DEADLINE_S": "ENGINE_TIMEOUT_S", "SHUTDOWN_DEADLINE_S": "SHUTDOWN_TIMEOUT_S"},
-    "orchestrator.earlier": {
+    "orchestrator.deprecated": {
         "MAX_FAILURES": "orchestrator.control.scheduler.ranking",
         "Rank": "orchestrator.control.scheduler.ranking",
     },
     "orchestrator.executor.bridge_networks": {
-        "engine_name": "orchestrator.earlier",
+        "engine_name": "orchestrator.deprecated",
         "MTU_BYTES": "orchestrator.model.docker:OVERLAY_MTU_BYTES",
     },
     "orchestrator.executor.container_rules": {
@@ -329,12 +340,17 @@ RENAMED = {
     "orchestrator.executor.docker_engine": {"START_DEADLINE_S": "START_TIMEOUT_S"},
     "orchestrator.executor.engine_client": {"CALL_DEADLINE_S": "CALL_TIMEOUT_S"},
     "orchestrator.executor.image_puller": {
-        "pull_image": "orchestrator.earlier",
+        "pull_image": "orchestrator.deprecated",
         "FIRST_ANSWER_S": "PULL_RESPONSE_TIMEOUT_S",
         "IDLE_S": "PROGRESS_TIMEOUT_S",
     },
-    "orchestrator.executor.status_rules": {"ended_status": "exited_status", "has_ended": "has_exited"},
+    "orchestrator.executor.status_rules": {
+        "ended_status": "exited_status",
+        "has_ended": "has_exited",
+        "health_seconds": "health_timeout_s",
+    },
     "orchestrator.executor.task_files": {"ResolverFiles": "ResolvConfFiles"},
+    "orchestrator.interfaces": {"NetworkRefused": "NetworkRejected"},
     "orchestrator.manager.access_rules": {
         "STRANGERS_PATHS": "PUBLIC_PATHS",
         "MEMBERS_PATHS": "MEMBER_PATHS",
@@ -449,10 +465,21 @@ RENAMED = {
     },
     "orchestrator.network.nftables": {"NameFirewall": "RuleTable"},
     "orchestrator.network.overlay.overlay_rules": {"TUNNEL_MTU_BYTES": "orchestrator.model.docker:OVERLAY_MTU_BYTES"},
-    "orchestrator.node.joining": {"ATTEMPT_DEADLINE_S": "ATTEMPT_TIMEOUT_S", "CONNECT_DEADLINE_S": "CONNECT_TIMEOUT_S"},
+    "orchestrator.node.addresses": {
+        "check_listening": "check_listen_address",
+        "ensure_listening": "validate_listen_address",
+    },
+    "orchestrator.node.components": {
+        "HAND_OVER_DEADLINE_S": "LEADERSHIP_TRANSFER_TIMEOUT_S",
+        "NodeParts": "NodeComponents",
+    },
+    "orchestrator.node.joining": {
+        "ATTEMPT_DEADLINE_S": "ATTEMPT_TIMEOUT_S",
+        "CONNECT_DEADLINE_S": "CONNECT_TIMEOUT_S",
+        "FOREIGN_ROOT": "CA_FINGERPRINT_MISMATCH",
+    },
     "orchestrator.node.membership_storage": {"Remembered": "MemberSettings", "KeptMembership": "MembershipStorage"},
-    "orchestrator.node.own_certificate": {"OwnCertificate": "NodeCertificate"},
-    "orchestrator.node.parts": {"HAND_OVER_DEADLINE_S": "LEADERSHIP_TRANSFER_TIMEOUT_S", "NodeParts": "NodeComponents"},
+    "orchestrator.node.node_certificate": {"OwnCertificate": "NodeCertificate"},
     "orchestrator.node.store_waits": {
         "LEADER_DEADLINE_S": "LEADER_TIMEOUT_S",
         "SETTLE_DEADLINE_S": "INIT_TIMEOUT_S",
@@ -507,7 +534,7 @@ RENAMED = {
     },
     "orchestrator.raft.replica_base": {"NamedSyncObj": "ReplicaBase"},
     "orchestrator.raft.snapshots": {
-        "make_durable": "orchestrator.earlier",
+        "make_durable": "orchestrator.deprecated",
         "Dump": "Snapshot",
         "read_dump": "read_snapshot",
         "write_dump": "write_snapshot",

@@ -157,7 +157,7 @@ class FakeLifecycle:
     get_consensus: Callable[[], ConsensusStatus | None] = lambda: None
 
     @property
-    def consensus(self) -> ConsensusStatus | None:
+    def raft_status(self) -> ConsensusStatus | None:
         return self.get_consensus()
 
     def cluster(self) -> FakeClusterBackend | None:

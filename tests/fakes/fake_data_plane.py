@@ -97,15 +97,15 @@ class FakeConnections:
     async def idle_keep_alives(self, process_id: int) -> frozenset[tuple[str, str]]:
         return self.clients.get(process_id, frozenset())
 
-    async def open_count(
+    async def count_in_flight(
         self,
         process_id: int,
-        idle_after: float = inf,
+        idle_timeout: float = inf,
         known: Set[tuple[str, int]] = frozenset(),
         min_request_age: float = 0.0,
     ) -> int:
-        """Count the connections in `open`, and those in `idle` that have been idle for less than `idle_after`."""
-        idle = sum(idle_for < idle_after for idle_for in self.idle.get(process_id, ()))
+        """Count the connections in `open`, and those in `idle` that have been idle for less than `idle_timeout`."""
+        idle = sum(idle_for < idle_timeout for idle_for in self.idle.get(process_id, ()))
         return self.open.get(process_id, 0) + idle
 
     async def block_new_requests(self, process_id: int) -> None:

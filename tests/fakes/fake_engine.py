@@ -83,7 +83,7 @@ class FakeEngine:
         yield await self.describe()
         await asyncio.Event().wait()
 
-    async def attached(self) -> Mapping[str, str]:
+    async def standalone_containers(self) -> Mapping[str, str]:
         return dict(self.attachments)
 
     async def pull(self, task: Task) -> None:

@@ -10,7 +10,7 @@ from math import inf
 
 from orchestrator import clock
 from orchestrator.agent.agent import Agent
-from orchestrator.agent.certificate_keeper import CertificateRenewer
+from orchestrator.agent.certificate_renewer import CertificateRenewer
 from orchestrator.interfaces import Adapters
 from orchestrator.model.gossip import GossipConfiguration
 from orchestrator.model.network import NetworkConfiguration
@@ -61,10 +61,10 @@ class OpenConnections:
     async def idle_keep_alives(self, process_id: int) -> frozenset[tuple[str, str]]:
         return frozenset()
 
-    async def open_count(
+    async def count_in_flight(
         self,
         process_id: int,
-        idle_after: float = inf,
+        idle_timeout: float = inf,
         known: Set[tuple[str, int]] = frozenset(),
         min_request_age: float = 0.0,
     ) -> int:

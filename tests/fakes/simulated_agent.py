@@ -234,7 +234,7 @@ class SimulatedAgent:
             return DONE
         if operation.kind is OperationKind.AWAIT_RESPONSES:
             return DONE
-        return Result(is_obsolete=True) if operation.is_obsolete is not None and operation.is_obsolete() else None
+        return Result(cancelled=True) if operation.should_cancel is not None and operation.should_cancel() else None
 
     def _begin(self, runner: _TaskRunner, operation: Operation) -> Result | None:
         """Start an operation, and return its result if it completes immediately."""
@@ -243,7 +243,7 @@ class SimulatedAgent:
             return result
         if operation.timeout_s is not None:
             self._complete_later(runner, operation.timeout_s, lambda: self._advance(runner, Result(timed_out=True)))
-        if operation.kind is OperationKind.FETCH:
+        if operation.kind is OperationKind.PULL:
             self._complete_later(runner, self._pull_time(), lambda: self._advance(runner, DONE))
         elif operation.kind is OperationKind.CREATE:
             return self._create(runner)

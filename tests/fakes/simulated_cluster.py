@@ -16,7 +16,7 @@ from orchestrator.agent.agent import SHUTDOWN_POLL_INTERVAL_S
 from orchestrator.assignments.network_configuration import tasks_for
 from orchestrator.control.loop import Reconciler
 from orchestrator.control.plan import Plan, ReconcileContext
-from orchestrator.earlier import configuration_for
+from orchestrator.deprecated import configuration_for
 from orchestrator.manager.access_rules import is_member
 from orchestrator.manager.agent_session_rules import AgentSession
 from orchestrator.manager.dispatch_rules import DispatcherCore, Observations, Proposals

@@ -28,7 +28,7 @@ from orchestrator.api.wire.swarm import FileSpec, NetworkCreate, NodeSpec, Swarm
 from orchestrator.control.constraints import node_matches, parse_constraints
 from orchestrator.control.loop import reconcile
 from orchestrator.control.plan import Plan
-from orchestrator.earlier import configuration_for
+from orchestrator.deprecated import configuration_for
 from orchestrator.executor.container_rules import create_body
 from orchestrator.model.cluster import ClusterSpec
 from orchestrator.model.errors import ClusterError

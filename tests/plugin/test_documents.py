@@ -236,7 +236,7 @@ def test_a_workflow_gives_what_is_taken(example: Example) -> None:
 
 
 DAEMON_VARIABLES = set(re.findall(r'environment\.get\("(\w+)"', (CHECKOUT / "orchestrator/config.py").read_text()))
-METRICS = set(re.findall(r'"(swarm_\w+)"', (CHECKOUT / "orchestrator/operation/metrics_rules.py").read_text()))
+METRICS = set(re.findall(r'"(swarm_\w+)"', (CHECKOUT / "orchestrator/admin/metrics_rules.py").read_text()))
 
 
 def words_about_options(path: Path) -> set[str]:

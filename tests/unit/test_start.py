@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator import __version__, command_line, daemon, start_conditions
+from orchestrator import __version__, command_line, daemon, preflight
 from orchestrator.config import Config
-from orchestrator.start_conditions import check_machine, lock_state
+from orchestrator.preflight import check_machine, lock_state
 from tests.until import wait_until
 
 CHECKOUT = Path(__file__).parents[2]
@@ -177,8 +177,8 @@ def test_missing_requirement_is_reported_on_stderr_and_to_waiting_clients(
 
 
 def test_root_is_required(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(start_conditions.os, "geteuid", lambda: 1000)
-    with pytest.raises(start_conditions.FailedPrecondition, match="root privileges"):
+    monkeypatch.setattr(preflight.os, "geteuid", lambda: 1000)
+    with pytest.raises(preflight.FailedPrecondition, match="root privileges"):
         check_machine()
 
 

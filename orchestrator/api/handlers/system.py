@@ -13,7 +13,7 @@ from orchestrator.model.errors import NoLeader
 from orchestrator.state.cluster_state import ClusterState
 
 BUILDER_VERSION = "2"
-"""BuildKit, the builder that the inner engine uses."""
+"""BuildKit, the builder that the node's engine uses."""
 _TWO_MANAGERS_WARNING = (
     "WARNING: Running Swarm in a two-manager configuration. This configuration provides\n"
     "         no fault tolerance, and poses a high risk to lose control over the cluster.\n"
@@ -89,12 +89,12 @@ def _cluster_info(state: ClusterState) -> JSONObject:
 async def swarm(request: web.Request) -> web.StreamResponse:
     """`GET /debug/swarm`: this node's local state, alongside dockerd's `/debug` paths. The format may change.
 
-    `consensus` is null on workers. `network` is the configuration of this node's load balancer and DNS server.
+    `raft_status` is null on workers. `network` is the configuration of this node's load balancer and DNS server.
     """
     lifecycle = request.app[CONTEXT].lifecycle
     response = {
         "local": msgspec.to_builtins(lifecycle.local),
-        "consensus": msgspec.to_builtins(lifecycle.consensus),
+        "consensus": msgspec.to_builtins(lifecycle.raft_status),
         "network": msgspec.to_builtins(lifecycle.network_configuration),
     }
     return json_response(response)

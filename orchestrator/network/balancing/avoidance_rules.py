@@ -43,8 +43,8 @@ def _without_dead_endpoints(service: LoadBalancedService, dead: Set[str]) -> Loa
         service, service.endpoints
     ):
         return service
-    avoided = tuple(endpoint for endpoint in service.endpoints if endpoint.node_id in dead)
-    return replace(service, endpoints=remaining, terminating=(*service.terminating, *avoided))
+    excluded = tuple(endpoint for endpoint in service.endpoints if endpoint.node_id in dead)
+    return replace(service, endpoints=remaining, terminating=(*service.terminating, *excluded))
 
 
 def _without_down(service: LoadBalancedService, down: Set[str]) -> LoadBalancedService:

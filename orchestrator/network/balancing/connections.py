@@ -51,16 +51,18 @@ class NamespaceConnections(Connections):
     async def listening(self, process_id: int) -> tuple[int, ...]:
         return accepting_ports(await self._listeners(process_id))
 
-    async def open_count(
+    async def count_in_flight(
         self,
         process_id: int,
-        idle_after: float = inf,
-        known: Set[tuple[str, int]] = frozenset(),
+        idle_timeout: float = inf,
+        ingress_sockets: Set[tuple[str, int]] = frozenset(),
         min_request_age: float = 0.0,
     ) -> int:
-        read = self._read if idle_after == inf else self._read_with_activity
+        read = self._read if idle_timeout == inf else self._read_with_activity
         sockets = await self._sockets(process_id, read)
-        return count_in_flight(sockets, self._server_ports.get(process_id, ()), idle_after, known, min_request_age)
+        return count_in_flight(
+            sockets, self._server_ports.get(process_id, ()), idle_timeout, ingress_sockets, min_request_age
+        )
 
     async def block_new_requests(self, process_id: int) -> None:
         ports = self._server_ports.get(process_id)

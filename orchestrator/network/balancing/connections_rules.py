@@ -127,8 +127,8 @@ def accepting_ports(sockets: Iterable[TcpSocket]) -> tuple[int, ...]:
 def count_in_flight(
     sockets: Sequence[TcpSocket],
     ports: Iterable[int] = (),
-    idle_after: float = inf,
-    known: Set[tuple[str, int]] = frozenset(),
+    idle_timeout: float = inf,
+    ingress_sockets: Set[tuple[str, int]] = frozenset(),
     min_request_age: float = 0.0,
 ) -> int:
     """Count the connections from other hosts that may have an in-flight request.
@@ -136,13 +136,15 @@ def count_in_flight(
     Servers are identified by port: those with a listener now, and `ports`, which had one before. These do not count:
 
     * connections within the namespace, which end with the task in any case;
-    * connections that have been idle for `idle_after` seconds;
-    * connections at a `known` (address, port) whose latest request has a response;
+    * connections that have been idle for `idle_timeout` seconds;
+    * connections at one of the `ingress_sockets` whose latest request has a response;
     * requests that have been in flight for less than `min_request_age` seconds.
     """
     return sum(
         not _is_idle(
-            socket, 0.0 if (str(socket.local_address), socket.local_port) in known else idle_after, min_request_age
+            socket,
+            0.0 if (str(socket.local_address), socket.local_port) in ingress_sockets else idle_timeout,
+            min_request_age,
         )
         for socket in _active_connections(sockets, ports)
     )
@@ -175,11 +177,11 @@ def _active_connections(sockets: Sequence[TcpSocket], ports: Iterable[int]) -> I
     )
 
 
-def _is_idle(socket: TcpSocket, idle_after: float, min_request_age: float) -> bool:
+def _is_idle(socket: TcpSocket, idle_timeout: float, min_request_age: float) -> bool:
     # A client that has half-closed is waiting for the response, not keeping the connection alive.
     if socket.state is not SocketState.ESTABLISHED or socket.activity is None:
         return False
-    return is_idle(socket.activity, idle_after, min_request_age)
+    return is_idle(socket.activity, idle_timeout, min_request_age)
 
 
 def listening_ports(sockets: Iterable[TcpSocket]) -> list[int]:
@@ -226,8 +228,8 @@ def has_responded(activity: Activity) -> bool | None:
     return True if is_ack_overdue and activity.bare_acknowledgements <= 1 else None
 
 
-def is_idle(activity: Activity, idle_after: float, min_request_age: float = 0.0) -> bool:
-    """Whether the connection can be closed without loss. `idle_after` is the minimum inactivity, in seconds.
+def is_idle(activity: Activity, idle_timeout: float, min_request_age: float = 0.0) -> bool:
+    """Whether the connection can be closed without loss. `idle_timeout` is the minimum inactivity, in seconds.
 
     A request that arrived less than `min_request_age` seconds ago does not count.
     """
@@ -238,11 +240,12 @@ def is_idle(activity: Activity, idle_after: float, min_request_age: float = 0.0)
         return True
     if responded is False:
         return False
-    if not idle_after:
+    if not idle_timeout:
         return responded or activity.sent > ACKNOWLEDGED_WITHIN_S
     response_duration = activity.received - activity.sent
     return (
-        activity.sent >= idle_after * (1 if responded else AMBIGUOUS_IDLE_FACTOR) and activity.sent > response_duration
+        activity.sent >= idle_timeout * (1 if responded else AMBIGUOUS_IDLE_FACTOR)
+        and activity.sent > response_duration
     )
 
 

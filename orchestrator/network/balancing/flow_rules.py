@@ -1,7 +1,7 @@
 """What to do with a tracked connection to a withdrawn endpoint: count it as open, delete its entry, or ignore it.
 
 `DataPlane.flows` promises this: once it is zero for a withdrawn endpoint, this node sends no new connection there, and
-no response that passes through this node is cut off. The reasons:
+no response that passes through this node is aborted. The reasons:
 
 1. *No new entry.* `apply` commits rules without the endpoint, and then waits until every packet that may have seen the
    old rules has left the network stack (`ingress.wait_for_in_flight_packets`). After that, every connection that can
@@ -38,7 +38,7 @@ Idle keep-alive connections do not delay a stop. The task's own node knows from 
 in-flight request (`connections_rules`), and reports these. Other nodes only see whether packets pass. So they count
 flows with recent packets, which the task's node may not have seen when it last checked.
 
-When a task has exited, all its entries are deleted (`FlowTable.sync`). Otherwise a connection that was cut off would
+When a task has exited, all its entries are deleted (`FlowTable.sync`). Otherwise a connection that was aborted would
 stay for half a minute in LAST_ACK, waiting for an acknowledgement that never comes. A client that uses the same address
 and port in that time would be sent to the dead task. Without the entry, the client's next packet on the old connection
 gets a reset (`ingress_rules`).
@@ -56,7 +56,7 @@ from msgspec import Struct
 
 PROTOCOL_TCP = 6
 
-IDLE_AFTER_S = 2
+IDLE_TIMEOUT_S = 2
 """After this many seconds without packets, only the task's own node counts an established connection, and a closed one
 is deleted. The kernel rounds, so it reports two seconds after one."""
 UNACKNOWLEDGED_TIMEOUT_S = 300
@@ -133,7 +133,7 @@ class Flow(Struct, frozen=True):
     @property
     def is_long_closed(self) -> bool:
         """Whether the entry can only expire. Nearly all of a busy task's are such, so they are not looked up again."""
-        return self.state == TcpState.TIME_WAIT and self.idle_s >= IDLE_AFTER_S
+        return self.state == TcpState.TIME_WAIT and self.idle_s >= IDLE_TIMEOUT_S
 
 
 def idle_time(state: int, expires_in: int, full_timeout: int) -> int:
@@ -155,7 +155,7 @@ def action_for_withdrawn(flow: Flow, withdrawn_for: float) -> FlowAction:
         return FlowAction.IGNORE
     if flow.state == TcpState.CLOSE_WAIT and flow.server_closed_first:
         return FlowAction.WATCH
-    if flow.state == TcpState.ESTABLISHED and flow.idle_s >= IDLE_AFTER_S:
+    if flow.state == TcpState.ESTABLISHED and flow.idle_s >= IDLE_TIMEOUT_S:
         return FlowAction.WATCH
     return FlowAction.OPEN
 

@@ -58,17 +58,17 @@ class Forwarder:
         """Clients whose rejection has been logged. One line per query would flood the log."""
 
     async def forward(
-        self, question: Question, client: str, nameservers: Sequence[str], avoid: Sequence[str], *, stream: bool
+        self, question: Question, client: str, nameservers: Sequence[str], excluded: Sequence[str], *, stream: bool
     ) -> bytes | None:
         """Return the first useful response from the client's nameservers, or else the node's; None without a response.
 
-        `client` is the client's address. `avoid` has the node's own DNS addresses, which must not be queried. `stream`
-        selects TCP, if the client used it.
+        `client` is the client's address. `excluded` has the node's own DNS addresses, which must not be queried.
+        `stream` selects TCP, if the client used it.
         """
         if not self._pending.take(client):
             self._log_rejection(client)
             return None
-        usable = [resolver for resolver in nameservers or self._resolvers() if resolver not in avoid]
+        usable = [resolver for resolver in nameservers or self._resolvers() if resolver not in excluded]
         try:
             return await self._first_useful(question, usable[:MAX_RESOLVERS], stream=stream)
         finally:

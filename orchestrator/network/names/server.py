@@ -175,8 +175,8 @@ class NameServer:
 
     async def _forward(self, network_id: str, question: messages.Question, source: str, *, stream: bool) -> bytes:
         nameservers = self._table.client(source, network_id).nameservers
-        avoid: Sequence[str] = tuple(self._table.gateways.values())
-        reply = await self._forwarder.forward(question, source, nameservers, avoid, stream=stream)
+        excluded: Sequence[str] = tuple(self._table.gateways.values())
+        reply = await self._forwarder.forward(question, source, nameservers, excluded, stream=stream)
         return messages.write_failure(question) if reply is None else reply
 
 

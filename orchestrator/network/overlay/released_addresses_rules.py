@@ -147,6 +147,6 @@ class ReleasedAddresses:
         self._announced = self._announced.difference(found)
         return found
 
-    def forget(self) -> None:
+    def clear(self) -> None:
         """Drop all released addresses."""
         self.present, self.stopping, self._previous = (), (), None

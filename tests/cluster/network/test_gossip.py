@@ -9,7 +9,7 @@ from concurrent.futures import CancelledError
 
 import pytest
 
-from orchestrator.agent.failure_follower import FailureFollower
+from orchestrator.agent.failure_watcher import FailureWatcher
 from orchestrator.model.gossip import GossipConfiguration, Keyring
 from orchestrator.model.network import Peer
 from orchestrator.network.gossip.gossip import GossipNode
@@ -38,7 +38,7 @@ def gossiping(cluster: Rig) -> Iterator[dict[str, GossipNode]]:
         detector = detectors[node.name]
         others = tuple(peer for peer in peers if peer.node_id != node.name)
         detector.configure(GossipConfiguration(node.name, node.address, KEYRING, others))
-        follower = FailureFollower(detector, node.data_plane, on_dead_changed=lambda _: None)
+        follower = FailureWatcher(detector, node.data_plane, on_dead_changed=lambda _: None)
         await asyncio.gather(detector.run(), follower.run())
 
     running = [node.submit(run_detector(node)) for node in cluster.nodes]

@@ -135,10 +135,10 @@ def test_sockets_of_a_task_are_visible_through_any_of_its_processes(cluster: Rig
             assert not asyncio.run(connections.accepts(process.pid, PUBLISHED_PORT))
             with connect(cluster.client, node.address) as client:
                 client.sendall(b"hold")
-                assert eventually(lambda: asyncio.run(connections.open_count(process.pid)) == 1)
+                assert eventually(lambda: asyncio.run(connections.count_in_flight(process.pid)) == 1)
                 task.release.set()
                 assert read_all(client) == "t2"
-            assert eventually(lambda: asyncio.run(connections.open_count(process.pid)) == 0)
+            assert eventually(lambda: asyncio.run(connections.count_in_flight(process.pid)) == 0)
         finally:
             process.kill()
 
@@ -156,7 +156,7 @@ def test_next_request_on_a_keep_alive_connection_can_be_held_back(cluster: Rig) 
         server, _ = listener.accept()
         try:
             client.sendall(b"one")
-            assert eventually(lambda: asyncio.run(connections.open_count(process.pid, 0.0)) == 1)
+            assert eventually(lambda: asyncio.run(connections.count_in_flight(process.pid, 0.0)) == 1)
             asyncio.run(connections.block_new_requests(process.pid))
             client.sendall(b"two")
             time.sleep(HELD_S)

@@ -57,6 +57,6 @@ def test_changed_description_renews_the_session(monkeypatch) -> None:
         watcher = asyncio.create_task(agent._watch_description())
         await engine.all_yielded.wait()
         watcher.cancel()
-        assert agent._session.renew.call_count == 1
+        assert agent._session.reconnect.call_count == 1
 
     asyncio.run(asyncio.wait_for(scenario(), 10.0))

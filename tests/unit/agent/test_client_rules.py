@@ -2,7 +2,7 @@
 
 import pytest
 
-from orchestrator.agent.client_rules import clients_of_draining, idle_after, possible_clients, reads_api
+from orchestrator.agent.client_rules import clients_of_draining, idle_timeout, mounts_docker_socket, possible_clients
 from orchestrator.model.container import ContainerSpec, Mount
 from orchestrator.model.dns_records import DnsClient, DnsZone
 from orchestrator.model.network import Endpoint, LoadBalancedService, NetworkConfiguration
@@ -43,9 +43,9 @@ def test_keep_alive_clients_and_api_readers_may_reconnect() -> None:
     ],
 )
 def test_proxies_read_the_api_through_the_engines_socket(mount: Mount, reads: bool) -> None:
-    assert reads_api(task(mount)) is reads
+    assert mounts_docker_socket(task(mount)) is reads
 
 
 def test_drain_idle_label_sets_the_idle_timeout() -> None:
-    assert idle_after(task(labels=(("swarm.drain-idle", "1m"),))) == 60.0
-    assert idle_after(None) == idle_after(task()) == 5.0
+    assert idle_timeout(task(labels=(("swarm.drain-idle", "1m"),))) == 60.0
+    assert idle_timeout(None) == idle_timeout(task()) == 5.0

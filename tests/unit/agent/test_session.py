@@ -31,7 +31,7 @@ class Parts:
     async def apply_assignments(self, assignments: Assignments) -> None:
         raise AssertionError("the manager sent no assignments")
 
-    async def attached(self) -> Mapping[str, str]:
+    async def standalone_containers(self) -> Mapping[str, str]:
         return {}
 
     async def logs(self, request: LogRequest) -> AsyncIterator[LogFrame]:
@@ -94,7 +94,7 @@ def test_connection_attempt_is_aborted_when_the_manager_is_considered_dead(monke
         session = Session(Parts(), lambda: (f"127.0.0.1:{port}",), ssl.create_default_context)
         running = asyncio.create_task(session.run())
         writers = [await accepted.get()]
-        session.avoid(frozenset({"127.0.0.1"}))
+        session.exclude(frozenset({"127.0.0.1"}))
         # The manager is tried again, because there is no other.
         writers.append(await accepted.get())
         running.cancel()
@@ -109,10 +109,10 @@ def test_connection_attempt_is_aborted_when_the_manager_is_considered_dead(monke
 def test_dead_managers_are_tried_only_if_there_is_no_other() -> None:
     managers = ("10.9.0.1:2377", "10.9.0.2:2377")
     session = Session(Parts(), lambda: managers, ssl.create_default_context)
-    session.avoid(frozenset({"10.9.0.1"}))
+    session.exclude(frozenset({"10.9.0.1"}))
     assert session._candidate({}) == "10.9.0.2:2377"
     assert session._candidate({"10.9.0.2:2377": None}) is None
-    session.avoid(frozenset({"10.9.0.1", "10.9.0.2"}))
+    session.exclude(frozenset({"10.9.0.1", "10.9.0.2"}))
     assert session._candidate({}) == "10.9.0.1:2377"
 
 
@@ -126,10 +126,10 @@ def test_renewed_session_sends_another_hello(monkeypatch: pytest.MonkeyPatch) ->
 
         monkeypatch.setattr(Session, "_connect", connect)
         session = Session(Parts(), lambda: ("10.9.0.1:2377",), ssl.create_default_context)
-        session.renew()
+        session.reconnect()
         running = asyncio.create_task(session.run())
         await sockets[0].hello_received.wait()
-        session.renew()
+        session.reconnect()
         await sockets[1].hello_received.wait()
         running.cancel()
 

@@ -16,14 +16,14 @@ LIVE = (S.ASSIGNED, S.ACCEPTED, S.PREPARING, S.READY, S.STARTING, S.RUNNING)
 TERMINAL = (S.COMPLETE, S.SHUTDOWN, S.FAILED, S.REJECTED, S.ORPHANED)
 
 
-@pytest.mark.parametrize(("observed", "ordered"), list(itertools.product(LIVE, (S.SHUTDOWN, S.REMOVE))))
-def test_live_task_is_stopped_on_shutdown_or_remove(observed: TaskState, ordered: TaskState) -> None:
-    assert next_step(observed, ordered) is Step.STOP
+@pytest.mark.parametrize(("observed", "desired"), list(itertools.product(LIVE, (S.SHUTDOWN, S.REMOVE))))
+def test_live_task_is_stopped_on_shutdown_or_remove(observed: TaskState, desired: TaskState) -> None:
+    assert next_step(observed, desired) is Step.STOP
 
 
-@pytest.mark.parametrize(("observed", "ordered"), list(itertools.product(TERMINAL, ORDERED_STATES)))
-def test_terminal_task_needs_no_step(observed: TaskState, ordered: TaskState) -> None:
-    assert next_step(observed, ordered) is Step.IDLE
+@pytest.mark.parametrize(("observed", "desired"), list(itertools.product(TERMINAL, ORDERED_STATES)))
+def test_terminal_task_needs_no_step(observed: TaskState, desired: TaskState) -> None:
+    assert next_step(observed, desired) is Step.IDLE
 
 
 def test_steps_to_running_are_prepare_start_readiness_and_exit() -> None:

@@ -31,10 +31,10 @@ class NoConnections:
     async def idle_keep_alives(self, process_id: int) -> frozenset[tuple[str, str]]:
         return frozenset()
 
-    async def open_count(
+    async def count_in_flight(
         self,
         process_id: int,
-        idle_after: float = inf,
+        idle_timeout: float = inf,
         known: Set[tuple[str, int]] = frozenset(),
         min_request_age: float = 0.0,
     ) -> int:

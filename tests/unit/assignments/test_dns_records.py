@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from orchestrator.control.withdrawal import DNS_CACHE_WAIT_S, reconcile
-from orchestrator.earlier import common_names, configuration_for, names_for
+from orchestrator.deprecated import common_names, configuration_for, names_for
 from orchestrator.model.container import ContainerSpec, DNSConfig
 from orchestrator.model.dns_records import TTL_S, DnsClient, DnsZone, ServiceRecords
 from orchestrator.model.network import Network

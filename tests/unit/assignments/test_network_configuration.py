@@ -4,7 +4,7 @@ import pytest
 
 from orchestrator.assignments.network_configuration import tasks_for
 from orchestrator.control import loop
-from orchestrator.earlier import balanced_services, configuration_for
+from orchestrator.deprecated import balanced_services, configuration_for
 from orchestrator.model.http_ingress import HttpPort
 from orchestrator.model.network import Peer
 from orchestrator.model.node import NodeState

@@ -7,7 +7,7 @@ import pytest
 
 from orchestrator.executor.bridge_networks import DockerBridgeNetworks, network_body
 from orchestrator.executor.engine_client import EngineError
-from orchestrator.interfaces import NetworkRefused
+from orchestrator.interfaces import NetworkRejected
 from orchestrator.model.docker import OPTION_MTU
 from orchestrator.model.network import AttachedNetwork
 from orchestrator.model.replacing import replace
@@ -32,7 +32,7 @@ def a_network(gateway: str) -> AttachedNetwork:
 def test_changed_gateway_with_an_attached_container_raises_network_refused() -> None:
     engine = Engine(network_body(a_network("10.0.1.2"), "sw-n1"))
     networks = DockerBridgeNetworks(engine)  # type: ignore[arg-type]
-    with pytest.raises(NetworkRefused, match="has active endpoints"):
+    with pytest.raises(NetworkRejected, match="has active endpoints"):
         asyncio.run(networks.ensure(a_network("10.0.1.3"), "sw-n1"))
 
 
@@ -91,5 +91,5 @@ def test_defaults_added_by_the_engine_are_ignored(reported: dict[str, Any]) -> N
     ],
 )
 def test_network_without_the_requested_settings_is_not_used(reported: dict[str, Any]) -> None:
-    with pytest.raises(NetworkRefused):
+    with pytest.raises(NetworkRejected):
         ensure_with(reported)

@@ -11,7 +11,7 @@ from orchestrator.executor import status_rules
 from orchestrator.executor.bridge_networks import DockerBridgeNetworks
 from orchestrator.executor.docker_engine import DockerEngine
 from orchestrator.executor.engine_client import EngineClient, EngineError
-from orchestrator.interfaces import NetworkRefused, TaskFailed, TaskRejected
+from orchestrator.interfaces import NetworkRejected, TaskFailed, TaskRejected
 from orchestrator.model.container import ContainerSpec, HealthConfig, Mount
 from orchestrator.model.network import AttachedNetwork
 from orchestrator.model.replacing import replace
@@ -147,7 +147,7 @@ def test_attachable_network_gets_its_name_once_it_is_free() -> None:
             assert networks.name_of("unit4") == "swunit-open"
             found = await bed.client.call("GET", "networks/swunit-open")
             assert found["IPAM"]["Config"][0]["IPRange"] == "10.231.4.248/29"
-            with pytest.raises(NetworkRefused, match="overlap"):
+            with pytest.raises(NetworkRejected, match="overlap"):
                 await networks.ensure(replace(old, subnet=new.subnet, gateway="10.231.4.9"), "swunit3")
         finally:
             for network in (old, new):
@@ -193,10 +193,10 @@ def test_attached_lists_standalone_containers_but_not_tasks() -> None:
             await networks.ensure(network, "swunit5")
             spec = TaskSpec(ContainerSpec(IMAGE, command=("sleep", "100")))
             await _start(bed, bed.task_from_spec(spec, attachments=(NetworkAttachment("unit5", "10.231.5.9"),)))
-            assert "unit5" not in await bed.engine.attached()
+            assert "unit5" not in await bed.engine.standalone_containers()
             created = await bed.client.call("POST", "containers/create", {"name": name}, body)
             await bed.client.call("POST", f"containers/{created['Id']}/start")
-            assert (await bed.engine.attached())["unit5"] == name
+            assert (await bed.engine.standalone_containers())["unit5"] == name
         finally:
             with contextlib.suppress(EngineError):
                 await bed.client.call("DELETE", f"containers/{name}", {"force": "1"})
@@ -227,7 +227,7 @@ def test_start_of_an_unprepared_task_fails() -> None:
 
 
 def test_healthcheck_without_a_result_fails_the_task(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(status_rules, "health_seconds", lambda _: 0.2)
+    monkeypatch.setattr(status_rules, "health_timeout_s", lambda _: 0.2)
 
     async def scenario(bed: LocalBed) -> None:
         task = bed.task(healthcheck=HealthConfig(("CMD-SHELL", "exit 0"), interval=60.0))

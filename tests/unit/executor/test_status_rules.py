@@ -55,7 +55,7 @@ def test_healthcheck(test: list[str] | None, expected: bool) -> None:
     ],
 )
 def test_health_timeout_follows_the_healthcheck_settings(check: dict[str, int], seconds: float) -> None:
-    assert status_rules.health_seconds({"Config": {"Healthcheck": {"Test": ["CMD", "true"], **check}}}) == seconds
+    assert status_rules.health_timeout_s({"Config": {"Healthcheck": {"Test": ["CMD", "true"], **check}}}) == seconds
 
 
 def test_node_description() -> None:

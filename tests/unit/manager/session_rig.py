@@ -65,7 +65,7 @@ class AgentStub:
     async def apply_assignments(self, assignments: Assignments) -> None:
         self.received.append(assignments)
 
-    async def attached(self) -> Mapping[str, str]:
+    async def standalone_containers(self) -> Mapping[str, str]:
         if self.attachments is None:
             raise OSError("the engine hangs")
         return self.attachments

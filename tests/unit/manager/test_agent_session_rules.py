@@ -4,7 +4,7 @@ import pytest
 
 from orchestrator.assignments.network_configuration import tasks_for
 from orchestrator.control.loop import reconcile
-from orchestrator.earlier import configuration_for
+from orchestrator.deprecated import configuration_for
 from orchestrator.manager.agent_session_rules import AgentSession
 from orchestrator.manager.dispatch_rules import DispatcherCore, Observations
 from orchestrator.model.assembly import AssignmentAssembler, MissedDelta

@@ -219,16 +219,16 @@ def test_an_agent_leaves_a_manager_once_each_time_gossip_declares_it_dead() -> N
         rig = Rig(replace(CLUSTER, spec=ClusterSpec(heartbeat_period=60.0)))
         async with rig.running() as session:
             await until(lambda: len(rig.agent.received) == 1)
-            session.avoid(frozenset({"127.0.0.1"}))
+            session.exclude(frozenset({"127.0.0.1"}))
             # There is no other manager.
             await until(lambda: len(rig.agent.received) == 2)
             # A third node's failure does not change this manager's status.
-            session.avoid(frozenset({"127.0.0.1", "127.0.0.2"}))
+            session.exclude(frozenset({"127.0.0.1", "127.0.0.2"}))
             await rig.store.propose((SetDesiredState("t1", TaskState.SHUTDOWN),))
             await until(lambda: len(rig.agent.received) == 3)
             assert session.connected_to is not None
-            session.avoid(frozenset())
-            session.avoid(frozenset({"127.0.0.1"}))
+            session.exclude(frozenset())
+            session.exclude(frozenset({"127.0.0.1"}))
             await until(lambda: len(rig.agent.received) == 4)
 
     asyncio.run(scenario())
@@ -245,7 +245,7 @@ def test_an_agent_leaves_a_dead_manager_without_waiting_for_a_response() -> None
                 await until(lambda: session.connected_to == relay.address)
                 relay.die()
                 rig.managers = [relay.address, rig.address]
-                session.avoid(frozenset({"127.0.0.2"}))
+                session.exclude(frozenset({"127.0.0.2"}))
                 await until(lambda: session.connected_to == rig.address, FAILOVER_TIMEOUT_S)
 
     asyncio.run(scenario())

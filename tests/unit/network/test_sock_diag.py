@@ -57,7 +57,7 @@ def test_calling_thread_stays_in_its_namespace() -> None:
 def test_exited_process_has_no_sockets() -> None:
     with pytest.raises(FileNotFoundError):
         read_sockets(Path("/proc/0/ns/net"))
-    assert asyncio.run(NamespaceConnections(Path("/nowhere")).open_count(7, 1.0)) == 0
+    assert asyncio.run(NamespaceConnections(Path("/nowhere")).count_in_flight(7, 1.0)) == 0
 
 
 def test_without_sock_diag_every_open_connection_counts(

@@ -6,7 +6,7 @@ from orchestrator.model.errors import InvalidArgument
 from orchestrator.network.rtnetlink import Address, Link
 from orchestrator.node.addresses import (
     advertised,
-    check_listening,
+    check_listen_address,
     data_path_address,
     with_interface_names,
     without_container_networks,
@@ -17,13 +17,13 @@ KNOWN = [("lo", "127.0.0.1"), ("eth0", "10.0.0.5")]
 
 @pytest.mark.parametrize("wanted", ["0.0.0.0", "0.0.0.0:2377", "10.0.0.5", "eth0", "eth0:2377"])
 def test_valid_listen_address(wanted: str) -> None:
-    check_listening(wanted, KNOWN)
+    check_listen_address(wanted, KNOWN)
 
 
 @pytest.mark.parametrize("wanted", ["nonsense", "nonsense::1", "eth1:2377", "0.0.0.0:99999", "eth0:x", ":2377"])
 def test_invalid_listen_address(wanted: str) -> None:
     with pytest.raises(InvalidArgument, match=r"^listen address must be an IP address or network interface"):
-        check_listening(wanted, KNOWN)
+        check_listen_address(wanted, KNOWN)
 
 
 @pytest.mark.parametrize("wanted", ["", "eth0", "10.0.0.5:2377"])

@@ -68,7 +68,7 @@ def test_membership_round_trip(tmp_path: Path) -> None:
         ("membership.json", 0o600)
     ]
     assert (tmp_path / "swarm").stat().st_mode & 0o777 == 0o700
-    again.forget()
+    again.delete()
     assert list((tmp_path / "swarm").iterdir()) == []
 
 
@@ -117,10 +117,10 @@ def test_full_disk_leaves_the_membership_unchanged(tmp_path: Path, monkeypatch: 
     with pytest.raises(OSError, match="no space"):
         storage.save(changed, SETTINGS)
     with pytest.raises(OSError, match="no space"):
-        asyncio.run(storage.renew(changed))
+        asyncio.run(storage.update(changed))
     # The term still applies in memory, until the daemon restarts.
     asyncio.run(storage.save_term(7))
-    assert storage.pair == (IDENTITY, replace(SETTINGS, term=7))
+    assert storage.identity_and_settings == (IDENTITY, replace(SETTINGS, term=7))
     assert MembershipStorage(tmp_path).load() == (IDENTITY, SETTINGS)
 
 
@@ -146,18 +146,18 @@ def test_renewal_on_a_slow_disk_keeps_concurrent_changes(tmp_path: Path, disk: t
     disk.clear()
 
     async def scenario() -> None:
-        renewing = asyncio.create_task(storage.renew(renewed, lambda before: replace(before, secrets_key="")))
+        renewing = asyncio.create_task(storage.update(renewed, lambda before: replace(before, secrets_key="")))
         await until(lambda: (tmp_path / "membership.json.draft").exists())
         storing = asyncio.create_task(storage.save_term(7))
         await asyncio.sleep(0)
         # The old certificate stays in use until the new one is durable.
-        assert storage.pair == (IDENTITY, replace(SETTINGS, term=7))
+        assert storage.identity_and_settings == (IDENTITY, replace(SETTINGS, term=7))
         disk.set()
         await asyncio.gather(renewing, storing)
 
     asyncio.run(scenario())
-    assert storage.pair == (renewed, replace(SETTINGS, secrets_key="", term=7))
-    assert MembershipStorage(tmp_path).load() == storage.pair
+    assert storage.identity_and_settings == (renewed, replace(SETTINGS, secrets_key="", term=7))
+    assert MembershipStorage(tmp_path).load() == storage.identity_and_settings
 
 
 def test_late_term_write_does_not_restore_a_deleted_membership(tmp_path: Path) -> None:
@@ -168,7 +168,7 @@ def test_late_term_write_does_not_restore_a_deleted_membership(tmp_path: Path) -
         with storage._writing:
             storing = asyncio.create_task(storage.save_term(7))
             await asyncio.sleep(0)
-            storage.forget()
+            storage.delete()
         await storing
 
     asyncio.run(scenario())
@@ -266,7 +266,7 @@ def test_late_lock_affects_neither_a_worker_nor_a_node_that_has_left(tmp_path: P
 
     asyncio.run(scenario(lambda: storage.save(replace(IDENTITY, role=NodeRole.WORKER), SETTINGS)))
     storage.save(IDENTITY, SETTINGS)
-    asyncio.run(scenario(storage.forget))
+    asyncio.run(scenario(storage.delete))
 
 
 def test_slow_disk_does_not_block_a_manager_while_it_seals_its_keys(tmp_path: Path, disk: threading.Event) -> None:

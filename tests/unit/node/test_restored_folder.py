@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from orchestrator.admin.backup import START_TIMEOUT_S, backup, restore
 from orchestrator.api.backend import Addresses, InitOptions, LocalNodeState
 from orchestrator.model.cluster import Cluster, ClusterSpec
 from orchestrator.model.errors import FailedPrecondition, Unavailable
@@ -15,7 +16,6 @@ from orchestrator.model.files import ConfigObject
 from orchestrator.model.task import TaskState
 from orchestrator.node import store_waits
 from orchestrator.node.swarm_node import SwarmNode
-from orchestrator.operation.backup import START_TIMEOUT_S, backup, restore
 from orchestrator.raft import recovery
 from orchestrator.state.actions import CreateConfig, CreateService
 from tests.builders import make_service, make_spec

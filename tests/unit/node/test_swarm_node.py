@@ -149,7 +149,7 @@ def test_a_promoted_node_whose_port_is_taken_becomes_a_manager_when_it_is_free(
                 await until(lambda: worker.certificate.certificate_role is NodeRole.MANAGER)
                 await until(lambda: caplog.text.count("not renewed yet") >= 2)
                 assert worker.manager is None
-            await until(lambda: worker.manager is not None and worker.consensus is not None)
+            await until(lambda: worker.manager is not None and worker.raft_status is not None)
             await until(lambda: len(cluster_managers(first)) == 2)
 
     asyncio.run(scenario())
@@ -214,10 +214,10 @@ def test_partial_role_change_exits_the_daemon(tmp_path: Path, monkeypatch: pytes
         asyncio.get_running_loop().set_exception_handler(lambda _, context: crashed.append(context[CRASHED]))
         async with a_node(tmp_path, FakeDataPlane()) as node:
             await bootstrap(node, f"{FIRST}:2377")
-            _, membership = node._storage.pair
-            monkeypatch.setattr(node._parts, "start_manager", AsyncMock(side_effect=RuntimeError("half")))
+            _, membership = node._storage.identity_and_settings
+            monkeypatch.setattr(node._components, "start_manager", AsyncMock(side_effect=RuntimeError("half")))
             with pytest.raises(RuntimeError, match="half"):
-                await node._parts.change_role(NodeRole.MANAGER, membership)
+                await node._components.change_role(NodeRole.MANAGER, membership)
         assert crashed == ["role of the node"]
 
     asyncio.run(scenario())

@@ -11,7 +11,7 @@ from orchestrator.control.allocator.allocator import FIRST_NODE_TIMEOUT_S
 from orchestrator.control.allocator.allocator import reconcile as allocate
 from orchestrator.control.allocator.networks import attachment_prefix_length, free_subnet
 from orchestrator.control.loop import STATE_CONTROLLERS, reconcile
-from orchestrator.earlier import balanced_services, configuration_for
+from orchestrator.deprecated import balanced_services, configuration_for
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.errors import AlreadyExists, FailedPrecondition, Forbidden, NotFound
 from orchestrator.model.network import Network

@@ -31,7 +31,7 @@ def test_own_process_is_read_from_the_kernel() -> None:
 def test_exited_process_has_no_connections(tmp_path: Path) -> None:
     connections = NamespaceConnections(tmp_path)
     assert not asyncio.run(connections.accepts(7, 80))
-    assert asyncio.run(connections.open_count(7)) == 0
+    assert asyncio.run(connections.count_in_flight(7)) == 0
 
 
 def test_missing_ipv6_table_is_tolerated(tmp_path: Path) -> None:
@@ -42,9 +42,9 @@ def test_missing_ipv6_table_is_tolerated(tmp_path: Path) -> None:
 def test_connections_count_after_the_listener_closes(tmp_path: Path) -> None:
     connections = NamespaceConnections(tmp_path)
     write(tmp_path, LISTEN_80 + ESTABLISHED_80)
-    assert asyncio.run(connections.open_count(7)) == 1
+    assert asyncio.run(connections.count_in_flight(7)) == 1
     write(tmp_path, ESTABLISHED_80)
-    assert asyncio.run(connections.open_count(7)) == 1
+    assert asyncio.run(connections.count_in_flight(7)) == 1
 
 
 def test_other_errors_are_raised(tmp_path: Path) -> None:

@@ -116,8 +116,8 @@ def idle_socket(address: str, port: int, idle_s: float) -> TcpSocket:
 def test_idle_connections_are_not_in_flight() -> None:
     sockets = [idle_socket("10.0.1.11", 80, 1.0), idle_socket("10.0.1.11", 80, 9.0)]
     assert count_in_flight(sockets, [80]) == 2
-    assert count_in_flight(sockets, [80], idle_after=5.0) == 1
-    assert count_in_flight(sockets, [80], idle_after=5.0, known={("10.0.1.11", 80)}) == 0
+    assert count_in_flight(sockets, [80], idle_timeout=5.0) == 1
+    assert count_in_flight(sockets, [80], idle_timeout=5.0, ingress_sockets={("10.0.1.11", 80)}) == 0
 
 
 def test_half_closed_client_counts_as_in_flight() -> None:

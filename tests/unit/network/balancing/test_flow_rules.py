@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from orchestrator.model.replacing import replace
 from orchestrator.network.balancing.flow_rules import (
-    IDLE_AFTER_S,
+    IDLE_TIMEOUT_S,
     PROTOCOL_TCP,
     SYN_REPLY_TIMEOUT_S,
     UDP_REPLY_TIMEOUT_S,
@@ -52,9 +52,9 @@ def test_connection_closed_by_the_server_does_not_delay_the_stop() -> None:
 def test_only_the_node_of_the_task_counts_an_idle_connection() -> None:
     week = 432_000
     established = TcpState.ESTABLISHED
-    assert idle_time(established, week - 1, week) < IDLE_AFTER_S <= idle_time(established, week - 2, week)
-    assert action_for_withdrawn(replace(TCP, idle_s=IDLE_AFTER_S), 0.0) is FlowAction.WATCH
-    assert action_for_withdrawn(replace(TCP, state=TcpState.LAST_ACK, idle_s=IDLE_AFTER_S), 0.0) is FlowAction.OPEN
+    assert idle_time(established, week - 1, week) < IDLE_TIMEOUT_S <= idle_time(established, week - 2, week)
+    assert action_for_withdrawn(replace(TCP, idle_s=IDLE_TIMEOUT_S), 0.0) is FlowAction.WATCH
+    assert action_for_withdrawn(replace(TCP, state=TcpState.LAST_ACK, idle_s=IDLE_TIMEOUT_S), 0.0) is FlowAction.OPEN
 
 
 def test_a_connection_attempt_that_the_task_does_not_accept_is_not_waited_for() -> None:

@@ -8,7 +8,7 @@ import pytest
 from orchestrator.model.network import Endpoint, LoadBalancedService, NetworkConfiguration, Peer
 from orchestrator.model.replacing import replace
 from orchestrator.network.balancing import flow_table
-from orchestrator.network.balancing.flow_rules import IDLE_AFTER_S, PROTOCOL_TCP, UDP_REPLY_TIMEOUT_S, Flow, TcpState
+from orchestrator.network.balancing.flow_rules import IDLE_TIMEOUT_S, PROTOCOL_TCP, UDP_REPLY_TIMEOUT_S, Flow, TcpState
 from orchestrator.network.balancing.flow_table import FlowTable
 from orchestrator.network.balancing.ingress_rules import endpoint_mark
 
@@ -135,7 +135,7 @@ def test_a_task_that_stops_without_a_drain_is_dumped_once() -> None:
 def test_old_flows_of_a_withdrawn_task_on_another_node_end_with_it() -> None:
     fixture, peers = Fixture(), (Peer("n1", "192.168.0.1"),)
     fixture.tracking.add(b"long ago", OLD, TcpState.TIME_WAIT)
-    fixture.tracking.entries[b"long ago"] = replace(fixture.tracking.entries[b"long ago"], idle_s=IDLE_AFTER_S)
+    fixture.tracking.entries[b"long ago"] = replace(fixture.tracking.entries[b"long ago"], idle_s=IDLE_TIMEOUT_S)
     fixture.sync(replace(WITHDRAWN, peers=peers))
     fixture.sync(replace(configuration([NEW, LOST], terminating=[OLD]), peers=peers))
     assert (fixture.tracking.looked_up, sorted(fixture.tracking.entries)) == ([], [b"long ago"])
@@ -157,7 +157,7 @@ def test_long_closed_flow_is_deleted_without_another_lookup() -> None:
     fixture = Fixture()
     fixture.tracking.add(b"open", OLD, TcpState.ESTABLISHED)
     fixture.tracking.add(b"long ago", OLD, TcpState.TIME_WAIT)
-    fixture.tracking.entries[b"long ago"] = replace(fixture.tracking.entries[b"long ago"], idle_s=IDLE_AFTER_S)
+    fixture.tracking.entries[b"long ago"] = replace(fixture.tracking.entries[b"long ago"], idle_s=IDLE_TIMEOUT_S)
     fixture.sync(WITHDRAWN)
     assert (fixture.open(), fixture.tracking.looked_up) == ({f"task-{OLD}": 1}, [b"open"])
     assert sorted(fixture.tracking.entries) == [b"open"]
@@ -168,7 +168,7 @@ def test_long_closed_flow_stays_if_its_task_is_on_another_node(desired: NetworkC
     """No engine would delete the entry here, so neither a withdrawal nor a connecting client waits for a deletion."""
     fixture = Fixture()
     fixture.tracking.add(b"long ago", LOST, TcpState.TIME_WAIT)
-    fixture.tracking.entries[b"long ago"] = replace(fixture.tracking.entries[b"long ago"], idle_s=IDLE_AFTER_S)
+    fixture.tracking.entries[b"long ago"] = replace(fixture.tracking.entries[b"long ago"], idle_s=IDLE_TIMEOUT_S)
     fixture.sync(replace(desired, peers=(Peer("n1", "192.168.0.1"),)))
     assert fixture.tracking.looked_up == []
     assert sorted(fixture.tracking.entries) == [b"long ago"]

@@ -5,14 +5,14 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.operation import check
-from orchestrator.operation.check import MISSING, NOTE, OK, Finding
+from orchestrator.admin import check
+from orchestrator.admin.check import MISSING, NOTE, OK, Finding
 
 
 def test_finding_line_format() -> None:
     assert Finding(MISSING, "engine", "start it").line == "MISSING  engine     start it"
-    assert Finding(MISSING, "engine", "").is_missing
-    assert not Finding(NOTE, "engine", "").is_missing
+    assert Finding(MISSING, "engine", "").has_failed
+    assert not Finding(NOTE, "engine", "").has_failed
 
 
 def test_port_in_use_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -21,17 +21,20 @@ def test_port_in_use_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
         port = taken.getsockname()[1]
         monkeypatch.setattr(check, "PORTS", ((port, "udp"),))
         (finding,) = check._ports()
-    assert (finding.state, finding.text) == (MISSING, f"{port}/udp must be free: another program is using it (ss -lnp)")
+    assert (finding.status, finding.message) == (
+        MISSING,
+        f"{port}/udp must be free: another program is using it (ss -lnp)",
+    )
     (finding,) = check._ports()
-    assert finding.state == OK
+    assert finding.status == OK
 
 
 def test_subnet_that_covers_the_address_pool_is_reported_with_a_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(check, "own_subnets", lambda: {"10.0.0.0/8": "eth1"})
     (finding,) = check._networks()
-    assert finding.is_missing
-    assert "eth1 is on 10.0.0.0/8" in finding.text
-    assert "--default-addr-pool" in finding.text
+    assert finding.has_failed
+    assert "eth1 is on 10.0.0.0/8" in finding.message
+    assert "--default-addr-pool" in finding.message
 
 
 def test_unreachable_manager_is_reported() -> None:
@@ -39,26 +42,26 @@ def test_unreachable_manager_is_reported() -> None:
         closed.bind(("127.0.0.1", 0))
         port = closed.getsockname()[1]
         (finding,) = check._manager(f"127.0.0.1:{port}")
-    assert finding.is_missing
-    assert f"127.0.0.1 cannot be reached: it must be a manager, with {port}/tcp open" in finding.text
+    assert finding.has_failed
+    assert f"127.0.0.1 cannot be reached: it must be a manager, with {port}/tcp open" in finding.message
 
 
 @pytest.mark.parametrize("given", ["http://127.0.0.1", "127.0.0.1:here", "127.0.0.1:99999", ":2377"])
 def test_invalid_address_is_reported(given: str) -> None:
     (finding,) = check._manager(given)
-    assert finding.is_missing
-    assert finding.text == f"{given} is not a valid address: use one such as 192.168.7.1"
+    assert finding.has_failed
+    assert finding.message == f"{given} is not a valid address: use one such as 192.168.7.1"
 
 
 def test_an_engine_in_a_swarm_of_its_own_is_refused() -> None:
     finding = check.engine_finding({"Swarm": {"LocalNodeState": "active"}})
-    assert finding.text == "this machine is in a Docker swarm: run docker swarm leave"
+    assert finding.message == "this machine is in a Docker swarm: run docker swarm leave"
     finding = check.engine_finding({})
-    assert finding.text == "Docker Engine is not responding: run systemctl start docker"
+    assert finding.message == "Docker Engine is not responding: run systemctl start docker"
 
 
 def test_nearly_full_disk_is_reported(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(check, "MIN_FREE_BYTES", 1 << 62)
     (finding,) = check._disk(check.Config(state_directory=tmp_path / "swarm"))
-    assert finding.is_missing
-    assert "MiB are free for" in finding.text
+    assert finding.has_failed
+    assert "MiB are free for" in finding.message

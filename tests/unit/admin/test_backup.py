@@ -12,13 +12,13 @@ from pathlib import Path
 
 import pytest
 
+from orchestrator.admin import backup as module
+from orchestrator.admin import signals, units
+from orchestrator.admin.backup import backup, restore
 from orchestrator.model.errors import FailedPrecondition, InvalidArgument
-from orchestrator.operation import backup as module
-from orchestrator.operation import signals, units
-from orchestrator.operation.backup import backup, restore
+from orchestrator.preflight import lock_state
 from orchestrator.raft import snapshots
 from orchestrator.raft.journal import DurableJournal
-from orchestrator.start_conditions import lock_state
 
 
 def manager(directory: Path, entry: bytes = b"entry") -> Path:

@@ -15,15 +15,15 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path, PurePath
 
+from orchestrator.admin import signals, units
+from orchestrator.admin.commands import run
 from orchestrator.config import host_and_port
 from orchestrator.durable_files import sync_path, temporary_path
 from orchestrator.model.errors import FailedPrecondition, InvalidArgument
-from orchestrator.node.membership_storage import LOG, MEMBERSHIP, OWN_FILES, MembershipStorage
-from orchestrator.operation import signals, units
-from orchestrator.operation.commands import run
+from orchestrator.node.membership_storage import MEMBERSHIP, RAFT_DIRECTORY, STATE_FILES, MembershipStorage
+from orchestrator.preflight import lock_state
 from orchestrator.raft import recovery, snapshots
 from orchestrator.raft.journal import CorruptData
-from orchestrator.start_conditions import lock_state
 
 CONNECT_TIMEOUT_S = 2.0
 """The timeout for connecting to the other managers, which are probed in parallel."""
@@ -39,7 +39,7 @@ def backup(directory: Path, file: Path) -> None:
     """
     if not file.parent.is_dir() or (file.exists() and not file.is_file()):
         raise InvalidArgument(f"{file} cannot be written: specify a file in an existing directory")
-    if not (directory / LOG).is_dir():
+    if not (directory / RAFT_DIRECTORY).is_dir():
         raise FailedPrecondition("this node is not a manager: only managers have the full swarm state")
     temporary = temporary_path(file)
     temporary.unlink(missing_ok=True)
@@ -50,7 +50,7 @@ def backup(directory: Path, file: Path) -> None:
             tempfile.TemporaryFile(dir=file.parent) as copy,
         ):
             with _paused(directory), tarfile.open(fileobj=copy, mode="w") as archive:
-                for name in filter(lambda each: (directory / each).exists(), OWN_FILES):
+                for name in filter(lambda each: (directory / each).exists(), STATE_FILES):
                     archive.add((directory / name).resolve(), arcname=name)
             copy.seek(0)
             with gzip.open(target, "wb", compresslevel=1) as packed:
@@ -71,7 +71,7 @@ def restore(directory: Path, file: Path) -> None:
     _reject_if_member(directory)
     is_new = not directory.exists()
     # Unpack inside the directory: it may be a mount point, and a rename cannot cross file systems.
-    temporary = temporary_path(directory / LOG)
+    temporary = temporary_path(directory / RAFT_DIRECTORY)
     shutil.rmtree(temporary, ignore_errors=True)
     restored, previous = temporary / "fresh", temporary / "before"
     try:
@@ -102,10 +102,10 @@ def _unpack(file: Path, target: Path) -> None:
             # The checksum comes last, and is compared when all has been read.
             while unpacked.read(_CHUNK):
                 pass
-        if not (target / MEMBERSHIP).is_file() or not (target / LOG / "journal").is_file():
+        if not (target / MEMBERSHIP).is_file() or not (target / RAFT_DIRECTORY / "journal").is_file():
             raise InvalidArgument(f"{file} is not a manager backup: create one with swarmd backup")
-        _reject_if_peer_reachable(target / LOG)
-        recovery.force_new_cluster(target / LOG)
+        _reject_if_peer_reachable(target / RAFT_DIRECTORY)
+        recovery.force_new_cluster(target / RAFT_DIRECTORY)
     except (tarfile.TarError, gzip.BadGzipFile, zlib.error, EOFError, CorruptData) as error:
         raise InvalidArgument(f"{file} is not a manager backup, or is damaged: {error}") from error
     for path in (target, *target.rglob("*")):
@@ -138,15 +138,15 @@ def _is_reachable(manager: str) -> bool:
 def _state_file_filter(member: tarfile.TarInfo, target: str) -> tarfile.TarInfo | None:
     """Extract only state files: backups of earlier versions contain the whole directory."""
     top, *_ = (*PurePath(member.name).parts, "")
-    return tarfile.data_filter(member, target) if top in OWN_FILES else None
+    return tarfile.data_filter(member, target) if top in STATE_FILES else None
 
 
 def _swap_files(directory: Path, restored: Path, previous: Path) -> None:
     """Move the current state files into `previous`, and the restored ones into place. A failure is rolled back."""
-    existing = [name for name in OWN_FILES if (directory / name).exists()]
+    existing = [name for name in STATE_FILES if (directory / name).exists()]
     moves = [(directory / name, previous / name) for name in existing]
     # The membership file moves last: without its log, `swarmd` would bootstrap a new, empty swarm.
-    moves += [(restored / name, directory / name) for name in OWN_FILES if (restored / name).exists()]
+    moves += [(restored / name, directory / name) for name in STATE_FILES if (restored / name).exists()]
     try:
         for source, target in moves:
             source.replace(target)

@@ -1,7 +1,7 @@
-"""Avoids nodes that gossip considers dead, long before the managers mark them down.
+"""Excludes nodes that gossip considers dead, long before the managers mark them down.
 
 The data plane stops routing to those nodes, and the session disconnects from a leader among them. Reports to the
-managers are unaffected: `network_follower` reports revisions and flows as if all nodes were alive.
+managers are unaffected: `network_reconciler` reports revisions and flows as if all nodes were alive.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ RETRY_INTERVAL_S = 0.5
 """Delay before retrying after a kernel error."""
 
 
-class FailureFollower:
+class FailureWatcher:
     """Passes the failure detector's set of dead nodes to the data plane and to `on_dead_changed` when it changes."""
 
     def __init__(
@@ -27,12 +27,12 @@ class FailureFollower:
         self._on_dead_changed = on_dead_changed
 
     async def run(self) -> None:
-        avoided: frozenset[str] = frozenset()
+        excluded: frozenset[str] = frozenset()
         # The data plane may still exclude nodes from an earlier run that are alive by now.
         is_synced = False
         while True:
             dead = self._detector.dead
-            if is_synced and dead == avoided:
+            if is_synced and dead == excluded:
                 await self._detector.wait_changed()
                 continue
             self._on_dead_changed(dead)
@@ -42,6 +42,6 @@ class FailureFollower:
                 logger.error("could not update the load balancers: %s", error)
                 await asyncio.sleep(RETRY_INTERVAL_S)
                 continue
-            if dead != avoided:
+            if dead != excluded:
                 logger.info("nodes excluded from load balancing: %s", ", ".join(sorted(dead)) or "none")
-            avoided, is_synced = dead, True
+            excluded, is_synced = dead, True

@@ -17,6 +17,9 @@ from typing import Any
 from msgspec import Struct
 
 from orchestrator import clock
+from orchestrator.admin import units
+from orchestrator.admin.commands import run
+from orchestrator.admin.engine import info, uses_socket_activation
 from orchestrator.config import Config
 from orchestrator.executor.task_files import MEMORY_FILE_SYSTEMS, file_system_of
 from orchestrator.model.errors import ClusterError
@@ -24,11 +27,8 @@ from orchestrator.model.gossip import GOSSIP_PORT
 from orchestrator.model.network import DEFAULT_DATA_PATH_PORT
 from orchestrator.model.node import MANAGEMENT_PORT
 from orchestrator.network.own_subnets import own_subnets
-from orchestrator.operation import units
-from orchestrator.operation.commands import run
-from orchestrator.operation.engine import info, uses_socket_activation
+from orchestrator.preflight import check_machine
 from orchestrator.raft.node import RAFT_PORT
-from orchestrator.start_conditions import check_machine
 
 OK, NOTE, MISSING = "ok", "note", "MISSING"
 
@@ -53,19 +53,19 @@ _LAST_PORT = 65535
 class Finding(Struct, frozen=True):
     """The result of checking one requirement."""
 
-    state: str
-    what: str
-    text: str
+    status: str
+    name: str
+    message: str
 
     @property
-    def is_missing(self) -> bool:
+    def has_failed(self) -> bool:
         """Whether the requirement is not met."""
-        return self.state == MISSING
+        return self.status == MISSING
 
     @property
     def line(self) -> str:
         """The finding as the command prints it."""
-        return f"{self.state:<9}{self.what:<11}{self.text}"
+        return f"{self.status:<9}{self.name:<11}{self.message}"
 
 
 def run_checks(config: Config, managers: Sequence[str] = ()) -> list[Finding]:
@@ -77,8 +77,10 @@ def run_checks(config: Config, managers: Sequence[str] = ()) -> list[Finding]:
     known = [each["Addr"] for each in (swarmd_info.get("Swarm") or {}).get("RemoteManagers") or ()]
     found += [finding for address in (*known, *managers) for finding in _manager(address)]
     prefix = "WARNING: swarmd: "
-    warnings = [text.removeprefix(prefix) for text in swarmd_info.get("Warnings") or () if text.startswith(prefix)]
-    return [*found, *(Finding(NOTE, "swarmd", text) for text in warnings)]
+    warnings = [
+        message.removeprefix(prefix) for message in swarmd_info.get("Warnings") or () if message.startswith(prefix)
+    ]
+    return [*found, *(Finding(NOTE, "swarmd", message) for message in warnings)]
 
 
 def _programs() -> Iterator[Finding]:
@@ -103,12 +105,12 @@ def _kernel() -> Iterator[Finding]:
     yield _probe("nftables", lambda: run([*unshare, "nft", "--file", "-"], NFT_RULES), tables)
 
 
-def _probe(what: str, attempt: Callable[[], object], remedy: str) -> Finding:
+def _probe(name: str, attempt: Callable[[], object], remedy: str) -> Finding:
     try:
         attempt()
     except OSError as error:
-        return Finding(MISSING, what, f"{remedy}: {error}")
-    return Finding(OK, what, "supported by the kernel")
+        return Finding(MISSING, name, f"{remedy}: {error}")
+    return Finding(OK, name, "supported by the kernel")
 
 
 def engine_finding(engine: dict[str, Any]) -> Finding:
@@ -120,8 +122,8 @@ def engine_finding(engine: dict[str, Any]) -> Finding:
             return Finding(MISSING, "engine", "this machine is in a Docker swarm: run docker swarm leave")
         with contextlib.suppress(OSError):
             if not uses_socket_activation():
-                text = "dockerd must get its socket from systemd: start it with --host fd:// and no other hosts"
-                return Finding(MISSING, "engine", text)
+                message = "dockerd must get its socket from systemd: start it with --host fd:// and no other hosts"
+                return Finding(MISSING, "engine", message)
     return Finding(OK, "engine", f"Docker {engine.get('ServerVersion', '')}")
 
 
@@ -136,9 +138,9 @@ def _memory(config: Config) -> Iterator[Finding]:
 def _disk(config: Config) -> Iterator[Finding]:
     path = next(path for path in (config.state_directory, *config.state_directory.parents) if path.exists())
     free = shutil.disk_usage(path).free
-    state = OK if free >= MIN_FREE_BYTES else MISSING
-    text = "" if state == OK else f": {MIN_FREE_BYTES // _MIB} MiB are required"
-    yield Finding(state, "disk", f"{free // _MIB} MiB are free for {config.state_directory}{text}")
+    status = OK if free >= MIN_FREE_BYTES else MISSING
+    message = "" if status == OK else f": {MIN_FREE_BYTES // _MIB} MiB are required"
+    yield Finding(status, "disk", f"{free // _MIB} MiB are free for {config.state_directory}{message}")
 
 
 def _clock() -> Iterator[Finding]:
@@ -166,20 +168,20 @@ def _ports() -> Iterator[Finding]:
 def _networks() -> Iterator[Finding]:
     for subnet, interface in own_subnets().items():
         if DEFAULT_POOL.subnet_of(IPv4Network(subnet)):
-            text = (
+            message = (
                 f"{interface} is on {subnet}, which covers the whole overlay address pool: pass another pool to "
                 "docker swarm "
             )
-            yield Finding(MISSING, "networks", f"{text}init --default-addr-pool")
+            yield Finding(MISSING, "networks", f"{message}init --default-addr-pool")
             return
     yield Finding(OK, "networks", f"overlay networks can use {DEFAULT_POOL}")
 
 
-def _manager(given: str) -> Iterator[Finding]:
-    host, _, port = given.partition(":")
+def _manager(address: str) -> Iterator[Finding]:
+    host, _, port = address.partition(":")
     port = port or str(MANAGEMENT_PORT)
     if not (host and port.isdecimal() and int(port) <= _LAST_PORT):
-        yield Finding(MISSING, "manager", f"{given} is not a valid address: use one such as 192.168.7.1")
+        yield Finding(MISSING, "manager", f"{address} is not a valid address: use one such as 192.168.7.1")
         return
     management = int(port)
     try:
@@ -188,8 +190,8 @@ def _manager(given: str) -> Iterator[Finding]:
         yield Finding(MISSING, "manager", f"cannot resolve {host}: pass the address of a manager: {error.strerror}")
         return
     except (OSError, http.client.HTTPException) as error:
-        text = f"{host} cannot be reached: it must be a manager, with {management}/tcp open"
-        yield Finding(MISSING, "manager", f"{text}: {getattr(error, 'strerror', None) or error}")
+        message = f"{host} cannot be reached: it must be a manager, with {management}/tcp open"
+        yield Finding(MISSING, "manager", f"{message}: {getattr(error, 'strerror', None) or error}")
         return
     if abs(skew) > MAX_CLOCK_SKEW_S:
         yield Finding(

@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING
 
 from aiohttp import web
 
+from orchestrator.admin import metrics_rules
 from orchestrator.config import Config, host_and_port
 from orchestrator.network.http.http_ingress import HaproxyProcess
 from orchestrator.network.http.settings_rules import HOLD_SERVER
 from orchestrator.node.swarm_node import SwarmNode
-from orchestrator.operation import metrics_rules
 
 if TYPE_CHECKING:
     from orchestrator.manager.manager import Manager
@@ -49,25 +49,25 @@ class _Metrics:
 
     async def handle(self, _: web.Request) -> web.Response:
         manager = self._watch_manager()
-        local, consensus = self._node.local, self._node.consensus
+        local, raft_status = self._node.local, self._node.raft_status
         swarm_id = manager.state.cluster.id if manager and manager.state.cluster else ""
-        held = await self._held_requests()
-        metrics = [*metrics_rules.node_metrics(local.node_id, swarm_id, is_manager=local.is_manager, held=held)]
+        queued = await self._queued_requests()
+        metrics = [*metrics_rules.node_metrics(local.node_id, swarm_id, is_manager=local.is_manager, queued=queued)]
         if manager is not None:
             metrics += metrics_rules.manager_metrics(manager.state, self._drains, is_leader=manager.is_leader)
-        if consensus is not None:
-            metrics += metrics_rules.consensus_metrics(consensus)
+        if raft_status is not None:
+            metrics += metrics_rules.raft_metrics(raft_status)
         return web.Response(
             body=metrics_rules.exposition(metrics).encode(), headers={"Content-Type": metrics_rules.CONTENT_TYPE}
         )
 
-    async def _held_requests(self) -> int:
+    async def _queued_requests(self) -> int:
         if not self._haproxy.control_socket.exists():
             return 0
         try:
-            return metrics_rules.held_requests(await self._haproxy.execute("show stat"), HOLD_SERVER)
+            return metrics_rules.queued_requests(await self._haproxy.execute("show stat"), HOLD_SERVER)
         except (OSError, ValueError):
-            # haproxy is restarting, so it holds no requests.
+            # haproxy is restarting, so it has no queued requests.
             return 0
 
     def _watch_manager(self) -> "Manager | None":
@@ -75,7 +75,7 @@ class _Metrics:
         manager = self._node.manager
         if manager is not self._watched:
             self._unsubscribe()
-            self._watched, self._drains.seen_until = manager, 0
+            self._watched, self._drains.last_mutation = manager, 0
             self._unsubscribe = manager.subscribe(self._on_change) if manager is not None else lambda: None
         return manager
 

@@ -6,8 +6,8 @@ from collections.abc import Awaitable, Callable
 import pytest
 
 from orchestrator import clock
-from orchestrator.agent import certificate_keeper
-from orchestrator.agent.certificate_keeper import CertificateRenewer
+from orchestrator.agent import certificate_renewer
+from orchestrator.agent.certificate_renewer import CertificateRenewer
 from orchestrator.model.errors import Unavailable
 from orchestrator.model.node import NodeRole, NodeTrust
 from orchestrator.model.replacing import replace
@@ -89,7 +89,7 @@ def test_promoted_node_renews_then_requests_to_become_a_voter_once() -> None:
 
 
 def test_a_demoted_node_renews(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(certificate_keeper, "RETRY_INTERVAL_S", 0.001)
+    monkeypatch.setattr(certificate_renewer, "RETRY_INTERVAL_S", 0.001)
     node = Node()
     node.certificate_role = MANAGER
     node.failures = [Unavailable("no manager"), OSError("no space left on device")]
@@ -104,7 +104,7 @@ def test_a_demoted_node_renews(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_root_rotation_is_applied_and_reported_step_by_step(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(certificate_keeper, "JITTER_S", 0.001)
+    monkeypatch.setattr(certificate_renewer, "JITTER_S", 0.001)
     node = Node()
     node.next_issuer = "new"
 
@@ -122,8 +122,8 @@ def test_root_rotation_is_applied_and_reported_step_by_step(monkeypatch: pytest.
 
 
 def test_failed_renewal_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(certificate_keeper, "JITTER_S", 0.001)
-    monkeypatch.setattr(certificate_keeper, "RETRY_INTERVAL_S", 0.001)
+    monkeypatch.setattr(certificate_renewer, "JITTER_S", 0.001)
+    monkeypatch.setattr(certificate_renewer, "RETRY_INTERVAL_S", 0.001)
     node = Node()
     node.next_issuer = "new"
     node.failures += 3 * [Unavailable("no manager")]

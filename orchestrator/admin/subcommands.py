@@ -6,9 +6,9 @@ import sys
 from collections.abc import Callable
 from pathlib import Path
 
+from orchestrator.admin import signals
 from orchestrator.config import Config
 from orchestrator.model.errors import ClusterError
-from orchestrator.operation import signals
 
 
 def add_subcommands(parser: argparse.ArgumentParser) -> None:
@@ -61,16 +61,16 @@ def _fail(reason: str) -> int:
 
 
 def _check(config: Config, arguments: argparse.Namespace) -> int:
-    from orchestrator.operation.check import run_checks
+    from orchestrator.admin.check import run_checks
 
     findings = run_checks(config, arguments.managers)
     sys.stdout.writelines(f"{finding.line}\n" for finding in findings)
-    return int(any(finding.is_missing for finding in findings))
+    return int(any(finding.has_failed for finding in findings))
 
 
 def _install(config: Config, _: argparse.Namespace) -> int:
+    from orchestrator.admin.install import install
     from orchestrator.node.membership_storage import MembershipStorage
-    from orchestrator.operation.install import install
 
     install(config)
     # After an upgrade the node is already a member, and needs no next step.
@@ -80,7 +80,7 @@ def _install(config: Config, _: argparse.Namespace) -> int:
 
 
 def _uninstall(config: Config, arguments: argparse.Namespace) -> int:
-    from orchestrator.operation.install import uninstall
+    from orchestrator.admin.install import uninstall
 
     uninstall(config, force=arguments.force)
     sys.stdout.write("swarmd is uninstalled: the engine is plain Docker again\n")
@@ -88,14 +88,14 @@ def _uninstall(config: Config, arguments: argparse.Namespace) -> int:
 
 
 def _backup(config: Config, arguments: argparse.Namespace) -> int:
-    from orchestrator.operation.backup import backup
+    from orchestrator.admin.backup import backup
 
     backup(config.state_directory, arguments.file)
     return 0
 
 
 def _restore(config: Config, arguments: argparse.Namespace) -> int:
-    from orchestrator.operation.backup import restore
+    from orchestrator.admin.backup import restore
 
     restore(config.state_directory, arguments.file)
     return 0

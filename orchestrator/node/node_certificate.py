@@ -16,8 +16,8 @@ from orchestrator.model.node import NodeRole, NodeTrust
 from orchestrator.model.replacing import replace
 from orchestrator.model.session import SWARM_CONNECT_TIMEOUT_S, RenewRequest
 from orchestrator.node import joining, store_waits
+from orchestrator.node.components import NodeComponents
 from orchestrator.node.membership_storage import MemberSettings, MembershipStorage
-from orchestrator.node.parts import NodeComponents
 from orchestrator.pki import authority, roots
 from orchestrator.pki.authority import NodeIdentity
 
@@ -25,11 +25,11 @@ logger = logging.getLogger(__name__)
 
 
 class NodeCertificate:
-    """The certificate that `agent/certificate_keeper.py` monitors and renews."""
+    """The certificate that `agent/certificate_renewer.py` monitors and renews."""
 
-    def __init__(self, storage: MembershipStorage, parts: NodeComponents, membership_lock: asyncio.Lock) -> None:
+    def __init__(self, storage: MembershipStorage, components: NodeComponents, membership_lock: asyncio.Lock) -> None:
         self._storage = storage
-        self._parts = parts
+        self._components = components
         self._membership_lock = membership_lock
 
     @property
@@ -38,12 +38,12 @@ class NodeCertificate:
 
     @property
     def validity(self) -> tuple[float, float]:
-        identity, _ = self._storage.pair
+        identity, _ = self._storage.identity_and_settings
         return identity.issued_at, identity.expires_at
 
     @property
     def trust(self) -> NodeTrust:
-        identity, _ = self._storage.pair
+        identity, _ = self._storage.identity_and_settings
         return roots.trust_of(identity.certificate_pem, identity.ca_pem)
 
     @property
@@ -61,7 +61,7 @@ class NodeCertificate:
 
     async def renew(self) -> None:
         """Get a new certificate, use it, and switch to the role in it. Raises `ClusterError` and `OSError`."""
-        identity, store = self._storage.identity, self._parts.store
+        identity, store = self._storage.identity, self._components.store
         if identity is not None and store is not None and not identity.is_valid(clock.now()):
             await store_waits.wait_node_in_state(store, identity.node_id)
         async with self._membership_lock:
@@ -74,7 +74,7 @@ class NodeCertificate:
         key, request = authority.generate_key_and_csr()
         try:
             reply = await joining.renew(
-                RenewRequest(request), self._managers, self._parts.client_context(), SWARM_CONNECT_TIMEOUT_S
+                RenewRequest(request), self._managers, self._components.client_context(), SWARM_CONNECT_TIMEOUT_S
             )
         except Unavailable as error:
             raise Unavailable(self.expiry or str(error)) from error
@@ -96,35 +96,35 @@ class NodeCertificate:
         async with self._membership_lock:
             if self._storage.identity is not None:
                 identity = self._storage.identity.with_trust_root(root)
-                await self._storage.renew(identity)
-                self._parts.make_contexts(identity)
+                await self._storage.update(identity)
+                self._components.make_contexts(identity)
 
     async def become_voter(self) -> None:
         """Request to join the Raft group. Raises `ClusterError`, and `OSError` when the store cannot be started."""
         async with self._membership_lock:
-            if self._parts.manager is None and self._storage.settings is not None:
+            if self._components.manager is None and self._storage.settings is not None:
                 # The store could not be started when the certificate was replaced.
-                await self._parts.start_manager(self._storage.settings)
-        await joining.become_raft_member(self._managers, self._parts.client_context(), SWARM_CONNECT_TIMEOUT_S)
+                await self._components.start_manager(self._storage.settings)
+        await joining.become_raft_member(self._managers, self._components.client_context(), SWARM_CONNECT_TIMEOUT_S)
 
     @property
     def _managers(self) -> tuple[str, ...]:
-        return self._parts.agent.managers if self._parts.agent else ()
+        return self._components.agent.managers if self._components.agent else ()
 
     def _cluster_with_root_key(self) -> Cluster | None:
         """The cluster with the root's key, if this node is a manager in its own copy of the state."""
-        identity, store = self._storage.identity, self._parts.store
+        identity, store = self._storage.identity, self._components.store
         node = store.state.nodes.get(identity.node_id) if identity is not None and store is not None else None
         if store is None or node is None or node.certificate_role is not NodeRole.MANAGER:
             return None
         return store.state.cluster
 
     async def _install(self, identity: NodeIdentity, change: Callable[[MemberSettings], MemberSettings]) -> None:
-        before, _ = self._storage.pair
-        await self._storage.renew(identity, change)
+        before, _ = self._storage.identity_and_settings
+        await self._storage.update(identity, change)
         if identity.role is NodeRole.WORKER:
             await self._storage.set_unlock_key("")
-        self._parts.make_contexts(identity)
+        self._components.make_contexts(identity)
         if identity.role is not before.role:
             logger.info("this node is a %s now", identity.role)
-            await self._parts.change_role(identity.role, self._storage.pair[1])
+            await self._components.change_role(identity.role, self._storage.identity_and_settings[1])

@@ -2,7 +2,7 @@
 
 from orchestrator.control.scheduler.node_load import loads_of
 from orchestrator.control.slots import new_task
-from orchestrator.earlier import admitted, explain, narrow_to_branch, rank, refused_by
+from orchestrator.deprecated import admitted, explain, narrow_to_branch, rank, refused_by
 from orchestrator.model.service import Placement
 from tests.builders import Scene, make_node, make_running_task, make_spec
 

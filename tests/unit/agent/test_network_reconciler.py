@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable
 
-from orchestrator.agent.network_follower import NetworkFollower
+from orchestrator.agent.network_reconciler import NetworkReconciler
 from orchestrator.model.container import ContainerSpec
 from orchestrator.model.dns_records import DnsClient, DnsZone
 from orchestrator.model.network import AttachedNetwork, Endpoint, LoadBalancedService, NetworkConfiguration
@@ -29,7 +29,7 @@ def configuration(
 
 
 class Node:
-    """A `NetworkFollower` with fake dependencies."""
+    """A `NetworkReconciler` with fake dependencies."""
 
     def __init__(self) -> None:
         self.data_plane = FakeDataPlane()
@@ -39,7 +39,7 @@ class Node:
         self.tasks: dict[str, Task] = {}
         self.reported: list[Heartbeat] = []
         self._changed = asyncio.Event()
-        self.follower = NetworkFollower(
+        self.reconciler = NetworkReconciler(
             self.data_plane,
             self.connections,
             self.memory,
@@ -49,7 +49,7 @@ class Node:
         )
 
     def _on_progress(self) -> None:
-        self.reported.append(self.follower.progress)
+        self.reported.append(self.reconciler.progress)
         self._changed.set()
 
     async def until(self, condition: Callable[[], bool]) -> None:
@@ -60,11 +60,11 @@ class Node:
 
     async def apply(self, desired: NetworkConfiguration) -> None:
         """Set the configuration, and wait until it is reported as applied."""
-        self.follower.set_desired(desired)
-        await self.until(lambda: self.follower.progress.revision == desired.revision)
+        self.reconciler.set_desired(desired)
+        await self.until(lambda: self.reconciler.progress.revision == desired.revision)
 
     async def __aenter__(self) -> "Node":
-        self._running = asyncio.create_task(self.follower.run())
+        self._running = asyncio.create_task(self.reconciler.run())
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -76,11 +76,11 @@ def test_revision_is_reported_only_after_it_is_applied() -> None:
     async def scenario() -> None:
         async with Node() as node:
             node.data_plane.gate = asyncio.Event()
-            node.follower.set_desired(configuration(1))
+            node.reconciler.set_desired(configuration(1))
             await asyncio.sleep(0)
-            assert node.follower.progress.revision == 0
+            assert node.reconciler.progress.revision == 0
             node.data_plane.gate.set()
-            await node.until(lambda: node.follower.progress.revision == 1)
+            await node.until(lambda: node.reconciler.progress.revision == 1)
 
     virtual_time.run(scenario())
 
@@ -90,9 +90,9 @@ def test_superseded_configurations_are_skipped() -> None:
         async with Node() as node:
             node.data_plane.gate = asyncio.Event()
             for revision in (1, 2, 3):
-                node.follower.set_desired(configuration(revision))
+                node.reconciler.set_desired(configuration(revision))
             node.data_plane.gate.set()
-            await node.until(lambda: node.follower.progress.revision == 3)
+            await node.until(lambda: node.reconciler.progress.revision == 3)
             assert [applied.revision for applied in node.data_plane.applied] == [3]
 
     virtual_time.run(scenario())
@@ -114,12 +114,12 @@ def test_connections_to_a_withdrawn_task_are_reported_until_closed() -> None:
             node.data_plane.open["t1"] = 2
             node.process_ids["t1"] = 77
             node.connections.open[77] = 3
-            node.follower.set_desired(configuration(1, draining=("t1",)))
+            node.reconciler.set_desired(configuration(1, draining=("t1",)))
             # The two connections that entered through this node are among the three.
-            await node.until(lambda: node.follower.progress.flows == (("t1", 3),))
+            await node.until(lambda: node.reconciler.progress.flows == (("t1", 3),))
             node.data_plane.open.clear()
             node.connections.open.clear()
-            await node.until(lambda: node.follower.progress.flows == ())
+            await node.until(lambda: node.reconciler.progress.flows == ())
 
     virtual_time.run(scenario())
 
@@ -162,10 +162,10 @@ def attached() -> Task:
 def test_task_waits_until_its_networks_are_set_up() -> None:
     async def scenario() -> None:
         async with Node() as node:
-            waiting = asyncio.create_task(node.follower.wait_networks_ready(attached()))
+            waiting = asyncio.create_task(node.reconciler.wait_networks_ready(attached()))
             await node.apply(configuration(1))
             assert not waiting.done()
-            node.follower.set_desired(configuration(2, networks=("net",)))
+            node.reconciler.set_desired(configuration(2, networks=("net",)))
             await asyncio.wait_for(waiting, DEADLINE_S)
 
     virtual_time.run(scenario())
@@ -178,8 +178,8 @@ def test_a_task_does_not_join_a_network_that_is_about_to_be_replaced() -> None:
         async with Node() as node:
             await node.apply(configuration(1, networks=("net",)))
             node.data_plane.gate = asyncio.Event()
-            node.follower.set_desired(configuration(3, networks=("net",), gateway="10.0.0.7"))
-            waiting = asyncio.create_task(node.follower.wait_networks_ready(attached()))
+            node.reconciler.set_desired(configuration(3, networks=("net",), gateway="10.0.0.7"))
+            waiting = asyncio.create_task(node.reconciler.wait_networks_ready(attached()))
             await asyncio.sleep(1)
             assert not waiting.done()
             node.data_plane.gate.set()
@@ -194,7 +194,7 @@ def test_task_waits_while_a_rejected_network_is_retried() -> None:
             node.data_plane.rejected_networks = frozenset({"net"})
             # The other nodes need not wait for the network: the revision is applied.
             await node.apply(configuration(1, networks=("net",)))
-            waiting = asyncio.create_task(node.follower.wait_networks_ready(attached()))
+            waiting = asyncio.create_task(node.reconciler.wait_networks_ready(attached()))
             await asyncio.sleep(1)
             assert not waiting.done()
             node.data_plane.rejected_networks = frozenset()
@@ -211,7 +211,7 @@ def test_rejected_network_is_not_retried_at_the_flow_poll_rate() -> None:
             await node.apply(configuration(1, draining=("t1",), networks=("net",)))
             for count in range(2, 4):
                 node.data_plane.open["t1"] = count
-                await node.until(lambda count=count: node.follower.progress.flows == (("t1", count),))  # type: ignore[misc]
+                await node.until(lambda count=count: node.reconciler.progress.flows == (("t1", count),))  # type: ignore[misc]
             assert len(node.data_plane.applied) == 1
 
     virtual_time.run(scenario())
@@ -255,7 +255,7 @@ def test_clients_are_recorded_before_a_withdrawal_is_reported() -> None:
 
 
 def test_idle_report_is_not_retracted_immediately() -> None:
-    """With `swarm.drain-idle=0s` behind a busy proxy, the managers would otherwise rarely see an idle moment."""
+    """With `swarm.drain-idle=0s` behind a busy proxy, the managers would otherwise rarely see an idle period."""
 
     async def scenario() -> None:
         async with Node() as node:

@@ -1,14 +1,14 @@
 """A node's Prometheus metrics."""
 
-from orchestrator.model.task import TaskState
-from orchestrator.operation.metrics_rules import (
+from orchestrator.admin.metrics_rules import (
     DrainTimeouts,
     Metric,
     exposition,
-    held_requests,
     manager_metrics,
     node_metrics,
+    queued_requests,
 )
+from orchestrator.model.task import TaskState
 from orchestrator.state.actions import ConfirmWithdrawal, ReleaseEndpoint, SetDesiredState
 from tests.builders import Scene, make_node, make_running_task, make_spec
 
@@ -62,7 +62,7 @@ def test_drain_timeout_is_counted_once() -> None:
 
 
 def test_held_requests_are_the_sessions_of_the_hold_server() -> None:
-    assert held_requests(STATISTICS, "hold") == 4
-    text = exposition(node_metrics("n1", "s1", is_manager=False, held=4))
+    assert queued_requests(STATISTICS, "hold") == 4
+    text = exposition(node_metrics("n1", "s1", is_manager=False, queued=4))
     assert 'swarm_node_info{node_id="n1",swarm_id="s1"} 1\n' in text
     assert "swarm_ingress_held_requests 4\n" in text

@@ -1,6 +1,6 @@
 """A node's metrics in the Prometheus text format, under the names that Docker Engine uses. Pure.
 
-The metrics for Raft, drains and held requests exist only in `swarmd`.
+The metrics for Raft, drains and queued requests exist only in `swarmd`.
 """
 
 from collections import Counter
@@ -22,13 +22,13 @@ class DrainTimeouts(Struct):
 
     timeouts: int = 0
     connections: int = 0
-    seen_until: int = 0
+    last_mutation: int = 0
     counted: frozenset[str] = frozenset()
 
     def update(self, state: ClusterState) -> None:
         """Count the new timeouts among the changes since the last call."""
-        changed = state.services_changed_since(self.seen_until)
-        self.seen_until = state.mutations
+        changed = state.services_changed_since(self.last_mutation)
+        self.last_mutation = state.mutations
         for service_id in changed:
             for task in state.tasks_of_service(service_id):
                 if task.dropped_connections and task.id not in self.counted:
@@ -42,9 +42,9 @@ class Metric(Struct, frozen=True):
     """A metric family: its name, help text, and values by label set."""
 
     name: str
-    text: str
+    help: str
     values: Mapping[str, float]
-    kind: str = GAUGE
+    type: str = GAUGE
 
 
 def exposition(metrics: Iterable[Metric]) -> str:
@@ -53,19 +53,19 @@ def exposition(metrics: Iterable[Metric]) -> str:
 
 
 def _lines(metric: Metric) -> Iterator[str]:
-    yield f"# HELP {metric.name} {metric.text}"
-    yield f"# TYPE {metric.name} {metric.kind}"
+    yield f"# HELP {metric.name} {metric.help}"
+    yield f"# TYPE {metric.name} {metric.type}"
     for labels, value in metric.values.items():
         yield f"{metric.name}{f'{{{labels}}}' if labels else ''} {value:.17g}"
 
 
-def node_metrics(node_id: str, swarm_id: str, *, is_manager: bool, held: int) -> Iterator[Metric]:
+def node_metrics(node_id: str, swarm_id: str, *, is_manager: bool, queued: int) -> Iterator[Metric]:
     """The metrics of every node."""
     if node_id:
         labels = f'node_id="{node_id}",swarm_id="{swarm_id}"'
         yield Metric("swarm_node_info", "Information related to the swarm", {labels: 1})
     yield Metric("swarm_node_manager", "Whether this node is a manager or not", {"": int(is_manager)})
-    yield Metric("swarm_ingress_held_requests", "Requests waiting for a task at this node's HTTP ingress", {"": held})
+    yield Metric("swarm_ingress_held_requests", "Requests waiting for a task at this node's HTTP ingress", {"": queued})
 
 
 def manager_metrics(state: ClusterState, drains: DrainTimeouts, *, is_leader: bool) -> Iterator[Metric]:
@@ -78,15 +78,15 @@ def manager_metrics(state: ClusterState, drains: DrainTimeouts, *, is_leader: bo
     by_state = {f'state="{each.name.lower()}"': tasks[each] for each in TaskState}
     yield Metric("swarm_manager_tasks_total", "The number of tasks in the cluster object store", by_state)
     for kind in ("services", "networks", "secrets", "configs"):
-        text = f"The number of {kind} in the cluster object store"
-        yield Metric(f"swarm_manager_{kind}_total", text, {"": len(getattr(state, kind))})
-    limit = "Tasks that were stopped with open connections because their drain timed out"
-    yield Metric("swarm_manager_drain_timeouts_total", limit, {"": drains.timeouts}, COUNTER)
-    cut = "Connections that were open when a drain timed out"
-    yield Metric("swarm_manager_connections_cut_off_total", cut, {"": drains.connections}, COUNTER)
+        help_text = f"The number of {kind} in the cluster object store"
+        yield Metric(f"swarm_manager_{kind}_total", help_text, {"": len(getattr(state, kind))})
+    help_text = "Tasks that were stopped with open connections because their drain timed out"
+    yield Metric("swarm_manager_drain_timeouts_total", help_text, {"": drains.timeouts}, COUNTER)
+    help_text = "Connections that were open when a drain timed out"
+    yield Metric("swarm_manager_connections_cut_off_total", help_text, {"": drains.connections}, COUNTER)
 
 
-def consensus_metrics(status: ConsensusStatus) -> Iterator[Metric]:
+def raft_metrics(status: ConsensusStatus) -> Iterator[Metric]:
     """A manager's Raft metrics."""
     yield Metric("swarm_raft_leader_known", "Whether this manager knows a leader", {"": int(bool(status.leader))})
     yield Metric("swarm_raft_term", "The current Raft term; each election increments it", {"": status.term})
@@ -101,7 +101,7 @@ def consensus_metrics(status: ConsensusStatus) -> Iterator[Metric]:
     yield Metric("swarm_raft_peers", "The number of other managers, by their state as seen from this manager", by_state)
 
 
-def held_requests(statistics: str, server: str) -> int:
+def queued_requests(statistics: str, server: str) -> int:
     """How many requests wait at the servers of this name, in haproxy's output of `show stat`."""
     header, *rows = (line.split(",") for line in statistics.lstrip("# ").splitlines() if "," in line)
     name, current = header.index("svname"), header.index("scur")

@@ -8,12 +8,12 @@ from orchestrator import clock
 from orchestrator.agent.client_rules import (
     LONG_REQUEST_S,
     SCAN_INTERVAL_S,
-    IdleMoments,
+    IdleLatch,
     clients_of_draining,
-    idle_after,
+    idle_timeout,
     ingress_sockets,
+    mounts_docker_socket,
     possible_clients,
-    reads_api,
 )
 from orchestrator.agent.network_rules import RETRY_INTERVAL_S, NetworkProgress, draining_in
 from orchestrator.interfaces import Connections, DataPlane, Memory
@@ -24,7 +24,7 @@ from orchestrator.model.task import Task
 from orchestrator.supervision import report_failure, wait_set
 
 
-class NetworkFollower:
+class NetworkReconciler:
     """Applies the desired configuration, one at a time, and counts the flows to withdrawn tasks."""
 
     def __init__(
@@ -44,7 +44,7 @@ class NetworkFollower:
         self._task = task
         self._on_progress = report_progress
         self._state = NetworkProgress()
-        self._idle_moments = IdleMoments()
+        self._idle_latch = IdleLatch()
         self._next_scan_at = 0.0
         """When to scan the clients of draining tasks next."""
         self._scanned = frozenset[str]()
@@ -90,7 +90,7 @@ class NetworkFollower:
                 await asyncio.sleep(RETRY_INTERVAL_S)
 
     async def _step(self) -> None:
-        idle_s = self._state.idle_for(clock.monotonic())
+        idle_s = self._state.next_poll_delay(clock.monotonic())
         if idle_s != 0:
             await wait_set(self._wake, idle_s)
         self._wake.clear()
@@ -108,7 +108,7 @@ class NetworkFollower:
 
     async def _measure(self, configuration: NetworkConfiguration) -> Flows:
         draining = draining_in(configuration)
-        self._idle_moments.retain(draining)
+        self._idle_latch.retain(draining)
         if not draining:
             self._memory_use = None
             return ()
@@ -118,14 +118,14 @@ class NetworkFollower:
         for task_id, process_id in process_ids.items():
             if task_id in draining:
                 # Connections that entered through this node appear in both counts.
-                idle_s, ingress = idle_after(self._task(task_id)), ingress_sockets(configuration, task_id)
+                idle_s, ingress = idle_timeout(self._task(task_id)), ingress_sockets(configuration, task_id)
                 # Later requests are blocked until the task has stopped (`task_runner`).
                 min_request_age = 0.0 if idle_s else LONG_REQUEST_S
-                count = await self._connections.open_count(process_id, idle_s, ingress, min_request_age)
+                count = await self._connections.count_in_flight(process_id, idle_s, ingress, min_request_age)
                 if idle_s:
                     counts[task_id] = max(counts.get(task_id, 0), count)
                 else:
-                    reported = self._idle_moments.count_to_report(task_id, count, clock.monotonic())
+                    reported = self._idle_latch.count_to_report(task_id, count, clock.monotonic())
                     counts[task_id] = max(reported, task_id in resolved)
         if not draining <= self._scanned or clock.monotonic() >= self._next_scan_at:
             await self._scan_clients(configuration, process_ids)
@@ -140,7 +140,7 @@ class NetworkFollower:
             await self._connections.idle_keep_alives(process_ids[task_id])
             for task_id in sorted(possible_clients(configuration) & process_ids.keys())
         ]
-        readers = frozenset(task_id for task_id in process_ids if reads_api(self._task(task_id)))
-        clients = clients_of_draining(configuration, chain.from_iterable(found), readers)
+        api_clients = frozenset(task_id for task_id in process_ids if mounts_docker_socket(self._task(task_id)))
+        clients = clients_of_draining(configuration, chain.from_iterable(found), api_clients)
         if clients:
             self._data_plane.record_idle_clients(clients)

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.operation.engine import add_live_restore, restore_settings
+from orchestrator.admin.engine import add_live_restore, restore_settings
 
 OWN = '{"log-opts": {"max-size": "10m"}}\n'
 

@@ -15,13 +15,13 @@ from aiohttp import web
 from msgspec import Struct
 
 from orchestrator.agent.agent import Agent
-from orchestrator.agent.certificate_keeper import CertificateRenewer
+from orchestrator.agent.certificate_renewer import CertificateRenewer
 from orchestrator.interfaces import Adapters
 from orchestrator.model.errors import Unavailable
 from orchestrator.model.node import NodeRole
 from orchestrator.model.replacing import replace
 from orchestrator.node import store_waits
-from orchestrator.node.membership_storage import LOG, MemberSettings, MembershipStorage
+from orchestrator.node.membership_storage import RAFT_DIRECTORY, MemberSettings, MembershipStorage
 from orchestrator.pki import authority
 from orchestrator.pki.authority import NodeIdentity
 from orchestrator.state.actions import BumpRevisions
@@ -43,7 +43,7 @@ class _Contexts(Struct, frozen=True):
 
     client: ssl.SSLContext
     server: ssl.SSLContext
-    consensus: ssl.SSLContext
+    raft_server: ssl.SSLContext
 
 
 class NodeComponents:
@@ -58,7 +58,7 @@ class NodeComponents:
         make_api: Callable[[], web.Application],
         make_renewer: Callable[[], CertificateRenewer],
     ) -> None:
-        self.raft_directory = directory / LOG
+        self.raft_directory = directory / RAFT_DIRECTORY
         self._storage = storage
         self._adapters = adapters
         self._make_api = make_api
@@ -73,7 +73,7 @@ class NodeComponents:
 
     async def start(self) -> None:
         """Start the components for the node's role. Raises `OSError` when its addresses or ports are not available."""
-        identity, settings = self._storage.pair
+        identity, settings = self._storage.identity_and_settings
         self.make_contexts(identity)
         if identity.role is NodeRole.MANAGER:
             from orchestrator.raft.journal import CorruptData
@@ -84,11 +84,11 @@ class NodeComponents:
                 # The agent starts anyway: the node's tasks are not affected, and a demotion repairs the node.
                 self.startup_error = str(error)
                 logger.error("this manager cannot participate in the cluster: %s", error)
-        self.agent = self.make_agent(identity.node_id, self._storage.pair[1])
+        self.agent = self.make_agent(identity.node_id, self._storage.identity_and_settings[1])
         self.agent.start()
 
     async def close(self) -> None:
-        """Stop all components. Tasks and the data path keep running."""
+        """Stop all components. Tasks and the data plane keep running."""
         agent, self.agent = self.agent, None
         if agent is not None:
             await agent.close()
@@ -122,7 +122,7 @@ class NodeComponents:
         return self._contexts.client
 
     async def change_role(self, role: NodeRole, settings: MemberSettings) -> None:
-        """Start or stop being a manager. Tasks and the data path are not affected."""
+        """Start or stop being a manager. Tasks and the data plane are not affected."""
         self.startup_error = ""
         try:
             await self.stop_manager()
@@ -150,7 +150,7 @@ class NodeComponents:
         self.store = RaftStore(
             settings.address,
             self.raft_directory,
-            PeerTls(lambda: self._contexts.consensus, self.client_context, authority.peer_manager_id),
+            PeerTls(lambda: self._contexts.raft_server, self.client_context, authority.peer_manager_id),
             peers=settings.raft_peers,
             log_key=settings.secrets_key,
         )
@@ -187,7 +187,7 @@ class NodeComponents:
         from orchestrator.raft import recovery
         from orchestrator.raft.journal import CorruptData
 
-        identity, settings = self._storage.pair
+        identity, settings = self._storage.identity_and_settings
         try:
             await store_waits.wait_recovered_leader(store)
             index = store.state.index
@@ -197,7 +197,7 @@ class NodeComponents:
             kind = CorruptData if store.corruption_reason else OSError
             raise kind(f"this manager cannot become the only manager: {store.corruption_reason or error}") from error
         sole_manager = (settings.management_address,)
-        await self._storage.renew(identity, lambda current: replace(current, managers=sole_manager, raft_peers=()))
+        await self._storage.update(identity, lambda current: replace(current, managers=sole_manager, raft_peers=()))
         recovery.mark_revision_bumped(self.raft_directory)
         logger.warning("this node is now the only manager: any other managers are now workers")
 

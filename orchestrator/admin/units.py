@@ -3,8 +3,8 @@
 import os
 from pathlib import Path
 
+from orchestrator.admin.commands import run
 from orchestrator.durable_files import remove, write_atomically
-from orchestrator.operation.commands import run
 
 DIRECTORY = Path("/etc/systemd/system")
 SWARMD = ("swarmd.socket", "swarmd.service")

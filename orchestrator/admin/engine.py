@@ -12,10 +12,10 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from orchestrator.admin.commands import run
 from orchestrator.durable_files import remove, write_atomically
 from orchestrator.executor.engine_client import EngineClient
 from orchestrator.model.docker import LABEL_TASK_ID
-from orchestrator.operation.commands import run
 
 TIMEOUT_S = 10.0
 SETTINGS = Path("/etc/docker/daemon.json")

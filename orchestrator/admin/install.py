@@ -10,13 +10,13 @@ import shutil
 import time
 from pathlib import Path
 
+from orchestrator.admin import engine, units
+from orchestrator.admin.check import engine_finding
+from orchestrator.admin.commands import run
 from orchestrator.config import Config
 from orchestrator.executor.container_rules import FILES_DIRECTORY
 from orchestrator.model.errors import FailedPrecondition
 from orchestrator.node.membership_storage import MembershipStorage
-from orchestrator.operation import engine, units
-from orchestrator.operation.check import engine_finding
-from orchestrator.operation.commands import run
 from orchestrator.remove import remove_from_kernel
 
 _RELOAD_S = 1.0
@@ -36,8 +36,8 @@ def install(config: Config) -> None:
         return
     engine_info = engine.info(config.api_sockets)
     finding = engine_finding(engine_info)
-    if finding.is_missing:
-        raise FailedPrecondition(finding.text)
+    if finding.has_failed:
+        raise FailedPrecondition(finding.message)
     try:
         if not engine_info.get("LiveRestoreEnabled"):
             engine.add_live_restore()
@@ -75,7 +75,7 @@ def _remove_files(config: Config) -> None:
     """Remove `swarmd`'s files by name: an administrator may keep other files in those directories."""
     with contextlib.suppress(OSError):
         run(["umount", FILES_DIRECTORY])
-    MembershipStorage(config.state_directory).forget()
+    MembershipStorage(config.state_directory).delete()
     for path in (Path(FILES_DIRECTORY), config.run_directory / "http"):
         shutil.rmtree(path, ignore_errors=True)
     for socket in (units.ENGINE_SOCKET, config.run_directory / "api.sock"):

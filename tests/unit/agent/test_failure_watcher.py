@@ -5,8 +5,8 @@ from collections.abc import Callable
 
 import pytest
 
-from orchestrator.agent import failure_follower
-from orchestrator.agent.failure_follower import FailureFollower
+from orchestrator.agent import failure_watcher
+from orchestrator.agent.failure_watcher import FailureWatcher
 from orchestrator.model.gossip import GossipConfiguration
 from tests import virtual_time
 from tests.fakes.fake_data_plane import FakeDataPlane
@@ -42,7 +42,7 @@ def start_follower(
     data_plane: FakeDataPlane,
     on_dead_changed: Callable[[frozenset[str]], None] = lambda _: None,
 ) -> asyncio.Task[None]:
-    return asyncio.create_task(FailureFollower(detector, data_plane, on_dead_changed=on_dead_changed).run())
+    return asyncio.create_task(FailureWatcher(detector, data_plane, on_dead_changed=on_dead_changed).run())
 
 
 def test_dead_nodes_are_excluded_and_restored() -> None:
@@ -83,5 +83,5 @@ def test_kernel_error_is_retried(monkeypatch: pytest.MonkeyPatch) -> None:
         running.cancel()
         await asyncio.gather(running, return_exceptions=True)
 
-    monkeypatch.setattr(failure_follower, "RETRY_INTERVAL_S", 0.01)
+    monkeypatch.setattr(failure_watcher, "RETRY_INTERVAL_S", 0.01)
     virtual_time.run(scenario())

@@ -59,8 +59,8 @@ class RenewableCertificate(Protocol):
 class CertificateRenewer:
     """Renews one node's certificate. `set_desired` may be called at any time."""
 
-    def __init__(self, membership: RenewableCertificate) -> None:
-        self._membership = membership
+    def __init__(self, certificate: RenewableCertificate) -> None:
+        self._certificate = certificate
         self._desired_role: NodeRole | None = None
         self._role: NodeRole | None = None
         self._trust: NodeTrust | None = None
@@ -69,7 +69,7 @@ class CertificateRenewer:
     @property
     def trust(self) -> NodeTrust:
         """The node's trusted root CA and certificate issuer."""
-        return self._membership.trust
+        return self._certificate.trust
 
     def set_desired(self, desired_role: NodeRole | None, role: NodeRole | None, trust: NodeTrust | None = None) -> None:
         """Record the certificate role, the node's actual role and the trust settings that the managers sent."""
@@ -82,18 +82,18 @@ class CertificateRenewer:
         renew_at = self._next_renewal()
         while True:
             self._changed.clear()
-            before = self._membership.trust
+            before = self._certificate.trust
             try:
                 if self._has_wrong_issuer():
                     await asyncio.sleep(JITTER_S * identity.random_fraction())
                 if self._has_wrong_role() or self._has_wrong_issuer() or self._is_due(renew_at):
-                    await self._membership.renew()
+                    await self._certificate.renew()
                     renew_at = self._next_renewal()
                 await self._update_root()
-                if self._membership.trust != before:
-                    on_trust_change(self._membership.trust)
+                if self._certificate.trust != before:
+                    on_trust_change(self._certificate.trust)
                 if self._must_become_voter():
-                    await self._membership.become_voter()
+                    await self._certificate.become_voter()
             except (ClusterError, OSError) as error:
                 # No manager may be reachable, the disk may be full, or the port may be in use. The node keeps its
                 # current state.
@@ -104,25 +104,25 @@ class CertificateRenewer:
             await wait_set(self._changed, max(min(renew_at - clock.now(), CLOCK_CHECK_INTERVAL_S), RETRY_INTERVAL_S))
 
     def _is_due(self, renew_at: float) -> bool:
-        issued_at, _ = self._membership.validity
+        issued_at, _ = self._certificate.validity
         return clock.now() >= renew_at or clock.now() < issued_at - BACKDATE
 
     def _has_wrong_role(self) -> bool:
-        return self._desired_role is not None and self._desired_role is not self._membership.certificate_role
+        return self._desired_role is not None and self._desired_role is not self._certificate.certificate_role
 
     def _has_wrong_issuer(self) -> bool:
         desired = self._trust
-        return desired is not None and desired.issuer_public_key != self._membership.trust.issuer_public_key
+        return desired is not None and desired.issuer_public_key != self._certificate.trust.issuer_public_key
 
     async def _update_root(self) -> None:
-        if self._trust is not None and self._trust.root != self._membership.trust.root:
-            await self._membership.trust_root(self._trust.root)
+        if self._trust is not None and self._trust.root != self._certificate.trust.root:
+            await self._certificate.trust_root(self._trust.root)
 
     def _must_become_voter(self) -> bool:
         is_promoted = self._desired_role is NodeRole.MANAGER and self._role is NodeRole.WORKER
-        return is_promoted and self._membership.certificate_role is NodeRole.MANAGER
+        return is_promoted and self._certificate.certificate_role is NodeRole.MANAGER
 
     def _next_renewal(self) -> float:
-        issued_at, expires_at = self._membership.validity
+        issued_at, expires_at = self._certificate.validity
         fraction = RENEWAL_RANGE_START + (RENEWAL_RANGE_END - RENEWAL_RANGE_START) * identity.random_fraction()
         return issued_at + fraction * (expires_at - issued_at)
