@@ -36,10 +36,10 @@ from orchestrator.model.resolver_settings import ResolverSettings
 from orchestrator.network.balancing.connections import NamespaceConnections
 from orchestrator.network.balancing.port_claims import PortClaims
 from orchestrator.network.data_plane import KernelDataPlane
+from orchestrator.network.dns.forwarding import Forwarder
+from orchestrator.network.dns.server import NameServer
 from orchestrator.network.gossip.gossip import GossipNode
 from orchestrator.network.http.http_ingress import HaproxyProcess, HttpIngress
-from orchestrator.network.names.forwarding import Forwarder
-from orchestrator.network.names.server import NameServer
 from orchestrator.node.resolver import NodeResolver
 from orchestrator.node.swarm_node import SwarmNode
 from orchestrator.service_manager import READY, STOPPING, extend_timeout, is_machine_shutting_down, notify
@@ -120,8 +120,8 @@ async def serving(config: Config, failing: FailingJobs | None = None) -> AsyncIt
         engine_wait = asyncio.create_task(_wait_engine(client))
         stack.push_async_callback(cancel_and_wait, engine_wait)
         resolver = NodeResolver()
-        names = NameServer(Forwarder(lambda: resolver.settings().nameservers))
-        stack.push_async_callback(names.close)
+        name_server = NameServer(Forwarder(lambda: resolver.settings().nameservers))
+        stack.push_async_callback(name_server.close)
         resolvers = config.state_directory / "resolvers"
         resolver_files = ResolvConfFiles(resolvers, resolver.settings)
         networks = DockerBridgeNetworks(client)
@@ -129,13 +129,13 @@ async def serving(config: Config, failing: FailingJobs | None = None) -> AsyncIt
         stack.push_async_callback(http_ingress.close)
         engine = DockerEngine(
             client,
-            nameservers=names.nameservers_of,
+            nameservers=name_server.nameservers_of,
             resolver_files=resolver_files,
             network_name=networks.name_of,
             prefers_offline_images=config.prefers_offline_images,
         )
         data_plane = KernelDataPlane(
-            networks, name_server=names, http_ingress=http_ingress, ports=PortClaims(engine.host_ports)
+            networks, name_server=name_server, http_ingress=http_ingress, ports=PortClaims(engine.host_ports)
         )
         stack.push_async_callback(data_plane.close)
         adapters = Adapters(

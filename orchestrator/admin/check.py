@@ -26,7 +26,7 @@ from orchestrator.model.errors import ClusterError
 from orchestrator.model.gossip import GOSSIP_PORT
 from orchestrator.model.network import DEFAULT_DATA_PATH_PORT
 from orchestrator.model.node import MANAGEMENT_PORT
-from orchestrator.network.own_subnets import own_subnets
+from orchestrator.network.host_subnets import host_subnets
 from orchestrator.preflight import check_machine
 from orchestrator.raft.node import RAFT_PORT
 
@@ -166,7 +166,7 @@ def _ports() -> Iterator[Finding]:
 
 
 def _networks() -> Iterator[Finding]:
-    for subnet, interface in own_subnets().items():
+    for subnet, interface in host_subnets().items():
         if DEFAULT_POOL.subnet_of(IPv4Network(subnet)):
             message = (
                 f"{interface} is on {subnet}, which covers the whole overlay address pool: pass another pool to "

@@ -8,8 +8,8 @@ from aiohttp import web
 
 from orchestrator.admin import metrics_rules
 from orchestrator.config import Config, host_and_port
+from orchestrator.network.http.config_rules import HOLD_SERVER
 from orchestrator.network.http.http_ingress import HaproxyProcess
-from orchestrator.network.http.settings_rules import HOLD_SERVER
 from orchestrator.node.swarm_node import SwarmNode
 
 if TYPE_CHECKING:
@@ -62,7 +62,7 @@ class _Metrics:
         )
 
     async def _queued_requests(self) -> int:
-        if not self._haproxy.control_socket.exists():
+        if not self._haproxy.admin_socket.exists():
             return 0
         try:
             return metrics_rules.queued_requests(await self._haproxy.execute("show stat"), HOLD_SERVER)

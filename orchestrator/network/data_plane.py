@@ -23,20 +23,20 @@ from itertools import count
 from orchestrator.interfaces import BridgeNetworks, DataPlane
 from orchestrator.model.network import Endpoint, NetworkConfiguration
 from orchestrator.model.session import Flows
-from orchestrator.network import guard_rules, kernel_settings
-from orchestrator.network.balancing.avoidance_rules import without_nodes
+from orchestrator.network import firewall_rules, sysctls
 from orchestrator.network.balancing.conntrack import Conntrack
+from orchestrator.network.balancing.exclusion_rules import without_nodes
 from orchestrator.network.balancing.flow_table import FlowTable
 from orchestrator.network.balancing.ingress import Ingress, uses_nftables
 from orchestrator.network.balancing.ingress_rules import ingress_script, virtual_ips
 from orchestrator.network.balancing.port_claims import PortClaims
+from orchestrator.network.dns.server import NameServer
+from orchestrator.network.host_subnets import explain_overlaps, host_subnets
 from orchestrator.network.http.http_ingress import HttpIngress
-from orchestrator.network.names.server import NameServer
 from orchestrator.network.nftables import RuleTable, any_set_element, ruleset_generation
 from orchestrator.network.overlay.bridge_addresses import BridgeAddresses, announce_new_owner
 from orchestrator.network.overlay.overlay import Overlay
 from orchestrator.network.overlay.released_addresses_rules import ReleasedAddresses
-from orchestrator.network.own_subnets import explain_overlaps, own_subnets
 from orchestrator.network.rtnetlink import ChangeMonitor
 from orchestrator.supervision import cancel_and_wait, start_supervised
 
@@ -65,9 +65,9 @@ class KernelDataPlane(DataPlane):
         self._addresses = BridgeAddresses()
         self._ingress = Ingress()
         self._ports = ports or PortClaims()
-        self._name_firewall = RuleTable(guard_rules.NAMES)
-        self._tunnel_guard = RuleTable(guard_rules.TUNNELS)
-        self._tables = (self._ingress, self._name_firewall, self._tunnel_guard)
+        self._dns_firewall = RuleTable(firewall_rules.DNS_TABLE)
+        self._tunnel_firewall = RuleTable(firewall_rules.TUNNELS_TABLE)
+        self._tables = (self._ingress, self._dns_firewall, self._tunnel_firewall)
         self._intact_generation = b""
         """The latest nftables generation at which all of our rules were intact."""
         self._name_server = name_server
@@ -105,11 +105,11 @@ class KernelDataPlane(DataPlane):
         serving = frozenset(address for endpoint in endpoints for address in endpoint.all_addresses)
         desired = virtual_ips(configuration)
         released = self._released.update(configuration, asyncio.get_running_loop().time())
-        await asyncio.to_thread(kernel_settings.set_node_settings)
-        await self._tunnel_guard.load(guard_rules.tunnels_script(configuration))
+        await asyncio.to_thread(sysctls.set_node_sysctls)
+        await self._tunnel_firewall.load(firewall_rules.tunnels_script(configuration))
         self._rejected = await self._overlay.apply(configuration)
         await self._overlay.flush_neighbours(sorted(serving - self._serving))
-        await asyncio.to_thread(lambda: self._addresses.remove_others((*desired, *released)))
+        await asyncio.to_thread(lambda: self._addresses.prune((*desired, *released)))
         alive = without_nodes(configuration, self._excluded)
         await self._apply_balancers(alive)
         await asyncio.to_thread(lambda: self._addresses.add(desired))
@@ -118,13 +118,13 @@ class KernelDataPlane(DataPlane):
         for bridge_address in self._released.pop_reassigned(serving):
             await asyncio.to_thread(announce_new_owner, *bridge_address)
         self._serving = serving
-        await self._name_firewall.load(guard_rules.names_script(configuration))
+        await self._dns_firewall.load(firewall_rules.dns_script(configuration))
         if self._name_server is not None:
             await self._name_server.apply(alive, unavailable=self._rejected)
         await self._flows.sync(alive)
         if self._applied is None:
             # This comes last, because the rules of an earlier version depend on these sysctls.
-            await asyncio.to_thread(kernel_settings.restore_retired_settings)
+            await asyncio.to_thread(sysctls.restore_legacy_sysctls)
         self._applied = configuration
         return self._rejected
 
@@ -145,7 +145,7 @@ class KernelDataPlane(DataPlane):
 
     async def flows(self, configuration: NetworkConfiguration) -> Flows:
         async with self._lock:
-            flows = dict(await self._flows.open(configuration))
+            flows = dict(await self._flows.count_open(configuration))
             busy = await self._http_ingress.busy_tasks() if self._http_ingress is not None else frozenset[str]()
             for endpoint in (endpoint for service in configuration.services for endpoint in service.draining):
                 extra = (endpoint.task_id in busy) + self._is_recently_resolved(endpoint)
@@ -162,10 +162,10 @@ class KernelDataPlane(DataPlane):
 
     async def _apply_balancers(self, configuration: NetworkConfiguration) -> None:
         configuration = await self._ports.permitted(configuration)
-        http_ports, http_at = frozenset[int](), ""
+        http_ports, dnat_target = frozenset[int](), ""
         if self._http_ingress is not None:
-            http_ports, http_at = await self._http_ingress.apply(configuration), self._http_ingress.listens_at
-        script = ingress_script(configuration, http_ports, http_at, self._released.present, self._released.stopping)
+            http_ports, dnat_target = await self._http_ingress.apply(configuration), self._http_ingress.dnat_target
+        script = ingress_script(configuration, http_ports, dnat_target, self._released.present, self._released.stopping)
         if await self._ingress.apply(script, has_http=bool(http_ports)):
             logger.info("balancers changed", extra={"revision": configuration.revision})
 
@@ -202,7 +202,7 @@ class KernelDataPlane(DataPlane):
             return "iptables rules"
         if check_number % _DEVICES_EVERY:
             return ""
-        if not await asyncio.to_thread(kernel_settings.has_node_settings):
+        if not await asyncio.to_thread(sysctls.has_node_sysctls):
             return "kernel settings"
         if self._devices.has_changed():
             self._verified = self._subnets = None
@@ -227,13 +227,15 @@ class KernelDataPlane(DataPlane):
 
     async def _find_conflicts(self, configuration: NetworkConfiguration) -> None:
         """Find ports, subnets and addresses on which the cluster conflicts with the node's other users."""
-        if self._ports.refused:
+        if self._ports.conflicts:
             # The ports may be free by now.
             await self._apply_balancers(without_nodes(configuration, self._excluded))
         if self._subnets is None:
-            self._subnets = await asyncio.to_thread(own_subnets)
+            self._subnets = await asyncio.to_thread(host_subnets)
         found = explain_overlaps(configuration.networks, self._subnets)
-        if source := await asyncio.to_thread(lambda: any_set_element(guard_rules.TUNNELS, guard_rules.UNKNOWN_SOURCES)):
+        if source := await asyncio.to_thread(
+            lambda: any_set_element(firewall_rules.TUNNELS_TABLE, firewall_rules.UNKNOWN_SOURCES)
+        ):
             found.append(f"packets for overlay networks from {source} are dropped: no node has that address")
         for warning in found:
             if warning not in self._conflicts:
@@ -246,7 +248,7 @@ class KernelDataPlane(DataPlane):
         return [f"WARNING: swarmd: {warning}" for warning in (*self._ports.warnings, *self._conflicts)]
 
     async def subnets(self) -> tuple[str, ...]:
-        return tuple(sorted(await asyncio.to_thread(own_subnets)))
+        return tuple(sorted(await asyncio.to_thread(host_subnets)))
 
     async def close(self) -> None:
         """Stop monitoring. The kernel keeps its configuration."""
@@ -261,9 +263,9 @@ class KernelDataPlane(DataPlane):
         async with self._lock:
             if self._name_server is not None:
                 await self._name_server.close()
-            await self._name_firewall.remove()
-            await self._tunnel_guard.remove()
-            await asyncio.to_thread(lambda: self._addresses.remove_others(()))
+            await self._dns_firewall.remove()
+            await self._tunnel_firewall.remove()
+            await asyncio.to_thread(lambda: self._addresses.prune(()))
             await self._ingress.remove()
             if self._http_ingress is not None:
                 await self._http_ingress.remove()
@@ -271,4 +273,4 @@ class KernelDataPlane(DataPlane):
             self._applied, self._excluded, self._rejected = None, frozenset(), frozenset()
             self._released.clear()
             await self._overlay.remove()
-            await asyncio.to_thread(kernel_settings.restore_node_settings)
+            await asyncio.to_thread(sysctls.restore_node_sysctls)

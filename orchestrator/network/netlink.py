@@ -20,11 +20,11 @@ ROUTE = 0
 """NETLINK_ROUTE: interfaces, addresses and neighbours."""
 NETFILTER = 12
 """NETLINK_NETFILTER: conntrack and nftables."""
-SOCKETS = 4
+SOCK_DIAG = 4
 """NETLINK_SOCK_DIAG: sockets."""
 
 REQUEST = 0x001
-ACKNOWLEDGE = 0x004
+ACK = 0x004
 DUMP = 0x300
 INTERRUPTED = 0x010
 """NLM_F_DUMP_INTR: the table changed during a multipart dump, so entries may be missing."""
@@ -102,10 +102,10 @@ def _messages(received: bytes) -> Iterator[tuple[int, int, int, int]]:
         position += _aligned(length)
 
 
-def error_number(body: bytes) -> int:
+def parse_errno(body: bytes) -> int:
     """The positive errno in an NLMSG_ERROR or NLMSG_DONE body; 0 is an acknowledgement."""
-    number: int = _ERROR.unpack_from(body)[0]
-    return -number
+    error_code: int = _ERROR.unpack_from(body)[0]
+    return -error_code
 
 
 def open_socket(protocol: int) -> socket.socket:
@@ -120,7 +120,7 @@ def transact(sock: socket.socket, request: bytes) -> tuple[int, bytes]:
     """Send a request, and return (type, body) of its response. Raises `OSError` for errors other than ENOENT."""
     sock.send(request)
     kind, body = next(split_messages(_receive(sock)))
-    if kind == ERROR and error_number(body) not in (0, errno.ENOENT):
+    if kind == ERROR and parse_errno(body) not in (0, errno.ENOENT):
         raise _os_error(body)
     return kind, body
 
@@ -134,7 +134,7 @@ def transact_once(protocol: int, kind: int, body: bytes, flags: int = 0) -> tupl
 def change(protocol: int, kind: int, body: bytes, flags: int = 0) -> int:
     """Send a change request, and return the kernel's errno, or 0 on success. Raises `OSError`."""
     try:
-        return error_number(transact_once(protocol, kind, body, ACKNOWLEDGE | flags)[1])
+        return parse_errno(transact_once(protocol, kind, body, ACK | flags)[1])
     except OSError as error:
         if not error.errno:
             raise
@@ -151,7 +151,7 @@ def dump(protocol: int, request: bytes) -> tuple[list[bytes], bool]:
             received = _receive(sock)
             is_consistent = is_consistent and not any(flags & INTERRUPTED for _, flags, _, _ in _messages(received))
             for kind, body in split_messages(received):
-                if kind == ERROR or (kind == DONE and error_number(body)):
+                if kind == ERROR or (kind == DONE and parse_errno(body)):
                     raise _os_error(body)
                 if kind == DONE:
                     return found, is_consistent
@@ -177,8 +177,8 @@ def _receive(sock: socket.socket) -> bytes:
 
 
 def _os_error(body: bytes) -> OSError:
-    number = error_number(body)
-    return OSError(number, f"netlink: {os.strerror(number)}")
+    error_code = parse_errno(body)
+    return OSError(error_code, f"netlink: {os.strerror(error_code)}")
 
 
 def _aligned(length: int) -> int:

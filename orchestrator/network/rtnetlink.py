@@ -39,12 +39,12 @@ _NEIGHBOUR = struct.Struct("=BxHiHBB")
 _U32 = struct.Struct("=I")
 _PORT = struct.Struct(">H")
 
-_LINK_NAME, _LINK_MTU, _LINK_MASTER, _LINK_INFO, _LINK_FILTER = 3, 4, 10, 18, 29
-_INFO_KIND, _INFO_DATA, _INFO_PORT_DATA = 1, 2, 5
+_LINK_NAME, _LINK_MTU, _LINK_MASTER, _LINK_INFO, _LINK_EXT_MASK = 3, 4, 10, 18, 29
+_INFO_KIND, _INFO_DATA, _INFO_SLAVE_DATA = 1, 2, 5
 _PORT_HAIRPIN = 4
 _VXLAN_ID, _VXLAN_LEARNING, _VXLAN_PORT = 1, 7, 15
-_WITHOUT_STATISTICS = _U32.pack(8)
-_ADDRESS_OF_PEER, _ADDRESS_LOCAL, _ADDRESS_LIFETIME = 1, 2, 6
+_FILTER_SKIP_STATS = _U32.pack(8)
+_IFA_ADDRESS, _IFA_LOCAL, _IFA_CACHEINFO = 1, 2, 6
 _LIFETIME = struct.Struct("=4I")
 """`ifa_cacheinfo`: preferred and valid lifetime in seconds. The kernel fills in the rest."""
 _INFINITE_LIFETIME = 0xFFFFFFFF
@@ -87,7 +87,7 @@ class Address(Struct, frozen=True):
 
 def links(kind: str = "", prefix: str = "") -> list[Link]:
     """List the interfaces, optionally filtered by kind and name prefix."""
-    body = _LINK.pack(0, 0, 0, 0, 0) + attribute(_LINK_FILTER, _WITHOUT_STATISTICS)
+    body = _LINK.pack(0, 0, 0, 0, 0) + attribute(_LINK_EXT_MASK, _FILTER_SKIP_STATS)
     if kind:
         body += attribute(_LINK_INFO, attribute(_INFO_KIND, kind.encode() + b"\0"))
     # A kernel that has no interface of this kind yet may not know the kind, and then lists all interfaces.
@@ -137,14 +137,14 @@ def parse_link(body: bytes) -> Link:
         is_up=bool(flags & _FLAG_UP),
         vni=_U32.unpack(tunnel[_VXLAN_ID])[0] if _VXLAN_ID in tunnel else 0,
         port=_PORT.unpack(tunnel[_VXLAN_PORT])[0] if _VXLAN_PORT in tunnel else 0,
-        has_hairpin=kind == VETH and attributes(info.get(_INFO_PORT_DATA, b"")).get(_PORT_HAIRPIN) == b"\1",
+        has_hairpin=kind == VETH and attributes(info.get(_INFO_SLAVE_DATA, b"")).get(_PORT_HAIRPIN) == b"\1",
     )
 
 
 def parse_address(body: bytes) -> Address:
     """Parse one message of an address dump."""
     _, prefix_length, _, scope, index = _ADDRESS.unpack_from(body)
-    return Address(index, _ipv4(attributes(body[_ADDRESS.size :]).get(_ADDRESS_LOCAL, b"")), prefix_length, scope)
+    return Address(index, _ipv4(attributes(body[_ADDRESS.size :]).get(_IFA_LOCAL, b"")), prefix_length, scope)
 
 
 def _neighbours(family: int) -> Iterator[tuple[int, int, str, bytes]]:
@@ -184,7 +184,7 @@ def attach_link(index: int, bridge: int) -> None:
 
 def enable_hairpin(index: int) -> None:
     """Enable hairpin mode on a bridge port. The port may have left the bridge by now."""
-    info = attribute(_LINK_INFO, attribute(_INFO_PORT_DATA, attribute(_PORT_HAIRPIN, b"\1")))
+    info = attribute(_LINK_INFO, attribute(_INFO_SLAVE_DATA, attribute(_PORT_HAIRPIN, b"\1")))
     _change(_NEW_LINK, _LINK.pack(0, 0, index, 0, 0) + info, ignored=(errno.ENODEV, errno.EOPNOTSUPP))
 
 
@@ -207,7 +207,7 @@ def delete_neighbour(index: int, address: str) -> None:
 
 def add_address(index: int, address: str, lifetime_s: int = _INFINITE_LIFETIME) -> None:
     """Add an address to an interface. The kernel removes it after `lifetime_s`."""
-    lifetime = attribute(_ADDRESS_LIFETIME, _LIFETIME.pack(lifetime_s, lifetime_s, 0, 0))
+    lifetime = attribute(_IFA_CACHEINFO, _LIFETIME.pack(lifetime_s, lifetime_s, 0, 0))
     _change(_NEW_ADDRESS, _address(index, address) + lifetime, flags=_CREATE_EXCLUSIVE, ignored=(errno.EEXIST,))
 
 
@@ -224,13 +224,13 @@ def _peer(tunnel: int, address: str) -> bytes:
 def _address(index: int, address: str) -> bytes:
     packed = IPv4Address(address).packed
     header = _ADDRESS.pack(_IPV4, HOST_PREFIX_LENGTH, 0, SCOPE_HOST, index)
-    return header + attribute(_ADDRESS_LOCAL, packed) + attribute(_ADDRESS_OF_PEER, packed)
+    return header + attribute(_IFA_LOCAL, packed) + attribute(_IFA_ADDRESS, packed)
 
 
 def _change(kind: int, body: bytes, *, flags: int = 0, ignored: Collection[int] = ()) -> None:
-    number = change(ROUTE, kind, body, flags)
-    if number and number not in ignored:
-        raise OSError(number, f"overlay: {os.strerror(number)}")
+    error_code = change(ROUTE, kind, body, flags)
+    if error_code and error_code not in ignored:
+        raise OSError(error_code, f"overlay: {os.strerror(error_code)}")
 
 
 class ChangeMonitor:

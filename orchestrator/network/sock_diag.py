@@ -14,10 +14,10 @@ from pathlib import Path
 from socket import AF_INET, AF_INET6, IPPROTO_TCP, IPPROTO_UDP
 from typing import TypeVar
 
-from orchestrator.network.balancing.connections_rules import Activity, SocketState, TcpSocket, plain_address
+from orchestrator.network.balancing.connections_rules import Activity, SocketState, TcpSocket, unmap_address
 from orchestrator.network.balancing.port_rules import Listener
 from orchestrator.network.netlink import (
-    SOCKETS,
+    SOCK_DIAG,
     attributes,
     consistent_dump,
     dump,
@@ -37,7 +37,7 @@ _SOCKET = struct.Struct(">BB2xHH16s16s")
 _QUEUES = struct.Struct("=II")
 _QUEUES_AT, _SOCKET_BYTES = 56, 72
 _U32 = struct.Struct("=I")
-_UNACKNOWLEDGED, _SENT, _RECEIVED, _ACKNOWLEDGED, _PACKETS_SENT = 24, 44, 52, 56, 136
+_UNACKNOWLEDGED, _LAST_DATA_SENT, _LAST_DATA_RECV, _LAST_ACK_RECV, _PACKETS_SENT = 24, 44, 52, 56, 136
 _DATA_PACKETS_RECEIVED, _DATA_PACKETS_SENT = 152, 156
 """Offsets in `tcp_info`. The times are milliseconds since the event."""
 _EXCLUDED_STATES = frozenset({SocketState.TIME_WAIT, SocketState.CLOSE})
@@ -56,7 +56,7 @@ def listeners(protocol: str) -> frozenset[Listener]:
     for family in (AF_INET, AF_INET6):
         request = dump_request(_BY_FAMILY, _REQUEST.pack(family, number, 0, 1 << state))
         with requires_kernel_option(f"CONFIG_INET_{protocol.upper()}_DIAG"):
-            found.update(_parse_listener(protocol, body) for body in consistent_dump(SOCKETS, request))
+            found.update(_parse_listener(protocol, body) for body in consistent_dump(SOCK_DIAG, request))
     return frozenset(listener for listener in found if listener is not None)
 
 
@@ -71,24 +71,24 @@ def _parse_listener(protocol: str, body: bytes) -> Listener | None:
     return Listener(protocol, port, str(address.ipv4_mapped)) if address.ipv4_mapped else None
 
 
-def read_sockets(network: Path) -> list[TcpSocket]:
+def read_sockets(netns: Path) -> list[TcpSocket]:
     """The TCP sockets in a network namespace, such as `/proc/<pid>/ns/net`, with their activity."""
-    return _in_namespace(network, lambda: [*_dump(AF_INET, _STATES), *_dump(AF_INET6, _STATES)])
+    return _in_namespace(netns, lambda: [*_dump(AF_INET, _STATES), *_dump(AF_INET6, _STATES)])
 
 
-def read_listeners(network: Path) -> list[TcpSocket]:
+def read_listeners(netns: Path) -> list[TcpSocket]:
     """The listening TCP sockets in a network namespace.
 
     Any other dump makes the kernel walk the machine's connection hash table, which takes milliseconds even when empty.
     """
-    return _in_namespace(network, lambda: [*_dump(AF_INET, _LISTENING), *_dump(AF_INET6, _LISTENING)])
+    return _in_namespace(netns, lambda: [*_dump(AF_INET, _LISTENING), *_dump(AF_INET6, _LISTENING)])
 
 
 def _dump(family: int, states: int) -> list[TcpSocket]:
     request = dump_request(_BY_FAMILY, _REQUEST.pack(family, IPPROTO_TCP, 1 << (_INFO - 1), states))
     with requires_kernel_option("CONFIG_INET_TCP_DIAG"):
         # An interrupted dump is acceptable: the sockets that matter exist throughout.
-        return [parse_socket(body) for body in dump(SOCKETS, request)[0]]
+        return [parse_socket(body) for body in dump(SOCK_DIAG, request)[0]]
 
 
 def parse_socket(body: bytes) -> TcpSocket:
@@ -97,36 +97,36 @@ def parse_socket(body: bytes) -> TcpSocket:
     length = 4 if family == AF_INET else 16
     info = attributes(body[_SOCKET_BYTES:]).get(_INFO, b"")
     activity = _parse_activity(info, body) if len(info) >= _DATA_PACKETS_SENT + _U32.size else None
-    return TcpSocket(plain_address(local[:length]), port, plain_address(remote[:length]), SocketState(state), activity)
+    return TcpSocket(unmap_address(local[:length]), port, unmap_address(remote[:length]), SocketState(state), activity)
 
 
 def _parse_activity(info: bytes, body: bytes) -> Activity:
-    def number(offset: int) -> int:
+    def read_u32(offset: int) -> int:
         value: int = _U32.unpack_from(info, offset)[0]
         return value
 
     unread, unsent = _QUEUES.unpack_from(body, _QUEUES_AT)
     return Activity(
-        sent=number(_SENT) / 1000,
-        received=number(_RECEIVED) / 1000,
-        acknowledged=number(_ACKNOWLEDGED) / 1000,
-        bare_acknowledgements=number(_PACKETS_SENT) - number(_DATA_PACKETS_SENT),
-        has_received=bool(number(_DATA_PACKETS_RECEIVED)),
-        has_sent=bool(number(_DATA_PACKETS_SENT)),
-        has_pending_data=bool(unread or unsent or number(_UNACKNOWLEDGED)),
+        last_data_sent=read_u32(_LAST_DATA_SENT) / 1000,
+        last_data_recv=read_u32(_LAST_DATA_RECV) / 1000,
+        last_ack_recv=read_u32(_LAST_ACK_RECV) / 1000,
+        pure_acks=read_u32(_PACKETS_SENT) - read_u32(_DATA_PACKETS_SENT),
+        has_received=bool(read_u32(_DATA_PACKETS_RECEIVED)),
+        has_sent=bool(read_u32(_DATA_PACKETS_SENT)),
+        has_pending_data=bool(unread or unsent or read_u32(_UNACKNOWLEDGED)),
     )
 
 
-def _in_namespace(network: Path, call: Callable[[], Result]) -> Result:
+def _in_namespace(netns: Path, call: Callable[[], Result]) -> Result:
     """Run `call` in the namespace, on a disposable thread that never leaves it."""
 
     def run() -> Result:
-        descriptor = os.open(network, os.O_RDONLY | os.O_CLOEXEC)
+        descriptor = os.open(netns, os.O_RDONLY | os.O_CLOEXEC)
         try:
             libc = ctypes.CDLL(None, use_errno=True)
             if libc.setns(descriptor, _CLONE_NEWNET):
-                number = ctypes.get_errno()
-                raise OSError(number, f"network namespace {network}: {os.strerror(number)}")
+                error_code = ctypes.get_errno()
+                raise OSError(error_code, f"network namespace {netns}: {os.strerror(error_code)}")
         finally:
             os.close(descriptor)
         return call()

@@ -122,7 +122,7 @@ class SimulatedGossip:
     def _handle_outcome(self, name: str, outcome: Outcome) -> None:
         for change in outcome.changes:
             self.state_changes.append((self.now, name, change.member, change.state))
-        for to, message in outcome.sends:
+        for to, message in outcome.outgoing:
             self.sent += 1
             if (name, to) not in self.cut and self.random.random() >= self.loss:
                 delay = self.random.uniform(FASTEST_S, SLOWEST_S)

@@ -12,8 +12,8 @@ was last received and sent (`tcp_info`):
   therefore idle only when it has been inactive for a while, and for longer than the response has taken so far: one that
   has sent intermittently for a minute is a stream.
 * Both at the same time, because the kernel counts in steps of some milliseconds: a quick response, or a quick client
-  whose next request followed immediately. ACKs distinguish the two. If the client sent a bare ACK soon after the
-  response, it had no further request. If the server never sent a bare ACK, it has no in-flight request, because it
+  whose next request followed immediately. ACKs distinguish the two. If the client sent a pure ACK soon after the
+  response, it had no further request. If the server never sent a pure ACK, it has no in-flight request, because it
   would have acknowledged one by now. Otherwise the inactivity must last longer.
 
 Two cases are wrongly considered idle: a response whose first part is followed by a longer pause, and a slow request
@@ -33,9 +33,9 @@ Address = IPv4Address | IPv6Address
 
 KEEP_ALIVE_AFTER_S = 0.02
 """A connection that is not keep-alive is closed within this time after a response."""
-ACKNOWLEDGED_WITHIN_S = 0.25
+MAX_ACK_DELAY_S = 0.25
 """Both sides acknowledge data within this time. A later packet from a client may be only a keepalive probe."""
-FIRST_REQUEST_S = 0.5
+FIRST_REQUEST_TIMEOUT_S = 0.5
 """A client sends its first request within this time after connecting. Only browsers and pools preconnect."""
 AMBIGUOUS_IDLE_FACTOR = 4
 """Multiplies the idle timeout when the order of request and response is unknown."""
@@ -79,15 +79,15 @@ IN_FLIGHT_STATES = frozenset(
 class Activity(Struct, frozen=True):
     """A connection's activity as seen from one side. Times are seconds since the event."""
 
-    sent: float
-    received: float
-    acknowledged: float
+    last_data_sent: float
+    last_data_recv: float
+    last_ack_recv: float
     """Time since the peer's latest packet, with or without data."""
-    bare_acknowledgements: int = 1
+    pure_acks: int = 1
     """The number of packets without data that this side has sent. The first belongs to the handshake."""
     has_received: bool = True
     has_sent: bool = True
-    """`has_received` and `has_sent` refer to data, not to bare ACKs."""
+    """`has_received` and `has_sent` refer to data, not to pure ACKs."""
     has_pending_data: bool = False
     """Whether the socket has unread or unacknowledged data."""
 
@@ -200,10 +200,10 @@ def _parse_line(line: str) -> TcpSocket:
 
 def _parse_address(text: str) -> Address:
     """Parse an address in the table: 32-bit words, each in host byte order (here always little-endian)."""
-    return plain_address(b"".join(bytes.fromhex(text[start : start + 8])[::-1] for start in range(0, len(text), 8)))
+    return unmap_address(b"".join(bytes.fromhex(text[start : start + 8])[::-1] for start in range(0, len(text), 8)))
 
 
-def plain_address(packed: bytes) -> Address:
+def unmap_address(packed: bytes) -> Address:
     """The address of a socket, from its 4 or 16 bytes.
 
     IPv4 in an IPv6 socket becomes plain IPv4. So does the IPv6 wildcard, because such a socket accepts IPv4, too.
@@ -220,12 +220,12 @@ def has_responded(activity: Activity) -> bool | None:
     """Whether the response to the latest request has at least begun; None if that is ambiguous."""
     if activity.has_pending_data or not activity.has_sent:
         return not activity.has_received and not activity.has_pending_data
-    if activity.sent != activity.received:
-        return activity.sent < activity.received
-    if 0 < activity.sent - activity.acknowledged <= ACKNOWLEDGED_WITHIN_S:
+    if activity.last_data_sent != activity.last_data_recv:
+        return activity.last_data_sent < activity.last_data_recv
+    if 0 < activity.last_data_sent - activity.last_ack_recv <= MAX_ACK_DELAY_S:
         return True
-    is_ack_overdue = activity.sent > ACKNOWLEDGED_WITHIN_S
-    return True if is_ack_overdue and activity.bare_acknowledgements <= 1 else None
+    is_ack_overdue = activity.last_data_sent > MAX_ACK_DELAY_S
+    return True if is_ack_overdue and activity.pure_acks <= 1 else None
 
 
 def is_idle(activity: Activity, idle_timeout: float, min_request_age: float = 0.0) -> bool:
@@ -234,18 +234,18 @@ def is_idle(activity: Activity, idle_timeout: float, min_request_age: float = 0.
     A request that arrived less than `min_request_age` seconds ago does not count.
     """
     responded = has_responded(activity)
-    if not activity.has_received and activity.received < FIRST_REQUEST_S:
+    if not activity.has_received and activity.last_data_recv < FIRST_REQUEST_TIMEOUT_S:
         responded = False
-    if not responded and activity.received < min_request_age:
+    if not responded and activity.last_data_recv < min_request_age:
         return True
     if responded is False:
         return False
     if not idle_timeout:
-        return responded or activity.sent > ACKNOWLEDGED_WITHIN_S
-    response_duration = activity.received - activity.sent
+        return responded or activity.last_data_sent > MAX_ACK_DELAY_S
+    response_duration = activity.last_data_recv - activity.last_data_sent
     return (
-        activity.sent >= idle_timeout * (1 if responded else AMBIGUOUS_IDLE_FACTOR)
-        and activity.sent > response_duration
+        activity.last_data_sent >= idle_timeout * (1 if responded else AMBIGUOUS_IDLE_FACTOR)
+        and activity.last_data_sent > response_duration
     )
 
 
@@ -254,7 +254,7 @@ def is_keep_alive(activity: Activity) -> bool:
     return (
         activity.has_received
         and not activity.has_pending_data
-        and KEEP_ALIVE_AFTER_S <= activity.received <= activity.sent
+        and KEEP_ALIVE_AFTER_S <= activity.last_data_recv <= activity.last_data_sent
     )
 
 

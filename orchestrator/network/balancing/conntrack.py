@@ -59,8 +59,8 @@ def get_request(flow: Flow) -> bytes:
 
 def delete_request(flow: Flow) -> bytes:
     """Encode a request to delete exactly this entry. The kernel returns ENOENT if another entry has the tuple."""
-    body = attribute(_TUPLE_REPLY, flow.reply_tuple) + attribute(_ID, _U32.pack(flow.identity))
-    return message(_DELETE, netlink.REQUEST | netlink.ACKNOWLEDGE, _NETFILTER_HEADER + body)
+    body = attribute(_TUPLE_REPLY, flow.reply_tuple) + attribute(_ID, _U32.pack(flow.conntrack_id))
+    return message(_DELETE, netlink.REQUEST | netlink.ACK, _NETFILTER_HEADER + body)
 
 
 def parse_flow(body: bytes, timeouts: Mapping[int, int] | None = None) -> Flow:
@@ -79,7 +79,7 @@ def parse_flow(body: bytes, timeouts: Mapping[int, int] | None = None) -> Flow:
         seen_reply=bool(_U32.unpack(entry[_STATUS])[0] & _STATUS_SEEN_REPLY),
         server_closed_first=bool(tcp.get(_TCP_FLAGS_REPLY, b"\0")[0] & _TCP_FLAG_CLOSE_INIT),
         reply_tuple=entry[_TUPLE_REPLY],
-        identity=_U32.unpack(entry[_ID])[0],
+        conntrack_id=_U32.unpack(entry[_ID])[0],
         idle_s=flow_rules.idle_time(state, expires_in, full_timeout),
     )
 
@@ -100,7 +100,7 @@ class Conntrack:
             responses = [(flow, transact(sock, get_request(flow))) for flow in flows]
         timeouts = _read_timeouts()
         present = [(flow, parse_flow(body, timeouts)) for flow, (kind, body) in responses if kind != netlink.ERROR]
-        return [now for before, now in present if now.identity == before.identity]
+        return [now for before, now in present if now.conntrack_id == before.conntrack_id]
 
     def delete(self, flows: Sequence[Flow]) -> None:
         """Delete these entries, unless newer entries have replaced them. Raises `OSError`."""

@@ -125,7 +125,7 @@ class Flow(Struct, frozen=True):
     server_closed_first: bool
     reply_tuple: bytes
     """The netlink attribute that identifies the entry: the addresses and ports of the reply direction."""
-    identity: int
+    conntrack_id: int
     """The kernel's id of the entry. A later entry with the same tuple usually has a different id."""
     idle_s: int = 0
     """Seconds since the latest packet, for flows in ESTABLISHED or TIME_WAIT; 0 = unknown."""

@@ -67,7 +67,7 @@ class FlowTable:
         await asyncio.gather(*updates)
         self._backends = backends
 
-    async def open(self, configuration: NetworkConfiguration) -> Flows:
+    async def count_open(self, configuration: NetworkConfiguration) -> Flows:
         """Count the open flows to each draining endpoint, by task id, omitting zeros. Deletes closed flows.
 
         `configuration` must be the one last passed to `sync`.

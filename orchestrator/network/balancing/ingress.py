@@ -4,7 +4,8 @@ For that, the machine's own firewall gets rules for four kinds of packets, made 
 
 * Forwarded to a task: the engine drops what is not its own. It runs the chain `DOCKER-USER` first, and never changes
   it.
-* Switched between tasks: the firewall sees these, too, if the machine filters bridged traffic (`switching_rules`).
+* Bridged between tasks: the firewall sees these, too, if the machine filters bridged traffic
+  (`bridge_netfilter_rules`).
 * Redirected to haproxy, if the node has a port of the HTTP ingress: a firewall that uses an allowlist does not know the
   port where haproxy listens. Ports of the mesh, and of the engine, bypass that list too.
 * From tasks to the node's DNS server: such a firewall would block their queries. The engine's own server is inside each
@@ -18,8 +19,8 @@ import platform
 
 from orchestrator.network.balancing.ingress_rules import MARK, MARK_MASK
 from orchestrator.network.commands import CommandFailed, run
-from orchestrator.network.http.settings_rules import PORT as HTTP_PORT
-from orchestrator.network.names.forwarding import DNS_PORT
+from orchestrator.network.dns.forwarding import DNS_PORT
+from orchestrator.network.http.config_rules import PORT as HTTP_PORT
 from orchestrator.network.nftables import RuleTable
 from orchestrator.network.overlay.overlay_rules import BRIDGE_PREFIX
 

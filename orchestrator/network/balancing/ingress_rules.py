@@ -26,7 +26,7 @@ Design of the rules (kernel sources: net/netfilter/nf_tables_api.c, nf_tables_co
 Every node's bridge on the network has the service's virtual IP (`virtual_ips`). So each node balances the
 requests of its own tasks, and only those:
 
-* The address works for the network's members and the node itself, and is unreachable from elsewhere.
+* The address works for the network's containers and the node itself, and is unreachable from elsewhere.
 * It is an address of the node, but ports that other services publish, in the mesh or on the node, must not be reachable
   at it. So its rules come first. Connections that they do not balance are translated to the address itself, and no
   later rule changes that.
@@ -44,10 +44,10 @@ from ipaddress import IPv4Address
 
 from orchestrator.model.network import LoadBalancedService, NetworkConfiguration
 from orchestrator.model.service import PortConfig, PublishMode
-from orchestrator.network.http.settings_rules import PORT as HTTP_PORT
+from orchestrator.network.http.config_rules import PORT as HTTP_PORT
+from orchestrator.network.overlay.bridge_netfilter_rules import mark_frames_for_node, notrack_bridged
 from orchestrator.network.overlay.overlay_rules import BRIDGE_PREFIX, TUNNEL_PREFIX, bridge_name
 from orchestrator.network.overlay.released_addresses_rules import ReleasedAddress, bridge_addresses_of
-from orchestrator.network.overlay.switching_rules import mark_frames_for_node, untrack_switched
 
 MARK = 0x53000000
 """High byte of the connection mark of every connection that this node balances."""
@@ -78,16 +78,16 @@ table ip swarm {{
   }}
   chain foreign {{
     type filter hook prerouting priority -299; policy accept;
-%(foreign)s  }}
+%(cross_network)s  }}
   chain switched {{
     type filter hook prerouting priority -298; policy accept;
-%(switched)s  }}
+%(notrack_bridged)s  }}
   chain services {{
 %(balanced)s  }}
   chain virtual {{
 %(virtual)s  }}
   chain members {{
-%(members)s  }}
+%(bridge_jumps)s  }}
   chain not_balanced {{
 %(not_balanced)s  }}
   chain prerouting {{
@@ -117,7 +117,7 @@ table ip swarm {{
     ct state new fib daddr type local jump refused
   }}
   chain apart {{
-%(apart)s  }}
+%(isolation)s  }}
   chain forward {{
     type filter hook forward priority {_FILTER_BEFORE_DOCKER}; policy accept;
     {_IS_OURS} accept
@@ -127,12 +127,13 @@ table ip swarm {{
 table bridge swarm {{
   chain prerouting {{
     type filter hook prerouting priority -300; policy accept;
-%(arriving)s  }}
+%(bridge_prerouting)s  }}
   chain postrouting {{
     type filter hook postrouting priority 300; policy accept;
-%(leaving)s  }}
+%(bridge_postrouting)s  }}
 }}
 """
+"""The chains' names cannot change: an upgraded node would keep the old chains in the kernel."""
 
 Backend = tuple[str, str]
 """(address of an endpoint, the destination to translate to)."""
@@ -146,14 +147,14 @@ def endpoint_mark(address: str) -> int:
 def ingress_script(
     configuration: NetworkConfiguration,
     http_ports: Set[int] = frozenset(),
-    http_at: str = "",
+    dnat_target: str = "",
     released: Sequence[ReleasedAddress] = (),
     stopping: Sequence[str] = (),
 ) -> str:
     """The `nft -f` script for the configuration's load balancing and network isolation.
 
-    `http_ports` are the published TCP ports that haproxy serves, listening at `http_at`. `stopping` are addresses that
-    get no new connection until they are among the `released`.
+    `http_ports` are the published TCP ports that haproxy serves, listening at `dnat_target`. `stopping` are addresses
+    that get no new connection until they are among the `released`.
     """
     # haproxy's own port cannot be redirected to it: direct and redirected connections would be indistinguishable.
     http_ports = http_ports - {HTTP_PORT}
@@ -166,7 +167,7 @@ def ingress_script(
             if port.publish_mode is not PublishMode.INGRESS or not port.published_port:
                 continue
             if port.protocol == "tcp" and port.published_port in http_ports:
-                balanced.append(f"tcp dport {port.published_port}{_FIRST_PACKET['tcp']} dnat to {http_at}")
+                balanced.append(f"tcp dport {port.published_port}{_FIRST_PACKET['tcp']} dnat to {dnat_target}")
                 refused.append(_reject(port))
                 continue
             targets = [(e.address, e.target_of(port)) for e in service.endpoints if e.address]
@@ -176,18 +177,18 @@ def ingress_script(
             if not backends or port.protocol == "tcp":
                 refused.append(_reject(port))
     addresses = (*virtual_ips(configuration), *bridge_addresses_of(released))
-    arriving = (*_drop_arp("iifname", addresses), *_drop_syns(stopping))
+    bridge_prerouting = (*_drop_arp("iifname", addresses), *_drop_syns(stopping))
     return _TEMPLATE % {
         "balanced": _indented(balanced),
-        "refused": _indented([*refused, *_reject_virtual(addresses)]),
-        "virtual": _indented([*_balance_virtual(configuration), *_redirect_released(configuration, released)]),
-        "members": _indented(_members(configuration, released)),
+        "refused": _indented([*refused, *_reject_unbalanced(addresses)]),
+        "virtual": _indented([*_balance_vips(configuration), *_redirect_released(configuration, released)]),
+        "bridge_jumps": _indented(_bridge_jumps(configuration, released)),
         "not_balanced": _indented(f"ip daddr {address} dnat to {address}" for _, address in addresses),
-        "foreign": _indented(_drop_foreign(configuration)),
-        "switched": _indented(untrack_switched(configuration.networks)),
-        "apart": _indented(_isolate_networks(configuration)),
-        "arriving": _indented([*arriving, *mark_frames_for_node(configuration.networks)]),
-        "leaving": _indented(_drop_arp("oifname", addresses)),
+        "cross_network": _indented(_drop_cross_network(configuration)),
+        "notrack_bridged": _indented(notrack_bridged(configuration.networks)),
+        "isolation": _indented(_isolate_networks(configuration)),
+        "bridge_prerouting": _indented([*bridge_prerouting, *mark_frames_for_node(configuration.networks)]),
+        "bridge_postrouting": _indented(_drop_arp("oifname", addresses)),
     }
 
 
@@ -226,17 +227,17 @@ def _reject(port: PortConfig) -> str:
     return f"{port.protocol} dport {port.published_port} {verdict}"
 
 
-def _balance_virtual(configuration: NetworkConfiguration) -> Iterator[str]:
+def _balance_vips(configuration: NetworkConfiguration) -> Iterator[str]:
     for network in configuration.networks:
         for service in configuration.services:
             backends = _backends_on(service, network.network_id)
-            for network_id, virtual in service.virtual_ips if backends else ():
+            for network_id, vip in service.virtual_ips if backends else ():
                 if network_id == network.network_id:
                     for protocol in _PROTOCOLS:
-                        yield from _balance(f"ip daddr {virtual} meta l4proto {protocol}", protocol, backends)
+                        yield from _balance(f"ip daddr {vip} meta l4proto {protocol}", protocol, backends)
 
 
-def _members(configuration: NetworkConfiguration, released: Sequence[ReleasedAddress]) -> Iterator[str]:
+def _bridge_jumps(configuration: NetworkConfiguration, released: Sequence[ReleasedAddress]) -> Iterator[str]:
     """Traffic from a network's bridge is balanced on that network only."""
     balanced = {network_id for service in configuration.services for network_id, _ in service.virtual_ips}
     balanced.update(address.network_id for address in released)
@@ -262,15 +263,15 @@ def _redirect_released(configuration: NetworkConfiguration, released: Sequence[R
             yield from _balance(match, "tcp", backends)
 
 
-def _reject_virtual(addresses: tuple[tuple[str, str], ...]) -> Iterator[str]:
+def _reject_unbalanced(addresses: tuple[tuple[str, str], ...]) -> Iterator[str]:
     """Traffic that was not balanced must not reach the node's own servers, which may listen on all addresses."""
     for _, address in addresses:
         yield f"ip daddr {address} meta l4proto tcp reject with tcp reset"
         yield f"ip daddr {address} meta l4proto udp reject"
 
 
-def _drop_foreign(configuration: NetworkConfiguration) -> Iterator[str]:
-    """Members of one network cannot reach the bridge's addresses on another."""
+def _drop_cross_network(configuration: NetworkConfiguration) -> Iterator[str]:
+    """Containers on one network cannot reach the bridge's addresses on another."""
     for network in configuration.networks:
         bridge = bridge_name(network.network_id)
         yield f'iifname "{BRIDGE_PREFIX}*" iifname != "{bridge}" ip daddr {network.subnet} drop'

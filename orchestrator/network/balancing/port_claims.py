@@ -37,7 +37,7 @@ class PortClaims:
         self._task_ports = task_ports
         self._claimed: frozenset[Port] | None = None
         """The claimed ports; None after a start, when the kernel's rules show what an earlier `swarmd` claimed."""
-        self.refused: dict[Port, str] = {}
+        self.conflicts: dict[Port, str] = {}
         """The ports that other programs use, each with the name of the service that publishes it."""
         self._unsupported: dict[str, str] = {}
         """A warning for each protocol whose listeners the kernel cannot list."""
@@ -47,16 +47,16 @@ class PortClaims:
         desired = published(configuration)
         if self._claimed is None:
             self._claimed = await _read_balanced_ports()
-        refused = frozenset[Port]()
+        conflicts = frozenset[Port]()
         if new := desired.keys() - self._claimed:
-            refused = ports_in_use(configuration, await self._listeners()) & new
-            if new_conflicts := refused - self.refused.keys():
-                refused -= new_conflicts & await self._ports_of_tasks()
-        for port in sorted(refused - self.refused.keys()):
+            conflicts = ports_in_use(configuration, await self._listeners()) & new
+            if new_conflicts := conflicts - self.conflicts.keys():
+                conflicts -= new_conflicts & await self._ports_of_tasks()
+        for port in sorted(conflicts - self.conflicts.keys()):
             logger.warning("%s", _conflict_warning(port, desired[port]))
-        self.refused = {port: desired[port] for port in sorted(refused)}
-        self._claimed = frozenset(desired.keys() - refused)
-        return without_ports(configuration, refused)
+        self.conflicts = {port: desired[port] for port in sorted(conflicts)}
+        self._claimed = frozenset(desired.keys() - conflicts)
+        return without_ports(configuration, conflicts)
 
     async def _listeners(self) -> frozenset[Listener]:
         """List the node's listeners. A kernel that cannot list them must not keep the node from serving."""
@@ -82,7 +82,7 @@ class PortClaims:
     def warnings(self) -> list[str]:
         """One line for each port conflict, and for each protocol whose conflicts cannot be detected."""
         return [
-            *(_conflict_warning(port, service) for port, service in self.refused.items()),
+            *(_conflict_warning(port, service) for port, service in self.conflicts.items()),
             *self._unsupported.values(),
         ]
 

@@ -12,7 +12,7 @@ from msgspec import Struct
 from orchestrator.model.network import NetworkConfiguration, parse_subnet
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig
-from orchestrator.network.http.settings_rules import PORT as HTTP_PORT
+from orchestrator.network.http.config_rules import PORT as HTTP_PORT
 
 Port = tuple[str, int]
 """(protocol, number)."""

@@ -10,7 +10,7 @@ from orchestrator.interfaces import FailureDetector
 from orchestrator.model.gossip import GOSSIP_PORT, GossipConfiguration
 from orchestrator.network.gossip.gossip_rules import Gossip, Outcome
 from orchestrator.network.gossip.message_rules import MemberState
-from orchestrator.network.gossip.messages import NONCE_BYTES, Refused, Sealer
+from orchestrator.network.gossip.messages import NONCE_BYTES, InvalidDatagram, Sealer
 
 logger = logging.getLogger(__name__)
 
@@ -29,7 +29,7 @@ class GossipNode(FailureDetector):
         self._configured = asyncio.Event()
         self._changed = asyncio.Event()
         self._socket: _Socket | None = None
-        self._refused: Counter[str] = Counter()
+        self._dropped: Counter[str] = Counter()
 
     @property
     def dead(self) -> frozenset[str]:
@@ -41,9 +41,9 @@ class GossipNode(FailureDetector):
         return self._socket.gossip.responded if self._socket and self._socket.gossip else frozenset()
 
     @property
-    def refused(self) -> Mapping[str, int]:
+    def dropped(self) -> Mapping[str, int]:
         """How many datagrams were dropped since the start, by reason."""
-        return self._refused
+        return self._dropped
 
     def configure(self, configuration: GossipConfiguration) -> None:
         if configuration == self._configuration:
@@ -80,7 +80,7 @@ class GossipNode(FailureDetector):
 
     async def _open(self, configuration: GossipConfiguration) -> None:
         loop = asyncio.get_running_loop()
-        socket = _Socket(configuration.address, self._port, self._changed, self._refused)
+        socket = _Socket(configuration.address, self._port, self._changed, self._dropped)
         try:
             await loop.create_datagram_endpoint(lambda: socket, local_addr=(configuration.address, self._port))
         except OSError as error:
@@ -104,11 +104,11 @@ class GossipNode(FailureDetector):
 class _Socket(asyncio.DatagramProtocol):
     """One session, which lasts as long as its socket."""
 
-    def __init__(self, address: str, port: int, changed: asyncio.Event, refused: Counter[str]) -> None:
+    def __init__(self, address: str, port: int, changed: asyncio.Event, dropped: Counter[str]) -> None:
         self.address = address
         self._port = port
         self._changed = changed
-        self._refused = refused
+        self._dropped = dropped
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.DatagramTransport | None = None
         self._timer: asyncio.TimerHandle | None = None
@@ -153,12 +153,12 @@ class _Socket(asyncio.DatagramProtocol):
             return
         if addr[0] not in self._sources:
             # The source is checked first, because that is cheaper than decryption.
-            self._refused["stranger"] += 1
+            self._dropped["unknown source"] += 1
             return
         try:
             message = self._sealer.open(data, self._node_id)
-        except Refused as reason:
-            self._refused[str(reason)] += 1
+        except InvalidDatagram as reason:
+            self._dropped[str(reason)] += 1
             return
         self._handle_outcome(self.gossip.receive(clock.monotonic(), message))
 
@@ -173,7 +173,7 @@ class _Socket(asyncio.DatagramProtocol):
 
     def _handle_outcome(self, outcome: Outcome) -> None:
         if outcome.dropped:
-            self._refused[outcome.dropped] += 1
+            self._dropped[outcome.dropped] += 1
         for change in outcome.changes:
             is_significant = MemberState.DEAD in (change.state, change.before)
             logger.log(
@@ -184,7 +184,7 @@ class _Socket(asyncio.DatagramProtocol):
             )
             self._changed.set()
         if self._sealer is not None and self._transport is not None and not self._transport.is_closing():
-            for to, message in outcome.sends:
+            for to, message in outcome.outgoing:
                 datagram = self._sealer.seal(message, to, identity.random_bytes(NONCE_BYTES))
                 self._transport.sendto(datagram, (self._addresses[to], self._port))
         self._set_timer()

@@ -8,8 +8,8 @@ other members.
 A slow node must not falsely suspect the others. So, as in Lifeguard:
 
 * the protocol clock stops while this node is stalled, so a late response does not count as missing;
-* a node that may be slow itself extends its timeouts (`health`, the local health multiplier): a node that runs late,
-  misses nacks from relays, or is suspected;
+* a node that may be slow itself extends its timeouts (`health_score`, the local health multiplier): a node that runs
+  late, misses nacks from relays, or is suspected;
 * a suspicion begins with a long timeout, which shrinks as other members confirm it with their own probes. Lifeguard's
   buddy system is `MemberList.buddy_updates`: every message to a member that is suspected or considered dead includes
   that state, so it can refute immediately.
@@ -46,7 +46,7 @@ GOSSIP_FANOUT = 3
 DEAD_PING_INTERVAL_S = 1.0
 """Interval between pings of dead members, so that both sides of a healed partition find each other."""
 HANDSHAKE_INTERVAL_S = 0.25
-"""Interval between pings of a member whose session is not proven yet."""
+"""Interval between pings of a member whose session is not verified yet."""
 STALL_THRESHOLD_S = 0.05
 """A node whose timer fires this late considers itself slow."""
 MAX_HEALTH_SCORE = 7
@@ -60,7 +60,7 @@ _EPSILON_S = 1e-6
 
 
 class Outcome(Struct, frozen=True):
-    sends: tuple[tuple[str, Message], ...] = ()
+    outgoing: tuple[tuple[str, Message], ...] = ()
     """(member, message), in order."""
     changes: tuple[Change, ...] = ()
     dropped: str = ""
@@ -115,7 +115,7 @@ class Gossip:
         self._is_idle = False
         """Whether the next probe was scheduled at the slow rate of a cluster without any task."""
         self._sends: list[tuple[str, Message]] = []
-        self.health = 0
+        self.health_score = 0
         """Lifeguard's local health score; 0 = healthy. Timeouts are multiplied by this plus one."""
 
     @property
@@ -160,13 +160,13 @@ class Gossip:
         sender = self._members.by_id.get(message.sender)
         if sender is None:
             return Outcome(dropped="not a member")
-        freshness = sender.guard.check(message.session, message.number)
+        freshness = sender.replay_window.check(message.session, message.counter)
         if freshness is Freshness.REPLAYED:
             return Outcome(dropped="replayed")
-        if freshness is Freshness.UNPROVEN and not self._proves_session(message):
+        if freshness is Freshness.UNVERIFIED and not self._proves_session(message):
             self._handshake(sender, message, time)
             return self._outcome(time, dropped="" if message.kind is Kind.PING else "unproven")
-        sender.guard.record(message.session, message.number)
+        sender.replay_window.record(message.session, message.counter)
         sender.has_responded, sender.has_workload = True, message.has_workload
         self._merge_updates((Update(sender.id, MemberState.ALIVE, message.incarnation), *message.updates), time)
         self._handle_message(sender, message, time)
@@ -220,10 +220,10 @@ class Gossip:
 
     @property
     def _health_multiplier(self) -> int:
-        return self.health + 1
+        return self.health_score + 1
 
     def _adjust_health(self, delta: int) -> None:
-        self.health = min(MAX_HEALTH_SCORE, max(0, self.health + delta))
+        self.health_score = min(MAX_HEALTH_SCORE, max(0, self.health_score + delta))
 
     # Probing -------------------------------------------------------------------------------------------------
 
@@ -291,7 +291,7 @@ class Gossip:
         return message.kind is Kind.ACK and probe is not None and probe.target == message.sender
 
     def _handshake(self, sender: Member, message: Message, time: float) -> None:
-        """Let the sender prove its session, and prove this node's session to the sender."""
+        """Verify the sender's session, and let the sender verify this node's."""
         if message.kind is Kind.PING:
             self._send(sender.id, Kind.ACK, message.sequence)
         if self._timers.handshakes.get(sender.id, 0.0) <= time:

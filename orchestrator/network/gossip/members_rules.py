@@ -13,7 +13,7 @@ from collections.abc import Iterable, Sequence
 
 from msgspec import Struct, field
 
-from orchestrator.network.gossip.message_rules import MemberState, ReplayGuard, Update
+from orchestrator.network.gossip.message_rules import MemberState, ReplayWindow, Update
 
 CONFIRMATIONS = 2
 """With this many independent confirmations, a suspicion reaches its minimum timeout."""
@@ -29,14 +29,14 @@ class Suspicion(Struct):
     """A suspicion's timeout, which shrinks with each confirmation: a single suspecting member may be slow itself."""
 
     since: float
-    members: int
+    cluster_size: int
     """The size of the cluster without dead members."""
     suspecters: dict[str, None] = field(default_factory=dict)
 
     @property
     def expected_confirmations(self) -> int:
         """The number of confirmations that count. Neither the suspect nor the first suspecting member can confirm."""
-        return min(CONFIRMATIONS, max(0, self.members - 2))
+        return min(CONFIRMATIONS, max(0, self.cluster_size - 2))
 
     def confirm(self, suspecter: str) -> bool:
         """Record a suspecting member, and return whether it is new and counts."""
@@ -48,7 +48,7 @@ class Suspicion(Struct):
     @property
     def deadline(self) -> float:
         """When the member will be declared dead."""
-        minimum = MIN_SUSPICION_TIMEOUT_S * max(1.0, math.log10(self.members))
+        minimum = MIN_SUSPICION_TIMEOUT_S * max(1.0, math.log10(self.cluster_size))
         maximum = MAX_SUSPICION_MULTIPLIER * minimum
         if not self.expected_confirmations:
             return self.since + minimum
@@ -80,15 +80,15 @@ class BroadcastQueue:
         self._broadcasts = {
             key: broadcast for key, broadcast in self._broadcasts.items() if not _invalidates(update, broadcast.update)
         }
-        self._broadcasts[(update.member, update.by)] = _Broadcast(update)
+        self._broadcasts[(update.member, update.suspected_by)] = _Broadcast(update)
 
     def forget(self, member: str) -> None:
         """Drop the updates about a node that is no longer a member."""
         self._broadcasts = {key: broadcast for key, broadcast in self._broadcasts.items() if key[0] != member}
 
-    def take(self, limit: int, members: int) -> tuple[Update, ...]:
+    def take(self, limit: int, cluster_size: int) -> tuple[Update, ...]:
         """The updates for one message, at most `limit`. `members` is the size of the cluster."""
-        transmit_limit = RETRANSMIT_MULTIPLIER * math.ceil(math.log10(members + 1))
+        transmit_limit = RETRANSMIT_MULTIPLIER * math.ceil(math.log10(cluster_size + 1))
         chosen = sorted(self._broadcasts.items(), key=lambda item: item[1].transmits)[:limit]
         for key, broadcast in chosen:
             broadcast.transmits += 1
@@ -102,7 +102,7 @@ def _invalidates(new: Update, old: Update) -> bool:
         return False
     # Suspicions of the same incarnation from different members are all kept, because confirmations are counted.
     is_confirmation = new.state is old.state is MemberState.SUSPECT and new.incarnation == old.incarnation
-    return not is_confirmation or new.by == old.by
+    return not is_confirmation or new.suspected_by == old.suspected_by
 
 
 class Member(Struct):
@@ -114,7 +114,7 @@ class Member(Struct):
     has_workload: bool = True
     """Whether the member's last message said that it runs or routes to any task; assumed before the first message."""
     suspicion: Suspicion | None = None
-    guard: ReplayGuard = field(default_factory=ReplayGuard)
+    replay_window: ReplayWindow = field(default_factory=ReplayWindow)
 
 
 class Change(Struct, frozen=True):
@@ -177,7 +177,7 @@ class MemberList:
         if member is None or not self._takes_precedence(update, member):
             return False
         if self._is_confirmation(update, member):
-            if member.suspicion is None or not member.suspicion.confirm(update.by):
+            if member.suspicion is None or not member.suspicion.confirm(update.suspected_by):
                 return False
         else:
             self._set(member, update, time)
@@ -229,6 +229,6 @@ class MemberList:
         before = member.state
         member.state, member.incarnation, member.suspicion = update.state, update.incarnation, None
         if update.state is MemberState.SUSPECT:
-            member.suspicion = Suspicion(time, self.size, {update.by: None})
+            member.suspicion = Suspicion(time, self.size, {update.suspected_by: None})
         if update.state is not before:
             self.changes.append(Change(member.id, update.state, before))

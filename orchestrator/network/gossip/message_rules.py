@@ -1,6 +1,6 @@
 """Gossip messages as plain data, before encryption, and replay detection. Pure.
 
-Within a session each message number is accepted once, in a sliding window as in IPsec's anti-replay service (RFC 4303,
+Within a session each counter value is accepted once, in a sliding window as in IPsec's anti-replay service (RFC 4303,
 section 3.4.3). A session is trusted only after the member has acknowledged a ping in it: the ack contains a fresh
 random number, so it cannot be a replay.
 """
@@ -40,7 +40,7 @@ class Update(Struct, frozen=True):
     state: MemberState = field(name="standing")
     incarnation: int
     """Incremented only by the member itself, when it learns that it is suspected or considered dead."""
-    by: str = ""
+    suspected_by: str = field(default="", name="by")
     """The member whose own failed probe caused the suspicion."""
 
 
@@ -49,8 +49,8 @@ class Message(Struct, frozen=True):
 
     sender: str
     session: int
-    """A random number that the sender chose at startup. `number` restarts with each session."""
-    number: int
+    """A random number that the sender chose at startup. `counter` restarts with each session."""
+    counter: int = field(name="number")
     """The message's position among all that the sender has sent in the session."""
     kind: Kind
     incarnation: int
@@ -64,40 +64,40 @@ class Message(Struct, frozen=True):
 
 
 class Freshness(Enum):
-    """Whether a message is new, by its session and number."""
+    """Whether a message is new, by its session and counter."""
 
     FRESH = auto()
     REPLAYED = auto()
     """The message is a duplicate, or older than the window."""
-    UNPROVEN = auto()
+    UNVERIFIED = auto()
     """The message's session has not acknowledged a ping from this node yet."""
 
 
-class ReplayGuard(Struct):
+class ReplayWindow(Struct):
     """The anti-replay window of one member's session."""
 
     session: int | None = None
     highest: int = -1
     seen: int = 0
-    """If bit n is set, number `highest - n` was received."""
+    """If bit n is set, counter `highest - n` was received."""
 
-    def check(self, session: int, number: int) -> Freshness:
+    def check(self, session: int, counter: int) -> Freshness:
         """Check a message without recording it."""
         if session != self.session:
-            return Freshness.UNPROVEN
-        age = self.highest - number
+            return Freshness.UNVERIFIED
+        age = self.highest - counter
         if age < 0:
             return Freshness.FRESH
         return Freshness.REPLAYED if age >= WINDOW or self.seen >> age & 1 else Freshness.FRESH
 
-    def record(self, session: int, number: int) -> None:
-        """Record a fresh message's number, or start the session that the message proved."""
+    def record(self, session: int, counter: int) -> None:
+        """Record a fresh message's counter, or start the session that the message verified."""
         if session != self.session:
-            self.session, self.highest, self.seen = session, number, 1
+            self.session, self.highest, self.seen = session, counter, 1
             return
-        ahead = number - self.highest
+        ahead = counter - self.highest
         if ahead > 0:
             self.seen = (self.seen << min(ahead, WINDOW) | 1) & ((1 << WINDOW) - 1)
-            self.highest = number
+            self.highest = counter
         else:
             self.seen |= 1 << -ahead

@@ -15,7 +15,7 @@ from pathlib import Path
 from orchestrator.identity import new_secret
 from orchestrator.model.network import NetworkConfiguration
 from orchestrator.network.commands import CommandFailed, run
-from orchestrator.network.http import servers_rules, settings_rules
+from orchestrator.network.http import config_rules, servers_rules
 from orchestrator.supervision import cancel_and_wait, report_failure, start_supervised
 
 logger = logging.getLogger(__name__)
@@ -37,9 +37,9 @@ class HaproxyProcess:
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
-        self.control_socket = directory / "control.sock"
+        self.admin_socket = directory / "control.sock"
         self._pid_file = directory / "haproxy.pid"
-        self._settings_file = directory / "haproxy.cfg"
+        self._config_file = directory / "haproxy.cfg"
 
     @property
     def was_started(self) -> bool:
@@ -47,18 +47,18 @@ class HaproxyProcess:
         return self._pid_file.exists()
 
     @property
-    def listens_at(self) -> str:
+    def dnat_target(self) -> str:
         """The DNAT target for haproxy's connections. It depends on the version of `swarmd` that started haproxy."""
         try:
-            return settings_rules.redirected_to(self._settings_file.read_text())
+            return config_rules.dnat_target_of(self._config_file.read_text())
         except FileNotFoundError:
-            return settings_rules.redirected_to("")
+            return config_rules.dnat_target_of("")
 
     async def start(self) -> None:
         """Start haproxy, and wait until it listens. Raises `OSError`."""
         self._directory.mkdir(parents=True, exist_ok=True, mode=0o700)
-        self._settings_file.write_text(settings_rules.settings(str(self.control_socket), new_secret()))
-        command = ("haproxy", "-D", "-f", str(self._settings_file), "-p", str(self._pid_file))
+        self._config_file.write_text(config_rules.render_config(str(self.admin_socket), new_secret()))
+        command = ("haproxy", "-D", "-f", str(self._config_file), "-p", str(self._pid_file))
         try:
             await run(*command, timeout=_START_TIMEOUT_S)
         except TimeoutError:
@@ -70,7 +70,7 @@ class HaproxyProcess:
     async def execute(self, commands: str) -> str:
         """Send commands, separated by "; ", and return the output. Raises `OSError`, including `TimeoutError`."""
         async with asyncio.timeout(_RESPONSE_TIMEOUT_S):
-            reader, writer = await asyncio.open_unix_connection(self.control_socket)
+            reader, writer = await asyncio.open_unix_connection(self.admin_socket)
             try:
                 writer.write(f"{commands}\n".encode())
                 # haproxy closes the connection after its response.
@@ -107,9 +107,9 @@ class HttpIngress:
         self._lock = asyncio.Lock()
 
     @property
-    def listens_at(self) -> str:
+    def dnat_target(self) -> str:
         """The DNAT target for connections to the ports that haproxy serves."""
-        return self._haproxy.listens_at
+        return self._haproxy.dnat_target
 
     async def apply(self, configuration: NetworkConfiguration) -> frozenset[int]:
         """Route every new request by the configuration, and return the published ports that haproxy can serve.
@@ -163,7 +163,7 @@ class HttpIngress:
                     continue
                 try:
                     if not self._busy:
-                        await self._haproxy.execute(f"show map {settings_rules.PORTS_MAP}")
+                        await self._haproxy.execute(f"show map {config_rules.PORTS_MAP}")
                         continue
                 except OSError as error:
                     logger.error("haproxy is not responding: %s", error)

@@ -1,4 +1,4 @@
-"""Computes the control socket commands that take haproxy from its current state to the desired one.
+"""Computes the admin socket commands that take haproxy from its current state to the desired one.
 
 haproxy itself holds all state, so a restarted `swarmd` resumes where it stopped. A server is a task: `TASK-PORT`. One
 that is no longer needed is disabled, and then deleted. haproxy refuses to delete it while it has a request. So as long
@@ -19,13 +19,13 @@ from msgspec import Struct
 from orchestrator.model.http_ingress import HttpPort
 from orchestrator.model.network import LoadBalancedService, NetworkConfiguration
 from orchestrator.model.service import PortConfig
-from orchestrator.network.http.settings_rules import (
-    FIXED_SERVERS,
+from orchestrator.network.http.config_rules import (
     PORTS_MAP,
     RETRYING_PORTS,
     REUSED,
     REUSING_PORTS,
-    TASK_SETTINGS,
+    SERVER_OPTIONS,
+    STATIC_SERVERS,
     backends_for,
 )
 
@@ -33,7 +33,7 @@ OBSERVE = f"show map {PORTS_MAP}; show map {REUSING_PORTS}; show acl {RETRYING_P
 """The command whose output `parse` reads."""
 
 
-_LEAVING_S = 3
+_REDISPATCH_GRACE_S = 3
 """Seconds after which a disabled server has only requests that its task accepted."""
 
 
@@ -57,7 +57,7 @@ class Desired(Struct, frozen=True):
     backends: Mapping[int, str]
     servers: Mapping[tuple[str, str], str]
     """Address and port, by backend and name."""
-    remaining: frozenset[str]
+    terminating_tasks: frozenset[str]
     """Ids of the tasks that get no new requests but may still respond."""
     retrying: frozenset[int] = frozenset()
     reusing: frozenset[int] = frozenset()
@@ -79,7 +79,7 @@ def parse(response: str) -> Observed:
         {
             (row[backend], row[name]): None if row[state] == "0" else int(row[seconds])
             for row in fields
-            if row[name] not in FIXED_SERVERS
+            if row[name] not in STATIC_SERVERS
         },
         frozenset(int(entry[1]) for entry in entries if len(entry) == 2),
         frozenset(int(entry[1]) for entry in entries if entry[2:] == [REUSED]),
@@ -102,12 +102,12 @@ def desired_state(configuration: NetworkConfiguration, observed: Observed) -> De
             used.add(backend)
             backends[port.published_port] = backend
             servers.update({(backend, name): address for name, address in _servers(service, port)})
-    leaving = (endpoint for each in configuration.services for endpoint in (*each.draining, *each.terminating))
+    terminating = (endpoint for each in configuration.services for endpoint in (*each.draining, *each.terminating))
     http_ports = [port for service in configuration.services for port in service.http_ports]
     retrying = frozenset(port.published_port for port in http_ports if port.retry_safe_methods)
     reusing = frozenset(port.published_port for port in http_ports if port.keep_alive_safe_methods)
-    remaining = frozenset(endpoint.task_id for endpoint in leaving)
-    return Desired(backends, servers, remaining, retrying & backends.keys(), reusing & backends.keys())
+    terminating_tasks = frozenset(endpoint.task_id for endpoint in terminating)
+    return Desired(backends, servers, terminating_tasks, retrying & backends.keys(), reusing & backends.keys())
 
 
 def commands(desired: Desired, observed: Observed) -> tuple[str, ...]:
@@ -149,7 +149,7 @@ def _servers(service: LoadBalancedService, port: PortConfig) -> Iterator[tuple[s
 def _additions(desired: Desired, observed: Observed) -> Iterator[str]:
     for (backend, name), address in desired.servers.items():
         if (backend, name) not in observed.servers:
-            yield f"add server {backend}/{name} {address} {TASK_SETTINGS}"
+            yield f"add server {backend}/{name} {address} {SERVER_OPTIONS}"
         if observed.servers.get((backend, name), 0) is not None:
             yield f"enable server {backend}/{name}"
     for port, backend in desired.backends.items():
@@ -171,13 +171,13 @@ def _removals(desired: Desired, observed: Observed) -> Iterator[str]:
     for port in observed.backends:
         if port not in desired.backends:
             yield f"del map {PORTS_MAP} {port}"
-    running = desired.remaining.union(_task_of(name) for _, name in desired.servers)
+    running = desired.terminating_tasks.union(_task_of(name) for _, name in desired.servers)
     for (backend, name), disabled_for in observed.servers.items():
         if (backend, name) in desired.servers:
             continue
         if disabled_for is None:
             yield f"disable server {backend}/{name}"
-        elif disabled_for >= _LEAVING_S and _task_of(name) not in running:
+        elif disabled_for >= _REDISPATCH_GRACE_S and _task_of(name) not in running:
             yield f"shutdown sessions server {backend}/{name}"
         yield f"del server {backend}/{name}"
 

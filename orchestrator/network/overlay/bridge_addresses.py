@@ -33,7 +33,7 @@ _REQUEST, _REPLY = 1, 2
 class BridgeAddresses:
     """The virtual IPs in the network namespace of the calling thread. Methods raise `OSError`."""
 
-    def remove_others(self, desired: Collection[BridgeAddress]) -> None:
+    def prune(self, desired: Collection[BridgeAddress]) -> None:
         """Remove every virtual IP that is not in `desired` from its bridge."""
         bridges = indexes(BRIDGE, BRIDGE_PREFIX)
         for bridge, address in sorted(_present(bridges).difference(desired)):

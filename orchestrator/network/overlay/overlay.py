@@ -17,10 +17,10 @@ from orchestrator.interfaces import BridgeNetworks
 from orchestrator.model.docker import OVERLAY_MTU_BYTES
 from orchestrator.model.network import AttachedNetwork, NetworkConfiguration
 from orchestrator.network import rtnetlink
-from orchestrator.network.kernel_settings import set_bridge_settings
 from orchestrator.network.overlay import overlay_rules
 from orchestrator.network.overlay.overlay_rules import BRIDGE_PREFIX, Tunnel, TunnelChanges, bridge_name, plan_tunnels
 from orchestrator.network.rtnetlink import BRIDGE, VETH, VXLAN, indexes
+from orchestrator.network.sysctls import set_bridge_sysctls
 
 Result = TypeVar("Result")
 
@@ -87,7 +87,7 @@ class Tunnels:
 
 
 def _enable_hairpin() -> None:
-    """Put the containers' ports into hairpin mode (`switching_rules`). Not the tunnels: they would flood in a loop."""
+    """Enable hairpin mode (`bridge_netfilter_rules`) on container ports only: tunnels would flood in a loop."""
     bridges = indexes(BRIDGE, BRIDGE_PREFIX).values()
     for link in rtnetlink.links(VETH):
         if link.master in bridges and not link.has_hairpin:
@@ -172,7 +172,7 @@ class Overlay:
                     self._ensured.pop(network.network_id, None)
                     if not await self._ensure(network, name, recreate=True):
                         continue
-            await asyncio.to_thread(set_bridge_settings, name)
+            await asyncio.to_thread(set_bridge_sysctls, name)
         return called
 
     async def _ensure(self, network: AttachedNetwork, name: str, *, recreate: bool = False) -> bool:
@@ -180,7 +180,7 @@ class Overlay:
         try:
             if recreate:
                 await self._call_engine(lambda: self._bridge_networks.remove(network.network_id))
-            is_settled = await self._call_engine(lambda: self._bridge_networks.ensure(network, name))
+            is_converged = await self._call_engine(lambda: self._bridge_networks.ensure(network, name))
         except OSError as error:
             if self._errors.get(network.network_id) != str(error):
                 logger.error("could not set up network: %s", error, extra={"network_id": network.network_id})
@@ -189,7 +189,7 @@ class Overlay:
             self._existing = None
             return False
         self._errors.pop(network.network_id, None)
-        if is_settled:
+        if is_converged:
             self._ensured[network.network_id] = network
         if self._existing is not None:
             self._existing.add(network.network_id)

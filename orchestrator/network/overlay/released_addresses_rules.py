@@ -41,7 +41,7 @@ class ReleasedAddress(Struct, frozen=True):
     network_id: str
     address: str
     service_id: str
-    until: float
+    expires_at: float
     """The expiry time, on the caller's monotonic clock."""
     clients: tuple[str, ...] = ()
     """The sorted addresses of the clients that are redirected to another task."""
@@ -111,14 +111,16 @@ class ReleasedAddresses:
         self._announced = frozenset(
             pair for pair in self._announced.union(bridge_addresses_of(self.present)) if pair[0] in bridges
         )
-        leaving = {
+        terminating = {
             address
             for service in configuration.services
             for task in (*service.draining, *service.terminating)
             for address in task.all_addresses
         }
-        self._clients = {address: clients for address, clients in self._clients.items() if address in leaving}
-        return dict(zip(bridge_addresses_of(self.present), (each.until - now for each in self.present), strict=True))
+        self._clients = {address: clients for address, clients in self._clients.items() if address in terminating}
+        return dict(
+            zip(bridge_addresses_of(self.present), (each.expires_at - now for each in self.present), strict=True)
+        )
 
     def _released_after(self, configuration: NetworkConfiguration, now: float) -> tuple[ReleasedAddress, ...]:
         """Compute the released addresses after the change to this configuration."""
@@ -134,12 +136,12 @@ class ReleasedAddresses:
         return tuple(
             each
             for pair, each in sorted(found.items())
-            if pair not in in_use and each.network_id in with_dns and each.until > now
+            if pair not in in_use and each.network_id in with_dns and each.expires_at > now
         )
 
     def has_expired(self, now: float) -> bool:
         """Whether any address has expired, so that the rules must be updated."""
-        return any(each.until <= now for each in self.present)
+        return any(each.expires_at <= now for each in self.present)
 
     def pop_reassigned(self, serving: Set[str]) -> list[tuple[str, str]]:
         """Return, once each, the (bridge, address) pairs that new tasks use while ARP caches still map them here."""

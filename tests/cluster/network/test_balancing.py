@@ -124,7 +124,7 @@ def test_deleting_a_conntrack_entry_spares_the_next_one_from_the_same_port(clust
     node.apply(cluster.configuration(node, [new], terminating=[old]))
     with connect(cluster.client, node.address, 25000) as client:
         (after,) = flows_to(node.name, new.endpoint.address, 25000)
-        in_namespace(node.name, lambda: Conntrack().delete([replace(before, identity=after.identity)]))
+        in_namespace(node.name, lambda: Conntrack().delete([replace(before, conntrack_id=after.conntrack_id)]))
         client.sendall(b"who")
         assert read_all(client) == "t1"
 

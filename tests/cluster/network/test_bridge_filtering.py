@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.network import kernel_settings
+from orchestrator.network import sysctls
 from tests.cluster.network.clients import Clients, query_task_here
 from tests.cluster.network.namespaces import in_namespace, ip, run
 from tests.cluster.network.rig import Node, Rig, eventually, missing_for_rig, query_task
@@ -24,7 +24,7 @@ pytestmark = pytest.mark.skipif(bool(MISSING), reason=MISSING)
 @pytest.fixture(autouse=True)
 def saved_settings(built_rig: Rig, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """The file that records the host's original settings. Every test starts with filtering enabled."""
-    monkeypatch.setattr(kernel_settings, "_ORIGINALS_FILE", tmp_path / "found.json")
+    monkeypatch.setattr(sysctls, "_ORIGINALS_FILE", tmp_path / "found.json")
     for node in built_rig.nodes:
         set_filtering(node, "1")
     return tmp_path / "found.json"

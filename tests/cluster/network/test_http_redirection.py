@@ -11,7 +11,7 @@ from orchestrator.model.http_ingress import HttpPort
 from orchestrator.model.replacing import replace
 from orchestrator.network.balancing.ingress import Ingress
 from orchestrator.network.balancing.ingress_rules import ingress_script
-from orchestrator.network.http.settings_rules import PORT
+from orchestrator.network.http.config_rules import PORT
 from tests.cluster.network.namespaces import in_namespace, run
 from tests.cluster.network.rig import Rig, missing_for_rig, query_task, rig
 

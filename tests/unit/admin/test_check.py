@@ -30,7 +30,7 @@ def test_port_in_use_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_subnet_that_covers_the_address_pool_is_reported_with_a_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(check, "own_subnets", lambda: {"10.0.0.0/8": "eth1"})
+    monkeypatch.setattr(check, "host_subnets", lambda: {"10.0.0.0/8": "eth1"})
     (finding,) = check._networks()
     assert finding.has_failed
     assert "eth1 is on 10.0.0.0/8" in finding.message

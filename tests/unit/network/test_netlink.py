@@ -6,7 +6,7 @@ import struct
 import pytest
 
 from orchestrator.network import netlink
-from orchestrator.network.netlink import DONE, ERROR, INTERRUPTED, ROUTE, consistent_dump, error_number, split_messages
+from orchestrator.network.netlink import DONE, ERROR, INTERRUPTED, ROUTE, consistent_dump, parse_errno, split_messages
 
 MULTI = 2
 """NLM_F_MULTI, which every message of a dump has."""
@@ -82,5 +82,5 @@ def test_one_receive_may_hold_several_messages() -> None:
 
 
 def test_errors_are_positive_numbers() -> None:
-    assert error_number(struct.pack("=i", -2)) == 2
-    assert error_number(struct.pack("=i", 0)) == 0
+    assert parse_errno(struct.pack("=i", -2)) == 2
+    assert parse_errno(struct.pack("=i", 0)) == 0

@@ -90,7 +90,7 @@ def test_a_quick_client_with_a_slow_request_is_not_idle() -> None:
             time.sleep(5 * TICK_S)
             activity = seen_by_server(port).activity
             assert activity is not None
-            assert not is_idle(activity, activity.sent / 2)
+            assert not is_idle(activity, activity.last_data_sent / 2)
 
 
 @pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_INET6])

@@ -125,11 +125,14 @@ def test_half_closed_client_counts_as_in_flight() -> None:
 
 
 def test_keep_alive_connections_of_clients() -> None:
-    def of_client(received: float, sent: float) -> TcpSocket:
-        activity = Activity(sent, received, received)
+    def of_client(last_data_recv: float, last_data_sent: float) -> TcpSocket:
+        activity = Activity(last_data_sent, last_data_recv, last_data_recv)
         return TcpSocket(IPv4Address("10.0.1.9"), 40000, IPv4Address("10.0.1.11"), SocketState.ESTABLISHED, activity)
 
-    assert keep_alive_connections([of_client(received=1.0, sent=1.05)]) == {("10.0.1.9", "10.0.1.11")}
+    assert keep_alive_connections([of_client(last_data_recv=1.0, last_data_sent=1.05)]) == {("10.0.1.9", "10.0.1.11")}
     assert (
-        keep_alive_connections([of_client(received=1.0, sent=0.5), of_client(received=0.0, sent=0.05)]) == frozenset()
+        keep_alive_connections(
+            [of_client(last_data_recv=1.0, last_data_sent=0.5), of_client(last_data_recv=0.0, last_data_sent=0.05)]
+        )
+        == frozenset()
     )

@@ -26,7 +26,7 @@ FLOW = Flow(
     seen_reply=True,
     server_closed_first=True,
     reply_tuple=TUPLE,
-    identity=0x31D2C58D,
+    conntrack_id=0x31D2C58D,
 )
 
 

@@ -47,7 +47,7 @@ class FakeConntrack:
         return [
             now
             for now, before in zip(present, flows, strict=True)
-            if now is not None and now.identity == before.identity
+            if now is not None and now.conntrack_id == before.conntrack_id
         ]
 
     def delete(self, flows: Sequence[Flow]) -> None:
@@ -86,7 +86,7 @@ class Fixture:
         asyncio.run(self.table.sync(desired))
 
     def open(self, desired: NetworkConfiguration = WITHDRAWN) -> dict[str, int]:
-        return dict(asyncio.run(self.table.open(desired)))
+        return dict(asyncio.run(self.table.count_open(desired)))
 
 
 def test_open_connections_are_counted_by_task_until_they_end() -> None:
@@ -184,7 +184,7 @@ def test_entry_replaced_for_another_endpoint_is_neither_counted_nor_deleted() ->
     fixture = Fixture()
     fixture.tracking.add(b"a", OLD, TcpState.ESTABLISHED)
     fixture.sync(WITHDRAWN)
-    fixture.tracking.entries[b"a"] = replace(fixture.tracking.entries[b"a"], endpoint=NEW, identity=99)
+    fixture.tracking.entries[b"a"] = replace(fixture.tracking.entries[b"a"], endpoint=NEW, conntrack_id=99)
     assert fixture.open() == {}
     assert fixture.tracking.entries[b"a"].endpoint == NEW
 
@@ -247,7 +247,7 @@ def test_flows_to_unknown_addresses_are_dumped_once_at_startup() -> None:
     tracking.add(b"new", NEW, TcpState.SYN_SENT)
     asyncio.run(table.sync(configuration([NEW], [OLD])))
     assert sorted(tracking.entries) == [b"new", b"old"]
-    assert dict(asyncio.run(table.open(configuration([NEW], [OLD])))) == {f"task-{OLD}": 1}
+    assert dict(asyncio.run(table.count_open(configuration([NEW], [OLD])))) == {f"task-{OLD}": 1}
     assert tracking.dumps == 1
 
 

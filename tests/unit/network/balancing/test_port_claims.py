@@ -66,7 +66,7 @@ def test_hung_engine_does_not_block_port_claims(monkeypatch: pytest.MonkeyPatch)
         claims._claimed = frozenset()
         for _ in range(2):
             await claims.permitted(CONFIGURATION)
-        assert (claims.refused, calls) == ({("tcp", 8080): "web"}, [1])
+        assert (claims.conflicts, calls) == ({("tcp", 8080): "web"}, [1])
 
     asyncio.run(scenario())
 

@@ -62,9 +62,9 @@ class Nodes:
         """Wait until all nodes have responded to one another. Until then no member can be suspected."""
         await until(lambda: all(len(self.nodes[name].responded) == len(self.running) - 1 for name in self.running))
 
-    async def refused(self, name: str, reason: str) -> None:
+    async def dropped(self, name: str, reason: str) -> None:
         """Wait until the node has dropped a datagram for this reason."""
-        await until(lambda: self.nodes[name].refused.get(reason))
+        await until(lambda: self.nodes[name].dropped.get(reason))
 
     def send(self, datagram: bytes, source: str, to: str = "a") -> None:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
@@ -127,7 +127,7 @@ def test_key_rotation_causes_no_false_positives(monkeypatch: pytest.MonkeyPatch)
                     opened.clear()
                     await until(lambda: len(opened) == len(NAMES) * (len(NAMES) - 1))
             assert all(node.dead == frozenset() for node in nodes.nodes.values())
-            assert all(not node.refused.get("unknown key") for node in nodes.nodes.values())
+            assert all(not node.dropped.get("unknown key") for node in nodes.nodes.values())
             await nodes.stop("c")
             await nodes.until("a", lambda: nodes.nodes["a"].dead == {"c"})
 
@@ -140,16 +140,20 @@ def test_datagrams_from_non_members_are_dropped_and_counted() -> None:
             declaration = Message("b", 1, 1, Kind.GOSSIP, 0, updates=(Update("c", MemberState.DEAD, 2**30, "b"),))
             nonce = os.urandom(NONCE_BYTES)
             for datagram, source, reason in (
-                (b"hello", NON_MEMBER, "stranger"),
-                (b"\xff" * 500, ADDRESSES["b"], "garbage"),
+                (b"hello", NON_MEMBER, "unknown source"),
+                (b"\xff" * 500, ADDRESSES["b"], "bad header"),
                 (bytes(MAX_DATAGRAM_BYTES + 100), ADDRESSES["b"], "oversize"),
                 (Sealer(Keyring("cluster", ("other",))).seal(declaration, "a", nonce), ADDRESSES["b"], "unknown key"),
-                (Sealer(Keyring("other", ("first",))).seal(declaration, "a", nonce), ADDRESSES["b"], "foreign cluster"),
-                (Sealer(KEYRING).seal(declaration, "c", nonce), ADDRESSES["b"], "forged"),
+                (
+                    Sealer(Keyring("other", ("first",))).seal(declaration, "a", nonce),
+                    ADDRESSES["b"],
+                    "cluster id mismatch",
+                ),
+                (Sealer(KEYRING).seal(declaration, "c", nonce), ADDRESSES["b"], "authentication failed"),
                 (Sealer(KEYRING).seal(declaration, "a", nonce), ADDRESSES["b"], "unproven"),
             ):
                 nodes.send(datagram, source)
-                await nodes.refused("a", reason)
+                await nodes.dropped("a", reason)
             assert nodes.nodes["a"].dead == frozenset()
 
     asyncio.run(scenario())

@@ -17,7 +17,7 @@ def a_node(*others: str) -> Gossip:
 
 
 def kinds(outcome: Outcome) -> list[tuple[str, Kind]]:
-    return [(to, message.kind) for to, message in outcome.sends]
+    return [(to, message.kind) for to, message in outcome.outgoing]
 
 
 def ack_for(message: Message, sender: str, number: int = 1, *updates: Update) -> Message:
@@ -27,7 +27,7 @@ def ack_for(message: Message, sender: str, number: int = 1, *updates: Update) ->
 def next_ping(node: Gossip) -> tuple[str, Message]:
     """Advance the node to its next ping."""
     for _ in range(100):
-        for to, message in node.tick(node.wake_at).sends:
+        for to, message in node.tick(node.wake_at).outgoing:
             if message.kind is Kind.PING:
                 return to, message
     raise AssertionError("the node sent no ping")
@@ -50,7 +50,7 @@ def test_ping_is_acknowledged_with_its_sequence_number() -> None:
     node = a_node("a")
     handshake(node, "a")
     outcome = node.receive(node.wake_at, Message("a", 99, 2, Kind.PING, 0, 1234))
-    assert [(to, message.kind, message.sequence) for to, message in outcome.sends] == [("a", Kind.ACK, 1234)]
+    assert [(to, message.kind, message.sequence) for to, message in outcome.outgoing] == [("a", Kind.ACK, 1234)]
 
 
 def test_unresponsive_member_is_probed_indirectly_and_then_suspected() -> None:
@@ -63,7 +63,7 @@ def test_unresponsive_member_is_probed_indirectly_and_then_suspected() -> None:
     while not suspected:
         outcome = node.tick(node.wake_at)
         suspected += [change.member for change in outcome.changes if change.state is MemberState.SUSPECT]
-        for to, message in outcome.sends:
+        for to, message in outcome.outgoing:
             number += 1
             if message.kind is Kind.PING_REQUEST and message.sequence == ping.sequence:
                 requests.append((to, message.target))
@@ -78,15 +78,15 @@ def test_relay_forwards_the_ack_or_sends_a_nack() -> None:
     handshake(node, "a", "b")
     now = node.wake_at
     outcome = node.receive(now, Message("a", 99, 2000, Kind.PING_REQUEST, 0, 77, "b"))
-    ((to, ping),) = outcome.sends
+    ((to, ping),) = outcome.outgoing
     assert (to, ping.kind) == ("b", Kind.PING)
-    relayed = node.receive(now, ack_for(ping, "b", 2000)).sends
+    relayed = node.receive(now, ack_for(ping, "b", 2000)).outgoing
     assert [(to, message.kind, message.sequence) for to, message in relayed] == [("a", Kind.ACK, 77)]
 
     node.receive(now, Message("a", 99, 2001, Kind.PING_REQUEST, 0, 78, "b"))
     nacks: list[tuple[str, int]] = []
     while not nacks:
-        sends = node.tick(node.wake_at).sends
+        sends = node.tick(node.wake_at).outgoing
         nacks = [(to, message.sequence) for to, message in sends if message.kind is Kind.NACK]
     assert nacks == [("a", 78)]
 
@@ -96,7 +96,7 @@ def test_suspected_node_refutes_with_a_higher_incarnation() -> None:
     handshake(node, "a")
     suspicion = Update("me", MemberState.SUSPECT, 0, "a")
     outcome = node.receive(node.wake_at, Message("a", 99, 2, Kind.PING, 0, 5, updates=(suspicion,)))
-    ((_, ack),) = outcome.sends
+    ((_, ack),) = outcome.outgoing
     assert ack.incarnation == 1
     assert Update("me", MemberState.ALIVE, 1) in ack.updates
 
@@ -117,7 +117,7 @@ def test_every_message_to_a_dead_member_includes_its_state() -> None:
     handshake(node, "a", "b")
     node.receive(node.wake_at, Message("b", 99, 2000, Kind.GOSSIP, 0, updates=(Update("a", MemberState.DEAD, 3, "b"),)))
     for number in range(2001, 2020):
-        ((_, ack),) = node.receive(node.wake_at, Message("a", 99, number, Kind.PING, 3, 5)).sends
+        ((_, ack),) = node.receive(node.wake_at, Message("a", 99, number, Kind.PING, 3, 5)).outgoing
         assert ack.updates[0] == Update("a", MemberState.DEAD, 3, "me")
 
 
@@ -138,7 +138,7 @@ def test_replayed_message_is_dropped() -> None:
     cleared = Message("b", 99, 3001, Kind.GOSSIP, 0, updates=(Update("a", MemberState.ALIVE, 1),))
     node.receive(node.wake_at, cleared)
     again = node.receive(node.wake_at, gossip)
-    assert (again.dropped, again.changes, again.sends) == ("replayed", (), ())
+    assert (again.dropped, again.changes, again.outgoing) == ("replayed", (), ())
 
 
 def test_session_is_trusted_only_after_it_acknowledges_a_ping() -> None:
@@ -148,7 +148,7 @@ def test_session_is_trusted_only_after_it_acknowledges_a_ping() -> None:
     outcome = node.receive(node.wake_at, recorded)
     assert outcome.dropped == "unproven"
     assert outcome.changes == ()
-    ((to, handshake_ping),) = outcome.sends
+    ((to, handshake_ping),) = outcome.outgoing
     assert (to, handshake_ping.kind) == ("b", Kind.PING)
     proof = Message("b", 55, 10, Kind.ACK, 0, handshake_ping.sequence)
     assert node.receive(node.wake_at, proof).dropped == ""
@@ -159,7 +159,7 @@ def test_session_is_trusted_only_after_it_acknowledges_a_ping() -> None:
 def test_replayed_messages_do_not_amplify_pings() -> None:
     node = a_node("a")
     now = node.wake_at
-    sent = [node.receive(now, Message("a", 55, number, Kind.GOSSIP, 0)).sends for number in range(100)]
+    sent = [node.receive(now, Message("a", 55, number, Kind.GOSSIP, 0)).outgoing for number in range(100)]
     assert sum(map(len, sent)) == 1
 
 
@@ -178,12 +178,12 @@ def test_removed_member_is_not_reported_as_dead() -> None:
 def test_stalled_node_lowers_its_health_and_extends_its_deadlines() -> None:
     node = a_node("a")
     handshake(node, "a")
-    while node.health:
+    while node.health_score:
         handshake(node, "a")
     _, ping = next_ping(node)
     woken = node.wake_at + 30.0
     outcome = node.tick(woken)
-    assert (node.health, outcome.changes) == (1, ())
+    assert (node.health_score, outcome.changes) == (1, ())
     assert node.receive(woken, ack_for(ping, "a", 4000)).changes == ()
     assert node.dead == frozenset()
 
@@ -192,7 +192,7 @@ def test_health_is_bounded() -> None:
     node = a_node("a")
     for _ in range(50):
         node.tick(node.wake_at + 10.0)
-    assert node.health == MAX_HEALTH_SCORE
+    assert node.health_score == MAX_HEALTH_SCORE
 
 
 def test_failure_is_detected_everywhere_in_about_a_second() -> None:

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from orchestrator.model.gossip import Keyring
 from orchestrator.network.gossip.message_rules import MAX_UPDATES, Kind, MemberState, Message, Update
-from orchestrator.network.gossip.messages import MAX_DATAGRAM_BYTES, NONCE_BYTES, Refused, Sealer
+from orchestrator.network.gossip.messages import MAX_DATAGRAM_BYTES, NONCE_BYTES, InvalidDatagram, Sealer
 
 NODE = "n" * 25
 KEYS = Keyring("cluster", ("first", "second"))
@@ -22,7 +22,7 @@ def sealed(message: Message = MESSAGE, to: str = NODE, keyring: Keyring = KEYS) 
 
 
 def rejection_reason(datagram: bytes, keyring: Keyring = KEYS) -> str:
-    with pytest.raises(Refused) as caught:
+    with pytest.raises(InvalidDatagram) as caught:
         Sealer(keyring).open(datagram, NODE)
     return str(caught.value)
 
@@ -44,15 +44,15 @@ def test_nodes_one_step_of_a_rotation_apart_understand_each_other() -> None:
 
 def test_wrong_key_cluster_and_receiver_are_distinguished() -> None:
     assert rejection_reason(sealed(keyring=Keyring("cluster", ("third",)))) == "unknown key"
-    assert rejection_reason(sealed(keyring=Keyring("elsewhere", KEYS.secrets))) == "foreign cluster"
-    assert rejection_reason(sealed(to="another")) == "forged"
-    assert rejection_reason(sealed(), Keyring()) == "foreign cluster"
+    assert rejection_reason(sealed(keyring=Keyring("elsewhere", KEYS.secrets))) == "cluster id mismatch"
+    assert rejection_reason(sealed(to="another")) == "authentication failed"
+    assert rejection_reason(sealed(), Keyring()) == "cluster id mismatch"
 
 
 def test_sizes_have_limits() -> None:
     assert rejection_reason(bytes(MAX_DATAGRAM_BYTES + 1)) == "oversize"
-    assert rejection_reason(b"") == "garbage"
-    assert rejection_reason(b"\x02" + bytes(100)) == "garbage"
+    assert rejection_reason(b"") == "bad header"
+    assert rejection_reason(b"\x02" + bytes(100)) == "bad header"
     most = tuple(Update("m" * 25, MemberState.SUSPECT, 2**32, "b" * 25) for _ in range(MAX_UPDATES))
     full = Message("m" * 25, 2**62 - 1, 2**62, Kind.PING_REQUEST, 2**32, 2**62, "t" * 25, most)
     assert len(sealed(full)) < MAX_DATAGRAM_BYTES
@@ -78,9 +78,14 @@ def test_sealed_invalid_content_is_malformed(content: bytes, monkeypatch: pytest
 def test_no_bit_can_be_changed(bit: int) -> None:
     datagram = bytearray(sealed())
     datagram[bit // 8] ^= 1 << bit % 8
-    assert rejection_reason(bytes(datagram)) in ("garbage", "foreign cluster", "unknown key", "forged")
+    assert rejection_reason(bytes(datagram)) in (
+        "bad header",
+        "cluster id mismatch",
+        "unknown key",
+        "authentication failed",
+    )
 
 
 @given(st.binary(max_size=2000))
 def test_garbage_is_refused(datagram: bytes) -> None:
-    assert rejection_reason(datagram) in ("garbage", "oversize", "foreign cluster")
+    assert rejection_reason(datagram) in ("bad header", "oversize", "cluster id mismatch")

@@ -2,11 +2,11 @@
 
 import random
 
-from orchestrator.network.gossip.message_rules import WINDOW, Freshness, ReplayGuard
+from orchestrator.network.gossip.message_rules import WINDOW, Freshness, ReplayWindow
 
 
 def test_each_number_is_accepted_once_in_any_order() -> None:
-    guard = ReplayGuard()
+    guard = ReplayWindow()
     guard.record(1, 0)
     numbers = list(range(1, WINDOW))
     random.Random(1).shuffle(numbers)
@@ -17,7 +17,7 @@ def test_each_number_is_accepted_once_in_any_order() -> None:
 
 
 def test_number_older_than_the_window_is_rejected() -> None:
-    guard = ReplayGuard()
+    guard = ReplayWindow()
     guard.record(1, 5)
     guard.record(1, 5 + WINDOW)
     assert guard.check(1, 5) is Freshness.REPLAYED
@@ -25,7 +25,7 @@ def test_number_older_than_the_window_is_rejected() -> None:
 
 
 def test_large_jump_clears_the_window() -> None:
-    guard = ReplayGuard()
+    guard = ReplayWindow()
     guard.record(1, 1)
     guard.record(1, 10**12)
     assert guard.check(1, 10**12) is Freshness.REPLAYED
@@ -34,9 +34,9 @@ def test_large_jump_clears_the_window() -> None:
 
 
 def test_new_session_is_unproven_until_recorded() -> None:
-    guard = ReplayGuard()
+    guard = ReplayWindow()
     guard.record(1, 1)
-    assert guard.check(2, 2) is Freshness.UNPROVEN
+    assert guard.check(2, 2) is Freshness.UNVERIFIED
     guard.record(2, 2)
     assert guard.check(2, 2) is Freshness.REPLAYED
-    assert guard.check(1, 3) is Freshness.UNPROVEN
+    assert guard.check(1, 3) is Freshness.UNVERIFIED

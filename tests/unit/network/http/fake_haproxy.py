@@ -1,4 +1,4 @@
-"""A fake haproxy that executes control socket commands, and has no traffic."""
+"""A fake haproxy that executes admin socket commands, and has no traffic."""
 
 import re
 

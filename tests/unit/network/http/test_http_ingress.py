@@ -48,13 +48,13 @@ class FakeProcess(HaproxyProcess):
             raise FileNotFoundError("haproxy")
         self.starts += 1
         self.haproxy = Haproxy()
-        self._server = await asyncio.start_unix_server(self._handle, self.control_socket)
+        self._server = await asyncio.start_unix_server(self._handle, self.admin_socket)
 
     async def kill(self) -> None:
         if self._server is not None:
             self._server.close()
             self._server = None
-            self.control_socket.unlink(missing_ok=True)
+            self.admin_socket.unlink(missing_ok=True)
 
     async def _handle(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         for command in (await reader.readline()).decode().strip().split("; "):

@@ -6,6 +6,7 @@ from orchestrator.model.http_ingress import HttpPort
 from orchestrator.model.network import Endpoint, LoadBalancedService, NetworkConfiguration
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig
+from orchestrator.network.http.config_rules import SERVER_OPTIONS, backends_for, render_config
 from orchestrator.network.http.servers_rules import (
     Observed,
     chunks,
@@ -13,7 +14,6 @@ from orchestrator.network.http.servers_rules import (
     desired_state,
     parse,
 )
-from orchestrator.network.http.settings_rules import TASK_SETTINGS, backends_for, settings
 from tests.unit.network.http.fake_haproxy import Haproxy
 
 WEB = LoadBalancedService("s", "web", (PortConfig(80, 8080),), (), http_ports=(HttpPort(8080),))
@@ -27,7 +27,7 @@ def test_a_task_that_becomes_ready_is_added_and_enabled_before_its_port() -> Non
     desired = desired_state(NetworkConfiguration(services=(replace(WEB, endpoints=(endpoint(1),)),)), Observed({}, {}))
     backend = desired.backends[8080]
     assert commands(desired, Observed({}, {})) == (
-        f"add server {backend}/t1-80 10.0.0.1:80 {TASK_SETTINGS}",
+        f"add server {backend}/t1-80 10.0.0.1:80 {SERVER_OPTIONS}",
         f"enable server {backend}/t1-80",
         f"add map virt@ports 8080 {backend}",
     )
@@ -120,8 +120,8 @@ def test_haproxy_state_is_parsed() -> None:
         parse("Permission denied")
 
 
-def test_hold_time_is_in_the_settings() -> None:
-    text = settings("/run/x.sock", "key")
+def test_queue_timeout_is_in_the_configuration() -> None:
+    text = render_config("/run/x.sock", "key")
     assert "stats socket /run/x.sock " in text
     assert f"backend {backends_for(5.0)[0]} from common\n    balance leastconn\n    retries 5\n" in text
 

@@ -64,7 +64,7 @@ class Kernel:
 
 @pytest.fixture
 def engine(monkeypatch: pytest.MonkeyPatch) -> Engine:
-    monkeypatch.setattr(overlay, "set_bridge_settings", lambda name: None)
+    monkeypatch.setattr(overlay, "set_bridge_sysctls", lambda name: None)
     monkeypatch.setattr(overlay, "ENGINE_TIMEOUT_S", 0.05)
     return Engine()
 

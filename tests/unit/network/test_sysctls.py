@@ -6,12 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from orchestrator.network import kernel_settings
-from orchestrator.network.kernel_settings import (
-    has_node_settings,
-    restore_node_settings,
-    restore_retired_settings,
-    set_node_settings,
+from orchestrator.network import sysctls
+from orchestrator.network.sysctls import (
+    has_node_sysctls,
+    restore_legacy_sysctls,
+    restore_node_sysctls,
+    set_node_sysctls,
 )
 
 FILTERING = "bridge/bridge-nf-call-iptables"
@@ -27,8 +27,8 @@ ORIGINAL = {
 
 @pytest.fixture
 def net(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    monkeypatch.setattr(kernel_settings, "_NET", tmp_path / "net")
-    monkeypatch.setattr(kernel_settings, "_ORIGINALS_FILE", tmp_path / "run" / "found.json")
+    monkeypatch.setattr(sysctls, "_NET", tmp_path / "net")
+    monkeypatch.setattr(sysctls, "_ORIGINALS_FILE", tmp_path / "run" / "found.json")
     boot(tmp_path / "net")
     return tmp_path / "net"
 
@@ -44,71 +44,71 @@ def settings(net: Path) -> dict[str, str]:
 
 
 def test_original_values_are_restored(net: Path) -> None:
-    set_node_settings()
-    assert has_node_settings()
+    set_node_sysctls()
+    assert has_node_sysctls()
     assert settings(net)["netfilter/nf_conntrack_tcp_timeout_time_wait"] == "60"
     # A restart finds the values that `swarmd` itself has set.
-    set_node_settings()
-    restore_node_settings()
+    set_node_sysctls()
+    restore_node_sysctls()
     assert settings(net) == ORIGINAL
     assert list((net.parent / "run").iterdir()) == []
 
 
 def test_forwarding_stays_enabled_for_standalone_containers(net: Path) -> None:
     (net / "ipv4/ip_forward").write_text("0")
-    set_node_settings()
-    restore_node_settings()
+    set_node_sysctls()
+    restore_node_sysctls()
     assert settings(net) == ORIGINAL
 
 
 def test_externally_changed_value_is_preserved(net: Path) -> None:
     name = "netfilter/nf_conntrack_tcp_timeout_time_wait"
-    set_node_settings()
+    set_node_sysctls()
     (net / name).write_text("30")
-    set_node_settings()
+    set_node_sysctls()
     (net / "ipv4/conf/all/send_redirects").write_text("2")
-    restore_node_settings()
+    restore_node_sysctls()
     assert settings(net) == ORIGINAL | {name: "30", "ipv4/conf/all/send_redirects": "2"}
 
 
 def test_reboot_discards_the_saved_values(net: Path) -> None:
     """After a reboot /run is empty, and the kernel has the original values."""
-    set_node_settings()
+    set_node_sysctls()
     (net.parent / "run" / "found.json").unlink()
     boot(net)
-    restore_node_settings()
+    restore_node_sysctls()
     assert settings(net) == ORIGINAL
 
 
 @pytest.mark.parametrize("original", ["0", "1"])
 def test_bridge_filtering_is_left_unchanged(net: Path, original: str) -> None:
     (net / FILTERING).write_text(original)
-    set_node_settings()
-    restore_retired_settings()
-    assert has_node_settings()
+    set_node_sysctls()
+    restore_legacy_sysctls()
+    assert has_node_sysctls()
     assert settings(net)[FILTERING] == original
 
 
 def run_earlier_version(net: Path) -> None:
-    set_node_settings()
+    set_node_sysctls()
     record = net.parent / "run" / "found.json"
     record.write_text(json.dumps(json.loads(record.read_text()) | {FILTERING: "1"}))
     (net / FILTERING).write_text("0")
 
 
-@pytest.mark.parametrize("restore", [restore_retired_settings, restore_node_settings])
+@pytest.mark.parametrize("restore", [restore_legacy_sysctls, restore_node_sysctls])
 def test_filtering_that_an_earlier_version_disabled_is_restored_once(net: Path, restore: Callable[[], None]) -> None:
     run_earlier_version(net)
     restore()
     assert settings(net)[FILTERING] == "1"
     (net / FILTERING).write_text("0")
-    restore_node_settings()
+    restore_node_sysctls()
     assert settings(net) == ORIGINAL | {FILTERING: "0"}
 
 
 def test_sysctl_of_an_unloaded_module_is_skipped(net: Path) -> None:
     run_earlier_version(net)
     (net / "bridge/bridge-nf-call-iptables").unlink()
-    restore_node_settings()
+    restore_node_sysctls()
     assert (net / "ipv4/conf/all/send_redirects").read_text() == "1"
     assert not (net / "bridge/bridge-nf-call-iptables").exists()

@@ -2,7 +2,7 @@
 
 from orchestrator.model.dns_records import DnsZone
 from orchestrator.model.network import AttachedNetwork, NetworkConfiguration
-from orchestrator.network.guard_rules import names_script
+from orchestrator.network.firewall_rules import dns_script
 from orchestrator.network.overlay.overlay_rules import bridge_name
 
 MESH = AttachedNetwork("mesh", "ingress", "10.0.0.0/24", 4096, "10.0.0.2")
@@ -10,7 +10,7 @@ NET = AttachedNetwork("net1", "webnet", "10.0.1.0/24", 4097, "10.0.1.2")
 
 
 def test_gateway_with_dns_is_guarded_and_untracked() -> None:
-    script = names_script(NetworkConfiguration(1, networks=(MESH, NET), dns_zones=(DnsZone("net1", "webnet"),)))
+    script = dns_script(NetworkConfiguration(1, networks=(MESH, NET), dns_zones=(DnsZone("net1", "webnet"),)))
     ports = "meta l4proto { tcp, udp } th"
     guard = f'ip daddr 10.0.1.2 {ports} dport 53 iifname != {{ "lo", "{bridge_name("net1")}" }} drop'
     assert guard in script
@@ -20,4 +20,4 @@ def test_gateway_with_dns_is_guarded_and_untracked() -> None:
 
 
 def test_without_dns_there_are_no_rules() -> None:
-    assert "53" not in names_script(NetworkConfiguration(1, networks=(MESH,)))
+    assert "53" not in dns_script(NetworkConfiguration(1, networks=(MESH,)))

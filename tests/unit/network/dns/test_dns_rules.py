@@ -4,7 +4,7 @@ import pytest
 
 from orchestrator.model.dns_records import DnsClient, DnsZone, ServiceRecords, TaskRecords
 from orchestrator.model.network import AttachedNetwork, NetworkConfiguration
-from orchestrator.network.names.dns_rules import Answer, ClientSettings, NameTable, Outcome, RecordType
+from orchestrator.network.dns.dns_rules import ClientSettings, LookupResult, Outcome, RecordType, ZoneTable
 
 TASK_1 = "web.1.aaaaaaaaaaaaaaaaaaaaaaaaa"
 TASK_2 = "web.2.bbbbbbbbbbbbbbbbbbbbbbbbb"
@@ -35,7 +35,7 @@ BACK_NETWORK = DnsZone(
     tasks=(TaskRecords(TASK_1, "10.0.2.5"),),
     clients=(DnsClient("t1", "10.0.2.5", ("9.9.9.9",)), DnsClient("t9", "10.0.2.9")),
 )
-TABLE = NameTable(
+TABLE = ZoneTable(
     NetworkConfiguration(
         7,
         networks=(
@@ -47,11 +47,11 @@ TABLE = NameTable(
     )
 )
 ON_WEBNET = ClientSettings(("net1",))
-NXDOMAIN = Answer(Outcome.NO_SUCH_NAME)
-EXTERNAL = Answer(Outcome.EXTERNAL)
+NXDOMAIN = LookupResult(Outcome.NXDOMAIN)
+EXTERNAL = LookupResult(Outcome.EXTERNAL)
 
 
-def resolve(name: str, client: ClientSettings = ON_WEBNET, kind: RecordType = RecordType.ADDRESS) -> Answer:
+def resolve(name: str, client: ClientSettings = ON_WEBNET, kind: RecordType = RecordType.A) -> LookupResult:
     return TABLE.resolve(client, name, kind)
 
 
@@ -125,7 +125,7 @@ def test_other_names_are_external(name: str) -> None:
 
 @pytest.mark.parametrize("name", ["web", "tasks.web", TASK_1])
 def test_other_record_type_of_an_existing_name_is_nodata(name: str) -> None:
-    assert resolve(name, kind=RecordType.OTHER) == Answer(Outcome.FOUND)
+    assert resolve(name, kind=RecordType.OTHER) == LookupResult(Outcome.FOUND)
 
 
 @pytest.mark.parametrize(
@@ -136,12 +136,12 @@ def test_other_record_type_of_an_existing_name_is_nodata(name: str) -> None:
     ],
 )
 def test_task_address_has_a_reverse_name(address: str, expected: str) -> None:
-    assert resolve(reverse(address), kind=RecordType.POINTER) == Answer(Outcome.FOUND, pointers=(expected,))
+    assert resolve(reverse(address), kind=RecordType.PTR) == LookupResult(Outcome.FOUND, ptr_records=(expected,))
 
 
 def test_a_virtual_address_has_no_reverse_name() -> None:
     """As in Docker's swarm mode, the address is shared by several tasks and belongs to none."""
-    assert resolve(reverse("10.0.1.100"), kind=RecordType.POINTER) == NXDOMAIN
+    assert resolve(reverse("10.0.1.100"), kind=RecordType.PTR) == NXDOMAIN
 
 
 def reverse(address: str) -> str:
@@ -150,12 +150,12 @@ def reverse(address: str) -> str:
 
 @pytest.mark.parametrize("address", ["10.0.1.77", "10.0.2.5", "10.0.0.9"])
 def test_cluster_address_invisible_to_the_client_is_nxdomain(address: str) -> None:
-    assert resolve(reverse(address), kind=RecordType.POINTER) == NXDOMAIN
+    assert resolve(reverse(address), kind=RecordType.PTR) == NXDOMAIN
 
 
 @pytest.mark.parametrize("name", ["8.8.8.8.in-addr.arpa", "5.1.0.10.x.in-addr.arpa", "1.0.10.in-addr.arpa"])
 def test_other_reverse_names_are_external(name: str) -> None:
-    assert resolve(name, kind=RecordType.POINTER) == EXTERNAL
+    assert resolve(name, kind=RecordType.PTR) == EXTERNAL
 
 
 def test_task_sees_all_its_networks_with_the_queried_one_first() -> None:
@@ -165,7 +165,7 @@ def test_task_sees_all_its_networks_with_the_queried_one_first() -> None:
     assert addresses("web", second) == ("10.0.2.100",)
     assert addresses("web.back", first) == ("10.0.2.100",)
     assert addresses("hidden", first) == ("10.0.2.101",)
-    assert resolve(reverse("10.0.2.5"), first, RecordType.POINTER).pointers == (f"{TASK_1}.Back",)
+    assert resolve(reverse("10.0.2.5"), first, RecordType.PTR).ptr_records == (f"{TASK_1}.Back",)
 
 
 def test_standalone_container_sees_the_queried_network() -> None:
@@ -186,5 +186,5 @@ def test_server_listens_only_on_networks_with_dns() -> None:
 
 
 def test_an_empty_table_knows_no_names() -> None:
-    empty = NameTable(NetworkConfiguration())
-    assert empty.resolve(empty.client("10.0.1.5", "net1"), "web", RecordType.ADDRESS) == NXDOMAIN
+    empty = ZoneTable(NetworkConfiguration())
+    assert empty.resolve(empty.client("10.0.1.5", "net1"), "web", RecordType.A) == NXDOMAIN

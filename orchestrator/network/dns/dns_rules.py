@@ -34,9 +34,9 @@ _TASK_ID = re.compile(r"[0-9a-z]{25}")
 class RecordType(Enum):
     """The requested record type, as far as it matters here."""
 
-    ADDRESS = auto()
+    A = auto()
     """A, or ANY."""
-    POINTER = auto()
+    PTR = auto()
     OTHER = auto()
     """This includes AAAA: the cluster's networks are IPv4, so an existing name gets an empty response (NODATA)."""
 
@@ -44,19 +44,19 @@ class RecordType(Enum):
 class Outcome(Enum):
     FOUND = auto()
     """The name exists, though perhaps without a record of the requested type."""
-    NO_SUCH_NAME = auto()
+    NXDOMAIN = auto()
     EXTERNAL = auto()
     """The name is external: forward the query."""
     EXTERNAL_BLOCKED = auto()
     """The name is external, and the client is only on internal networks, which not even queries may leave."""
 
 
-class Answer(Struct, frozen=True):
+class LookupResult(Struct, frozen=True):
     """The result of a lookup, before it is encoded as a DNS message."""
 
     outcome: Outcome
     addresses: tuple[str, ...] = ()
-    pointers: tuple[str, ...] = ()
+    ptr_records: tuple[str, ...] = ()
 
 
 class ClientSettings(Struct, frozen=True):
@@ -68,9 +68,9 @@ class ClientSettings(Struct, frozen=True):
     """Whether the client is only on internal networks."""
 
 
-_EXTERNAL = Answer(Outcome.EXTERNAL)
-_EXTERNAL_BLOCKED = Answer(Outcome.EXTERNAL_BLOCKED)
-_NO_SUCH_NAME = Answer(Outcome.NO_SUCH_NAME)
+_EXTERNAL = LookupResult(Outcome.EXTERNAL)
+_EXTERNAL_BLOCKED = LookupResult(Outcome.EXTERNAL_BLOCKED)
+_NXDOMAIN = LookupResult(Outcome.NXDOMAIN)
 
 
 class _Zone:
@@ -79,12 +79,12 @@ class _Zone:
     def __init__(self, zone: DnsZone) -> None:
         self.name = zone.network_name.lower()
         self.addresses: dict[str, tuple[str, ...]] = {}
-        self.pointers: dict[str, str] = {}
+        self.ptr_records: dict[str, str] = {}
         for service in zone.services:
             self._add(service.name, _service_addresses(service))
             self._add(f"tasks.{service.name}", service.addresses)
         for task in zone.tasks:
-            self.pointers[task.address] = f"{task.name}.{zone.network_name}"
+            self.ptr_records[task.address] = f"{task.name}.{zone.network_name}"
         self._add_shared(
             (f"{prefix}{alias}", resolved)
             for service in zone.services
@@ -109,8 +109,8 @@ class _Zone:
             self.addresses.setdefault(name, tuple(found))
 
 
-class NameTable:
-    """All names that a node's server knows at one revision. `NameTable(NetworkConfiguration())` is empty."""
+class ZoneTable:
+    """All names that a node's server knows at one revision. `ZoneTable(NetworkConfiguration())` is empty."""
 
     def __init__(self, configuration: NetworkConfiguration) -> None:
         self._zones = {zone.network_id: _Zone(zone) for zone in configuration.dns_zones}
@@ -128,28 +128,28 @@ class NameTable:
         """Identify the client with this source address that queried this network's gateway."""
         return self._clients.get(source) or ClientSettings((network_id,), is_internal_only=network_id in self._internal)
 
-    def resolve(self, client: ClientSettings, name: str, record_type: RecordType) -> Answer:
+    def resolve(self, client: ClientSettings, name: str, record_type: RecordType) -> LookupResult:
         """Resolve the name for the client. `name` has no trailing dot. The order of addresses is not significant."""
-        answer = self._resolve(client, name.lower(), record_type)
-        return _EXTERNAL_BLOCKED if answer.outcome is Outcome.EXTERNAL and client.is_internal_only else answer
+        result = self._resolve(client, name.lower(), record_type)
+        return _EXTERNAL_BLOCKED if result.outcome is Outcome.EXTERNAL and client.is_internal_only else result
 
-    def _resolve(self, client: ClientSettings, name: str, record_type: RecordType) -> Answer:
+    def _resolve(self, client: ClientSettings, name: str, record_type: RecordType) -> LookupResult:
         zones = [self._zones[network_id] for network_id in client.network_ids if network_id in self._zones]
         if name.endswith(_REVERSE_SUFFIX):
             return self._reverse(zones, name, record_type)
         addresses = _look_up(zones, name)
         if addresses is not None:
-            return Answer(Outcome.FOUND, addresses if record_type is RecordType.ADDRESS else ())
-        return _NO_SUCH_NAME if _is_cluster_name(zones, name) else _EXTERNAL
+            return LookupResult(Outcome.FOUND, addresses if record_type is RecordType.A else ())
+        return _NXDOMAIN if _is_cluster_name(zones, name) else _EXTERNAL
 
-    def _reverse(self, zones: Sequence[_Zone], name: str, record_type: RecordType) -> Answer:
+    def _reverse(self, zones: Sequence[_Zone], name: str, record_type: RecordType) -> LookupResult:
         address = _reversed_address(name)
         if address is None or not any(address in subnet for subnet in self._subnets):
             return _EXTERNAL
-        pointers = tuple(zone.pointers[str(address)] for zone in zones if str(address) in zone.pointers)
-        if not pointers:
-            return _NO_SUCH_NAME
-        return Answer(Outcome.FOUND, pointers=pointers if record_type is RecordType.POINTER else ())
+        ptr_records = tuple(zone.ptr_records[str(address)] for zone in zones if str(address) in zone.ptr_records)
+        if not ptr_records:
+            return _NXDOMAIN
+        return LookupResult(Outcome.FOUND, ptr_records=ptr_records if record_type is RecordType.PTR else ())
 
 
 class RecentResponses:

@@ -18,7 +18,7 @@ import dns.rrset
 from msgspec import Struct
 
 from orchestrator.model.dns_records import TTL_S
-from orchestrator.network.names.dns_rules import Answer, Outcome, RecordType
+from orchestrator.network.dns.dns_rules import LookupResult, Outcome, RecordType
 
 MAX_QUERY_BYTES = 4096
 """A query with all known options has a few hundred bytes."""
@@ -27,15 +27,15 @@ MAX_DATAGRAM_BYTES = 1232
 """
 _MIN_DATAGRAM_BYTES = 512
 """The limit for clients that do not announce a larger one (RFC 1035, section 4.2.1)."""
-MAX_STREAM_BYTES = 65535
+MAX_TCP_BYTES = 65535
 _HEADER_BYTES = 12
 _ADDRESS_RECORD_BYTES = 16
 """The size of an A record whose name is a compression pointer to the question."""
 _IS_RESPONSE = 0x8000
 _RECORD_TYPES = {
-    dns.rdatatype.A: RecordType.ADDRESS,
-    dns.rdatatype.ANY: RecordType.ADDRESS,
-    dns.rdatatype.PTR: RecordType.POINTER,
+    dns.rdatatype.A: RecordType.A,
+    dns.rdatatype.ANY: RecordType.A,
+    dns.rdatatype.PTR: RecordType.PTR,
 }
 
 
@@ -47,8 +47,8 @@ class Malformed(Exception):
         self.reply = reply
 
 
-class Question(Struct, frozen=True):
-    """One question, with the message it came in."""
+class Query(Struct, frozen=True):
+    """A parsed query with one question."""
 
     name: str
     """The queried name, without the trailing dot."""
@@ -63,8 +63,8 @@ class Question(Struct, frozen=True):
         return max(_MIN_DATAGRAM_BYTES, min(offered, MAX_DATAGRAM_BYTES))
 
 
-def read_question(data: bytes) -> Question:
-    """Parse the question in a message. Raises `Malformed` with the error response for the client."""
+def parse_query(data: bytes) -> Query:
+    """Parse a query. Raises `Malformed` with the error response for the client."""
     if len(data) < _HEADER_BYTES:
         raise Malformed("shorter than a header")
     if unpack_from("!H", data, 2)[0] & _IS_RESPONSE:
@@ -81,41 +81,41 @@ def read_question(data: bytes) -> Question:
         raise Malformed("unknown EDNS version", _reply_to(message, dns.rcode.BADVERS).to_wire())
     queried = message.question[0]
     record_type = _RECORD_TYPES.get(queried.rdtype, RecordType.OTHER)
-    return Question(queried.name.to_text(omit_final_dot=True), record_type, message, data)
+    return Query(queried.name.to_text(omit_final_dot=True), record_type, message, data)
 
 
-def write_answer(question: Question, answer: Answer, *, max_bytes: int) -> bytes:
-    """Encode the answer in at most `max_bytes`. Records that do not fit are omitted, and the TC flag is set.
+def encode_response(query: Query, result: LookupResult, *, max_bytes: int) -> bytes:
+    """Encode the response in at most `max_bytes`. Records that do not fit are omitted, and the TC flag is set.
 
     Not all clients then retry over TCP: older C libraries use the truncated response (musl before 1.2.4). So the
     response has as many addresses as fit. dnspython shuffles them, so each is first, or omitted, equally often.
     """
-    if answer.outcome is Outcome.NO_SUCH_NAME:
-        reply = _reply_to(question.message, dns.rcode.NXDOMAIN)
+    if result.outcome is Outcome.NXDOMAIN:
+        reply = _reply_to(query.message, dns.rcode.NXDOMAIN)
     else:
-        reply = _reply_to(question.message, dns.rcode.NOERROR)
-        queried = question.message.question[0].name
-        if answer.addresses:
-            records = dns.rrset.from_text_list(queried, TTL_S, "IN", "A", list(answer.addresses))
+        reply = _reply_to(query.message, dns.rcode.NOERROR)
+        queried = query.message.question[0].name
+        if result.addresses:
+            records = dns.rrset.from_text_list(queried, TTL_S, "IN", "A", list(result.addresses))
             fitting = (max_bytes - len(reply.to_wire())) // _ADDRESS_RECORD_BYTES
             if fitting < len(records):
                 records = dns.rrset.from_rdata_list(queried, TTL_S, records.processing_order()[:fitting])
                 reply.flags |= dns.flags.TC
             reply.answer.append(records)
-        if answer.pointers:
-            pointers = [f"{pointer}." for pointer in answer.pointers]
-            reply.answer.append(dns.rrset.from_text_list(queried, TTL_S, "IN", "PTR", pointers))
+        if result.ptr_records:
+            ptr_records = [f"{name}." for name in result.ptr_records]
+            reply.answer.append(dns.rrset.from_text_list(queried, TTL_S, "IN", "PTR", ptr_records))
     return reply.to_wire(max_size=max_bytes, prefer_truncation=True)
 
 
-def write_failure(question: Question) -> bytes:
+def encode_servfail(query: Query) -> bytes:
     """Encode SERVFAIL: no upstream resolver responded in time."""
-    return _reply_to(question.message, dns.rcode.SERVFAIL).to_wire()
+    return _reply_to(query.message, dns.rcode.SERVFAIL).to_wire()
 
 
-def is_answer_to(question: Question, reply: bytes) -> bool:
+def is_response_to(query: Query, reply: bytes) -> bool:
     """Whether the message is a response with the query's id."""
-    if len(reply) < _HEADER_BYTES or reply[:2] != question.data[:2]:
+    if len(reply) < _HEADER_BYTES or reply[:2] != query.data[:2]:
         return False
     return bool(unpack_from("!H", reply, 2)[0] & _IS_RESPONSE)
 
@@ -125,9 +125,9 @@ def is_failure(reply: bytes) -> bool:
     return reply[3] & 0x0F in (dns.rcode.SERVFAIL, dns.rcode.REFUSED, dns.rcode.NOTIMP)
 
 
-def truncated(question: Question) -> bytes:
+def truncated(query: Query) -> bytes:
     """Encode an empty response with the TC flag, which makes the client retry over TCP."""
-    reply = _reply_to(question.message, dns.rcode.NOERROR)
+    reply = _reply_to(query.message, dns.rcode.NOERROR)
     reply.flags |= dns.flags.TC
     return reply.to_wire()
 

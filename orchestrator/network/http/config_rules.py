@@ -20,7 +20,7 @@ from orchestrator.model.http_ingress import DEFAULT_QUEUE_TIMEOUT_S
 PORT = 7947
 """haproxy's port, on all addresses. The kernel redirects connections to published ports there. Only the port is
 translated: a redirect to the loopback would need `route_localnet`, which exposes the loopback to neighbouring hosts."""
-_EARLIER_ADDRESS = "127.0.0.1"
+_LEGACY_BIND_ADDRESS = "127.0.0.1"
 """The bind address of a haproxy that an earlier version of `swarmd` may have started."""
 
 PORTS_MAP = "virt@ports"
@@ -31,8 +31,9 @@ REUSING_PORTS = "virt@reusing"
 REUSED = "safe"
 """The value of each entry in `REUSING_PORTS`."""
 HOLD_SERVER = "hold"
-FIXED_SERVERS = (HOLD_SERVER, "first", "again")
-"""The servers that are not tasks."""
+"""The unreachable backup server that keeps requests queued while a backend has no task."""
+STATIC_SERVERS = (HOLD_SERVER, "first", "again")
+"""The servers that are not tasks. "first" and "again" take the first attempt and the retry of a safe request."""
 
 MAX_CONNECTIONS = 8000
 """Client connections per node, including idle ones. Further connections wait in the kernel's backlog."""
@@ -42,12 +43,12 @@ MAX_REQUESTS = 1000
 MAX_HEADERS = 1000
 """Headers per request or response."""
 
-_SPECIAL_HEADERS = "[^a-z0-9,-]|(^|,)(content-length|transfer-encoding|upgrade)(,|$)"
+_UNSAFE_HEADERS = "[^a-z0-9,-]|(^|,)(content-length|transfer-encoding|upgrade)(,|$)"
 """Matches request header names with which a task may see a body that haproxy does not, or the protocol may change."""
-_REUSED_FOR_MS = 250
-TASK_SETTINGS = (
-    f"pool-conn-name date(0,ms),div({_REUSED_FOR_MS}),concat(-,txn.reuses) "
-    f"pool-purge-delay {_REUSED_FOR_MS}ms pool-low-conn {MAX_REQUESTS}"
+_REUSE_WINDOW_MS = 250
+SERVER_OPTIONS = (
+    f"pool-conn-name date(0,ms),div({_REUSE_WINDOW_MS}),concat(-,txn.reuses) "
+    f"pool-purge-delay {_REUSE_WINDOW_MS}ms pool-low-conn {MAX_REQUESTS}"
 )
 """Settings of every task's server. A connection is reused only within the 250 ms window in which it was opened, because
 the window is part of its pool name. So no connection is reused after a longer idle time, and no server closes one that
@@ -108,7 +109,7 @@ defaults by-port from common
     # This is the port that the client connected to, although the connection was redirected (SO_ORIGINAL_DST).
     http-request set-var(txn.backend) dst_port,map_int({PORTS_MAP})
     acl is_safe method GET HEAD OPTIONS
-    acl is_special req.hdr_names -m reg '{_SPECIAL_HEADERS}'
+    acl is_special req.hdr_names -m reg '{_UNSAFE_HEADERS}'
     http-request set-var(txn.is_plain) bool(true) if is_safe !is_special
     # "http-reuse safe", the default, gives an open connection only to a client's second and later requests: those are
     # the ones that clients themselves retry.
@@ -155,9 +156,9 @@ frontend inner from by-port
 """
 
 
-def settings(control_socket: str, key: str) -> str:
-    """Render the configuration file for a haproxy with this control socket. Only haproxy itself knows the key."""
-    return _TEMPLATE.replace("SOCKET", control_socket).replace("KEY", key) + "".join(
+def render_config(admin_socket: str, key: str) -> str:
+    """Render the configuration file for a haproxy with this admin socket. Only haproxy itself knows the key."""
+    return _TEMPLATE.replace("SOCKET", admin_socket).replace("KEY", key) + "".join(
         f"backend {name} from common\n"
         f"    balance leastconn\n"
         f"    retries {queue_timeout}\n"
@@ -169,9 +170,9 @@ def settings(control_socket: str, key: str) -> str:
     )
 
 
-def redirected_to(settings: str) -> str:
+def dnat_target_of(config: str) -> str:
     """The nftables DNAT target for a haproxy with this configuration file."""
-    return f"{_EARLIER_ADDRESS if f'bind {_EARLIER_ADDRESS}:' in settings else ''}:{PORT}"
+    return f"{_LEGACY_BIND_ADDRESS if f'bind {_LEGACY_BIND_ADDRESS}:' in config else ''}:{PORT}"
 
 
 def backends_for(queue_timeout: float) -> tuple[str, ...]:

@@ -7,8 +7,8 @@ import pytest
 from orchestrator import clock
 from orchestrator.model.dns_records import DNS_CACHE_WAIT_S, DnsZone, TaskRecords
 from orchestrator.model.network import NetworkConfiguration
-from orchestrator.network.names.dns_rules import RecentResponses
-from tests.unit.network.names.name_server import Rig, run
+from orchestrator.network.dns.dns_rules import RecentResponses
+from tests.unit.network.dns.name_server import Rig, run
 
 WEB = "10.0.1.5"
 TASKS = (WEB, "10.0.1.6")

@@ -13,10 +13,10 @@ import dns.rrset
 
 from orchestrator.model.dns_records import DnsClient, DnsZone, ServiceRecords, TaskRecords
 from orchestrator.model.network import AttachedNetwork, NetworkConfiguration
-from orchestrator.network.names import forwarding
-from orchestrator.network.names import server as names_server
-from orchestrator.network.names.forwarding import Forwarder
-from orchestrator.network.names.server import NameServer
+from orchestrator.network.dns import forwarding
+from orchestrator.network.dns import server as names_server
+from orchestrator.network.dns.forwarding import Forwarder
+from orchestrator.network.dns.server import NameServer
 from tests.reserved_port import reserved_port
 
 GATEWAY = "127.0.0.8"

@@ -14,7 +14,7 @@ _ORIGINALS_FILE = Path("/run/swarm/kernel-settings.json")
 """The original values, by name. A reboot empties /run and also resets the sysctls."""
 
 _FORWARDING = "ipv4/ip_forward"
-_NODE_SETTINGS = {
+_NODE_SYSCTLS = {
     _FORWARDING: "1",
     # A packet outside conntrack's TCP window would pass untranslated, and the node itself would then reset the
     # connection: a late packet would cost a response. https://github.com/kubernetes/kubernetes/pull/74840
@@ -25,22 +25,22 @@ _NODE_SETTINGS = {
     # send all traffic for that address to the first backend that it was balanced to.
     "ipv4/conf/all/send_redirects": "0",
 }
-_RETIRED_SETTINGS = {
-    # This disables the firewall on all bridges, and with it Docker's `icc=false`. See `switching_rules`.
+_LEGACY_SYSCTLS = {
+    # This disables the firewall on all bridges, and with it Docker's `icc=false`. See `bridge_netfilter_rules`.
     "bridge/bridge-nf-call-iptables": "0",
 }
 """Sysctls that earlier versions set, and that an upgraded node may still have."""
-_BRIDGE_SETTINGS = {
+_BRIDGE_SYSCTLS = {
     # Lets clients on the node's loopback reach tasks; the rules drop loopback addresses that come in from outside.
     "route_localnet": "1",
     "send_redirects": "0",
 }
 
 
-def set_node_settings() -> None:
+def set_node_sysctls() -> None:
     """Set the sysctls of the whole network namespace. Raises `OSError`."""
     originals = {}
-    for name, value in _NODE_SETTINGS.items():
+    for name, value in _NODE_SYSCTLS.items():
         current = _read(_NET / name)
         # The engine needs forwarding too and may rely on finding it enabled, so it is never restored.
         if current != value and name != _FORWARDING:
@@ -49,38 +49,38 @@ def set_node_settings() -> None:
         _ORIGINALS_FILE.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         # Save the originals first, so that they survive a crash between the two steps.
         write_atomically(_ORIGINALS_FILE, json.dumps(_read_originals() | originals).encode())
-    for name, value in _NODE_SETTINGS.items():
+    for name, value in _NODE_SYSCTLS.items():
         _write(_NET / name, value)
 
 
-def restore_node_settings() -> None:
+def restore_node_sysctls() -> None:
     """Restore the original values, except where another program has since changed them. Raises `OSError`."""
-    _restore(_NODE_SETTINGS | _RETIRED_SETTINGS, _read_originals())
+    _restore(_NODE_SYSCTLS | _LEGACY_SYSCTLS, _read_originals())
     _ORIGINALS_FILE.unlink(missing_ok=True)
 
 
-def restore_retired_settings() -> None:
+def restore_legacy_sysctls() -> None:
     """Restore, once, the settings that only earlier versions changed. Raises `OSError`."""
     originals = _read_originals()
-    remaining = {name: original for name, original in originals.items() if name not in _RETIRED_SETTINGS}
+    remaining = {name: original for name, original in originals.items() if name not in _LEGACY_SYSCTLS}
     if remaining != originals:
-        _restore(_RETIRED_SETTINGS, originals)
+        _restore(_LEGACY_SYSCTLS, originals)
         write_atomically(_ORIGINALS_FILE, json.dumps(remaining).encode())
 
 
-def has_node_settings() -> bool:
+def has_node_sysctls() -> bool:
     """Whether the sysctls still have the required values. Raises `OSError`."""
-    return all(_read(_NET / name) == value for name, value in _NODE_SETTINGS.items())
+    return all(_read(_NET / name) == value for name, value in _NODE_SYSCTLS.items())
 
 
-def set_bridge_settings(bridge: str) -> None:
+def set_bridge_sysctls(bridge: str) -> None:
     """Set the sysctls of one cluster bridge. Raises `OSError`."""
-    for name, value in _BRIDGE_SETTINGS.items():
+    for name, value in _BRIDGE_SYSCTLS.items():
         _write(_NET / "ipv4" / "conf" / bridge / name, value)
 
 
-def _restore(settings: Mapping[str, str], originals: Mapping[str, str]) -> None:
-    for name, value in settings.items():
+def _restore(sysctls: Mapping[str, str], originals: Mapping[str, str]) -> None:
+    for name, value in sysctls.items():
         path = _NET / name
         if path.exists() and _read(path) == value:
             _write(path, originals.get(name, value))

@@ -1,7 +1,7 @@
 """Cluster networks that overlap a node's local subnets."""
 
 from orchestrator.model.network import AttachedNetwork
-from orchestrator.network.own_subnets import explain_overlaps
+from orchestrator.network.host_subnets import explain_overlaps
 
 MESH = AttachedNetwork("mesh", "ingress", "10.0.0.0/24", 4096, "10.0.0.2")
 

@@ -15,9 +15,9 @@ from msgspec import Struct
 from orchestrator import clock
 from orchestrator.model.network import NetworkConfiguration
 from orchestrator.model.task import Task
-from orchestrator.network.names import messages
-from orchestrator.network.names.dns_rules import NameTable, Outcome, RecentResponses
-from orchestrator.network.names.forwarding import DNS_PORT, Forwarder, Slots
+from orchestrator.network.dns import messages
+from orchestrator.network.dns.dns_rules import Outcome, RecentResponses, ZoneTable
+from orchestrator.network.dns.forwarding import DNS_PORT, ConcurrencyLimiter, Forwarder
 
 logger = logging.getLogger(__name__)
 
@@ -43,7 +43,7 @@ class NameServer:
     def __init__(self, forwarder: Forwarder) -> None:
         self._forwarder = forwarder
         self._connections = _Connections()
-        self._table = NameTable(NetworkConfiguration())
+        self._table = ZoneTable(NetworkConfiguration())
         self._recent_responses = RecentResponses(clock.monotonic())
         self._gateways: dict[str, str] = {}
         """The addresses to listen at, by network id."""
@@ -56,7 +56,7 @@ class NameServer:
 
     async def apply(self, configuration: NetworkConfiguration, *, unavailable: Collection[str] = ()) -> None:
         """Switch to this configuration, and listen at its gateways, except on the networks in `unavailable`."""
-        self._table = NameTable(configuration)
+        self._table = ZoneTable(configuration)
         self._recent_responses.set_zones(configuration.dns_zones, clock.monotonic())
         self._gateways = {
             network_id: gateway for network_id, gateway in self._table.gateways.items() if network_id not in unavailable
@@ -113,7 +113,7 @@ class NameServer:
         exchange = partial(self._exchange, network_id)
         try:
             datagrams, _ = await loop.create_datagram_endpoint(
-                lambda: _Datagrams(self, network_id), local_addr=(gateway, DNS_PORT)
+                lambda: _UdpProtocol(self, network_id), local_addr=(gateway, DNS_PORT)
             )
             try:
                 server = await asyncio.start_server(
@@ -135,21 +135,21 @@ class NameServer:
     ) -> None:
         """Respond immediately for cluster names, and for external names once an upstream resolver has responded."""
         try:
-            question = messages.read_question(data)
+            query = messages.parse_query(data)
         except messages.Malformed as malformed:
             logger.debug("malformed DNS query from %s: %s", source[0], malformed)
             if malformed.reply is not None:
                 send(malformed.reply)
             return
-        reply = self._local_reply(network_id, question, source[0], question.max_datagram_bytes)
+        reply = self._local_reply(network_id, query, source[0], query.max_datagram_bytes)
         if reply is not None:
             send(reply)
             return
 
         async def forward() -> None:
-            response = await self._forward(network_id, question, source[0], stream=False)
+            response = await self._forward(network_id, query, source[0], tcp=False)
             # The upstream resolver follows the client's size limit, which may exceed this server's.
-            send(response if len(response) <= question.max_datagram_bytes else messages.truncated(question))
+            send(response if len(response) <= query.max_datagram_bytes else messages.truncated(query))
 
         task = asyncio.get_running_loop().create_task(forward())
         self._forwarding.add(task)
@@ -157,27 +157,27 @@ class NameServer:
 
     async def _exchange(self, network_id: str, data: bytes, source: str) -> bytes | None:
         try:
-            question = messages.read_question(data)
+            query = messages.parse_query(data)
         except messages.Malformed as malformed:
             return malformed.reply
-        reply = self._local_reply(network_id, question, source, messages.MAX_STREAM_BYTES)
-        return reply or await self._forward(network_id, question, source, stream=True)
+        reply = self._local_reply(network_id, query, source, messages.MAX_TCP_BYTES)
+        return reply or await self._forward(network_id, query, source, tcp=True)
 
-    def _local_reply(self, network_id: str, question: messages.Question, source: str, max_bytes: int) -> bytes | None:
+    def _local_reply(self, network_id: str, query: messages.Query, source: str, max_bytes: int) -> bytes | None:
         client = self._table.client(source, network_id)
-        answer = self._table.resolve(client, question.name, question.record_type)
-        if answer.outcome is Outcome.EXTERNAL:
+        result = self._table.resolve(client, query.name, query.record_type)
+        if result.outcome is Outcome.EXTERNAL:
             return None
-        if answer.outcome is Outcome.EXTERNAL_BLOCKED:
-            return messages.write_failure(question)
-        self._recent_responses.record(answer.addresses, clock.monotonic())
-        return messages.write_answer(question, answer, max_bytes=max_bytes)
+        if result.outcome is Outcome.EXTERNAL_BLOCKED:
+            return messages.encode_servfail(query)
+        self._recent_responses.record(result.addresses, clock.monotonic())
+        return messages.encode_response(query, result, max_bytes=max_bytes)
 
-    async def _forward(self, network_id: str, question: messages.Question, source: str, *, stream: bool) -> bytes:
+    async def _forward(self, network_id: str, query: messages.Query, source: str, *, tcp: bool) -> bytes:
         nameservers = self._table.client(source, network_id).nameservers
         excluded: Sequence[str] = tuple(self._table.gateways.values())
-        reply = await self._forwarder.forward(question, source, nameservers, excluded, stream=stream)
-        return messages.write_failure(question) if reply is None else reply
+        reply = await self._forwarder.forward(query, source, nameservers, excluded, tcp=tcp)
+        return messages.encode_servfail(query) if reply is None else reply
 
 
 class _Listener(Struct, frozen=True):
@@ -190,7 +190,7 @@ class _Listener(Struct, frozen=True):
         self.server.close()
 
 
-class _Datagrams(asyncio.DatagramProtocol):
+class _UdpProtocol(asyncio.DatagramProtocol):
     def __init__(self, server: NameServer, network_id: str) -> None:
         self._server = server
         self._network_id = network_id
@@ -215,7 +215,7 @@ class _Connections:
     """Serves TCP clients (RFC 7766), one query at a time per connection."""
 
     def __init__(self) -> None:
-        self._slots = Slots(MAX_CONNECTIONS, MAX_CONNECTIONS_PER_CLIENT)
+        self._limiter = ConcurrencyLimiter(MAX_CONNECTIONS, MAX_CONNECTIONS_PER_CLIENT)
         """The slot holders are client addresses."""
         self.tasks: set[asyncio.Task[None]] = set()
 
@@ -224,7 +224,7 @@ class _Connections:
         task = asyncio.current_task()
         assert task is not None
         client = str(writer.get_extra_info("peername")[0])
-        if not self._slots.take(client):
+        if not self._limiter.try_acquire(client):
             writer.close()
             return
         self.tasks.add(task)
@@ -237,7 +237,7 @@ class _Connections:
             logger.debug("closing a DNS client's connection")
         finally:
             self.tasks.discard(task)
-            self._slots.release(client)
+            self._limiter.release(client)
             writer.close()
 
     async def _serve_queries(

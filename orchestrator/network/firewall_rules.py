@@ -20,21 +20,22 @@ an address other than its advertised one.
 from orchestrator.model.network import NetworkConfiguration
 from orchestrator.network.overlay.overlay_rules import bridge_name
 
-TUNNELS = "swarm_tunnels"
-NAMES = "swarm_names"
+TUNNELS_TABLE = "swarm_tunnels"
+DNS_TABLE = "swarm_names"
 UNKNOWN_SOURCES = "strangers"
+"""The set of source addresses whose tunnel packets were dropped."""
 
 _TUNNELS_TEMPLATE = f"""\
-add table ip {TUNNELS}
-add set ip {TUNNELS} nodes {{ type ipv4_addr; }}
-add set ip {TUNNELS} {UNKNOWN_SOURCES} {{ type ipv4_addr; flags dynamic,timeout; timeout 1m; size 64; }}
-flush table ip {TUNNELS}
-flush set ip {TUNNELS} nodes
+add table ip {TUNNELS_TABLE}
+add set ip {TUNNELS_TABLE} nodes {{ type ipv4_addr; }}
+add set ip {TUNNELS_TABLE} {UNKNOWN_SOURCES} {{ type ipv4_addr; flags dynamic,timeout; timeout 1m; size 64; }}
+flush table ip {TUNNELS_TABLE}
+flush set ip {TUNNELS_TABLE} nodes
 %(nodes)s
-table ip {TUNNELS} {{
+table ip {TUNNELS_TABLE} {{
   chain prerouting {{
     type filter hook prerouting priority -300; policy accept;
-%(guards)s  }}
+%(filter_rules)s  }}
   chain guard {{
     ip saddr @nodes accept
     update @{UNKNOWN_SOURCES} {{ ip saddr }}
@@ -45,7 +46,7 @@ table ip {TUNNELS} {{
 _VNI = "@th,96,24"
 """The VNI's offset and length, in bits from the start of the UDP header."""
 _PORTS = "meta l4proto { tcp, udp } th"
-_NAMES_TEMPLATE = """\
+_DNS_TEMPLATE = """\
 add table ip swarm_names
 flush table ip swarm_names
 table ip swarm_names {
@@ -57,29 +58,29 @@ table ip swarm_names {
 %(untracked)s  }
   chain input {
     type filter hook input priority 0; policy accept;
-%(guards)s  }
+%(filter_rules)s  }
 }
 """
 
 
 def tunnels_script(configuration: NetworkConfiguration) -> str:
-    """The `nft -f` script that guards the VXLAN tunnels of the configuration's networks."""
+    """The `nft -f` script that filters the VXLAN tunnels of the configuration's networks."""
     nodes = sorted(
         {address for peer in configuration.peers for address in (peer.address, peer.data_path_address) if address}
     )
     port = configuration.data_path_port
-    guards = [
+    filter_rules = [
         f'    iifname != "lo" udp dport {port} {_VNI} {vni} fib daddr type local jump guard\n'
         for vni in sorted(network.vni for network in configuration.networks)
     ]
     return _TUNNELS_TEMPLATE % {
-        "nodes": f"add element ip {TUNNELS} nodes {{ {', '.join(nodes)} }}" if nodes else "",
-        "guards": "".join(guards),
+        "nodes": f"add element ip {TUNNELS_TABLE} nodes {{ {', '.join(nodes)} }}" if nodes else "",
+        "filter_rules": "".join(filter_rules),
     }
 
 
-def names_script(configuration: NetworkConfiguration) -> str:
-    """The `nft -f` script that guards port 53 at the gateways of networks with DNS."""
+def dns_script(configuration: NetworkConfiguration) -> str:
+    """The `nft -f` script that filters port 53 at the gateways of networks with DNS."""
     with_dns = {zone.network_id for zone in configuration.dns_zones}
     networks = [network for network in configuration.networks if network.network_id in with_dns and network.gateway]
     untracked = [
@@ -87,11 +88,11 @@ def names_script(configuration: NetworkConfiguration) -> str:
         for network in networks
         for end, port in (("daddr", "dport"), ("saddr", "sport"))
     ]
-    guards = [
+    filter_rules = [
         f'ip daddr {network.gateway} {_PORTS} dport 53 iifname != {{ "lo", "{bridge_name(network.network_id)}" }} drop'
         for network in networks
     ]
-    return _NAMES_TEMPLATE % {
+    return _DNS_TEMPLATE % {
         "untracked": "".join(f"    {line}\n" for line in untracked),
-        "guards": "".join(f"    {line}\n" for line in guards),
+        "filter_rules": "".join(f"    {line}\n" for line in filter_rules),
     }

@@ -6,7 +6,7 @@ import socket
 import dns.rcode
 import pytest
 
-from tests.unit.network.names.name_server import (
+from tests.unit.network.dns.name_server import (
     CONFINED,
     INNER_GATEWAY,
     RESOLVER,

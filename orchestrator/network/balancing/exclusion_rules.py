@@ -33,7 +33,7 @@ def without_nodes(configuration: NetworkConfiguration, dead: Set[str]) -> Networ
         services=tuple(
             _without_down(_without_dead_endpoints(service, dead), down) for service in configuration.services
         ),
-        dns_zones=tuple(_without_dead_names(zone, dead) for zone in configuration.dns_zones),
+        dns_zones=tuple(_without_dead_records(zone, dead) for zone in configuration.dns_zones),
     )
 
 
@@ -62,7 +62,7 @@ def _coverage(service: LoadBalancedService, endpoints: Sequence[Endpoint]) -> tu
     return ports, sorted({network_id for endpoint in endpoints for network_id, _ in endpoint.addresses})
 
 
-def _without_dead_names(zone: DnsZone, dead: Set[str]) -> DnsZone:
+def _without_dead_records(zone: DnsZone, dead: Set[str]) -> DnsZone:
     dead_addresses = {task.address for task in zone.tasks if task.node_id in dead}
     if not dead_addresses:
         return zone

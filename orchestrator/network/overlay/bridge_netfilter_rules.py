@@ -1,9 +1,9 @@
-"""Rules that keep frames switched between tasks out of connection tracking, NAT and the machine's firewall.
+"""Rules that keep frames bridged between tasks out of connection tracking, NAT and the machine's firewall.
 
 With `bridge-nf-call-iptables=1`, the kernel runs the IPv4 hooks for every frame on every bridge. The setting belongs to
 the machine: Docker needs it for `icc=false`, and a bridge cannot opt out. So the data plane works with either value:
 
-* Switched frames are not tracked, and the firewall accepts untracked packets between our bridges' ports (`ingress`).
+* Bridged frames are not tracked, and the firewall accepts untracked packets between our bridges' ports (`ingress`).
 * The bridge forwards a translated packet itself instead of routing it. It returns a frame to the port it came from only
   in hairpin mode, which a task needs to reach itself through a balancer (`overlay`).
 
@@ -30,7 +30,7 @@ def mark_frames_for_node(networks: Sequence[AttachedNetwork]) -> Iterator[str]:
         yield f"meta pkttype host ip daddr {network.subnet} meta mark set meta mark | {_FOR_NODE:#x}"
 
 
-def untrack_switched(networks: Sequence[AttachedNetwork]) -> Iterator[str]:
+def notrack_bridged(networks: Sequence[AttachedNetwork]) -> Iterator[str]:
     """Rules for the IPv4 prerouting hook, before connection tracking."""
     for network in networks:
         within = f"ip daddr {network.subnet}"

@@ -4,9 +4,9 @@ from orchestrator.model.dns_records import DnsZone, ServiceRecords, TaskRecords
 from orchestrator.model.network import AttachedNetwork, Endpoint, LoadBalancedService, NetworkConfiguration
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import PortConfig
-from orchestrator.network.balancing.avoidance_rules import without_nodes
+from orchestrator.network.balancing.exclusion_rules import without_nodes
 from orchestrator.network.balancing.ingress_rules import ingress_script
-from orchestrator.network.names.dns_rules import ClientSettings, NameTable, RecordType
+from orchestrator.network.dns.dns_rules import ClientSettings, RecordType, ZoneTable
 
 NODE_OF = {"t1": "n1", "t2": "n2", "t3": "n3"}
 PORTS = (PortConfig(80, 8080),)
@@ -41,7 +41,7 @@ def configuration(*task_ids: str, draining: tuple[str, ...] = ()) -> NetworkConf
 
 
 def resolve(configuration: NetworkConfiguration, name: str) -> tuple[str, ...]:
-    return NameTable(configuration).resolve(CLIENT, name, RecordType.ADDRESS).addresses
+    return ZoneTable(configuration).resolve(CLIENT, name, RecordType.A).addresses
 
 
 def test_without_dead_nodes_nothing_changes() -> None:
@@ -85,7 +85,7 @@ def test_only_the_task_name_resolves_to_a_dead_node() -> None:
         assert resolve(filtered, name) == ("10.0.1.1", "10.0.1.3"), name
     for name in ("web.2.t2", "app-t2"):
         assert resolve(filtered, name) == ("10.0.1.2",), name
-    assert NameTable(filtered).resolve(CLIENT, "2.1.0.10.in-addr.arpa", RecordType.POINTER).pointers
+    assert ZoneTable(filtered).resolve(CLIENT, "2.1.0.10.in-addr.arpa", RecordType.PTR).ptr_records
 
 
 def test_all_endpoints_stay_if_none_would_remain() -> None:

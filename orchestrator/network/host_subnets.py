@@ -10,7 +10,7 @@ from orchestrator.network.rtnetlink import addresses, links
 _LOOPBACK = "lo"
 
 
-def own_subnets() -> dict[str, str]:
+def host_subnets() -> dict[str, str]:
     """Map each subnet to its interface. Raises `OSError`."""
     names = {link.index: link.name for link in links()}
     return {

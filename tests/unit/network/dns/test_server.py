@@ -15,10 +15,10 @@ from orchestrator.model.dns_records import TTL_S
 from orchestrator.model.network import NetworkConfiguration
 from orchestrator.model.service import TaskSpec
 from orchestrator.model.task import NetworkAttachment, Task
-from orchestrator.network.names.forwarding import Forwarder
-from orchestrator.network.names.messages import Malformed, read_question
-from orchestrator.network.names.server import NameServer
-from tests.unit.network.names.name_server import GATEWAY, MANY, Rig, addresses, configuration, run
+from orchestrator.network.dns.forwarding import Forwarder
+from orchestrator.network.dns.messages import Malformed, parse_query
+from orchestrator.network.dns.server import NameServer
+from tests.unit.network.dns.name_server import GATEWAY, MANY, Rig, addresses, configuration, run
 from tests.until import until
 
 
@@ -147,7 +147,7 @@ def test_garbage_in_datagrams_is_refused_or_dropped() -> None:
 def test_reading_garbage_ends_in_a_question_or_malformed(data: bytes) -> None:
     reply: bytes | None = None
     try:
-        read_question(data)
+        parse_query(data)
     except Malformed as malformed:
         reply = malformed.reply
     if reply is not None:
