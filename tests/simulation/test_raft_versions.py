@@ -5,13 +5,15 @@ import json
 import random
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from types import ModuleType
+from types import ModuleType, SimpleNamespace
+from typing import Any
 
 import pytest
+from msgspec.structs import asdict
 
 from orchestrator.model.errors import ClusterError
 from orchestrator.model.node import Node, NodeDescription, NodeSpec
-from orchestrator.raft.options import StartMode
+from orchestrator.raft.options import RaftTiming, StartMode
 from orchestrator.raft.replica import Replica
 from orchestrator.state.actions import AddNode, Batch
 from orchestrator.state.codec import encode_batch
@@ -31,6 +33,13 @@ def earlier(tmp_path_factory: pytest.TempPathFactory) -> ModuleType:
     assert str(folder) in str(simulated_raft.__file__)
     # The current simulation reads this property under its current name.
     simulated_raft.Replica.is_leader = simulated_raft.Replica.leads
+    options = simulated_raft.ReplicaOptions
+
+    def with_earlier_timing_names(*, timing: RaftTiming, **fields: Any) -> Any:
+        renamed = {"leader_fallback": timing.check_quorum_timeout, "succession_delay": timing.failover_election_jitter}
+        return options(timing=SimpleNamespace(**asdict(timing), **renamed), **fields)
+
+    simulated_raft.ReplicaOptions = with_earlier_timing_names
     return simulated_raft
 
 
