@@ -1,6 +1,6 @@
 """`swarmd`: creates the components that every node has, listens for clients, and shuts down in order.
 
-`node/parts.py` creates the components that only members of a swarm, or only managers, have.
+`node/components.py` creates the components that only members of a swarm, or only managers, have.
 """
 
 import asyncio
@@ -17,10 +17,11 @@ from typing import Any
 
 from aiohttp import web
 
+from orchestrator.admin.metrics import serving_metrics
 from orchestrator.api.app import create_app
 from orchestrator.api.engine_proxy import EngineProxy
 from orchestrator.api.errors import EngineResponseError
-from orchestrator.api.held_sockets import reject_queued_clients, take_sockets
+from orchestrator.api.held_sockets import inherit_or_create_sockets, reject_queued_clients
 from orchestrator.api.routes import is_swarm_path
 from orchestrator.config import Config
 from orchestrator.executor.bridge_networks import DockerBridgeNetworks
@@ -28,20 +29,19 @@ from orchestrator.executor.container_rules import FILES_DIRECTORY
 from orchestrator.executor.docker_engine import DockerEngine
 from orchestrator.executor.engine_client import CALL_TIMEOUT_S, EngineClient, EngineError
 from orchestrator.executor.node_memory import NodeMemory
-from orchestrator.executor.task_files import MemoryTaskFiles, ResolverFiles
+from orchestrator.executor.task_files import MemoryTaskFiles, ResolvConfFiles
 from orchestrator.interfaces import Adapters
 from orchestrator.model.errors import Unavailable
 from orchestrator.model.resolver_settings import ResolverSettings
 from orchestrator.network.balancing.connections import NamespaceConnections
 from orchestrator.network.balancing.port_claims import PortClaims
 from orchestrator.network.data_plane import KernelDataPlane
+from orchestrator.network.dns.forwarding import Forwarder
+from orchestrator.network.dns.server import NameServer
 from orchestrator.network.gossip.gossip import GossipNode
 from orchestrator.network.http.http_ingress import HaproxyProcess, HttpIngress
-from orchestrator.network.names.forwarding import Forwarder
-from orchestrator.network.names.server import NameServer
 from orchestrator.node.resolver import NodeResolver
 from orchestrator.node.swarm_node import SwarmNode
-from orchestrator.operation.metrics import serving_metrics
 from orchestrator.service_manager import READY, STOPPING, extend_timeout, is_machine_shutting_down, notify
 from orchestrator.supervision import CRASHED, FAILING, FailingJobs, cancel_and_wait
 
@@ -110,7 +110,7 @@ async def serving(config: Config, failing: FailingJobs | None = None) -> AsyncIt
     Clients can connect before the daemon is ready: they wait, and get an error if it does not start.
     """
     config.run_directory.mkdir(parents=True, exist_ok=True, mode=0o700)
-    listeners = take_sockets(config.api_sockets, config.inherited_sockets)
+    listeners = inherit_or_create_sockets(config.api_sockets, config.inherited_sockets)
     async with contextlib.AsyncExitStack() as stack:
         for listener in listeners:
             stack.callback(listener.close)
@@ -120,22 +120,22 @@ async def serving(config: Config, failing: FailingJobs | None = None) -> AsyncIt
         engine_wait = asyncio.create_task(_wait_engine(client))
         stack.push_async_callback(cancel_and_wait, engine_wait)
         resolver = NodeResolver()
-        names = NameServer(Forwarder(lambda: resolver.settings().nameservers))
-        stack.push_async_callback(names.close)
+        name_server = NameServer(Forwarder(lambda: resolver.settings().nameservers))
+        stack.push_async_callback(name_server.close)
         resolvers = config.state_directory / "resolvers"
-        resolver_files = ResolverFiles(resolvers, resolver.settings)
+        resolver_files = ResolvConfFiles(resolvers, resolver.settings)
         networks = DockerBridgeNetworks(client)
         http_ingress = HttpIngress(HaproxyProcess(config.run_directory / "http"))
         stack.push_async_callback(http_ingress.close)
         engine = DockerEngine(
             client,
-            nameservers=names.nameservers_of,
+            nameservers=name_server.nameservers_of,
             resolver_files=resolver_files,
             network_name=networks.name_of,
             prefers_offline_images=config.prefers_offline_images,
         )
         data_plane = KernelDataPlane(
-            networks, name_server=names, http_ingress=http_ingress, ports=PortClaims(engine.host_ports)
+            networks, name_server=name_server, http_ingress=http_ingress, ports=PortClaims(engine.host_ports)
         )
         stack.push_async_callback(data_plane.close)
         adapters = Adapters(
@@ -151,7 +151,7 @@ async def serving(config: Config, failing: FailingJobs | None = None) -> AsyncIt
         gateway = _EngineGateway(
             client, resolver_files, managed_mount_dirs, lambda: [*failing.warnings(), *data_plane.warnings]
         )
-        node = SwarmNode(config.state_directory, adapters, make_api=lambda node: _api(node, gateway, forwards=False))
+        node = SwarmNode(config.state_directory, adapters, make_api=lambda node: _api(node, gateway, can_forward=False))
         stack.push_async_callback(node.close)
         await node.start()
         await engine_wait
@@ -184,7 +184,7 @@ class _EngineGateway:
     def __init__(
         self,
         client: EngineClient,
-        resolver_files: ResolverFiles,
+        resolver_files: ResolvConfFiles,
         managed_mount_dirs: Sequence[str],
         warnings: Callable[[], list[str]],
     ) -> None:
@@ -193,7 +193,7 @@ class _EngineGateway:
         self._resolver_files = resolver_files
         self._warnings = warnings
 
-    async def resolver_file(self, settings: ResolverSettings) -> str:
+    async def resolv_conf(self, settings: ResolverSettings) -> str:
         """The path of a resolv.conf with these settings. Raises `Unavailable`."""
         try:
             return await self._resolver_files.write_shared(settings)
@@ -244,8 +244,8 @@ def _translate_errors() -> Iterator[None]:
         raise Unavailable(f"the node's engine is not responding: {error}") from error
 
 
-def _api(node: SwarmNode, gateway: _EngineGateway, *, forwards: bool = True) -> web.Application:
-    return create_app(node, lambda: node.manager, gateway, forwards=forwards)
+def _api(node: SwarmNode, gateway: _EngineGateway, *, can_forward: bool = True) -> web.Application:
+    return create_app(node, lambda: node.manager, gateway, can_forward=can_forward)
 
 
 async def _wait_engine(client: EngineClient) -> None:

@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from itertools import count
 
-from orchestrator.control.plan import Situation
+from orchestrator.control.plan import ReconcileContext
 from orchestrator.control.slots import new_task
 from orchestrator.model.cluster import Cluster, ClusterSpec
 from orchestrator.model.container import ContainerSpec
@@ -34,7 +34,7 @@ from orchestrator.state.actions import (
 )
 from orchestrator.state.apply import apply
 from orchestrator.state.cluster_state import ClusterState
-from orchestrator.state.levels import LEVEL
+from orchestrator.state.levels import MAX_FEATURE_LEVEL
 
 
 def make_node(
@@ -103,10 +103,10 @@ class Scene:
     """A cluster state with a manual clock, which a test changes step by step."""
 
     def __init__(self, nodes: Sequence[Node] = (), spec: ClusterSpec | None = None, now: float = 1000.0) -> None:
-        self.state = ClusterState(LEVEL)
+        self.state = ClusterState(MAX_FEATURE_LEVEL)
         self.now = now
         self.observations: dict[str, NodeObservation] = {}
-        self.leading_since = now
+        self.leader_since = now
         self._ids = count(1)
         self.apply(CreateCluster(Cluster("cluster", spec or ClusterSpec())), *map(AddNode, nodes))
 
@@ -120,9 +120,9 @@ class Scene:
         self.apply(CreateService(service))
         return self.state.service(service.id)
 
-    def report(self, task_id: str, state: TaskState, *, still_runs: bool = False) -> None:
+    def report(self, task_id: str, state: TaskState, *, is_running_unhealthy: bool = False) -> None:
         """Report a task state, as the task's node would."""
-        self.apply(ReportTaskStatus(task_id, TaskStatus(state, at=self.now, still_runs=still_runs)))
+        self.apply(ReportTaskStatus(task_id, TaskStatus(state, at=self.now, is_running_unhealthy=is_running_unhealthy)))
 
     def start_task(self, task_id: str, node_id: str) -> None:
         """Bring a new task to RUNNING on the node."""
@@ -151,17 +151,17 @@ class Scene:
             )
 
     @property
-    def situation(self) -> Situation:
+    def context(self) -> ReconcileContext:
         """The current input of the control loops."""
-        return Situation(
-            self.state, self.now, lambda: f"id{next(self._ids):03}", dict(self.observations), self.leading_since
+        return ReconcileContext(
+            self.state, self.now, lambda: f"id{next(self._ids):03}", dict(self.observations), self.leader_since
         )
 
 
 def make_running_task(scene: Scene, service_id: str, node_id: str, slot: int | str = 1) -> Task:
     """Create a task of the service and bring it to RUNNING on the node."""
     service = scene.state.service(service_id)
-    task = new_task(service, slot, scene.situation.new_id)
+    task = new_task(service, slot, scene.context.new_id)
     scene.apply(CreateTask(task))
     scene.start_task(task.id, node_id)
     return scene.state.task(task.id)

@@ -25,7 +25,7 @@ from orchestrator.model.service import (
 )
 from orchestrator.model.task import Task
 from orchestrator.model.templates import expand_container
-from orchestrator.model.zero_loss import switches_of
+from orchestrator.model.zero_loss import zero_loss_settings
 
 MIN_NANO_CPUS = 1_000_000
 MIN_MEMORY_BYTES = 4 * 1024 * 1024
@@ -48,7 +48,7 @@ def validate_service(spec: ServiceSpec) -> None:
     """Raise `InvalidArgument` for the spec's first error, and `NotSupported` for settings that would be ignored."""
     validate_name(spec.name)
     _validate_task(spec.task)
-    validate_container(_example(spec))
+    validate_container(_expand_with_dummy_task(spec))
     _validate_mode(spec)
     if spec.is_job:
         if spec.update is not None:
@@ -57,7 +57,7 @@ def validate_service(spec: ServiceSpec) -> None:
         _validate_update(spec.update)
         _validate_update(spec.rollback)
     _validate_endpoint(spec.endpoint)
-    switches_of(spec.labels)
+    zero_loss_settings(spec.labels)
     http_ports(spec.labels, ())
 
 
@@ -68,11 +68,11 @@ def warnings_for(spec: ServiceSpec) -> list[str]:
         f"placement preference 'spread={descriptor}' has no effect: use spread={NODE_LABEL}<label> or "
         f"spread={ENGINE_LABEL}<label>"
         for descriptor in descriptors
-        if descriptor not in _SPREAD_BY_DEFAULT and not _names_label(descriptor)
+        if descriptor not in _SPREAD_BY_DEFAULT and not _is_label_descriptor(descriptor)
     ]
 
 
-def _names_label(descriptor: str) -> bool:
+def _is_label_descriptor(descriptor: str) -> bool:
     return any(descriptor.startswith(kind) and descriptor != kind for kind in (NODE_LABEL, ENGINE_LABEL))
 
 
@@ -132,7 +132,7 @@ def _validate_constraints(constraints: Iterable[str]) -> None:
             raise BadConstraint(str(error)) from error
 
 
-def _example(spec: ServiceSpec) -> ContainerSpec:
+def _expand_with_dummy_task(spec: ServiceSpec) -> ContainerSpec:
     """The expanded container spec of a task with the shortest possible names. An error in it affects every task."""
     example = Task(
         _PLACEHOLDER_ID, _PLACEHOLDER_ID, spec.name, 1, spec.task, 1, node_id=_PLACEHOLDER_ID, labels=spec.labels

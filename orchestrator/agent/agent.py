@@ -1,4 +1,4 @@
-"""The agent: worker, network follower and session of one node, wired together."""
+"""The agent: worker, network reconciler and session of one node, wired together."""
 
 import asyncio
 import logging
@@ -7,9 +7,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 
 from orchestrator import clock
 from orchestrator.agent.agent_rules import Fence, ShutdownWait, runs_or_routes_to_tasks
-from orchestrator.agent.certificate_keeper import CertificateRenewer
-from orchestrator.agent.failure_follower import FailureFollower
-from orchestrator.agent.network_follower import NetworkFollower
+from orchestrator.agent.certificate_renewer import CertificateRenewer
+from orchestrator.agent.failure_watcher import FailureWatcher
+from orchestrator.agent.network_reconciler import NetworkReconciler
 from orchestrator.agent.session import Session
 from orchestrator.agent.worker import Worker
 from orchestrator.interfaces import Adapters
@@ -36,7 +36,7 @@ class Agent:
         address: str,
         adapters: Adapters,
         *,
-        data_path: str = "",
+        data_path_address: str = "",
         managers: Sequence[str],
         persist_managers: Callable[[tuple[str, ...]], Awaitable[None]],
         term: int,
@@ -47,7 +47,7 @@ class Agent:
         self._certificates = certificates
         self._node_id = node_id
         self._address = address
-        self._data_path = data_path
+        self._data_path = data_path_address
         self._engine = adapters.engine
         self._data_plane = adapters.data_plane
         self._failure_detector = adapters.failure_detector
@@ -58,7 +58,7 @@ class Agent:
         self._description: NodeDescription | None = None
         self._persist_managers = persist_managers
         self._session = Session(self, lambda: self._managers, tls)
-        self._network = NetworkFollower(
+        self._network = NetworkReconciler(
             adapters.data_plane,
             adapters.connections,
             adapters.memory,
@@ -66,8 +66,8 @@ class Agent:
             task=lambda task_id: self._worker.task(task_id),
             report_progress=self._session.report_progress,
         )
-        self._failures = FailureFollower(
-            adapters.failure_detector, adapters.data_plane, on_dead_changed=self._avoid_dead_managers
+        self._failures = FailureWatcher(
+            adapters.failure_detector, adapters.data_plane, on_dead_changed=self._exclude_dead_managers
         )
         self._worker = Worker(
             adapters.engine,
@@ -113,7 +113,7 @@ class Agent:
         """
         self._is_shutting_down, self._assignments = True, None
         wait = ShutdownWait(clock.monotonic(), timeout)
-        self._session.renew()
+        self._session.reconnect()
         while not (
             reason := wait.end_reason(clock.monotonic(), self._assignments if self._session.connected_to else None)
         ):
@@ -164,7 +164,7 @@ class Agent:
             # While the engine hangs, its containers and the load balancers keep running, so the session must continue.
             if self._description is None:
                 raise
-        return replace(self._description, trust=self._certificates.trust, data_path=self._data_path)
+        return replace(self._description, trust=self._certificates.trust, data_path_address=self._data_path)
 
     async def _watch_description(self) -> None:
         """Reconnect to report a changed node description, such as after an engine restart with new labels."""
@@ -173,7 +173,7 @@ class Agent:
                 async for description in self._engine.descriptions():
                     if self._description not in (None, description):
                         logger.info("node description changed: reconnecting to the manager")
-                        self._session.renew()
+                        self._session.reconnect()
             except OSError as error:
                 logger.debug("could not get the node description from the engine: %s", error)
             await asyncio.sleep(ENGINE_RETRY_INTERVAL_S)
@@ -181,9 +181,9 @@ class Agent:
     def progress(self) -> Heartbeat:
         return self._network.progress
 
-    def _avoid_dead_managers(self, node_ids: frozenset[str]) -> None:
+    def _exclude_dead_managers(self, node_ids: frozenset[str]) -> None:
         peers = self.network_configuration.peers
-        self._session.avoid(frozenset(peer.address for peer in peers if peer.node_id in node_ids))
+        self._session.exclude(frozenset(peer.address for peer in peers if peer.node_id in node_ids))
 
     async def accepts_leader(self, term: int) -> bool:
         """Whether to accept the leader of this term: no higher term is known, including from before a restart."""
@@ -204,11 +204,11 @@ class Agent:
         if assignments.managers != self._managers:
             self._managers = assignments.managers
             await self._persist_managers(assignments.managers)
-        self._certificates.set_desired(assignments.certified_role, assignments.role, assignments.trust)
+        self._certificates.set_desired(assignments.certificate_role, assignments.role, assignments.trust)
         self._network.set_desired(assignments.network)
-        peers, in_use = assignments.network.peers, runs_or_routes_to_tasks(assignments)
+        peers, has_workload = assignments.network.peers, runs_or_routes_to_tasks(assignments)
         self._failure_detector.configure(
-            GossipConfiguration(self._node_id, self._address, assignments.keyring, peers, in_use)
+            GossipConfiguration(self._node_id, self._address, assignments.keyring, peers, has_workload)
         )
         await self._worker.assign(assignments.tasks, (*assignments.secrets, *assignments.configs))
 
@@ -217,5 +217,5 @@ class Agent:
         async for frame in self._engine.logs(request):
             yield frame
 
-    async def attached(self) -> Mapping[str, str]:
-        return await self._engine.attached()
+    async def standalone_containers(self) -> Mapping[str, str]:
+        return await self._engine.standalone_containers()

@@ -1,9 +1,9 @@
 """Tracks the progress of a node's data plane, and decides when it has work to do.
 
-The managers rely on these reports: a task may stop only after every live node has reported that it no longer routes to
+The managers rely on these reports: a task may stop only after every ready node has reported that it no longer routes to
 the task and has no connections to it.
 
-`network_follower.py` runs these rules against the real kernel, the simulated node against a fake. Pure: no clock, no
+`network_reconciler.py` runs these rules against the real kernel, the simulated node against a fake. Pure: no clock, no
 I/O. All times are seconds on one monotonic clock.
 """
 
@@ -24,8 +24,8 @@ class NetworkProgress:
         self.desired: NetworkConfiguration | None = None
         """The desired configuration; None before the first assignments."""
         self._applied: NetworkConfiguration | None = None
-        self._refused: frozenset[str] = frozenset()
-        """Ids of the networks that the engine currently refuses to create or update."""
+        self._rejected: frozenset[str] = frozenset()
+        """Ids of the networks that the engine currently fails to create or update."""
         self._retry_at = 0.0
         self._flows: Flows = ()
         self._resolved: tuple[str, ...] | None = None
@@ -35,7 +35,7 @@ class NetworkProgress:
     @property
     def heartbeat(self) -> Heartbeat:
         """The applied revision, and the flows measured after it took effect."""
-        return Heartbeat(self._applied.revision if self._applied else 0, self._flows, resolved=self._resolved)
+        return Heartbeat(self._applied.revision if self._applied else 0, self._flows, recently_resolved=self._resolved)
 
     def set_desired(self, configuration: NetworkConfiguration) -> bool:
         """Set the desired configuration, and return whether it changed."""
@@ -44,21 +44,21 @@ class NetworkProgress:
         self.desired = configuration
         return True
 
-    def idle_for(self, now: float) -> float | None:
+    def next_poll_delay(self, now: float) -> float | None:
         """Seconds until the next work is due, unless a new configuration arrives; None if no work is pending."""
         if self.desired is not self._applied:
             return 0.0
         if self._has_draining:
             return FLOW_POLL_INTERVAL_S
-        return max(self._retry_at - now, 0.0) if self._refused else None
+        return max(self._retry_at - now, 0.0) if self._rejected else None
 
     def must_apply(self, now: float) -> bool:
         """Whether the desired configuration must be applied before the flows are measured."""
-        return self.desired is not self._applied or (bool(self._refused) and self._retry_at <= now)
+        return self.desired is not self._applied or (bool(self._rejected) and self._retry_at <= now)
 
     def record_rejected(self, network_ids: frozenset[str], now: float) -> None:
         """Record that a configuration was applied, and which networks the engine rejected."""
-        self._refused = network_ids
+        self._rejected = network_ids
         self._retry_at = now + RETRY_INTERVAL_S
 
     def record_applied(
@@ -66,8 +66,8 @@ class NetworkProgress:
     ) -> bool:
         """Record the applied configuration and its flows, and return whether the managers must be notified.
 
-        Both are recorded together, so a revision is only reported with flows measured after it took effect. `resolved`
-        has the ids of the tasks that a recent DNS response named.
+        Both are recorded together, so a revision is only reported with flows measured after it took effect.
+        `recently_resolved` has the ids of the tasks that a recent DNS response named.
         """
         before = self.heartbeat
         if configuration is not self._applied:
@@ -85,7 +85,7 @@ class NetworkProgress:
         if self._applied is None or self.desired is None:
             return not task.attachments
         up_to_date = set(self._applied.networks) & set(self.desired.networks)
-        ready = {network.network_id for network in up_to_date} - self._refused
+        ready = {network.network_id for network in up_to_date} - self._rejected
         return {attachment.network_id for attachment in task.attachments} <= ready
 
 

@@ -1,4 +1,4 @@
-"""The inner engine's bridge networks: one per cluster network, with the same subnet on every node.
+"""The Docker Engine's bridge networks: one per cluster network, with the same subnet on every node.
 
 The engine owns the bridge device and the tasks' interfaces on it. The data
 plane connects the bridges of different nodes.
@@ -12,7 +12,7 @@ from typing import Any
 
 from orchestrator.executor.container_rules import bridge_network_name
 from orchestrator.executor.engine_client import EngineClient, EngineError, ignore_not_found
-from orchestrator.interfaces import BridgeNetworks, NetworkRefused
+from orchestrator.interfaces import BridgeNetworks, NetworkRejected
 from orchestrator.model import docker
 from orchestrator.model.network import AttachedNetwork
 
@@ -25,9 +25,9 @@ logger = logging.getLogger(__name__)
 def network_body(network: AttachedNetwork, bridge_name: str) -> dict[str, Any]:
     """The JSON body of `POST /networks/create`."""
     config = {"Subnet": network.subnet, "Gateway": network.gateway}
-    if network.attachment_range:
+    if network.standalone_ip_range:
         # The range from which the engine allocates addresses. Task addresses come from the whole subnet.
-        config["IPRange"] = network.attachment_range
+        config["IPRange"] = network.standalone_ip_range
     return {
         # The name is the same as in Docker: `docker ps --filter network=` and other tools use it.
         "Name": network.name,
@@ -67,7 +67,7 @@ class DockerBridgeNetworks(BridgeNetworks):
             has_name = existing["Name"] == body["Name"]
             if has_name or existing["Containers"] or await self._is_name_in_use(body["Name"]):
                 self._names[network.network_id] = existing["Name"]
-                return bool(has_name or not network.attachment_range)
+                return bool(has_name or not network.standalone_ip_range)
         if existing is not None:
             logger.warning(
                 "network configuration differs: recreating the network", extra={"network_id": network.network_id}
@@ -78,14 +78,14 @@ class DockerBridgeNetworks(BridgeNetworks):
     async def _remove_outdated(self, network: AttachedNetwork) -> None:
         """Remove the network's outdated version.
 
-        Raises `NetworkRefused` while a container is attached to it. The node then continues with its other networks, so
-        that the container can be stopped.
+        Raises `NetworkRejected` while a container is attached to it. The node then continues with its other networks,
+        so that the container can be stopped.
         """
         try:
             await self.remove(network.network_id)
         except EngineError as error:
             if error.status in _PERMANENT_ERRORS:
-                raise NetworkRefused(f"network {network.name}: {error}") from error
+                raise NetworkRejected(f"network {network.name}: {error}") from error
             raise
 
     async def remove(self, network_id: str) -> None:
@@ -110,10 +110,10 @@ class DockerBridgeNetworks(BridgeNetworks):
             await self._client.call("POST", "networks/create", body=body)
         except EngineError as error:
             if error.status in _PERMANENT_ERRORS:
-                raise NetworkRefused(f"network {network.name}: {error}") from error
+                raise NetworkRejected(f"network {network.name}: {error}") from error
             raise
         self._names[network.network_id] = body["Name"]
-        return bool(body["Name"] == name or not network.attachment_range)
+        return bool(body["Name"] == name or not network.standalone_ip_range)
 
     async def _is_name_in_use(self, name: str) -> bool:
         filters = json.dumps({"name": [f"^{re.escape(name)}$"]})

@@ -35,11 +35,11 @@ def check_membership(state: ClusterState, node_id: str, path: str) -> None:
     # A node that has left may retry `/leave`, because the response may have been lost.
     if node is None or not (is_member(state, node_id) or path == "/leave"):
         raise Forbidden(f"node {node_id} is not a member of this swarm")
-    if path not in MEMBER_PATHS and node.certified_role is not NodeRole.MANAGER:
+    if path not in MEMBER_PATHS and node.certificate_role is not NodeRole.MANAGER:
         raise Forbidden(MANAGERS_ONLY)
 
 
-def check_version(state: ClusterState, level: int, node: str = "this node") -> None:
+def check_feature_level(state: ClusterState, level: int, node: str = "this node") -> None:
     """Raise `InvalidArgument` if a node that supports only this feature level is too old to be a manager."""
     if level < state.level:
         raise InvalidArgument(f"{node} has a version of swarmd that is too old for a manager of this swarm: upgrade it")

@@ -11,10 +11,10 @@ from itertools import takewhile
 
 from msgspec import Struct, field
 
-from orchestrator.assignments.names import dns_records_of_service
-from orchestrator.assignments.network_configuration import balanced_service, down_nodes, peers
+from orchestrator.assignments.dns_records import dns_records_of_service
+from orchestrator.assignments.network_configuration import down_nodes, load_balanced_service, peers
 from orchestrator.model.cluster import Cluster
-from orchestrator.model.deltas import NodesChange, Records, ServiceChange, compute_delta, networks_of, service_records
+from orchestrator.model.deltas import NodesDelta, Records, ServiceDelta, compute_delta, networks_of, service_records
 from orchestrator.model.network import Network, Peer
 from orchestrator.model.node import Node
 from orchestrator.model.replacing import VERSION_FIELDS, equal_except
@@ -38,22 +38,22 @@ class CatalogService(Struct):
     """Whether the service publishes ingress ports, and so is sent to every node."""
     networks: frozenset[str] = frozenset()
     _previous_version: int = 0
-    _change: ServiceChange | None = None
-    _full: ServiceChange | None = None
+    _delta: ServiceDelta | None = None
+    _full: ServiceDelta | None = None
 
     def update(self, records: Records, version: int, *, is_published: bool) -> None:
         """Store `records` as this version."""
         self._previous_version, self._full = self.version, None
-        self._change = (
+        self._delta = (
             compute_delta(self.service_id, version, records, self.records, self.version) if self.version else None
         )
         self.version, self.records = version, records
         self.is_published, self.networks = is_published, networks_of(records)
 
-    def change_since(self, version: int) -> ServiceChange:
+    def delta_since(self, version: int) -> ServiceDelta:
         """The change for a session that has this version; 0 means that it has none."""
-        if version and version == self._previous_version and self._change is not None:
-            return self._change
+        if version and version == self._previous_version and self._delta is not None:
+            return self._delta
         if self._full is None:
             self._full = compute_delta(self.service_id, self.version, self.records)
         return self._full
@@ -65,8 +65,8 @@ class CatalogNodes(Struct):
     version: int = 0
     peers: dict[str, Peer] = field(default_factory=dict)
     down: tuple[str, ...] = ()
-    _change: NodesChange = field(default_factory=lambda: NodesChange(0))
-    _full: NodesChange | None = None
+    _delta: NodesDelta = field(default_factory=lambda: NodesDelta(0))
+    _full: NodesDelta | None = None
 
     def update(self, found: dict[str, Peer], down: tuple[str, ...], version: int) -> bool:
         """Store the peers as this version if they have changed; returns whether they have."""
@@ -74,15 +74,15 @@ class CatalogNodes(Struct):
             return False
         updated = tuple(peer for node_id, peer in found.items() if self.peers.get(node_id) != peer)
         removed = tuple(node_id for node_id in self.peers if node_id not in found)
-        self._change, self._full = NodesChange(version, self.version, updated, removed, down), None
+        self._delta, self._full = NodesDelta(version, self.version, updated, removed, down), None
         self.version, self.peers, self.down = version, found, down
         return True
 
-    def change_since(self, version: int) -> NodesChange:
-        if version and version == self._change.since:
-            return self._change
+    def delta_since(self, version: int) -> NodesDelta:
+        if version and version == self._delta.base_version:
+            return self._delta
         if self._full is None:
-            self._full = NodesChange(self.version, 0, tuple(self.peers.values()), (), self.down)
+            self._full = NodesDelta(self.version, 0, tuple(self.peers.values()), (), self.down)
         return self._full
 
 
@@ -96,14 +96,14 @@ class Catalog:
         self.nodes = CatalogNodes()
         self._is_synced = False
         self._settings_version = 0
-        """The version of the last change to the settings that every node receives in `Difference.rest`."""
+        """The version at which the settings last changed that all nodes get in `AssignmentsDelta.other_fields`."""
         self._node_versions: dict[str, int] = {}
         """By node id: the version of the last change to the node or one of its tasks."""
         self.version = 0
         """The highest version issued."""
         self._state: ClusterState | None = None
         self._mutations = -1
-        self._known: dict[str, tuple[Service | None, list[Task]]] = {}
+        self._cached_services: dict[str, tuple[Service | None, list[Task]]] = {}
         """Each service and its tasks, as of its last computation."""
         self._dirty: dict[str, bool] = {}
         """Ids of the services to check. True forces recomputation even if the service and its tasks are unchanged."""
@@ -111,9 +111,9 @@ class Catalog:
         """The version of the most recently discarded tombstone."""
         self._changed: dict[str, int] = {}
         """Version by service id, including tombstones, most recent last."""
-        self._known_nodes: dict[str, Node] = {}
-        self._known_networks: dict[str, Network] = {}
-        self._known_settings: tuple[Cluster | None, tuple[str, ...]] = (None, ())
+        self._cached_nodes: dict[str, Node] = {}
+        self._cached_networks: dict[str, Network] = {}
+        self._cached_settings: tuple[Cluster | None, tuple[str, ...]] = (None, ())
 
     @property
     def is_consistent(self) -> bool:
@@ -141,7 +141,7 @@ class Catalog:
         """Process one chunk of state changes. Returns True when caught up; otherwise call it again soon."""
         if state is not self._state:
             self._reset(state)
-        if state.mutations != self._mutations or state.cluster is not self._known_settings[0]:
+        if state.mutations != self._mutations or state.cluster is not self._cached_settings[0]:
             # Writes to the cluster object do not count in `mutations`.
             self._find_changes(state)
         done = 0
@@ -155,8 +155,8 @@ class Catalog:
 
     def _reset(self, state: ClusterState) -> None:
         self._state, self._mutations, self._is_synced = state, -1, False
-        self._known_nodes, self._known_networks, self._known_settings = {}, {}, (None, ())
-        self._dirty = dict.fromkeys((*self._known, *state.services, *state.services_with_tasks()), True)
+        self._cached_nodes, self._cached_networks, self._cached_settings = {}, {}, (None, ())
+        self._dirty = dict.fromkeys((*self._cached_services, *state.services, *state.services_with_tasks()), True)
 
     def _find_changes(self, state: ClusterState) -> None:
         """Mark the entries that must be recomputed."""
@@ -167,17 +167,17 @@ class Catalog:
         if len(self._node_versions) > 2 * len(state.nodes):
             self._node_versions = {key: version for key, version in self._node_versions.items() if key in state.nodes}
         # The state stops tracking a removed service once its last task is removed.
-        self._dirty.update((key, True) for key in self._known if key not in state.services)
+        self._dirty.update((key, True) for key in self._cached_services if key not in state.services)
         self._find_node_changes(state)
         self._find_network_changes(state)
         settings = (state.cluster, tuple(node.management_address for node in state.managers))
-        if settings != self._known_settings:
+        if settings != self._cached_settings:
             self._settings_version = self.version
-        self._known_settings = settings
+        self._cached_settings = settings
         self._mutations = state.mutations
 
     def _find_node_changes(self, state: ClusterState) -> None:
-        known, self._known_nodes = self._known_nodes, dict(state.nodes)
+        known, self._cached_nodes = self._cached_nodes, dict(state.nodes)
         both = ((node_id, known.get(node_id), state.nodes.get(node_id)) for node_id in {**known, **state.nodes})
         changed = [
             node_id
@@ -191,7 +191,7 @@ class Catalog:
             self.version += self.nodes.update(found, down_nodes(state), self.version + 1)
 
     def _find_network_changes(self, state: ClusterState) -> None:
-        known, self._known_networks = self._known_networks, dict(state.networks)
+        known, self._cached_networks = self._cached_networks, dict(state.networks)
         both = ((network, state.networks.get(key)) for key, network in known.items())
         changed = [before for before, after in both if not equal_except(before, after, "last_address", *VERSION_FIELDS)]
         if changed:
@@ -203,12 +203,12 @@ class Catalog:
     def _recompute(self, state: ClusterState, service_id: str, *, is_forced: bool) -> int:
         """Recompute the service's entry; returns the number of tasks processed."""
         service, tasks = state.services.get(service_id), state.tasks_of_service(service_id)
-        if self._known.get(service_id, (None, [])) == (service, tasks) and not is_forced:
+        if self._cached_services.get(service_id, (None, [])) == (service, tasks) and not is_forced:
             return 0
-        self._known[service_id] = (service, tasks)
+        self._cached_services[service_id] = (service, tasks)
         if service is None and not tasks:
-            del self._known[service_id]
-        balanced = balanced_service(state, service_id)
+            del self._cached_services[service_id]
+        balanced = load_balanced_service(state, service_id)
         records = service_records(balanced, *dns_records_of_service(state, service_id))
         shared = self.services.get(service_id) or CatalogService(service_id)
         if records != shared.records:

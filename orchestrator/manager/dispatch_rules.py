@@ -18,20 +18,20 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.session import (
     AgentMessage,
     Assignments,
-    Certified,
-    Difference,
+    AssignmentsDelta,
     Heartbeat,
     Hello,
     HostProbe,
     NodeObservation,
     StatusReport,
+    TrustUpdate,
 )
 from orchestrator.model.task import TaskStatus
-from orchestrator.state.actions import Action, DescribeNode, NoteShutdown, ReportTaskStatus
+from orchestrator.state.actions import Action, ReportTaskStatus, SetNodeDescription, SetNodeShuttingDown
 from orchestrator.state.cluster_state import ClusterState
 from orchestrator.state.levels import SHUTDOWN_LEVEL
 
-UNKNOWN = -1
+NO_REVISION = -1
 """A network revision before the first one."""
 SHUTTING_DOWN = "the machine is shutting down"
 
@@ -58,7 +58,7 @@ class Observations:
     def record_heartbeat(self, node_id: str, heartbeat: Heartbeat, now: float, period: float = 0.0) -> bool:
         """Record a heartbeat; returns whether anything but its time differs from the previous one.
 
-        The next heartbeat is due within `period` seconds. A new period also counts as a change, because a decider's
+        The next heartbeat is due within `period` seconds. A new period also counts as a change, because a controller's
         timer for the node is still based on the old period.
         """
         before = self.by_node.get(node_id)
@@ -69,11 +69,11 @@ class Observations:
             flows=heartbeat.flows,
             period=period,
             memory=heartbeat.memory,
-            resolved=heartbeat.resolved,
+            recently_resolved=heartbeat.recently_resolved,
             host_probe=None,
             daemon_exited=False,
         )
-        if before is None or before.resolved != heartbeat.resolved:
+        if before is None or before.recently_resolved != heartbeat.recently_resolved:
             return True
         reported = (heartbeat.revision, heartbeat.flows, period, heartbeat.memory is None)
         return (before.revision, before.flows, before.period, before.memory is None) != reported
@@ -88,7 +88,7 @@ class Observations:
         )
 
     def record_host_probe(self, node_id: str, probed_at: float, host_probe: HostProbe | None) -> bool:
-        """Record the result of probing a silent node's host, or None if not probed; returns whether it has changed.
+        """Record the result of probing an unresponsive node's host, or None if not probed; True if it changed.
 
         The node's next heartbeat clears the result.
         """
@@ -103,15 +103,15 @@ class Observations:
         self.by_node[node_id] = updated
         return True
 
-    def fast_forward(self, node_id: str, unchanged: tuple[int, int]) -> bool:
-        """Advance the node's acknowledged revision to the end of `unchanged` if it is in that range; True if advanced.
+    def fast_forward(self, node_id: str, revision_range: tuple[int, int]) -> bool:
+        """Advance the node's acknowledged revision to the end of the range if it is in the range; True if advanced.
 
         All revisions in the range are identical for the node, so they are not sent to it.
         """
         observation = self.by_node.get(node_id)
-        if observation is None or not unchanged[0] <= observation.revision < unchanged[1]:
+        if observation is None or not revision_range[0] <= observation.revision < revision_range[1]:
             return False
-        self.by_node[node_id] = replace(observation, revision=unchanged[1])
+        self.by_node[node_id] = replace(observation, revision=revision_range[1])
         return True
 
     def clear(self) -> None:
@@ -120,10 +120,10 @@ class Observations:
         self._levels.clear()
 
 
-class Dispatch:
+class DispatcherCore:
     """The sessions of one leader. `state` and `now` return the current state and time.
 
-    `complete` adds the parts of a node's assignments that need a manager's keys and addresses in addition to the state.
+    `populate` adds the parts of a node's assignments that need a manager's keys and addresses in addition to the state.
     """
 
     def __init__(
@@ -132,17 +132,17 @@ class Dispatch:
         now: Callable[[], float],
         observations: Observations,
         *,
-        complete: Callable[[str, Assignments], Assignments],
-        wake_deciders: Callable[[], None],
+        populate: Callable[[str, Assignments], Assignments],
+        wake_controllers: Callable[[], None],
     ) -> None:
         self._state = state
         self._now = now
         self._observations = observations
-        self._complete = complete
-        self._wake_deciders = wake_deciders
+        self._populate = populate
+        self._wake_controllers = wake_controllers
         self._catalog = Catalog()
-        self._unchanged: dict[str, tuple[int, int]] = {}
-        """`AgentSession.unchanged` by node id."""
+        self._equivalent_revisions: dict[str, tuple[int, int]] = {}
+        """`AgentSession.equivalent_revisions` by node id."""
 
     @property
     def heartbeat_period(self) -> float:
@@ -156,20 +156,22 @@ class Dispatch:
         """
         return self._catalog.sync(self._state())
 
-    def next_assignments(self, session: AgentSession, *, is_heartbeat_due: bool) -> Assignments | Difference | None:
+    def next_assignments(
+        self, session: AgentSession, *, is_heartbeat_due: bool
+    ) -> Assignments | AssignmentsDelta | None:
         """The message to send now: the changes, or a heartbeat once per period. None if nothing is due."""
-        difference = session.next(self._catalog, self._state(), self._rest_for, is_heartbeat_due=is_heartbeat_due)
-        self._unchanged[session.node_id] = session.unchanged
-        if self._observations.fast_forward(session.node_id, session.unchanged):
-            self._wake_deciders()
-        if difference is None or session.assembler is None:
-            return difference
-        return session.assembler.apply(difference)
+        delta = session.next(self._catalog, self._state(), self._other_fields_for, is_heartbeat_due=is_heartbeat_due)
+        self._equivalent_revisions[session.node_id] = session.equivalent_revisions
+        if self._observations.fast_forward(session.node_id, session.equivalent_revisions):
+            self._wake_controllers()
+        if delta is None or session.assembler is None:
+            return delta
+        return session.assembler.apply(delta)
 
     def register(self, node_id: str, hello: Hello) -> Proposals:
         """Register a session from its first message, which `is_valid_hello` has validated."""
         self._observations.record_level(node_id, hello.level)
-        yield (DescribeNode(node_id, hello.description, hello.address),)
+        yield (SetNodeDescription(node_id, hello.description, hello.address),)
         yield from self._record_shutdown(node_id, hello.is_shutting_down)
         yield from self._record_statuses(node_id, hello.statuses)
         # This comes last: a heartbeat can make the node READY, and its task statuses must be committed by then.
@@ -182,20 +184,20 @@ class Dispatch:
             self._handle_heartbeat(node_id, message)
         elif isinstance(message, StatusReport):
             yield from self._record_statuses(node_id, message.statuses)
-        elif isinstance(message, Certified):
+        elif isinstance(message, TrustUpdate):
             yield from self._record_trust(node_id, message.trust)
 
     def _handle_heartbeat(self, node_id: str, heartbeat: Heartbeat) -> None:
         if heartbeat.revision > self._state().network_revision:
             # The revision comes from a log that this manager lacks, for example after a restore from an old backup.
-            heartbeat = replace(heartbeat, revision=UNKNOWN)
-        since, until = self._unchanged.get(node_id, (0, 0))
+            heartbeat = replace(heartbeat, revision=NO_REVISION)
+        since, until = self._equivalent_revisions.get(node_id, (0, 0))
         if since <= heartbeat.revision < until:
             heartbeat = replace(heartbeat, revision=until)
         has_changed = self._observations.record_heartbeat(node_id, heartbeat, self._now(), self.heartbeat_period)
         node = self._state().nodes.get(node_id)
         if has_changed or node is None or not node.is_ready:
-            self._wake_deciders()
+            self._wake_controllers()
 
     def _record_statuses(self, node_id: str, statuses: Sequence[tuple[str, TaskStatus]]) -> Proposals:
         tasks = self._state().tasks
@@ -212,15 +214,15 @@ class Dispatch:
         state = self._state()
         node = state.nodes.get(node_id)
         if state.level >= SHUTDOWN_LEVEL and node is not None and node.is_shutting_down != is_shutting_down:
-            yield (NoteShutdown(node_id, is_shutting_down, SHUTTING_DOWN if is_shutting_down else ""),)
+            yield (SetNodeShuttingDown(node_id, is_shutting_down, SHUTTING_DOWN if is_shutting_down else ""),)
 
     def _record_trust(self, node_id: str, trust: NodeTrust) -> Proposals:
         node = self._state().nodes.get(node_id)
         if node is not None:
-            yield (DescribeNode(node_id, replace(node.description, trust=trust), node.address),)
+            yield (SetNodeDescription(node_id, replace(node.description, trust=trust), node.address),)
 
-    def _rest_for(self, node_id: str) -> Assignments:
-        """The node's assignments without the parts for which `Difference` has separate fields."""
+    def _other_fields_for(self, node_id: str) -> Assignments:
+        """The node's assignments without the parts for which `AssignmentsDelta` has separate fields."""
         state = self._state()
         node = state.nodes.get(node_id)
         assignments = Assignments(
@@ -228,12 +230,12 @@ class Dispatch:
             network=node_local_configuration(state, node) if node else NetworkConfiguration(),
             heartbeat_period=self.heartbeat_period,
             managers=(),
-            certified_role=node.certified_role if node else None,
+            certificate_role=node.certificate_role if node else None,
             role=node.role if node else None,
             keyring=keyring(state),
             may_shut_down=_may_shut_down(state, node) if state.level >= SHUTDOWN_LEVEL else None,
         )
-        return self._complete(node_id, assignments)
+        return self._populate(node_id, assignments)
 
 
 def _may_shut_down(state: ClusterState, node: Node | None) -> bool:
@@ -255,4 +257,6 @@ def is_valid_hello(node_id: str, message: object) -> bool:
     """Whether the message is this node's hello, with valid addresses: every node programs them into its kernel."""
     if not isinstance(message, Hello) or message.node_id != node_id:
         return False
-    return all(is_ipv4(address) for address in (message.address, message.description.data_path or message.address))
+    return all(
+        is_ipv4(address) for address in (message.address, message.description.data_path_address or message.address)
+    )

@@ -13,7 +13,7 @@ import msgspec
 from orchestrator.model.errors import InvalidArgument, JoinRefused, Unavailable
 from orchestrator.model.session import REDIRECT_HEADER, JoinReply, JoinRequest, RenewRequest
 from orchestrator.pki.authority import INVALID_TOKEN, TOKEN, digest_of
-from orchestrator.state.levels import LEVEL
+from orchestrator.state.levels import MAX_FEATURE_LEVEL
 
 logger = logging.getLogger(__name__)
 
@@ -23,7 +23,7 @@ CONNECT_TIMEOUT_S = 2.0
 ROOT_ATTEMPT_TIMEOUT_S = 5.0
 LEAVE_ATTEMPTS = 8
 
-FOREIGN_ROOT = "remote CA does not match fingerprint"
+CA_FINGERPRINT_MISMATCH = "remote CA does not match fingerprint"
 """Docker's message for a root CA that does not match the token's digest."""
 _ROOT_SIZE_MAX = 64 * 2**10
 
@@ -39,7 +39,7 @@ async def join(request: JoinRequest, managers: Sequence[str], tls: ssl.SSLContex
 
 async def become_raft_member(managers: Sequence[str], tls: ssl.SSLContext, timeout_s: float) -> None:
     """Request to become a voter, once this manager's Raft transport listens. Raises as `join` does."""
-    await _post(managers, "/raft", str(LEVEL).encode(), tls, timeout_s)
+    await _post(managers, "/raft", str(MAX_FEATURE_LEVEL).encode(), tls, timeout_s)
 
 
 async def renew(request: RenewRequest, managers: Sequence[str], tls: ssl.SSLContext, timeout_s: float) -> JoinReply:
@@ -158,11 +158,11 @@ async def _fetch_root(http: aiohttp.ClientSession, remote: str) -> str:
         async for chunk in response.content.iter_any():
             received += chunk
             if len(received) > _ROOT_SIZE_MAX:
-                raise InvalidArgument(FOREIGN_ROOT)
+                raise InvalidArgument(CA_FINGERPRINT_MISMATCH)
         return received.decode()
 
 
 def _check_root(ca_pem: str, digest: str) -> str:
     if not hmac.compare_digest(digest_of(ca_pem), digest):
-        raise InvalidArgument(f"{FOREIGN_ROOT}. Expected: {int(digest, 36):064x}")
+        raise InvalidArgument(f"{CA_FINGERPRINT_MISMATCH}. Expected: {int(digest, 36):064x}")
     return ca_pem

@@ -61,6 +61,8 @@ class Reruns:
         self._cells: dict[Symptom, dict[Combination, Outcome]] = {}
         for each in self.control:
             self._add_control(each)
+        if self.not_repeating:  # a flaky test may pass again, and then needs no replay
+            self.repeat_control(old)
 
     @property
     def counted(self) -> list[str]:
@@ -93,7 +95,7 @@ class Reruns:
         return alone
 
     def repeat_control(self, old: Version) -> None:
-        """The load shares the tests' data, and may disturb some of them."""
+        """Add a run to the control, for example under the load, which shares the tests' data and may disturb them."""
         self.control.append(self.trials.run(Combination.OLD, Pair(old, old)))
         self.usual.add_control(self.control[-1].served)
         self._add_control(self.control[-1])

@@ -14,13 +14,13 @@ from itertools import count
 import pytest
 
 from orchestrator.control.loop import Reconciler
-from orchestrator.control.plan import Situation
+from orchestrator.control.plan import ReconcileContext
 from orchestrator.manager.agent_session_rules import AgentSession
-from orchestrator.manager.dispatch_rules import Dispatch, Observations
+from orchestrator.manager.dispatch_rules import DispatcherCore, Observations
 from orchestrator.model.network import FIRST_VNI, Network
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import NetworkReference, UpdateConfig, UpdateOrder
-from orchestrator.model.session import Assignments, Difference, Heartbeat, Hello, StatusReport
+from orchestrator.model.session import Assignments, AssignmentsDelta, Heartbeat, Hello, StatusReport
 from orchestrator.model.task import Task, TaskState, TaskStatus
 from orchestrator.state.actions import Action, CreateNetwork, UpdateService
 from tests.benchmarks.result_log import print_uncaptured
@@ -44,17 +44,17 @@ class Leader:
         self.scene.apply(CreateNetwork(Network("front-id", "front", "10.1.0.0/16", FIRST_VNI)))
         self._observations = Observations()
         self._is_woken = self._has_changes = True
-        self._dispatch = Dispatch(
+        self._dispatch = DispatcherCore(
             lambda: self.scene.state,
             lambda: self.scene.now,
             self._observations,
-            complete=lambda _, assignments: assignments,
-            wake_deciders=self._wake,
+            populate=lambda _, assignments: assignments,
+            wake_controllers=self._wake,
         )
         self._reconcile = Reconciler()
         self._ids = count(1)
         self._wake_at: float | None = None
-        self._sent: deque[tuple[str, Assignments | Difference]] = deque()
+        self._sent: deque[tuple[str, Assignments | AssignmentsDelta]] = deque()
         self._sessions = {
             node.id: AgentSession.from_hello(Hello(node.id, node.description, node.address, supports_deltas=True))
             for node in self.scene.state.nodes.values()
@@ -98,12 +98,12 @@ class Leader:
             self._is_woken = False
             scene = self.scene
             plan = self._reconcile(
-                Situation(
+                ReconcileContext(
                     scene.state,
                     scene.now,
                     lambda: f"id{next(self._ids):06}",
                     self._observations.by_node,
-                    scene.leading_since,
+                    scene.leader_since,
                 )
             )
             self._wake_at = plan.wake_at
@@ -120,8 +120,8 @@ class Leader:
                 if update is not None:
                     self._sent.append((node_id, update))
 
-    def _acknowledge(self, node_id: str, update: Assignments | Difference) -> None:
-        assert isinstance(update, Difference)
+    def _acknowledge(self, node_id: str, update: Assignments | AssignmentsDelta) -> None:
+        assert isinstance(update, AssignmentsDelta)
         reached = tuple(
             (task.id, TaskStatus(state, at=self.scene.now)) for task in update.tasks if (state := next_state(task))
         )

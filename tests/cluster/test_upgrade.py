@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from orchestrator.state.levels import LEVEL
+from orchestrator.state.levels import MAX_FEATURE_LEVEL
 from pytest_swarm import Load
 from pytest_swarm.cluster import persistent
 from pytest_swarm.cluster.node import Node
@@ -222,7 +222,7 @@ def wait_for_identical_state(swarm: Cluster) -> None:
         states = {
             tuple(each[f"state_{key}"] for key in ("level", "damage", "index", "digest")) for each in found.values()
         }
-        is_identical = len(states) == 1 and next(iter(states))[:2] == (LEVEL, "")
+        is_identical = len(states) == 1 and next(iter(states))[:2] == (MAX_FEATURE_LEVEL, "")
         return Done(None) if is_identical else NotYet(f"{found}")
 
     wait_until(attempt, what="all managers to have identical state", timeout=AGREEMENT_SECONDS)

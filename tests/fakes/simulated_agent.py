@@ -18,7 +18,7 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.session import (
     AgentMessage,
     Assignments,
-    Difference,
+    AssignmentsDelta,
     Flows,
     Heartbeat,
     Hello,
@@ -172,13 +172,13 @@ class SimulatedAgent:
         """Whether clients have connections to the task through this node."""
         return self._kernel.has_connections(task_id)
 
-    def receive(self, message: Assignments | Difference, term: int) -> bool:
+    def receive(self, message: Assignments | AssignmentsDelta, term: int) -> bool:
         """Apply assignments from the leader of `term`. Returns False if that leader is fenced off."""
         admits = self._fence.admits_leader(term)
         self._persisted_term = self._fence.term
         if not admits:
             return False
-        assignments = self._assembler.apply(message) if isinstance(message, Difference) else message
+        assignments = self._assembler.apply(message) if isinstance(message, AssignmentsDelta) else message
         self.assignments = assignments
         if self._fence.admits(assignments):
             if self._network.set_desired(assignments.network):
@@ -234,7 +234,7 @@ class SimulatedAgent:
             return DONE
         if operation.kind is OperationKind.AWAIT_RESPONSES:
             return DONE
-        return Result(is_obsolete=True) if operation.is_obsolete is not None and operation.is_obsolete() else None
+        return Result(cancelled=True) if operation.should_cancel is not None and operation.should_cancel() else None
 
     def _begin(self, runner: _TaskRunner, operation: Operation) -> Result | None:
         """Start an operation, and return its result if it completes immediately."""
@@ -243,7 +243,7 @@ class SimulatedAgent:
             return result
         if operation.timeout_s is not None:
             self._complete_later(runner, operation.timeout_s, lambda: self._advance(runner, Result(timed_out=True)))
-        if operation.kind is OperationKind.FETCH:
+        if operation.kind is OperationKind.PULL:
             self._complete_later(runner, self._pull_time(), lambda: self._advance(runner, DONE))
         elif operation.kind is OperationKind.CREATE:
             return self._create(runner)
@@ -314,7 +314,7 @@ class SimulatedAgent:
 
     def _exit(self, runner: _TaskRunner, container: Container) -> None:
         ending = container.ending
-        if ending is not None and not ending.still_runs:
+        if ending is not None and not ending.is_running_unhealthy:
             container.state = ending.state
         self._advance(runner, Result(ending))
 
@@ -340,7 +340,12 @@ class SimulatedAgent:
     def _container_status(self, container: Container) -> TaskStatus:
         """The container's status as the engine reports it."""
         ending = container.ending
-        if container.runs and ending is not None and not ending.still_runs and container.ends_at <= self._clock.now:
+        if (
+            container.runs
+            and ending is not None
+            and not ending.is_running_unhealthy
+            and container.ends_at <= self._clock.now
+        ):
             container.state = ending.state
         return TaskStatus(container.state, container_id=container.task.id)
 

@@ -15,22 +15,22 @@ from random import Random
 from orchestrator.agent.agent import SHUTDOWN_POLL_INTERVAL_S
 from orchestrator.assignments.network_configuration import tasks_for
 from orchestrator.control.loop import Reconciler
-from orchestrator.control.plan import Plan, Situation
-from orchestrator.earlier import configuration_for
+from orchestrator.control.plan import Plan, ReconcileContext
+from orchestrator.deprecated import configuration_for
 from orchestrator.manager.access_rules import is_member
 from orchestrator.manager.agent_session_rules import AgentSession
-from orchestrator.manager.dispatch_rules import Dispatch, Observations, Proposals
-from orchestrator.manager.silent_nodes import PROBE_INTERVAL_S, PROBE_WINDOW_S, should_probe
+from orchestrator.manager.dispatch_rules import DispatcherCore, Observations, Proposals
+from orchestrator.manager.host_prober import PROBE_INTERVAL_S, PROBE_WINDOW_S, should_probe
 from orchestrator.model.cluster import Cluster
 from orchestrator.model.errors import ClusterError
 from orchestrator.model.node import Node, NodeDescription, NodeRole, NodeSpec
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import Resources
-from orchestrator.model.session import AgentMessage, Assignments, Difference, Hello, HostProbe
+from orchestrator.model.session import AgentMessage, Assignments, AssignmentsDelta, Hello, HostProbe
 from orchestrator.state.actions import Action, AddNode, Batch, CreateCluster
 from orchestrator.state.apply import apply
 from orchestrator.state.cluster_state import ClusterState
-from orchestrator.state.levels import LEVEL
+from orchestrator.state.levels import MAX_FEATURE_LEVEL
 from tests.fakes.invariants import Invariants
 from tests.fakes.simulated_agent import Conditions, SimulatedAgent
 from tests.fakes.simulated_clock import SimulatedClock
@@ -60,14 +60,14 @@ class SimulatedCluster:
     def __init__(self, seed: int, nodes: int = 4) -> None:
         self.random = Random(seed)
         self.clock = SimulatedClock()
-        self.state = ClusterState(LEVEL)
+        self.state = ClusterState(MAX_FEATURE_LEVEL)
         self.conditions = Conditions()
         self.message_loss = 0.0
         """The probability that a message is lost, which ends its session."""
         self.agents: dict[str, SimulatedAgent] = {}
         self.invariants = Invariants(self.state, self.clock, self.agents)
         self.has_leader = True
-        self.leading_since = self.clock.now
+        self.leader_since = self.clock.now
         self.plan = Plan()
         """The leader's last plan."""
         self.refused = 0
@@ -76,12 +76,12 @@ class SimulatedCluster:
         self._term = 0
         self._ids = 0
         self._observations = Observations()
-        self._dispatch = Dispatch(
+        self._dispatch = DispatcherCore(
             lambda: self.state,
             lambda: self.clock.now,
             self._observations,
-            complete=lambda _, assignments: assignments,
-            wake_deciders=self._wake,
+            populate=lambda _, assignments: assignments,
+            wake_controllers=self._wake,
         )
         self._sessions: dict[str, _Session] = {}
         self._committed_at = 0.0
@@ -169,7 +169,7 @@ class SimulatedCluster:
         if self.clock.now >= until or node is None:
             return
         probe_result = HostProbe.REFUSED if self.agents[node_id].alive else HostProbe.NO_RESPONSE
-        machine = probe_result if should_probe(self._situation(), node) else None
+        machine = probe_result if should_probe(self._context(), node) else None
         if self._observations.record_host_probe(node_id, self.clock.now, machine):
             self._wake()
         self.clock.call_later(PROBE_INTERVAL_S, lambda: self._probe_machine(node_id, until))
@@ -196,7 +196,7 @@ class SimulatedCluster:
 
     def _elected(self) -> None:
         self.has_leader = True
-        self.leading_since = self.clock.now
+        self.leader_since = self.clock.now
         self._observations.clear()
         self._committed_at = self.clock.now
         self._wake()
@@ -213,18 +213,18 @@ class SimulatedCluster:
         if plan is self.plan:
             self._wake()
 
-    def _situation(self) -> Situation:
-        return Situation(self.state, self.clock.now, self.new_id, self._observations.by_node, self.leading_since)
+    def _context(self) -> ReconcileContext:
+        return ReconcileContext(self.state, self.clock.now, self.new_id, self._observations.by_node, self.leader_since)
 
     def _run_reconciler(self, term: int) -> None:
         if self._term != term:
             return
-        situation = self._situation()
-        self.plan = self._reconcile(situation)
+        context = self._context()
+        self.plan = self._reconcile(context)
         if self.plan.actions:
             self.propose(self.plan.actions, lambda error: self._on_plan_applied(term, error))
             return
-        self.invariants.check_against_full_reconciliation(situation, self.plan)
+        self.invariants.check_against_full_reconciliation(context, self.plan)
         self._is_reconciling = False
         if self.plan.wake_at is not None:
             self.clock.call_at(self.plan.wake_at, lambda plan=self.plan: self._wake_for(plan))  # type: ignore[misc]
@@ -338,7 +338,7 @@ class SimulatedCluster:
             expected = Assignments(tasks_for(self.state, node_id), configuration_for(self.state, node_id), 0.0, ())
             self.clock.call_at(session.last_arrival_at_agent, lambda: self._deliver(session, assignments, expected))
 
-    def _deliver(self, session: _Session, assignments: Assignments | Difference, expected: Assignments) -> None:
+    def _deliver(self, session: _Session, assignments: Assignments | AssignmentsDelta, expected: Assignments) -> None:
         if not self._is_delivered(session):
             return
         if session.agent.receive(assignments, session.term):

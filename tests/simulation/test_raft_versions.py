@@ -5,17 +5,19 @@ import json
 import random
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from types import ModuleType
+from types import ModuleType, SimpleNamespace
+from typing import Any
 
 import pytest
+from msgspec.structs import asdict
 
 from orchestrator.model.errors import ClusterError
 from orchestrator.model.node import Node, NodeDescription, NodeSpec
-from orchestrator.raft.options import StartMode
+from orchestrator.raft.options import RaftTiming, StartMode
 from orchestrator.raft.replica import Replica
 from orchestrator.state.actions import AddNode, Batch
 from orchestrator.state.codec import encode_batch
-from orchestrator.state.levels import FIRST_LEVEL, LEVEL, UnsupportedFeature
+from orchestrator.state.levels import MAX_FEATURE_LEVEL, MIN_FEATURE_LEVEL, UnsupportedFeature
 from tests import earlier_code
 from tests.fakes.simulated_raft import SimulatedManagers
 from tests.simulation.raft_safety import SafetyChecker, one_leader, quiesce
@@ -31,6 +33,13 @@ def earlier(tmp_path_factory: pytest.TempPathFactory) -> ModuleType:
     assert str(folder) in str(simulated_raft.__file__)
     # The current simulation reads this property under its current name.
     simulated_raft.Replica.is_leader = simulated_raft.Replica.leads
+    options = simulated_raft.ReplicaOptions
+
+    def with_earlier_timing_names(*, timing: RaftTiming, **fields: Any) -> Any:
+        renamed = {"leader_fallback": timing.check_quorum_timeout, "succession_delay": timing.failover_election_jitter}
+        return options(timing=SimpleNamespace(**asdict(timing), **renamed), **fields)
+
+    simulated_raft.ReplicaOptions = with_earlier_timing_names
     return simulated_raft
 
 
@@ -54,7 +63,9 @@ def test_mixed_versions_keep_the_same_state_during_an_upgrade(
         start_earlier(group, earlier, name, [other for other in names if other != name], tmp_path)
     assert group.run(5.0, lambda: len(checker.acknowledged) > 3)
     for name in names:
-        assert {getattr(replica.state, "level", FIRST_LEVEL) for replica in group.replicas.values()} == {FIRST_LEVEL}
+        assert {getattr(replica.state, "level", MIN_FEATURE_LEVEL) for replica in group.replicas.values()} == {
+            MIN_FEATURE_LEVEL
+        }
         group.replicas[name].forceLogCompaction()
         group.run(0.5)
         group.kill(name)
@@ -62,9 +73,9 @@ def test_mixed_versions_keep_the_same_state_during_an_upgrade(
         group.start(name, [other for other in names if other != name], StartMode.RESTARTING, tmp_path)
         count = len(checker.acknowledged)
         assert group.run(10.0, lambda count=count: one_leader(group) and len(checker.acknowledged) > count + 3)
-    assert group.run(5.0, lambda: {replica.state.level for replica in group.replicas.values()} == {LEVEL})
+    assert group.run(5.0, lambda: {replica.state.level for replica in group.replicas.values()} == {MAX_FEATURE_LEVEL})
     quiesce(checker)
-    assert [replica.corruption.damage for replica in group.replicas.values()] == ["", "", ""]
+    assert [replica.corruption.corruption_reason for replica in group.replicas.values()] == ["", "", ""]
 
 
 def start_with_leader(group: SimulatedManagers, directory: Path) -> tuple[SafetyChecker, Replica]:
@@ -87,7 +98,7 @@ def test_diverged_follower_restores_the_leaders_snapshot(
     new = AddNode(Node("new", NodeSpec(), NodeDescription("h"), ""))
     group.replicas[group.leaders[0]].apply_batch(encode_batch(Batch(group.now, (new,))))
     assert group.run(2.0, lambda: not diverged.is_electable)
-    assert "damaged (it differs from the leader's after entry" in diverged.corruption.damage
+    assert "damaged (it differs from the leader's after entry" in diverged.corruption.corruption_reason
     last = diverged.last_entry[1]
     assert group.run(10.0, lambda: diverged.is_electable)
     assert diverged.last_entry[1] >= last, "it has acknowledged its log"
@@ -108,7 +119,7 @@ def test_diverged_leader_steps_down(managers: Callable[[int], SimulatedManagers]
     check, group.after_step = group.after_step, lambda: None
     diverged.apply_batch(encode_batch(Batch(group.now, (AddNode(Node("new", NodeSpec(), NodeDescription("h"), "")),))))
     assert group.run(5.0, lambda: not diverged.is_electable)
-    assert "damaged (it differs from the other managers' after entry" in diverged.corruption.damage
+    assert "damaged (it differs from the other managers' after entry" in diverged.corruption.corruption_reason
     assert group.run(10.0, lambda: diverged.is_electable and one_leader(group))
     group.after_step = check
     group.run(1.0)
@@ -130,7 +141,7 @@ def test_follower_that_fails_to_apply_an_entry_restores_the_leaders_snapshot(
     with monkeypatch.context() as patched:
         patched.setattr(failing.options.clock, "advance_to", fail)
         assert group.run(2.0, lambda: not failing.is_electable)
-        assert failing.corruption.damage == (
+        assert failing.corruption.corruption_reason == (
             "this manager's copy of the swarm's state is damaged (injected error): waiting for the leader's snapshot"
         )
         group.run(0.5)
@@ -178,7 +189,7 @@ def test_outdated_manager_stops_applying_but_still_votes_and_never_leads(
 
     monkeypatch.setattr(outdated.options.clock, "advance_to", raise_unsupported)
     assert group.run(2.0, lambda: not outdated.is_electable)
-    assert outdated.corruption.damage == (
+    assert outdated.corruption.corruption_reason == (
         "this node's version of swarmd is too old for its swarm and does not support the change Teleport: upgrade it"
     )
     applied_index = outdated.state.index

@@ -7,7 +7,7 @@ from aiohttp import web
 
 from orchestrator.admission.service_admission import admit_rollback, admit_service, update_actions
 from orchestrator.admission.service_validation import validate_service, warnings_for
-from orchestrator.admission.spec_order import in_known_order
+from orchestrator.admission.spec_order import with_existing_order
 from orchestrator.api import requests
 from orchestrator.api.backend import ClusterBackend
 from orchestrator.api.convert.service import service_to_wire, spec_from_wire
@@ -107,7 +107,7 @@ async def update(request: web.Request, cluster: ClusterBackend) -> web.StreamRes
     spec = await _with_network_ids(request, spec_from_wire(body), cluster.state)
     service = find_service(cluster.state, request.match_info["id"])
     auth = _registry_auth(request) or _stored_auth(service, auth_from)
-    spec = _with_registry_auth(in_known_order(spec, service.spec, service.previous_spec), auth)
+    spec = _with_registry_auth(with_existing_order(spec, service.spec, service.previous_spec), auth)
     validate_service(spec)
     admit_service(cluster.state, spec, service)
     if rollback:
@@ -190,12 +190,12 @@ async def _network_id(request: web.Request, state: ClusterState, text: str) -> s
         return find_network(state, text).id
     except ObjectNotFound:
         reject_node_local_network(text)
-        own = await (await KnownNetworks.of(request)).find_in_engine(text)
-        if own is None:
+        local_network = await (await KnownNetworks.of(request)).find_in_engine(text)
+        if local_network is None:
             raise
     raise NotAllowed(
-        f"The network {own['Name']} cannot be used with services. Only networks scoped to the swarm can be used, such "
-        "as those created with the overlay driver."
+        f"The network {local_network['Name']} cannot be used with services. Only networks scoped to the swarm can be "
+        "used, such as those created with the overlay driver."
     )
 
 

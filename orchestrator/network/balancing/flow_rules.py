@@ -1,7 +1,7 @@
 """What to do with a tracked connection to a withdrawn endpoint: count it as open, delete its entry, or ignore it.
 
 `DataPlane.flows` promises this: once it is zero for a withdrawn endpoint, this node sends no new connection there, and
-no response that passes through this node is cut off. The reasons:
+no response that passes through this node is aborted. The reasons:
 
 1. *No new entry.* `apply` commits rules without the endpoint, and then waits until every packet that may have seen the
    old rules has left the network stack (`ingress.wait_for_in_flight_packets`). After that, every connection that can
@@ -38,7 +38,7 @@ Idle keep-alive connections do not delay a stop. The task's own node knows from 
 in-flight request (`connections_rules`), and reports these. Other nodes only see whether packets pass. So they count
 flows with recent packets, which the task's node may not have seen when it last checked.
 
-When a task has exited, all its entries are deleted (`FlowTable.sync`). Otherwise a connection that was cut off would
+When a task has exited, all its entries are deleted (`FlowTable.sync`). Otherwise a connection that was aborted would
 stay for half a minute in LAST_ACK, waiting for an acknowledgement that never comes. A client that uses the same address
 and port in that time would be sent to the dead task. Without the entry, the client's next packet on the old connection
 gets a reset (`ingress_rules`).
@@ -56,7 +56,7 @@ from msgspec import Struct
 
 PROTOCOL_TCP = 6
 
-IDLE_AFTER_S = 2
+IDLE_TIMEOUT_S = 2
 """After this many seconds without packets, only the task's own node counts an established connection, and a closed one
 is deleted. The kernel rounds, so it reports two seconds after one."""
 UNACKNOWLEDGED_TIMEOUT_S = 300
@@ -88,11 +88,11 @@ class TcpState(IntEnum):
 
 
 class Phase(Enum):
-    """The stage of an endpoint's life cycle, as the lists of a `BalancedService` define it."""
+    """The stage of an endpoint's life cycle, as the lists of a `LoadBalancedService` define it."""
 
     SERVING = auto()
     DRAINING = auto()
-    LINGERING = auto()
+    TERMINATING = auto()
     TERMINATED = auto()
 
 
@@ -125,7 +125,7 @@ class Flow(Struct, frozen=True):
     server_closed_first: bool
     reply_tuple: bytes
     """The netlink attribute that identifies the entry: the addresses and ports of the reply direction."""
-    identity: int
+    conntrack_id: int
     """The kernel's id of the entry. A later entry with the same tuple usually has a different id."""
     idle_s: int = 0
     """Seconds since the latest packet, for flows in ESTABLISHED or TIME_WAIT; 0 = unknown."""
@@ -133,7 +133,7 @@ class Flow(Struct, frozen=True):
     @property
     def is_long_closed(self) -> bool:
         """Whether the entry can only expire. Nearly all of a busy task's are such, so they are not looked up again."""
-        return self.state == TcpState.TIME_WAIT and self.idle_s >= IDLE_AFTER_S
+        return self.state == TcpState.TIME_WAIT and self.idle_s >= IDLE_TIMEOUT_S
 
 
 def idle_time(state: int, expires_in: int, full_timeout: int) -> int:
@@ -155,12 +155,12 @@ def action_for_withdrawn(flow: Flow, withdrawn_for: float) -> FlowAction:
         return FlowAction.IGNORE
     if flow.state == TcpState.CLOSE_WAIT and flow.server_closed_first:
         return FlowAction.WATCH
-    if flow.state == TcpState.ESTABLISHED and flow.idle_s >= IDLE_AFTER_S:
+    if flow.state == TcpState.ESTABLISHED and flow.idle_s >= IDLE_TIMEOUT_S:
         return FlowAction.WATCH
     return FlowAction.OPEN
 
 
-def action_for_lingering(flow: Flow) -> FlowAction:
+def action_for_terminating(flow: Flow) -> FlowAction:
     """The action for a flow whose endpoint is stopping, or whose node is unreachable.
 
     The next SYN of a client that is still connecting is balanced again. Established connections stay: a stopping server
@@ -179,8 +179,8 @@ def classify(
     for flow in flows:
         if phase is Phase.TERMINATED or (is_local and flow.is_long_closed):
             action = FlowAction.DELETE
-        elif phase is Phase.LINGERING:
-            action = action_for_lingering(flow)
+        elif phase is Phase.TERMINATING:
+            action = action_for_terminating(flow)
         else:
             action = action_for_withdrawn(flow, withdrawn_for)
         groups[action].append(flow)

@@ -25,7 +25,7 @@ from collections.abc import Iterator, Mapping, Sequence, Set
 
 from msgspec import Struct
 
-from orchestrator.model.network import BalancedService, Endpoint, NetworkConfiguration
+from orchestrator.model.network import Endpoint, LoadBalancedService, NetworkConfiguration
 from orchestrator.network.overlay.overlay_rules import bridge_name
 
 TAKEOVER_S = 30.0
@@ -41,7 +41,7 @@ class ReleasedAddress(Struct, frozen=True):
     network_id: str
     address: str
     service_id: str
-    until: float
+    expires_at: float
     """The expiry time, on the caller's monotonic clock."""
     clients: tuple[str, ...] = ()
     """The sorted addresses of the clients that are redirected to another task."""
@@ -53,11 +53,11 @@ def stopping_addresses(configuration: NetworkConfiguration) -> tuple[str, ...]:
         sorted(
             address
             for service in configuration.services
-            for task in service.lingering
+            for task in service.terminating
             # Tasks on unreachable nodes may still be serving.
             if task.node_id not in configuration.down
             for network_id, address in task.addresses
-            if network_id in dict(service.virtual_addresses)
+            if network_id in dict(service.virtual_ips)
             and any(other.address_on(network_id) for other in service.endpoints)
         )
     )
@@ -68,10 +68,10 @@ def bridge_addresses_of(released: Sequence[ReleasedAddress]) -> tuple[tuple[str,
     return tuple((bridge_name(address.network_id), address.address) for address in released)
 
 
-def tasks_in(configuration: NetworkConfiguration) -> Iterator[tuple[BalancedService, Endpoint]]:
+def tasks_in(configuration: NetworkConfiguration) -> Iterator[tuple[LoadBalancedService, Endpoint]]:
     """The tasks that may have a container, each with its service."""
     for service in configuration.services:
-        for task in (*service.endpoints, *service.draining, *service.lingering):
+        for task in (*service.endpoints, *service.draining, *service.terminating):
             yield service, task
 
 
@@ -79,8 +79,8 @@ def _addresses_in_use(configuration: NetworkConfiguration) -> Iterator[tuple[str
     """Yield (network id, address) pairs. The DNS records also cover tasks that are still starting."""
     for _, task in tasks_in(configuration):
         yield from task.addresses
-    for names in configuration.names:
-        yield from ((names.network_id, task.address) for task in names.tasks)
+    for zone in configuration.dns_zones:
+        yield from ((zone.network_id, task.address) for task in zone.tasks)
 
 
 class ReleasedAddresses:
@@ -111,19 +111,21 @@ class ReleasedAddresses:
         self._announced = frozenset(
             pair for pair in self._announced.union(bridge_addresses_of(self.present)) if pair[0] in bridges
         )
-        leaving = {
+        terminating = {
             address
             for service in configuration.services
-            for task in (*service.draining, *service.lingering)
+            for task in (*service.draining, *service.terminating)
             for address in task.all_addresses
         }
-        self._clients = {address: clients for address, clients in self._clients.items() if address in leaving}
-        return dict(zip(bridge_addresses_of(self.present), (each.until - now for each in self.present), strict=True))
+        self._clients = {address: clients for address, clients in self._clients.items() if address in terminating}
+        return dict(
+            zip(bridge_addresses_of(self.present), (each.expires_at - now for each in self.present), strict=True)
+        )
 
     def _released_after(self, configuration: NetworkConfiguration, now: float) -> tuple[ReleasedAddress, ...]:
         """Compute the released addresses after the change to this configuration."""
         in_use = set(_addresses_in_use(configuration))
-        with_dns = {names.network_id for names in configuration.names}
+        with_dns = {zone.network_id for zone in configuration.dns_zones}
         found = {(each.network_id, each.address): each for each in self.present}
         for service, task in tasks_in(self._previous) if self._previous else ():
             for network_id, address in task.addresses:
@@ -134,12 +136,12 @@ class ReleasedAddresses:
         return tuple(
             each
             for pair, each in sorted(found.items())
-            if pair not in in_use and each.network_id in with_dns and each.until > now
+            if pair not in in_use and each.network_id in with_dns and each.expires_at > now
         )
 
     def has_expired(self, now: float) -> bool:
         """Whether any address has expired, so that the rules must be updated."""
-        return any(each.until <= now for each in self.present)
+        return any(each.expires_at <= now for each in self.present)
 
     def pop_reassigned(self, serving: Set[str]) -> list[tuple[str, str]]:
         """Return, once each, the (bridge, address) pairs that new tasks use while ARP caches still map them here."""
@@ -147,6 +149,6 @@ class ReleasedAddresses:
         self._announced = self._announced.difference(found)
         return found
 
-    def forget(self) -> None:
+    def clear(self) -> None:
         """Drop all released addresses."""
         self.present, self.stopping, self._previous = (), (), None

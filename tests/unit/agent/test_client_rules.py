@@ -2,17 +2,17 @@
 
 import pytest
 
-from orchestrator.agent.client_rules import clients_of_draining, idle_after, possible_clients, reads_api
+from orchestrator.agent.client_rules import clients_of_draining, idle_timeout, mounts_docker_socket, possible_clients
 from orchestrator.model.container import ContainerSpec, Mount
-from orchestrator.model.names import DnsClient, DnsZone
-from orchestrator.model.network import BalancedService, Endpoint, NetworkConfiguration
+from orchestrator.model.dns_records import DnsClient, DnsZone
+from orchestrator.model.network import Endpoint, LoadBalancedService, NetworkConfiguration
 from orchestrator.model.service import TaskSpec
 from orchestrator.model.task import Task
 
 WEB = Endpoint("web", "web.1", "n1", "", (("front", "10.0.4.11"),))
 CONFIGURATION = NetworkConfiguration(
-    services=(BalancedService("s1", "web", (), (), (WEB,)),),
-    names=(
+    services=(LoadBalancedService("s1", "web", (), (), (WEB,)),),
+    dns_zones=(
         DnsZone("back", "back", clients=(DnsClient("proxy", "10.0.5.20"), DnsClient("other", "10.0.5.21"))),
         DnsZone("front", "front", clients=(DnsClient("proxy", "10.0.4.20"), DnsClient("pool", "10.0.4.21"))),
     ),
@@ -43,9 +43,9 @@ def test_keep_alive_clients_and_api_readers_may_reconnect() -> None:
     ],
 )
 def test_proxies_read_the_api_through_the_engines_socket(mount: Mount, reads: bool) -> None:
-    assert reads_api(task(mount)) is reads
+    assert mounts_docker_socket(task(mount)) is reads
 
 
 def test_drain_idle_label_sets_the_idle_timeout() -> None:
-    assert idle_after(task(labels=(("swarm.drain-idle", "1m"),))) == 60.0
-    assert idle_after(None) == idle_after(task()) == 5.0
+    assert idle_timeout(task(labels=(("swarm.drain-idle", "1m"),))) == 60.0
+    assert idle_timeout(None) == idle_timeout(task()) == 5.0

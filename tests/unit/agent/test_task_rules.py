@@ -16,14 +16,14 @@ LIVE = (S.ASSIGNED, S.ACCEPTED, S.PREPARING, S.READY, S.STARTING, S.RUNNING)
 TERMINAL = (S.COMPLETE, S.SHUTDOWN, S.FAILED, S.REJECTED, S.ORPHANED)
 
 
-@pytest.mark.parametrize(("observed", "ordered"), list(itertools.product(LIVE, (S.SHUTDOWN, S.REMOVE))))
-def test_live_task_is_stopped_on_shutdown_or_remove(observed: TaskState, ordered: TaskState) -> None:
-    assert next_step(observed, ordered) is Step.STOP
+@pytest.mark.parametrize(("observed", "desired"), list(itertools.product(LIVE, (S.SHUTDOWN, S.REMOVE))))
+def test_live_task_is_stopped_on_shutdown_or_remove(observed: TaskState, desired: TaskState) -> None:
+    assert next_step(observed, desired) is Step.STOP
 
 
-@pytest.mark.parametrize(("observed", "ordered"), list(itertools.product(TERMINAL, ORDERED_STATES)))
-def test_terminal_task_needs_no_step(observed: TaskState, ordered: TaskState) -> None:
-    assert next_step(observed, ordered) is Step.IDLE
+@pytest.mark.parametrize(("observed", "desired"), list(itertools.product(TERMINAL, ORDERED_STATES)))
+def test_terminal_task_needs_no_step(observed: TaskState, desired: TaskState) -> None:
+    assert next_step(observed, desired) is Step.IDLE
 
 
 def test_steps_to_running_are_prepare_start_readiness_and_exit() -> None:
@@ -55,12 +55,14 @@ def test_resumed_state_never_regresses(assigned: TaskState, container: TaskState
     assert resumed_state(assigned, container) is resumed
 
 
-@pytest.mark.parametrize(("container", "still_runs"), [(None, False), (S.READY, False), (S.RUNNING, True)])
-def test_terminal_task_still_runs_if_its_container_does(container: TaskState | None, still_runs: bool) -> None:
+@pytest.mark.parametrize(("container", "is_running_unhealthy"), [(None, False), (S.READY, False), (S.RUNNING, True)])
+def test_terminal_task_still_runs_if_its_container_does(
+    container: TaskState | None, is_running_unhealthy: bool
+) -> None:
     """A task that was stopped before its start leaves a container that never ran."""
     task = Task("t1", "s1", "web", 1, TaskSpec(ContainerSpec("web:1")), 1, status=TaskStatus(S.SHUTDOWN))
     found = TaskStatus(container) if container else None
-    assert first_status(task, found, now=5.0) == replace(task.status, still_runs=still_runs)
+    assert first_status(task, found, now=5.0) == replace(task.status, is_running_unhealthy=is_running_unhealthy)
 
 
 def test_error_of_a_running_task_survives_a_restart() -> None:

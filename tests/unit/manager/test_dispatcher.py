@@ -7,12 +7,12 @@ from unittest.mock import Mock
 import pytest
 
 from orchestrator.manager import agent_session_rules
-from orchestrator.manager.dispatch_rules import Dispatch
+from orchestrator.manager.dispatch_rules import DispatcherCore
 from orchestrator.model.cluster import ClusterSpec
 from orchestrator.model.errors import Unavailable
 from orchestrator.model.gossip import GossipKey, Keyring
 from orchestrator.model.replacing import replace
-from orchestrator.model.session import LOG_WINDOW_FRAMES, Difference, Heartbeat, LogFrame, LogRequest
+from orchestrator.model.session import LOG_WINDOW_FRAMES, AssignmentsDelta, Heartbeat, LogFrame, LogRequest
 from orchestrator.model.task import TaskState, TaskStatus
 from orchestrator.state.actions import (
     RemoveNode,
@@ -38,7 +38,7 @@ def test_a_node_registers_and_receives_its_tasks() -> None:
     asyncio.run(scenario())
 
 
-def test_data_plane_progress_wakes_the_deciders_immediately() -> None:
+def test_data_plane_progress_wakes_the_controllers_immediately() -> None:
     async def scenario() -> None:
         rig = Rig()
         async with rig.running() as session:
@@ -107,7 +107,7 @@ def test_a_change_during_a_send_is_sent_next(monkeypatch: pytest.MonkeyPatch) ->
             await until(lambda: bool(held))
             await rig.store.propose((SetDesiredState("t1", TaskState.SHUTDOWN),))
             for _ in range(3):
-                rig.dispatcher._rounds.request()
+                rig.dispatcher._broadcaster.request()
                 await asyncio.sleep(0.01)
             assert len(held) == 1
             resume.set()
@@ -122,7 +122,7 @@ def test_an_agent_gets_at_most_one_message_per_round(monkeypatch: pytest.MonkeyP
         async with rig.running():
             await until(lambda: bool(rig.agent.received))
             # There is always a message while the agent waits for a revision that it has not received yet.
-            monkeypatch.setattr(Dispatch, "next_assignments", lambda *_, **__: Difference(1, 0))
+            monkeypatch.setattr(DispatcherCore, "next_assignments", lambda *_, **__: AssignmentsDelta(1, 0))
             sent: list[object] = []
 
             async def record(connection: object, message: object) -> None:
@@ -130,7 +130,7 @@ def test_an_agent_gets_at_most_one_message_per_round(monkeypatch: pytest.MonkeyP
 
             monkeypatch.setattr(rig.dispatcher, "_send", record)
             for count in range(1, 4):
-                rig.dispatcher._rounds.request()
+                rig.dispatcher._broadcaster.request()
                 await until(lambda count=count: len(sent) >= count)
             await asyncio.sleep(0.05)
             assert len(sent) == 3
@@ -146,7 +146,7 @@ def test_an_agent_gets_heartbeats_during_rounds_that_do_not_affect_it() -> None:
             received = len(rig.agent.received)
             async with asyncio.timeout(DEADLINE_S):
                 while len(rig.agent.received) < received + 20:
-                    rig.dispatcher._rounds.request()
+                    rig.dispatcher._broadcaster.request()
                     await asyncio.sleep(0.01)
 
     asyncio.run(scenario())
@@ -200,7 +200,7 @@ def test_assignments_carry_the_term_and_the_agent_leaves_a_deposed_leader() -> N
         rig = Rig()
         async with rig.running() as session:
             await until(lambda: bool(rig.agent.received))
-            assert rig.agent.received[-1].term == rig.agent.term == rig.store.leading_term == 1
+            assert rig.agent.received[-1].term == rig.agent.term == rig.store.leader_term == 1
             # The agent has seen a later term; this leader does not know, and keeps sending assignments.
             rig.agent.term = 2
             received = len(rig.agent.received)
@@ -219,16 +219,16 @@ def test_an_agent_leaves_a_manager_once_each_time_gossip_declares_it_dead() -> N
         rig = Rig(replace(CLUSTER, spec=ClusterSpec(heartbeat_period=60.0)))
         async with rig.running() as session:
             await until(lambda: len(rig.agent.received) == 1)
-            session.avoid(frozenset({"127.0.0.1"}))
+            session.exclude(frozenset({"127.0.0.1"}))
             # There is no other manager.
             await until(lambda: len(rig.agent.received) == 2)
             # A third node's failure does not change this manager's status.
-            session.avoid(frozenset({"127.0.0.1", "127.0.0.2"}))
+            session.exclude(frozenset({"127.0.0.1", "127.0.0.2"}))
             await rig.store.propose((SetDesiredState("t1", TaskState.SHUTDOWN),))
             await until(lambda: len(rig.agent.received) == 3)
             assert session.connected_to is not None
-            session.avoid(frozenset())
-            session.avoid(frozenset({"127.0.0.1"}))
+            session.exclude(frozenset())
+            session.exclude(frozenset({"127.0.0.1"}))
             await until(lambda: len(rig.agent.received) == 4)
 
     asyncio.run(scenario())
@@ -245,7 +245,7 @@ def test_an_agent_leaves_a_dead_manager_without_waiting_for_a_response() -> None
                 await until(lambda: session.connected_to == relay.address)
                 relay.die()
                 rig.managers = [relay.address, rig.address]
-                session.avoid(frozenset({"127.0.0.2"}))
+                session.exclude(frozenset({"127.0.0.2"}))
                 await until(lambda: session.connected_to == rig.address, FAILOVER_TIMEOUT_S)
 
     asyncio.run(scenario())
@@ -283,8 +283,8 @@ def test_a_log_comes_from_the_node_that_has_it() -> None:
             async with asyncio.timeout(DEADLINE_S):
                 frames = [frame async for frame in rig.dispatcher.log_broker.logs([("n1", request)])]
             assert [frame.data for frame in frames] == ["one\n", "two\n", ""]
-            assert {frame.number for frame in frames} == {41}
-            assert [f async for f in rig.dispatcher.log_broker.logs([("gone", replace(request, number=1))])] == [
+            assert {frame.request_id for frame in frames} == {41}
+            assert [f async for f in rig.dispatcher.log_broker.logs([("gone", replace(request, request_id=1))])] == [
                 LogFrame(1, end=True, error="node gone is not available")
             ]
 

@@ -9,10 +9,10 @@ from aiohttp.test_utils import TestClient, TestServer
 
 from orchestrator import clock
 from orchestrator.manager import forwarding
-from orchestrator.manager.access import Access
-from orchestrator.manager.forwarding import LeaderWatch
-from orchestrator.manager.joining import Joining
-from orchestrator.manager.leaving import Leaving
+from orchestrator.manager.access import AuthorizationMiddleware
+from orchestrator.manager.forwarding import LeaderTracker
+from orchestrator.manager.joining import MembershipHandlers
+from orchestrator.manager.leaving import LeaveHandler
 from orchestrator.model.cluster import ClusterSpec
 from orchestrator.model.errors import NoLeader, Unavailable
 from orchestrator.model.network import Network
@@ -21,7 +21,7 @@ from orchestrator.model.replacing import replace
 from orchestrator.model.session import JoinReply, JoinRequest
 from orchestrator.pki import authority
 from orchestrator.state.actions import CreateCluster, CreateNetwork, SetNodeState
-from orchestrator.state.levels import FIRST_LEVEL, LEVEL
+from orchestrator.state.levels import MAX_FEATURE_LEVEL, MIN_FEATURE_LEVEL
 from tests.fakes.memory_store import MemoryStore
 
 CLUSTER = authority.bootstrap_cluster("c1", ClusterSpec(), clock.now())
@@ -29,8 +29,8 @@ CLUSTER = authority.bootstrap_cluster("c1", ClusterSpec(), clock.now())
 
 def a_request(token: str = CLUSTER.worker_token) -> JoinRequest:
     """The join request of a node with a new key."""
-    _, certificate_request = authority.certificate_request()
-    return JoinRequest(token, certificate_request, NodeDescription("host"), "10.1.0.5", level=LEVEL)
+    _, certificate_request = authority.generate_key_and_csr()
+    return JoinRequest(token, certificate_request, NodeDescription("host"), "10.1.0.5", level=MAX_FEATURE_LEVEL)
 
 
 async def post_joins(store: MemoryStore, *requests: JoinRequest) -> list[tuple[int, str]]:
@@ -42,14 +42,14 @@ async def post_joins(store: MemoryStore, *requests: JoinRequest) -> list[tuple[i
     async def demote(_: Node) -> None:
         raise AssertionError("there is no previous voter to demote")
 
-    joining = Joining(
+    joining = MembershipHandlers(
         store,
         add_raft_member=add_raft_member,
-        leaving=Leaving(store, demote),
+        leave_handler=LeaveHandler(store, demote),
         secrets_key="key",
         manager_addresses=lambda: ("10.1.0.1:2377",),
     )
-    application = web.Application(middlewares=[Access(store, LeaderWatch(store).catch_up).check])
+    application = web.Application(middlewares=[AuthorizationMiddleware(store, LeaderTracker(store).read_barrier).check])
     application.router.add_post("/join", joining.handle_join)
     responses = []
     async with TestClient(TestServer(application)) as client:
@@ -114,7 +114,7 @@ def test_a_key_has_one_role() -> None:
 def test_a_node_of_an_earlier_version_joins_as_a_worker_only() -> None:
     async def scenario() -> None:
         store = await initialized_store()
-        as_worker, as_manager = (replace(a_request(token), level=FIRST_LEVEL) for token in tokens)
+        as_worker, as_manager = (replace(a_request(token), level=MIN_FEATURE_LEVEL) for token in tokens)
         (admitted, _), refused = await post_joins(store, as_worker, as_manager)
         assert admitted == 200
         text = "this node has a version of swarmd that is too old for a manager of this swarm: upgrade it"

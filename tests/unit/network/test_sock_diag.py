@@ -57,7 +57,7 @@ def test_calling_thread_stays_in_its_namespace() -> None:
 def test_exited_process_has_no_sockets() -> None:
     with pytest.raises(FileNotFoundError):
         read_sockets(Path("/proc/0/ns/net"))
-    assert asyncio.run(NamespaceConnections(Path("/nowhere")).open_count(7, 1.0)) == 0
+    assert asyncio.run(NamespaceConnections(Path("/nowhere")).count_in_flight(7, 1.0)) == 0
 
 
 def test_without_sock_diag_every_open_connection_counts(
@@ -90,7 +90,7 @@ def test_a_quick_client_with_a_slow_request_is_not_idle() -> None:
             time.sleep(5 * TICK_S)
             activity = seen_by_server(port).activity
             assert activity is not None
-            assert not is_idle(activity, activity.sent / 2)
+            assert not is_idle(activity, activity.last_data_sent / 2)
 
 
 @pytest.mark.parametrize("family", [socket.AF_INET, socket.AF_INET6])

@@ -37,7 +37,7 @@ async def a_node(directory: Path, data_plane: FakeDataPlane) -> AsyncIterator[Sw
     node = SwarmNode(
         directory,
         fake_adapters(data_plane=data_plane),
-        make_api=lambda node: create_app(node, lambda: node.manager, FakeEngineClient(), forwards=False),
+        make_api=lambda node: create_app(node, lambda: node.manager, FakeEngineClient(), can_forward=False),
     )
     try:
         yield node
@@ -46,7 +46,7 @@ async def a_node(directory: Path, data_plane: FakeDataPlane) -> AsyncIterator[Sw
 
 
 async def bootstrap(node: SwarmNode, listen: str, advertise: str = FIRST, data_path_port: int = 0) -> None:
-    addresses = Addresses(listen=listen, advertise=advertise, data_path="10.7.0.1")
+    addresses = Addresses(listen=listen, advertise=advertise, data_path_address="10.7.0.1")
     await node.init(InitOptions(addresses=addresses, data_path_port=data_path_port))
 
 
@@ -79,7 +79,7 @@ def test_managers_listen_on_the_configured_ports(tmp_path: Path) -> None:
             assert [address for _, address in sorted(second.local.managers, key=lambda known: known[1])] == addresses
             # Traffic between managers and to agents uses these ports too.
             await until(lambda: bool(kernel.applied) and kernel.applied[-1].data_path_port == 4242)
-            assert [peer.data_path for peer in kernel.applied[-1].peers] == ["10.7.0.1"]
+            assert [peer.data_path_address for peer in kernel.applied[-1].peers] == ["10.7.0.1"]
             await second.certificate.renew()
             assert second.manager is not None
             listed = await second.manager.request_leader("GET", "/nodes", {"filters": '{"role":["manager"]}'})
@@ -146,10 +146,10 @@ def test_a_promoted_node_whose_port_is_taken_becomes_a_manager_when_it_is_free(
             with socket.create_server((swarm.address(2), RAFT_PORT)):
                 spec = replace(node.spec, role=NodeRole.MANAGER)
                 await first.manager.propose((UpdateNodeSpec(node.id, node.version, spec),))
-                await until(lambda: worker.certificate.certified_role is NodeRole.MANAGER)
+                await until(lambda: worker.certificate.certificate_role is NodeRole.MANAGER)
                 await until(lambda: caplog.text.count("not renewed yet") >= 2)
                 assert worker.manager is None
-            await until(lambda: worker.manager is not None and worker.consensus is not None)
+            await until(lambda: worker.manager is not None and worker.raft_status is not None)
             await until(lambda: len(cluster_managers(first)) == 2)
 
     asyncio.run(scenario())
@@ -214,10 +214,10 @@ def test_partial_role_change_exits_the_daemon(tmp_path: Path, monkeypatch: pytes
         asyncio.get_running_loop().set_exception_handler(lambda _, context: crashed.append(context[CRASHED]))
         async with a_node(tmp_path, FakeDataPlane()) as node:
             await bootstrap(node, f"{FIRST}:2377")
-            _, membership = node._storage.pair
-            monkeypatch.setattr(node._parts, "start_manager", AsyncMock(side_effect=RuntimeError("half")))
+            _, membership = node._storage.identity_and_settings
+            monkeypatch.setattr(node._components, "start_manager", AsyncMock(side_effect=RuntimeError("half")))
             with pytest.raises(RuntimeError, match="half"):
-                await node._parts.change_role(NodeRole.MANAGER, membership)
+                await node._components.change_role(NodeRole.MANAGER, membership)
         assert crashed == ["role of the node"]
 
     asyncio.run(scenario())

@@ -27,7 +27,7 @@ WEB = (PortConfig(80, 8080),)
 
 def settle(scene: Scene) -> None:
     for _ in range(20):
-        plan = allocator.reconcile(scene.situation)
+        plan = allocator.reconcile(scene.context)
         if not plan.actions:
             return
         scene.apply(*plan.actions)
@@ -74,27 +74,27 @@ def test_services_allocated_in_one_pass_get_distinct_resources() -> None:
     scene, _ = a_scene()
     for name in ("one", "two", "three"):
         scene.create(make_spec(name, ports=(PortConfig(80),)))
-    scene.apply(*allocator.reconcile(scene.situation).actions)
+    scene.apply(*allocator.reconcile(scene.context).actions)
     services = [scene.state.service(f"{name}-id") for name in ("one", "two", "three")]
     assert len({port.published_port for service in services for port in service.ports}) == 3
-    assert len({address for service in services for address in service.virtual_addresses}) == 3
+    assert len({address for service in services for address in service.virtual_ips}) == 3
 
 
 def test_unspecified_host_ports_are_left_to_the_engine() -> None:
     _, service = a_scene(spec=make_spec(ports=(PortConfig(80, publish_mode=PublishMode.HOST),)))
     assert service.ports[0].published_port == 0
-    assert service.virtual_addresses == ()
+    assert service.virtual_ips == ()
 
 
 def test_a_service_in_the_mesh_has_a_virtual_address_there() -> None:
     scene, service = a_scene()
     assert scene.state.ingress is not None
-    assert service.virtual_addresses == ((scene.state.ingress.id, "10.0.0.4/24"),)
+    assert service.virtual_ips == ((scene.state.ingress.id, "10.0.0.4/24"),)
 
 
 def test_a_service_without_load_balancer_has_none() -> None:
     spec = replace(make_spec(), endpoint=EndpointSpec(EndpointMode.DNSRR))
-    assert a_scene(spec=spec)[1].virtual_addresses == ()
+    assert a_scene(spec=spec)[1].virtual_ips == ()
 
 
 def test_task_addresses_are_allocated_round_robin() -> None:
@@ -148,7 +148,7 @@ def test_an_exhausted_network_does_not_stall_the_leader() -> None:
     began = time.process_time()
 
     for _ in range(20):
-        assert not allocator.reconcile(scene.situation).actions
+        assert not allocator.reconcile(scene.context).actions
 
     assert time.process_time() - began < 1.0
 
@@ -184,5 +184,5 @@ def test_a_pool_smaller_than_a_subnet_is_skipped() -> None:
 def test_a_task_is_allocated_in_the_batch_that_creates_it() -> None:
     scene, _ = a_scene()
     scene.apply(CreateTask(new_task(scene.state.service("web-id"), 1, lambda: "t1")))
-    (allocate,) = allocator.reconcile(scene.situation).actions
+    (allocate,) = allocator.reconcile(scene.context).actions
     assert isinstance(allocate, AllocateTask)

@@ -16,7 +16,7 @@ from unittest import mock
 import pytest
 
 from orchestrator.network.balancing.ingress import Ingress
-from orchestrator.network.guard_rules import NAMES
+from orchestrator.network.firewall_rules import DNS_TABLE
 from orchestrator.network.nftables import RuleTable
 from pytest_swarm.compat.tables import RENAMED
 from tests import earlier_code
@@ -79,7 +79,9 @@ def test_every_old_name_and_every_alias_can_be_imported() -> None:
     assert (done.returncode, done.stdout) == (0, ""), done.stderr
 
 
-@pytest.mark.parametrize(("module", "table"), [("ingress_rules", Ingress()), ("dns_firewall_rules", RuleTable(NAMES))])
+@pytest.mark.parametrize(
+    ("module", "table"), [("ingress_rules", Ingress()), ("dns_firewall_rules", RuleTable(DNS_TABLE))]
+)
 def test_an_old_removal_script_removes_the_current_tables(module: str, table: RuleTable) -> None:
     with mock.patch("orchestrator.network.nftables.run") as run:
         asyncio.run(RuleTable.remove(table))
