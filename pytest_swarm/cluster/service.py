@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import time
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any
 
 from pytest_swarm.analysis.exceptions import SEARCHED_LINES, excerpt
@@ -137,16 +138,8 @@ class Service:
 
     def remove(self, *, timeout: float = CONVERGE_SECONDS) -> None:
         """Remove the service, and wait until its containers are gone from every node."""
-        from docker.errors import NotFound
-
-        self.observer.stop()
-        try:
-            submit(lambda: self.cluster.api.remove_service(self.id), what=f"removal of {self.name}", timeout=timeout)
-        except NotFound:
-            self.cluster.forget(self)
-            return
-        self.cluster.forget(self)
-        wait_until(self._containers_gone, what=f"removal of {self.name}", timeout=timeout)
+        for step in removal_steps([self], timeout):
+            step()
 
     def stop_watching(self) -> None:
         """Stop recording `transitions`. The service keeps running."""
@@ -294,12 +287,44 @@ class Service:
         reason = redact.mask_known(reason) + (f"; healthcheck output: {health}" if health else "")
         return "\n    ".join([f"{reason}\nThe log of {self.name} ends:", *log]) if log else reason
 
+    def _request_removal(self, timeout: float) -> bool:
+        """Return whether the service still existed."""
+        from docker.errors import NotFound
+
+        self.observer.stop()
+        try:
+            submit(lambda: self.cluster.api.remove_service(self.id), what=f"removal of {self.name}", timeout=timeout)
+        except NotFound:
+            self.cluster.forget(self)
+            return False
+        self.cluster.forget(self)
+        return True
+
     def _containers_gone(self) -> Done[None] | NotYet:
         filters = {"label": f"{SERVICE_LABEL}={self.id}"}
         for node in self.cluster.nodes:
             if not node.is_down and (left := node.client.api.containers(all=True, filters=filters)):
                 return NotYet(f"{len(left)} containers are left on {node.name}")
         return Done(None)
+
+
+def removal_steps(services: Iterable[Service], timeout: float = CONVERGE_SECONDS) -> list[Callable[[], None]]:
+    """Return the steps that remove all services, and only then wait for their containers.
+
+    Waiting for each in turn would take a drain timeout whenever a later service holds a request open, as a worker does
+    at its message broker.
+    """
+    services, removed = list(services), set[str]()
+
+    def request(service: Service) -> None:
+        if service._request_removal(timeout):
+            removed.add(service.id)
+
+    def wait(service: Service) -> None:
+        if service.id in removed:
+            wait_until(service._containers_gone, what=f"removal of {service.name}", timeout=timeout)
+
+    return [functools.partial(step, service) for step in (request, wait) for service in services]
 
 
 @contextlib.contextmanager

@@ -98,7 +98,7 @@ class ExistingService(Service):
         if self.has_hold_policy:
             self.restore(POLICY)
 
-    def remove(self, *, timeout: float = CONVERGE_SECONDS) -> None:
+    def _request_removal(self, timeout: float) -> bool:
         """Raise Refused: a removed service could not be restored."""
         raise Refused(f"{self.name} existed before the tests, so they may not remove it")
 

@@ -17,7 +17,7 @@ from pytest_swarm.cluster.folder import lock_cluster
 from pytest_swarm.cluster.leftovers import remove_stacks
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.persistent import ClusterInfo, ClusterSpec
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.service import Service, removal_steps
 from pytest_swarm.cluster.service_spec import Deployment, EndpointMode, Healthcheck, Order, service_spec
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm, node_named, try_all
@@ -218,7 +218,7 @@ class Cluster(Swarm, FaultMethods):
 
         Every step is attempted; failures are raised together as an ExceptionGroup.
         """
-        removals = [service.remove for service in self._services if service not in keep]
+        removals = removal_steps(service for service in self._services if service not in keep)
         try_all("the cluster could not be reset", [self.heal, *removals, self.activate_all])
 
     def close(self) -> None:

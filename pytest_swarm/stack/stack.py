@@ -13,7 +13,7 @@ from pytest_swarm.analysis.exceptions import SEARCHED_LINES, excerpt
 from pytest_swarm.audits.release import ReleaseCode
 from pytest_swarm.cluster.conditions import LIVE_STATES, OperationFailed, describe_tasks, may_exit, state_of
 from pytest_swarm.cluster.confidential import OutputFilter
-from pytest_swarm.cluster.service import CONVERGE_SECONDS, QUOTED_LINES, Service
+from pytest_swarm.cluster.service import CONVERGE_SECONDS, QUOTED_LINES, Service, removal_steps
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.images.services import has_image
@@ -135,8 +135,8 @@ class Stack(Mapping[str, Service]):
 
     def remove(self) -> None:
         """Remove the services. Other resources are removed with the cluster, or before the next session."""
-        for service in self.values():
-            service.remove()
+        for step in removal_steps(self.values()):
+            step()
 
     @property
     def _swarm(self) -> Swarm:

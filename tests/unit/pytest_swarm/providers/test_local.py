@@ -10,20 +10,26 @@ from docker.errors import APIError
 
 from pytest_swarm.cluster.boot import Booted, BootTimes
 from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.waiting import Done
 
 
 class Service:
     """A service whose removal may fail."""
 
     def __init__(self, name: str, actions: list[str], refuses: bool = False) -> None:
-        self._name = name
+        self.id = self.name = name
         self._actions = actions
         self._refuses = refuses
 
-    def remove(self) -> None:
-        self._actions.append(f"removed {self._name}")
+    def _request_removal(self, timeout: float) -> bool:
+        self._actions.append(f"removed {self.name}")
         if self._refuses:
-            raise RuntimeError(f"{self._name} does not go")
+            raise RuntimeError(f"{self.name} does not go")
+        return True
+
+    def _containers_gone(self) -> Done[None]:
+        self._actions.append(f"waited for {self.name}")
+        return Done(None)
 
 
 class Bench(Cluster):
@@ -62,11 +68,23 @@ def test_everything_is_undone_even_when_parts_fail() -> None:
     with pytest.raises(ExceptionGroup) as caught:
         cluster.reset()
 
-    assert cluster.actions == ["removed first", "removed second", "activated n2", "activated n3"]
+    assert cluster.actions == ["removed first", "removed second", "waited for second", "activated n2", "activated n3"]
     removal, activation = caught.value.exceptions
     assert str(removal) == "first does not go"
     assert isinstance(activation, ExceptionGroup)
     assert [str(each) for each in activation.exceptions] == ["n2 stays away"]
+
+
+def test_all_services_are_removed_before_any_is_waited_for() -> None:
+    """The broker would otherwise drain its worker's blocking request until the timeout."""
+    cluster = Bench()
+    cluster.deploy_fake("broker")
+    cluster.deploy_fake("worker")
+
+    with pytest.raises(ExceptionGroup):
+        cluster.reset()
+
+    assert cluster.actions[:4] == ["removed broker", "removed worker", "waited for broker", "waited for worker"]
 
 
 def test_a_daemon_that_has_crashed_is_waited_for(monkeypatch: pytest.MonkeyPatch) -> None:
