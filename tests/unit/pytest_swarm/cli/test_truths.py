@@ -105,8 +105,8 @@ def test_an_unchanged_version_is_named(capfd: pytest.CaptureFixture[str]) -> Non
 def test_a_deploy_that_outlasts_the_run_proves_nothing(capfd: pytest.CaptureFixture[str]) -> None:
     old_and_new = in_turn((200, "", "version 1"), (200, "", "version 2"))
     with visited_server(lambda path: old_and_new(path) if Path("new").exists() else (200, "", "version 1")) as server:
-        # Enough responses are sampled to see both.
-        assert watch(server.port, "touch", "new", after="2s") == 6
+        # At this rate, every response is sampled. At a higher one, the last samples may all hit one version by chance.
+        assert watch(server.port, "touch", "new", after="2s", rate="12") == 6
 
     output = unwrapped(capfd.readouterr().out)
     assert "1. Both the old and the new version were still responding when the run ended" in output

@@ -282,6 +282,7 @@ def test_a_flaky_test_is_named_and_raises_no_alarm(check: Callable[..., Audits],
 
     assert not audits.skew.problems
     assert "flaky, so a failure that did not recur was ignored: flaky" in notes_of(audits)
+    assert audits.skew.methods == (Method.RERUN,)
 
 
 def test_a_test_that_fails_one_time_in_five_almost_never_counts() -> None:
