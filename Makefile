@@ -57,8 +57,8 @@ API := tests/fuzz tests/unit/api tests/unit/executor tests/unit/raft
 MANAGER := $(addprefix tests/unit/,admission assignments control manager state)
 CLUSTERS := clusters-shared clusters-own
 CURRENT_DOCKER := 28
-# Tests that boot their own small clusters. All others share one.
-OWN := $(addprefix tests/cluster/test_, cluster_command.py fresh_project.py interruption.py)
+# Tests that boot their own small clusters, or need none. All others share one.
+OWN := $(addprefix tests/cluster/test_, cluster_command.py example.py tunnel.py)
 # The test files that use a given marker. Collecting the other files would add seconds to each process.
 MARKED = $(shell grep -rl --include='test_*.py' 'pytest.mark.$(1)' tests/cluster tests/seed)
 GATE = $(call MARKED,gate)

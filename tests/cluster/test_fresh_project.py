@@ -185,7 +185,7 @@ def call(command: Sequence[str]) -> None:
     assert result.returncode == 0, result.stdout + result.stderr
 
 
-@pytest.mark.gate
+@pytest.mark.weekly
 def test_a_good_update_passes(project: Project) -> None:
     result = project.pytest("-k", "test_update_loses_nothing[2]")
 

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import concurrent.futures
 import contextlib
 import json
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -19,10 +17,7 @@ import pytest
 import yaml
 
 from pytest_swarm.compose.engine import PROJECT_LABEL
-from pytest_swarm.compose.relay_image import relay_image
-from pytest_swarm.compose.tunnel import Tunnel
 from pytest_swarm.host.ownership import LABEL, Owner
-from pytest_swarm.host.short_lived import short_lived_container
 from pytest_swarm.stack.compose_program import compose_command
 from tests.cluster.test_replay import TESTS, broken_combinations
 from tests.cluster.test_stacks import CHECK_SECONDS, STACKS, local_images  # noqa: F401 - a fixture
@@ -67,7 +62,7 @@ def remains(client: docker.DockerClient, process_id: int) -> list[str]:
     return [each.get("Name") or each["Id"] for each in found if f"/{process_id}/" in each["Labels"][LABEL]]
 
 
-@pytest.mark.gate
+@pytest.mark.weekly
 def test_a_break_is_found_beside_the_users_own_project(shop: Path, swarm_host: docker.DockerClient) -> None:
     name = Owner.current().name
     volumes = {"volumes": ["./data:/data", "kept:/kept"]}
@@ -104,25 +99,6 @@ def test_a_break_is_found_beside_the_users_own_project(shop: Path, swarm_host: d
     )
     assert "null value in column &#34;badge" in (shop / "swarm-report/report.html").read_text()
     assert 'name="the test command"><failure' in (shop / "junit.xml").read_text()
-
-
-@pytest.mark.gate
-def test_the_tunnel_carries_any_bytes_side_by_side(swarm_host: docker.DockerClient) -> None:
-    echo = ["sh", "-c", "nc -ll -p 7 -e /bin/sh -c 'dd bs=300000 count=1 iflag=fullblock 2>/dev/null'"]
-    with short_lived_container(swarm_host, relay_image(swarm_host, print), echo) as relay:
-        relay.start()
-        with contextlib.closing(Tunnel(swarm_host.api, relay.id)) as tunnel:
-
-            def exchange(data: bytes, port: int = 7) -> bytes:
-                with socket.create_connection(("127.0.0.1", ports[port]), 60) as connection:
-                    connection.sendall(data)
-                    return b"".join(iter(lambda: connection.recv(65536), b""))
-
-            ports = {each: tunnel.forward("127.0.0.1", each) for each in (7, 9)}
-            assert exchange(b"", 9) == b""  # refused
-            payloads = [os.urandom(299_999) + b"\1" for _ in range(9)]
-            with concurrent.futures.ThreadPoolExecutor(3) as threads:
-                assert list(threads.map(exchange, payloads)) == payloads
 
 
 def test_the_version_is_chosen_behind_the_stacks_own_proxy(shop: Path) -> None:

@@ -93,7 +93,7 @@ def stack(swarm: Cluster, tmp_path: Path) -> Iterator[Stack]:
     deployed.remove()
 
 
-@pytest.mark.gate
+@pytest.mark.weekly
 def test_one_shots_run_first_and_are_not_rolled_back(swarm: Cluster, stack: Stack) -> None:
     services, earlier = names(swarm), len(swarm.operations)
 

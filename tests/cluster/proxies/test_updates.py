@@ -67,7 +67,7 @@ def seconds_of(change: Callable[[Service], None], service: Service) -> float:
 @pytest.mark.parametrize(
     "proxy",
     [
-        pytest.param("traefik --providers.swarm.refreshSeconds=5", marks=pytest.mark.gate, id="after 5 s"),
+        pytest.param("traefik --providers.swarm.refreshSeconds=5", marks=pytest.mark.weekly, id="after 5 s"),
         pytest.param("traefik", marks=pytest.mark.weekly, id="after 15 s"),
     ],
     indirect=True,
