@@ -192,9 +192,9 @@ soak-clusters: images
 	CHURN_ROUNDS=50 $(CLUSTER) -m "soak or not soak" tests/cluster tests/seed tests/recorded
 
 # The gate's cluster tests again, on the guest kernel. The guest has no network, so they first run on the host to
-# download what they need. PROXY_RATE is lowered because the guest is too slow for 50 requests a second through Traefik.
+# download what they need.
 soak-kernel: clusters
-	@$(GUEST) $(REPORT)/kernel env UV_OFFLINE=1 PROXY_RATE=25 \
+	@$(GUEST) $(REPORT)/kernel env UV_OFFLINE=1 \
 	  make --no-print-directory --keep-going $(CLUSTERS) REPORT=$(REPORT)/kernel
 
 # An hour of updates; no node's resource usage may grow after the first ten minutes. LASTING_SECONDS=600 shortens it.

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import functools
-import os
 import time
 from collections.abc import Callable
 
@@ -18,7 +17,7 @@ from tests.cluster.proxies.conftest import HOST, DeployBehind, Proxy, proxy_name
 
 pytestmark = pytest.mark.cluster
 
-RATE = float(os.environ.get("PROXY_RATE", "50"))
+RATE = 50
 """Requests per second. At 20, half of the runs miss a proxy that routes to a stopped task."""
 READ_TIMEOUT_SECONDS = 60.0
 AFTERWARDS_SECONDS = 20.0
