@@ -239,11 +239,11 @@ class FailureDetector(Protocol):
 class Connections(Protocol):
     """Inspects the sockets in a task's network namespace. Implemented by `network`."""
 
-    async def accepts(self, process_id: int, port: int | None = None) -> bool:
+    async def is_listening(self, process_id: int, port: int | None = None) -> bool:
         """Whether a server in the process's namespace listens on the TCP port; without a port, on any."""
 
     async def listening(self, process_id: int) -> tuple[int, ...]:
-        """The TCP ports on which servers in the process's namespace accept connections from outside, sorted."""
+        """The TCP ports on which servers in the process's namespace listen on a non-loopback address, sorted."""
 
     async def count_in_flight(
         self,
@@ -263,7 +263,7 @@ class Connections(Protocol):
         """Block further requests on keep-alive connections on which the namespace's servers have already responded."""
 
     async def idle_keep_alives(self, process_id: int) -> frozenset[tuple[str, str]]:
-        """(own address, server's address) of the idle keep-alive connections of clients in the process's namespace."""
+        """(local address, server address) of the idle keep-alive connections of clients in the process's namespace."""
 
 
 class Memory(Protocol):

@@ -32,7 +32,7 @@ async def is_machine_shutting_down(address: str) -> bool:
 
     systemd queues a shutdown as one transaction: it is "stopping" before it stops the first service. This holds however
     the shutdown began. The usual alternative, logind's inhibitor locks, sees only those that logind began, and other
-    packages limit how long they last: unattended-upgrades to 30 s. `swarmd.service` names what must not stop before it.
+    packages limit how long they last: unattended-upgrades to 30 s. `swarmd.service` declares the order with `After=`.
     """
     if not address:
         return False

@@ -95,7 +95,7 @@ class Agent:
         self._background_tasks = [
             start_supervised(self._network.run, "network"),
             start_supervised(self._failure_detector.run, "failure detector"),
-            start_supervised(self._failures.run, "failure follower"),
+            start_supervised(self._failures.run, "failure watcher"),
             start_supervised(self._session.run, "session"),
             start_supervised(self._watch_description, "node description"),
             start_supervised(lambda: self._certificates.run(self._session.report_trust), "certificate renewer"),

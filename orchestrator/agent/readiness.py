@@ -115,7 +115,7 @@ class ReadinessGate:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 while True:
-                    missing = [port for port in ports if not await self._connections.accepts(process_id, port)]
+                    missing = [port for port in ports if not await self._connections.is_listening(process_id, port)]
                     if len(ports) - len(missing) >= at_least:
                         return []
                     await asyncio.sleep(POLL_INTERVAL_S)
@@ -137,7 +137,7 @@ class ReadinessGate:
             logger.info("readiness wait timed out: earlier tasks listened on %s", ports, extra={"task_id": task.id})
 
     async def _wait_listening(self, process_id: int, port: int | None = None) -> None:
-        while not await self._connections.accepts(process_id, port):
+        while not await self._connections.is_listening(process_id, port):
             await asyncio.sleep(POLL_INTERVAL_S)
 
 

@@ -1,4 +1,4 @@
-"""Slot queries that several controllers share: which task fills a slot, which is starting, and which is leaving.
+"""Slot queries that several controllers share: which task fills a slot, which is starting, and which is stopping.
 
 A slot is a replica number of a replicated service, or a node of a global service. A task that is marked for removal no
 longer occupies its slot. This module makes no decisions.

@@ -1,6 +1,6 @@
 """Lets one manager continue after the others are permanently lost: `docker swarm init --force-new-cluster`.
 
-`swarmd restore` does the same, because the nodes may know more than the backup.
+`swarmd restore` does the same, because the nodes may have seen later terms and revisions than the backup.
 
 Follows etcd's `--force-new-cluster`: the log stays, without its membership changes, and the list of managers is
 emptied. Uncommitted entries also stay, because the lost majority may have acknowledged them.

@@ -45,8 +45,8 @@ class ReplayCode(FindingKind):
     NOT_SIDE_BY_SIDE = Severity.NOTE, "the versions were replayed one after the other, not side by side: {reason}"
     LOCAL_STATE = (
         Severity.NOTE,
-        "{count} routes fail between two tasks of the old version too, as with sessions in memory: they were not split "
-        "between versions, such as {routes}",
+        "routes that fail between two tasks of the old version too, as with sessions in memory, were not split "
+        "between versions: {count}, such as {routes}",
     )
     NOT_ON_COPIES = (
         Severity.NOTE,

@@ -86,7 +86,7 @@ class FakeConnections:
         self.idle: dict[int, list[float]] = {}
         """The idle time of each idle connection in seconds, by process ID."""
 
-    async def accepts(self, process_id: int, port: int | None = None) -> bool:
+    async def is_listening(self, process_id: int, port: int | None = None) -> bool:
         """Whether the pair is in `accepting`; without a port, whether the process accepts on any port."""
         return any(pid == process_id and port in (None, listening) for pid, listening in self.accepting)
 

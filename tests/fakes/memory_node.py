@@ -52,7 +52,7 @@ class IdleDataPlane:
 class OpenConnections:
     """`Connections` of processes that accept immediately and have no clients."""
 
-    async def accepts(self, process_id: int, port: int | None = None) -> bool:
+    async def is_listening(self, process_id: int, port: int | None = None) -> bool:
         return True
 
     async def listening(self, process_id: int) -> tuple[int, ...]:

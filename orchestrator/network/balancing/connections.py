@@ -45,7 +45,7 @@ class NamespaceConnections(Connections):
         """Ports that have had a listener, by process id. A server that has stopped listening may still be responding.
         """
 
-    async def accepts(self, process_id: int, port: int | None = None) -> bool:
+    async def is_listening(self, process_id: int, port: int | None = None) -> bool:
         return accepts_on(await self._listeners(process_id), port)
 
     async def listening(self, process_id: int) -> tuple[int, ...]:

@@ -131,8 +131,8 @@ def test_sockets_of_a_task_are_visible_through_any_of_its_processes(cluster: Rig
     connections = NamespaceConnections()
     with subprocess.Popen(("ip", "netns", "exec", task.namespace, "sleep", "60")) as process:
         try:
-            assert eventually(lambda: asyncio.run(connections.accepts(process.pid, TARGET_PORT)))
-            assert not asyncio.run(connections.accepts(process.pid, PUBLISHED_PORT))
+            assert eventually(lambda: asyncio.run(connections.is_listening(process.pid, TARGET_PORT)))
+            assert not asyncio.run(connections.is_listening(process.pid, PUBLISHED_PORT))
             with connect(cluster.client, node.address) as client:
                 client.sendall(b"hold")
                 assert eventually(lambda: asyncio.run(connections.count_in_flight(process.pid)) == 1)

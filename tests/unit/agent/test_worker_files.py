@@ -22,7 +22,7 @@ SECRET = FilePayload("s1", b"payload")
 class NoConnections:
     """No port is published in these tests, so no connection is ever reported."""
 
-    async def accepts(self, process_id: int, port: int | None = None) -> bool:
+    async def is_listening(self, process_id: int, port: int | None = None) -> bool:
         return False
 
     async def listening(self, process_id: int) -> tuple[int, ...]:

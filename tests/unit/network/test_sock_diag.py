@@ -99,7 +99,7 @@ def test_readiness_does_not_read_the_slow_tables(family: socket.AddressFamily, m
     connections = NamespaceConnections()
     with socket.create_server(("", 0), family=family, dualstack_ipv6=family is socket.AF_INET6) as listener:
         port = listener.getsockname()[1]
-        assert asyncio.run(connections.accepts(os.getpid(), port))
+        assert asyncio.run(connections.is_listening(os.getpid(), port))
         with socket.create_connection(("127.0.0.1", port)):
             states = {each.state for each in sock_diag.read_listeners(Path("/proc/self/ns/net"))}
     assert states == {SocketState.LISTEN}

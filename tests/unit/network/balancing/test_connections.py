@@ -24,19 +24,19 @@ def test_own_process_is_read_from_the_kernel() -> None:
     connections = NamespaceConnections()
     with socket.create_server(("", 0)) as listener:
         port = listener.getsockname()[1]
-        assert asyncio.run(connections.accepts(os.getpid(), port))
-    assert not asyncio.run(connections.accepts(os.getpid(), port))
+        assert asyncio.run(connections.is_listening(os.getpid(), port))
+    assert not asyncio.run(connections.is_listening(os.getpid(), port))
 
 
 def test_exited_process_has_no_connections(tmp_path: Path) -> None:
     connections = NamespaceConnections(tmp_path)
-    assert not asyncio.run(connections.accepts(7, 80))
+    assert not asyncio.run(connections.is_listening(7, 80))
     assert asyncio.run(connections.count_in_flight(7)) == 0
 
 
 def test_missing_ipv6_table_is_tolerated(tmp_path: Path) -> None:
     write(tmp_path, LISTEN_80)
-    assert asyncio.run(NamespaceConnections(tmp_path).accepts(7, 80))
+    assert asyncio.run(NamespaceConnections(tmp_path).is_listening(7, 80))
 
 
 def test_connections_count_after_the_listener_closes(tmp_path: Path) -> None:
@@ -50,4 +50,4 @@ def test_connections_count_after_the_listener_closes(tmp_path: Path) -> None:
 def test_other_errors_are_raised(tmp_path: Path) -> None:
     (tmp_path / "7" / "net" / "tcp").mkdir(parents=True)
     with pytest.raises(IsADirectoryError):
-        asyncio.run(NamespaceConnections(tmp_path).accepts(7, 80))
+        asyncio.run(NamespaceConnections(tmp_path).is_listening(7, 80))
