@@ -314,14 +314,14 @@ def removal_steps(services: Iterable[Service], timeout: float = CONVERGE_SECONDS
     Waiting for each in turn would take a drain timeout whenever a later service holds a request open, as a worker does
     at its message broker.
     """
-    services, removed = list(services), set[str]()
+    services, removed = list(services), list[Service]()
 
     def request(service: Service) -> None:
         if service._request_removal(timeout):
-            removed.add(service.id)
+            removed.append(service)
 
     def wait(service: Service) -> None:
-        if service.id in removed:
+        if service in removed:
             wait_until(service._containers_gone, what=f"removal of {service.name}", timeout=timeout)
 
     return [functools.partial(step, service) for step in (request, wait) for service in services]

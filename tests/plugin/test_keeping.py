@@ -33,7 +33,7 @@ FAKE_CLUSTER = """
             self.cluster = cluster
             self.name = name
 
-        def remove(self):
+        def _request_removal(self, timeout):
             note(f"removed service {self.name}")
             self.cluster.forget(self)
 

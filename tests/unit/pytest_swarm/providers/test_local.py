@@ -17,7 +17,7 @@ class Service:
     """A service whose removal may fail."""
 
     def __init__(self, name: str, actions: list[str], refuses: bool = False) -> None:
-        self.id = self.name = name
+        self.name = name
         self._actions = actions
         self._refuses = refuses
 
