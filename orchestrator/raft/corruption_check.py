@@ -13,8 +13,8 @@ that this version supports: managers of two versions may hash different fields.
 import logging
 
 from orchestrator.raft.entry_cipher import KeyMismatch
-from orchestrator.raft.peer_node import PeerNode
 from orchestrator.raft.replica_base import Message, ReplicaBase
+from orchestrator.raft.stable_node import StableNode
 from orchestrator.state.levels import MAX_FEATURE_LEVEL, UnsupportedFeature
 from orchestrator.supervision import Backoff
 
@@ -48,15 +48,15 @@ class CorruptionCheck:
         self.corrupt_since_index = 0
         """The log index after which the state may be wrong."""
         self._digests: dict[int, str] = {}
-        self._reports: dict[PeerNode, tuple[int, str] | None] = {}
+        self._reports: dict[StableNode, tuple[int, str] | None] = {}
         """On the leader: each follower's latest (index, digest); None if it has no comparable digest."""
-        self._diverged: dict[PeerNode, int] = {}
+        self._diverged: dict[StableNode, int] = {}
         """On the leader: the first index at which each follower's digest differed."""
         self._has_digest_mismatch = False
         """On the leader: whether a follower has reported a different digest since the last comparison."""
         self._next_request_at = 0.0
         self._backoff = Backoff(BACKOFF_MIN_S, BACKOFF_MAX_S)
-        self._requested_from: PeerNode | None = None
+        self._requested_from: StableNode | None = None
 
     def record_digest(self, index: int) -> None:
         """Record the state's digest after the entry at `index`."""
@@ -72,7 +72,7 @@ class CorruptionCheck:
             return None
         return next(reversed(self._digests.items()))
 
-    def on_response(self, node: PeerNode, response: Message) -> None:
+    def on_response(self, node: StableNode, response: Message) -> None:
         """On the leader: record the digest in a follower's response. Older versions send none."""
         report = self._reports[node] = response.get("digest")
         if report is not None and self._digests.get(report[0]) != report[1]:
@@ -91,7 +91,7 @@ class CorruptionCheck:
         if self.corruption_reason and not self.needs_upgrade and leader is not None:
             self._request_snapshot(leader)
 
-    def intercept(self, node: PeerNode, message: Message) -> bool:
+    def intercept(self, node: StableNode, message: Message) -> bool:
         """Handle a message before PySyncObj does; returns whether to pass it on to PySyncObj."""
         if message["type"] != DIGEST_MISMATCH:
             return True
@@ -154,7 +154,7 @@ class CorruptionCheck:
         self.corruption_reason, self.corrupt_since_index = reason, index
         logger.error("%s", reason)
 
-    def _request_snapshot(self, leader: PeerNode) -> None:
+    def _request_snapshot(self, leader: StableNode) -> None:
         overdue = self._replica.now - self._next_request_at
         if overdue >= 0 or leader != self._requested_from:
             if overdue > BACKOFF_MAX_S:

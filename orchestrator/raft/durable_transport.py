@@ -11,8 +11,8 @@ from typing import Any
 
 from orchestrator.raft.background_journal import BackgroundJournal
 from orchestrator.raft.log_matching import HEARTBEAT_RESPONSE
-from orchestrator.raft.peer_node import PeerNode
 from orchestrator.raft.replica_base import Message
+from orchestrator.raft.stable_node import StableNode
 
 _HELD_MAX = 10_000
 """Limit on queued messages. Further ones are dropped, as a network may do, and the sender retries."""
@@ -37,15 +37,15 @@ class DurableTransport:
         self._add_fields = add_fields
         self._journal = journal
         self._heartbeat_after = heartbeat_after
-        self._queued: list[tuple[int, PeerNode, Message]] = []
+        self._queued: list[tuple[int, StableNode, Message]] = []
         """Queued messages, each with the number of journal changes that must be durable first."""
-        self._awaiting_ack: dict[PeerNode, float | None] = {}
+        self._awaiting_ack: dict[StableNode, float | None] = {}
         """Peers that wait for an acknowledgement, and since when; None until the next `release`."""
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._transport, name)
 
-    def send(self, node: PeerNode, message: Message) -> bool:
+    def send(self, node: StableNode, message: Message) -> bool:
         """Send the message, or queue it until `release`; returns whether it may arrive."""
         message = self._add_fields(message)
         # Rejections and heartbeat responses do not depend on the disk.
@@ -63,7 +63,7 @@ class DurableTransport:
         """Whether a message waits for the disk."""
         return bool(self._queued)
 
-    def drop(self, node: PeerNode) -> None:
+    def drop(self, node: StableNode) -> None:
         """Drop the peer's messages that wait for `release`."""
         self._queued = [queued for queued in self._queued if queued[1] != node]
 

@@ -25,8 +25,8 @@ from msgspec import Struct, field
 
 from orchestrator.raft.options import RaftTiming
 from orchestrator.raft.peer_discovery import MEMBERS
-from orchestrator.raft.peer_node import PeerNode
 from orchestrator.raft.replica_base import Message, ReplicaBase
+from orchestrator.raft.stable_node import StableNode
 
 PRE_VOTE, PRE_VOTE_GRANTED, STALE_TERM = "pre_vote", "promise", "behind"
 _NEVER = float("-inf")
@@ -76,7 +76,7 @@ class Elections(Struct):
             soon = replica.now + self.timing.failover_election_jitter * replica.random()
             replica.election_deadline = min(replica.election_deadline, soon)
 
-    def intercept(self, node: PeerNode, message: Message) -> bool:
+    def intercept(self, node: StableNode, message: Message) -> bool:
         """Handle a message before PySyncObj does; returns whether to pass it on to PySyncObj."""
         kind, term, replica = message["type"], message.get("term", 0), self.replica
         if kind == PRE_VOTE:
@@ -125,7 +125,7 @@ class Elections(Struct):
             {"type": PRE_VOTE, "term": self._pre_vote_term, "last_log_term": last_term, "last_log_index": last_index}
         )
 
-    def _on_pre_vote_request(self, node: PeerNode, message: Message) -> None:
+    def _on_pre_vote_request(self, node: StableNode, message: Message) -> None:
         replica, term = self.replica, message["term"]
         if term <= replica.term:
             replica.send(node, {"type": STALE_TERM, "term": replica.term})
@@ -140,7 +140,7 @@ class Elections(Struct):
             )
             replica.send(node, {"type": PRE_VOTE_GRANTED, "term": term})
 
-    def _on_pre_vote_granted(self, node: PeerNode, message: Message) -> None:
+    def _on_pre_vote_granted(self, node: StableNode, message: Message) -> None:
         replica, term = self.replica, message["term"]
         if term != self._pre_vote_term or term != replica.term + 1 or str(node.id) not in replica.peer_ids:
             return
@@ -152,21 +152,21 @@ class Elections(Struct):
         """Make PySyncObj start the election in its next tick."""
         self.replica.election_deadline = self.replica.now - 1.0
 
-    def _may_vote(self, node: PeerNode, message: Message) -> bool:
+    def _may_vote(self, node: StableNode, message: Message) -> bool:
         replica, term = self.replica, message["term"]
         if term < replica.term:
             replica.send(node, {"type": STALE_TERM, "term": replica.term})
             return False
         return bool(message.get("by_order")) or not self._has_live_leader()
 
-    def _should_grant_pre_vote(self, node: PeerNode, message: Message) -> bool:
+    def _should_grant_pre_vote(self, node: StableNode, message: Message) -> bool:
         """Whether the candidate's log is at least as up to date. Of two concurrent pre-candidates, only one yields."""
         replica, other_entry = self.replica, (message["last_log_term"], message["last_log_index"])
         if self._pre_vote_term == replica.term + 1:
             return (other_entry, str(node.id)) > (replica.last_entry, replica.own_id)
         return bool(other_entry >= replica.last_entry)
 
-    def _record_vote(self, node: PeerNode, term: int) -> bool:
+    def _record_vote(self, node: StableNode, term: int) -> bool:
         replica = self.replica
         if term != replica.term or str(node.id) not in replica.peer_ids:
             return False

@@ -13,7 +13,7 @@ from pysyncobj import SyncObj, syncobj
 from pysyncobj.serializer import Serializer
 from pysyncobj.tcp_connection import TcpConnection
 
-from orchestrator.raft.peer_node import PeerNode
+from orchestrator.raft.stable_node import StableNode
 
 NO_OP = bytes([syncobj._COMMAND_TYPE.NO_OP])
 """The command of a no-op entry."""
@@ -40,7 +40,7 @@ class SyncObjInternals(SyncObj):  # type: ignore[misc]  # the library has no typ
         cls._SyncObj__doApplyCommand = cls._apply_entry
         cls._SyncObj__applyLogEntries = cls._apply_committed
 
-    def send(self, node: PeerNode, message: Mapping[str, Any]) -> None:
+    def send(self, node: StableNode, message: Mapping[str, Any]) -> None:
         self._SyncObj__transport.send(node, message)
 
     @property
@@ -98,10 +98,10 @@ class SyncObjInternals(SyncObj):  # type: ignore[misc]  # the library has no typ
         """On the leader: the matchIndex of each peer."""
         return tuple(self._SyncObj__raftMatchIndex.get(node, 0) for node in self._SyncObj__otherNodes)
 
-    def match_index(self, node: PeerNode) -> int:
+    def match_index(self, node: StableNode) -> int:
         return int(self._SyncObj__raftMatchIndex.get(node, 0))
 
-    def next_index(self, node: PeerNode) -> int:
+    def next_index(self, node: StableNode) -> int:
         return int(self._SyncObj__raftNextIndex.get(node, 0))
 
     @property
@@ -110,13 +110,13 @@ class SyncObjInternals(SyncObj):  # type: ignore[misc]  # the library has no typ
         return first is not None and self.commit_index >= first
 
     @property
-    def leader_node(self) -> PeerNode | None:
-        node: PeerNode | None = self._getLeader()
+    def leader_node(self) -> StableNode | None:
+        node: StableNode | None = self._getLeader()
         return node
 
     def has_responded(self, peer_id: str, since: float) -> bool:
         """On the leader: whether the peer has responded after `since`."""
-        return bool(self._SyncObj__lastResponseTime.get(PeerNode(peer_id), since) > since)
+        return bool(self._SyncObj__lastResponseTime.get(StableNode(peer_id), since) > since)
 
     def election_timeout(self) -> float:
         """A randomized election timeout, in seconds."""
@@ -153,7 +153,7 @@ class SyncObjInternals(SyncObj):  # type: ignore[misc]  # the library has no typ
         self._SyncObj__setState(syncobj._RAFT_STATE.FOLLOWER)
         self.forget_leader()
 
-    def send_snapshot(self, node: PeerNode) -> None:
+    def send_snapshot(self, node: StableNode) -> None:
         """On the leader: restart this follower's replication from the snapshot."""
         self._SyncObj__raftNextIndex[node] = self._SyncObj__raftLog[0][1]
         self.replicate_now()
@@ -179,9 +179,9 @@ class SerializerInternals(Serializer):  # type: ignore[misc]  # the library has 
     """A `Serializer` with access to the snapshot transfers that it is sending."""
 
     @property
-    def outgoing_transfers(self) -> dict[PeerNode, Any]:
+    def outgoing_transfers(self) -> dict[StableNode, Any]:
         """The unfinished transfers, by receiver. Removing one restarts it from the first chunk."""
-        transfers: dict[PeerNode, Any] = self._Serializer__transmissions
+        transfers: dict[StableNode, Any] = self._Serializer__transmissions
         return transfers
 
 

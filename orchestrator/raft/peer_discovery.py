@@ -8,8 +8,8 @@ members, and the log eventually adds them. Until then it neither counts them tow
 
 from collections.abc import Iterable
 
-from orchestrator.raft.peer_node import PeerNode
 from orchestrator.raft.replica_base import Message, ReplicaBase
+from orchestrator.raft.stable_node import StableNode
 
 MEMBERS = "members"
 """Message type: `members` has the "address:port" of all managers that the sender knows."""
@@ -18,9 +18,9 @@ MEMBERS = "members"
 class PeerDiscovery:
     def __init__(self, replica: ReplicaBase) -> None:
         self._replica = replica
-        self._discovered: dict[PeerNode, None] = {}
+        self._discovered: dict[StableNode, None] = {}
 
-    def intercept(self, node: PeerNode, message: Message) -> bool:
+    def intercept(self, node: StableNode, message: Message) -> bool:
         """Whether to accept a message from this manager. Discovered peers may send only AppendEntries."""
         if node not in self._replica.otherNodes:
             return node in self._discovered and message["type"] == "append_entries"
@@ -40,7 +40,7 @@ class PeerDiscovery:
 
     def _discover(self, members: Iterable[str]) -> None:
         replica = self._replica
-        for node in map(PeerNode, members):
+        for node in map(StableNode, members):
             if node.id != replica.own_id and node not in replica.otherNodes and node not in self._discovered:
                 self._discovered[node] = None
                 replica.transport.addNode(node)

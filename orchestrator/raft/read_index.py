@@ -9,8 +9,8 @@ from collections.abc import Callable
 
 from msgspec import Struct, field
 
-from orchestrator.raft.peer_node import PeerNode
 from orchestrator.raft.replica_base import Message, ReplicaBase
+from orchestrator.raft.stable_node import StableNode
 
 ReadCallback = Callable[[int | None], None]
 """Called with the index that must be applied before the read, or None if there is no leader to provide it."""
@@ -70,7 +70,7 @@ class ReadIndex(Struct):
         # would finish the round.
         self._finish_round()
 
-    def intercept(self, node: PeerNode, message: Message) -> bool:
+    def intercept(self, node: StableNode, message: Message) -> bool:
         """Handle a message before PySyncObj does; returns whether to pass it on to PySyncObj."""
         kind = message["type"]
         if kind == READ_REQUEST:
@@ -88,7 +88,7 @@ class ReadIndex(Struct):
             return True
         return False
 
-    def _on_request(self, node: PeerNode, request_id: int) -> None:
+    def _on_request(self, node: StableNode, request_id: int) -> None:
         def respond(index: int | None) -> None:
             self.replica.send(node, {"type": READ_RESPONSE, "number": request_id, "index": index})
 
@@ -120,7 +120,7 @@ class ReadIndex(Struct):
         round_.sent_at = self.replica.now
         self.replica.broadcast({"type": CONFIRM_REQUEST, "term": round_.term, "number": round_.number})
 
-    def _on_ack(self, node: PeerNode, message: Message) -> None:
+    def _on_ack(self, node: StableNode, message: Message) -> None:
         round_ = self._round
         if round_ is None or (message["term"], message["number"]) != (round_.term, round_.number):
             return

@@ -18,10 +18,10 @@ from orchestrator.raft.durable_transport import DurableTransport
 from orchestrator.raft.elections import Elections
 from orchestrator.raft.options import ReplicaOptions, configuration
 from orchestrator.raft.peer_discovery import PeerDiscovery
-from orchestrator.raft.peer_node import PeerNode
 from orchestrator.raft.read_index import ReadIndex
 from orchestrator.raft.replica_base import Message, ReplicaBase, is_conf_change, is_superseded
 from orchestrator.raft.snapshot_serializer import SnapshotSerializer
+from orchestrator.raft.stable_node import StableNode
 from orchestrator.raft.state_transfer import StateTransfer
 from orchestrator.state.actions import Batch, RaiseLevel
 from orchestrator.state.apply import apply
@@ -71,10 +71,10 @@ class Replica(ReplicaBase):
         """On the leader, by (term, follower): the lowest nextIndex that the follower requested and has not yet
         received."""
         super().__init__(
-            PeerNode(options.node_id),
-            [PeerNode(peer) for peer in options.peers],
+            StableNode(options.node_id),
+            [StableNode(peer) for peer in options.peers],
             conf=configuration(options),
-            nodeClass=PeerNode,
+            nodeClass=StableNode,
             transportClass=self._make_transport,
         )
         if self.snapshots is not None:
@@ -147,7 +147,7 @@ class Replica(ReplicaBase):
         interval = default if cluster is None else cluster.spec.snapshot_interval
         return self.options.timing.compaction_entries if interval == default else max(interval, _SNAPSHOT_INTERVAL_MIN)
 
-    def _make_transport(self, _: object, self_node: PeerNode, other_nodes: Iterable[PeerNode]) -> Any:
+    def _make_transport(self, _: object, self_node: StableNode, other_nodes: Iterable[StableNode]) -> Any:
         """Called by PySyncObj's constructor after it has chosen the first election deadline.
 
         Later deadlines use the configuration as it is then, and so do the timeouts of new connections. So this is the
@@ -188,11 +188,11 @@ class Replica(ReplicaBase):
             return {**message, "last_index": index, "last_term": term, "members": (self.own_id, *self.peer_ids)}
         return message
 
-    def _on_disconnect(self, node: PeerNode) -> None:
+    def _on_disconnect(self, node: StableNode) -> None:
         self._handle_disconnect(node)
         self.elections.on_disconnect(str(node.id))
 
-    def _receive(self, node: PeerNode, message: Message) -> None:
+    def _receive(self, node: StableNode, message: Message) -> None:
         """Correct PySyncObj's handling of a message where it differs from Raft."""
         for handler in (self.discovery, self.elections, self.reads, self.corruption, self.transfer):
             if not handler.intercept(node, message):
@@ -214,7 +214,7 @@ class Replica(ReplicaBase):
             self.snapshots.is_installed = True
             self.durable_transport.drop(node)
 
-    def _on_append_response(self, node: PeerNode, message: Message) -> Message:
+    def _on_append_response(self, node: StableNode, message: Message) -> Message:
         """Record what a follower's AppendEntries response reports about its log and its disk.
 
         PySyncObj sets nextIndex from the follower's last response, even if an earlier response requested a lower index.
@@ -239,7 +239,7 @@ class Replica(ReplicaBase):
             self.replicate_now()
         return {**message, "next_node_idx": next_index}
 
-    def _match(self, node: PeerNode, message: Message) -> Message:
+    def _match(self, node: StableNode, message: Message) -> Message:
         message = log_matching.trim(message, self.term_at)
         if log_matching.is_prefix_of_log(message, self.term_at):
             self.send(node, log_matching.acknowledgement(message["prevLogIdx"]))
@@ -248,7 +248,7 @@ class Replica(ReplicaBase):
             message = log_matching.as_heartbeat(message, index)
         return message
 
-    def _reject_entries(self, node: PeerNode, message: Message) -> Message:
+    def _reject_entries(self, node: StableNode, message: Message) -> Message:
         """The disk is full: remain a follower, but neither store nor acknowledge the entries.
 
         The leader continues with later entries. Those do not match the log, so PySyncObj requests the missing ones when

@@ -8,8 +8,8 @@ from orchestrator.model.consensus import PeerStatus
 from orchestrator.raft.background_journal import BackgroundJournal
 from orchestrator.raft.internals import CONF_CHANGE_PREFIX, SyncObjInternals
 from orchestrator.raft.journal import LogEntry
-from orchestrator.raft.peer_node import PeerNode
 from orchestrator.raft.snapshot_serializer import SnapshotSerializer
+from orchestrator.raft.stable_node import StableNode
 from orchestrator.state.cluster_state import ClusterState
 
 Message = Mapping[str, Any]
@@ -48,7 +48,7 @@ class ReplicaBase(SyncObjInternals):
         return tuple(sorted(node.id for node in self.otherNodes))
 
     def is_connected(self, peer_id: str) -> bool:
-        return bool(self.isNodeConnected(PeerNode(peer_id)))
+        return bool(self.isNodeConnected(StableNode(peer_id)))
 
     @property
     def own_id(self) -> str:
@@ -73,7 +73,7 @@ class ReplicaBase(SyncObjInternals):
 
     def peer_status(self, peer_id: str, since: float) -> PeerStatus:
         """The replication status of a peer. Only responses after `since` count."""
-        peer = PeerNode(peer_id)
+        peer = StableNode(peer_id)
         return PeerStatus(
             peer_id,
             connected=self.is_connected(peer_id),
@@ -89,7 +89,7 @@ class ReplicaBase(SyncObjInternals):
 
     def transfer_leadership_to(self, peer_id: str) -> None:
         """On the leader: make the peer start an election immediately (TimeoutNow)."""
-        self.transferLeadership(PeerNode(peer_id))
+        self.transferLeadership(StableNode(peer_id))
 
 
 def is_conf_change(command: bytes) -> bool:

@@ -20,17 +20,17 @@ from orchestrator.raft import snapshots
 from orchestrator.raft.background_journal import BackgroundJournal, Job
 from orchestrator.raft.internals import SerializerInternals
 from orchestrator.raft.journal import LogEntry
-from orchestrator.raft.peer_node import PeerNode
 from orchestrator.raft.snapshots import Snapshot
+from orchestrator.raft.stable_node import StableNode
 
 logger = logging.getLogger(__name__)
 
 CHUNK_BYTES = 2**16
 RETRY_SECONDS = 60.0
 
-MakeSnapshot = Callable[[LogEntry, LogEntry, Iterable[PeerNode]], Snapshot]
+MakeSnapshot = Callable[[LogEntry, LogEntry, Iterable[StableNode]], Snapshot]
 """Called with the last entry that the snapshot covers, the one before it, and all managers."""
-LoadSnapshot = Callable[[Snapshot, bool], tuple[LogEntry, LogEntry, Sequence[PeerNode]]]
+LoadSnapshot = Callable[[Snapshot, bool], tuple[LogEntry, LogEntry, Sequence[StableNode]]]
 """Called with a snapshot, and whether it is this manager's own. Returns both entries, and all managers."""
 
 
@@ -69,7 +69,7 @@ class SnapshotSerializer(SerializerInternals):
     def exists(self) -> bool:
         return self._path.exists()
 
-    def is_sending(self, node: PeerNode) -> bool:
+    def is_sending(self, node: StableNode) -> bool:
         """Whether the peer has been sent some chunks of the snapshot, but not the last."""
         return node in self.outgoing_transfers
 
@@ -101,7 +101,7 @@ class SnapshotSerializer(SerializerInternals):
         self.outgoing_transfers.clear()
         return SERIALIZER_STATE.SUCCESS, writing.last_index
 
-    def serialize(self, data: tuple[Any, LogEntry, LogEntry, Iterable[PeerNode]], id_: int) -> None:
+    def serialize(self, data: tuple[Any, LogEntry, LogEntry, Iterable[StableNode]], id_: int) -> None:
         """Begin to write a snapshot that covers the log up to entry `id_`."""
         if self._writing is not None or self._journal.durable_seq < self._durable_after:
             return

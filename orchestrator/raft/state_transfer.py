@@ -11,9 +11,9 @@ from orchestrator.raft import log_matching
 from orchestrator.raft.corruption_check import SNAPSHOT_REQUEST, CorruptionCheck
 from orchestrator.raft.journal import LogEntry
 from orchestrator.raft.options import ReplicaOptions
-from orchestrator.raft.peer_node import PeerNode
 from orchestrator.raft.replica_base import Message, ReplicaBase
 from orchestrator.raft.snapshots import Snapshot
+from orchestrator.raft.stable_node import StableNode
 from orchestrator.state.codec import decode_state, encode_state
 from orchestrator.state.levels import UnsupportedFeature
 
@@ -27,14 +27,14 @@ class StateTransfer:
         self._options = options
         self._members: Sequence[str] = ()
         """The managers, as the leader that sends a snapshot knows them."""
-        self._requested: dict[PeerNode, int] = {}
+        self._requested: dict[StableNode, int] = {}
         """On the leader: the followers that requested a snapshot, and the index that it must cover."""
-        self._sending: set[PeerNode] = set()
+        self._sending: set[StableNode] = set()
         """The requesting followers whose transfer has started."""
 
     # Sending -----------------------------------------------------------------------------------------------
 
-    def intercept(self, node: PeerNode, message: Message) -> bool:
+    def intercept(self, node: StableNode, message: Message) -> bool:
         """Handle a message before PySyncObj does; returns whether to pass it on to PySyncObj."""
         if message["type"] != SNAPSHOT_REQUEST:
             return True
@@ -60,7 +60,7 @@ class StateTransfer:
                 # No snapshot covers that index yet.
                 replica.forceLogCompaction()
 
-    def make_snapshot(self, last_entry: LogEntry, prev_entry: LogEntry, cluster: Iterable[PeerNode]) -> Snapshot:
+    def make_snapshot(self, last_entry: LogEntry, prev_entry: LogEntry, cluster: Iterable[StableNode]) -> Snapshot:
         """This manager's state as a snapshot: `snapshot_serializer.MakeSnapshot`."""
         members = tuple(sorted(str(node.id) for node in cluster))
         state = self._replica.state
@@ -68,7 +68,7 @@ class StateTransfer:
 
     # Receiving ---------------------------------------------------------------------------------------------
 
-    def receive_chunk(self, node: PeerNode, message: Message) -> Message:
+    def receive_chunk(self, node: StableNode, message: Message) -> Message:
         """Handle a chunk of the leader's snapshot; returns the message to pass on to PySyncObj."""
         replica = self._replica
         if self._can_repair(message):
@@ -95,7 +95,7 @@ class StateTransfer:
         is_covered = log_matching.is_old_snapshot(message, term_at) and term_at(index - 1) is not None
         return is_covered and bool(self._corruption.corruption_reason) and index >= self._corruption.corrupt_since_index
 
-    def _repair(self, node: PeerNode, message: Message) -> Message:
+    def _repair(self, node: StableNode, message: Message) -> Message:
         """Replace the state by that of the leader's snapshot, and apply what follows it in the log.
 
         PySyncObj would discard the log, but this manager has acknowledged it.
@@ -117,7 +117,7 @@ class StateTransfer:
                 replica.journal.deleteEntriesTo(index - 1 - replica.journal[0][1])
         return log_matching.as_heartbeat(message, replica.commit_index)
 
-    def load_snapshot(self, snapshot: Snapshot, is_own: bool) -> tuple[LogEntry, LogEntry, Sequence[PeerNode]]:
+    def load_snapshot(self, snapshot: Snapshot, is_own: bool) -> tuple[LogEntry, LogEntry, Sequence[StableNode]]:
         """Load the state from a snapshot: `snapshot_serializer.LoadSnapshot`. Raises `ValueError`."""
         try:
             state = decode_state(self._options.cipher.open(snapshot.state))
@@ -135,4 +135,4 @@ class StateTransfer:
         # The snapshot's member list may be outdated and lack the leader, and a follower accepts no entries from an
         # unknown manager. Replaying the log after the snapshot restores the current list.
         members = (self._options.node_id, *self._options.peers) if is_own else self._members
-        return snapshot.last_entry, snapshot.prev_entry, [PeerNode(member) for member in members]
+        return snapshot.last_entry, snapshot.prev_entry, [StableNode(member) for member in members]

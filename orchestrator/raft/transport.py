@@ -34,8 +34,8 @@ from pysyncobj.transport import TCPTransport, Transport
 from orchestrator.raft.internals import replace_socket, socket_of
 from orchestrator.raft.listener import HANDSHAKE_BYTES_MAX, BoundedServer
 from orchestrator.raft.options import RaftTiming
-from orchestrator.raft.peer_node import PeerNode
 from orchestrator.raft.poller import EpollPoller
+from orchestrator.raft.stable_node import StableNode
 from orchestrator.raft.tls_socket import PeerTls, TlsSocket, wrap_tls
 
 logger = logging.getLogger(__name__)
@@ -72,8 +72,8 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
     def __init__(
         self,
         replica: Any,
-        self_node: PeerNode,
-        other_nodes: Iterable[PeerNode],
+        self_node: StableNode,
+        other_nodes: Iterable[StableNode],
         *,
         poller: EpollPoller,
         timing: RaftTiming,
@@ -91,7 +91,7 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
         self._tls = tls
         self._has_address = has_address
         self._outgoing: dict[TcpConnection, TlsSocket] = {}
-        self._failures: dict[PeerNode, str] = {}
+        self._failures: dict[StableNode, str] = {}
         self.keepalive_due = 0.0
         """When to send the next keepalives."""
         super().__init__(replica, self_node, other_nodes)
@@ -110,7 +110,7 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
             wrap_tls=self._wrap_incoming,
         )
 
-    def send(self, node: PeerNode, message: Any) -> bool:
+    def send(self, node: StableNode, message: Any) -> bool:
         """Send to a peer after its handshake. Returns whether the connection is still open."""
         if not self._syncObj.isNodeConnected(node) or not super().send(node, message):
             return False
@@ -119,7 +119,7 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
             self._poller.watch_writable(connection.fileno())
         return True
 
-    def addNode(self, node: PeerNode) -> None:
+    def addNode(self, node: StableNode) -> None:
         """Connect with a new peer. Called by PySyncObj, and by `PeerDiscovery`."""
         if node not in self._nodes:
             super().addNode(node)
@@ -183,13 +183,13 @@ class ManagerTransport(TCPTransport):  # type: ignore[misc]  # the library has n
             self._log_failure(node, tls.failure)
         super()._onDisconnected(connection)
 
-    def _log_failure(self, node: PeerNode, failure: str) -> None:
+    def _log_failure(self, node: StableNode, failure: str) -> None:
         """Log the failure once: connections are retried many times a second."""
         if failure and self._failures.get(node) != failure:
             logger.warning("no connection with the manager at %s: %s", node.id, failure)
         self._failures[node] = failure
 
-    def _onNodeConnected(self, node: PeerNode) -> None:
+    def _onNodeConnected(self, node: StableNode) -> None:
         self._server.mark_authenticated(self._connections[node])
         super()._onNodeConnected(node)
         self._syncObj.replicate_now()

@@ -94,7 +94,6 @@ MOVED = {
     "orchestrator.raft.named_sync_obj": "orchestrator.raft.replica_base",
     "orchestrator.raft.outbox": "orchestrator.raft.durable_transport",
     "orchestrator.raft.reads": "orchestrator.raft.proposals",
-    "orchestrator.raft.stable_node": "orchestrator.raft.peer_node",
     "orchestrator.raft.status": "orchestrator.raft.node",
     "orchestrator.raft.store_files": "orchestrator.raft.snapshots",
     "orchestrator.raft.timing": "orchestrator.raft.options",
@@ -545,7 +544,6 @@ RENAMED = {
     "orchestrator.raft.node": {"NO_ROOM": "NO_SPACE"},
     "orchestrator.raft.options": {"Beginning": "StartMode"},
     "orchestrator.raft.peer_discovery": {"Acquaintances": "PeerDiscovery", "Newcomer": "ReplicaBase"},
-    "orchestrator.raft.peer_node": {"StableNode": "PeerNode"},
     "orchestrator.raft.read_index": {
         "Reader": "ReplicaBase",
         "Waiting": "ReadCallback",

@@ -7,8 +7,8 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from orchestrator.raft.options import RaftTiming
-from orchestrator.raft.peer_node import PeerNode
 from orchestrator.raft.replica import Replica
+from orchestrator.raft.stable_node import StableNode
 from orchestrator.raft.transport import Transport
 
 _LATENCY_MIN, _LATENCY_MAX = 0.001, 0.02
@@ -39,24 +39,24 @@ class SimulatedTransport(Transport):  # type: ignore[misc]  # the library has no
     """A replica's transport over simulated links."""
 
     def __init__(
-        self, replica: Replica, own: PeerNode, others: Iterable[PeerNode], simulation: "SimulatedLinks"
+        self, replica: Replica, own: StableNode, others: Iterable[StableNode], simulation: "SimulatedLinks"
     ) -> None:
         super().__init__(replica, own, others)
         self._own = own
         self._simulation = simulation
-        self.peers: dict[str, PeerNode] = {node.id: node for node in sorted(others, key=str)}
+        self.peers: dict[str, StableNode] = {node.id: node for node in sorted(others, key=str)}
 
-    def addNode(self, node: PeerNode) -> None:
+    def addNode(self, node: StableNode) -> None:
         """Add a peer. Called by PySyncObj."""
         self.peers[node.id] = node
 
-    def dropNode(self, node: PeerNode) -> None:
+    def dropNode(self, node: StableNode) -> None:
         """Remove a peer. Called by PySyncObj."""
         if self.peers.pop(node.id, None) is not None:
             self._onNodeDisconnected(node)
             self._simulation.disconnect(self._own.id, node.id)
 
-    def send(self, node: PeerNode, message: Any) -> bool:
+    def send(self, node: StableNode, message: Any) -> bool:
         """Send the message if the peer is connected."""
         return self._simulation.send(self._own.id, node.id, message)
 

@@ -9,10 +9,10 @@ import pytest
 from orchestrator.raft.elections import PRE_VOTE, PRE_VOTE_GRANTED, STALE_TERM, Elections
 from orchestrator.raft.options import RaftTiming
 from orchestrator.raft.peer_discovery import MEMBERS
-from orchestrator.raft.peer_node import PeerNode
+from orchestrator.raft.stable_node import StableNode
 
 PEERS = ("p1:1", "p2:1", "p3:1", "p4:1")
-NODES = {peer: PeerNode(peer) for peer in PEERS}
+NODES = {peer: StableNode(peer) for peer in PEERS}
 
 
 @dataclass
@@ -53,7 +53,7 @@ class FakeReplica:
     def forget_leader(self) -> None:
         self.leader_id = None
 
-    def send(self, node: PeerNode, message: Mapping[str, Any]) -> None:
+    def send(self, node: StableNode, message: Mapping[str, Any]) -> None:
         self.sent.append((str(node.id), message))
 
     def broadcast(self, message: Mapping[str, Any]) -> None:
@@ -192,7 +192,7 @@ def test_a_vote_counts_once_per_voter_and_term() -> None:
     assert tested.intercept(NODES["p2:1"], vote)
     assert not tested.intercept(NODES["p2:1"], vote)
     assert tested.intercept(NODES["p3:1"], vote)
-    assert not tested.intercept(PeerNode("stranger:1"), vote)
+    assert not tested.intercept(StableNode("stranger:1"), vote)
     assert not tested.intercept(NODES["p4:1"], {"type": "response_vote", "term": 5})
     replica.term = 7
     assert tested.intercept(NODES["p2:1"], {"type": "response_vote", "term": 7})

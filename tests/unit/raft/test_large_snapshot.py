@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 
 from orchestrator.raft import snapshot_serializer
-from orchestrator.raft.peer_node import PeerNode
 from orchestrator.raft.replica import Replica
+from orchestrator.raft.stable_node import StableNode
 from orchestrator.raft.voters import Voters
 from orchestrator.state.actions import RotateJoinTokens
 from orchestrator.state.codec import encode_state
@@ -52,7 +52,7 @@ def test_a_snapshot_that_is_not_on_the_disk_is_not_acknowledged(
 
     on_append_response, acknowledged_at = Replica._on_append_response, set[int]()
 
-    def watched(replica: Replica, node: PeerNode, message: Mapping[str, Any]) -> Mapping[str, Any]:
+    def watched(replica: Replica, node: StableNode, message: Mapping[str, Any]) -> Mapping[str, Any]:
         if message["success"] and str(node.id).startswith("127.0.0.4:"):
             acknowledged_at.add(attempts)
         return on_append_response(replica, node, message)

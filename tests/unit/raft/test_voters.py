@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from orchestrator.model.errors import FailedPrecondition, Unavailable
-from orchestrator.raft.peer_node import PeerNode
 from orchestrator.raft.replica_base import decode_conf_change, is_conf_change
 from orchestrator.raft.snapshots import read_members
+from orchestrator.raft.stable_node import StableNode
 from orchestrator.raft.transport import ManagerTransport
 from orchestrator.raft.voters import Voters
 from orchestrator.state.actions import RotateJoinTokens
@@ -143,7 +143,7 @@ def test_configuration_change_is_acknowledged_only_when_the_member_list_is_durab
     send = ManagerTransport.send
     seen: list[tuple[str, bool, bool]] = []
 
-    def record_and_send(transport: ManagerTransport, node: PeerNode, message: Any) -> bool:
+    def record_and_send(transport: ManagerTransport, node: StableNode, message: Any) -> bool:
         replica = transport._syncObj
         path = tmp_path / replica.own_id.partition(":")[0].rpartition(".")[2] / "members.json"
         changes = [(at, command) for command, at, _ in replica.journal[:] if is_conf_change(command)]

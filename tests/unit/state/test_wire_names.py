@@ -15,6 +15,7 @@ from orchestrator.model.session import JoinReply, JoinRequest, RenewRequest
 from orchestrator.network.gossip.message_rules import Message
 from orchestrator.node import membership_storage
 from orchestrator.raft.snapshots import Snapshot
+from orchestrator.raft.stable_node import StableNode
 from orchestrator.state import codec
 from tests.unit.state.stored_names import stored_names
 
@@ -50,3 +51,8 @@ def test_serialized_names_do_not_change() -> None:
     recorded, present = set(WIRE_NAMES.read_text(encoding="utf-8").split()), wire_names()
     assert sorted(recorded - present) == [], "Other versions use these names: keep them with `field(name=...)`."
     assert sorted(present - recorded) == [], f"Add these names to {WIRE_NAMES.name}."
+
+
+def test_a_pickled_raft_node_keeps_its_import_path() -> None:
+    """Journals contain it, and managers of other versions unpickle it."""
+    assert (StableNode.__module__, StableNode.__qualname__) == ("orchestrator.raft.stable_node", "StableNode")
