@@ -110,5 +110,5 @@ def test_without_withdrawal_the_node_routes_to_stopped_tasks(
         begin_update(swarm.leader, web.name, "--image", NEXT_IMAGE)
         web.wait_converged(NEXT_IMAGE)
 
-    assert run.lost > 0, run.explain()
-    assert not any(loss.received for loss in run.ledger.losses), run.explain()
+    # A request that the node forwards just before a task's stop signal may be lost too, although the task received it.
+    assert any(not loss.received for loss in run.ledger.losses), run.explain()
