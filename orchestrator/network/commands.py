@@ -2,9 +2,9 @@
 
 import asyncio
 import errno
+import subprocess
 
 _TIMEOUT_S = 10.0
-
 
 _PACKAGES = {"nft": "nftables", "iptables": "iptables", "haproxy": "haproxy (3.0 or later)"}
 """The Debian package that provides each command."""
@@ -22,24 +22,31 @@ class CommandFailed(OSError):
 
 async def run(*command: str, stdin: str = "", timeout: float = _TIMEOUT_S) -> str:
     """Return the command's standard output. Raises `CommandFailed`, `TimeoutError`, or `OSError` if it is missing."""
-    # A command that reads no input may exit before the empty input is written.
-    source = asyncio.subprocess.PIPE if stdin else asyncio.subprocess.DEVNULL
+    process = _start(command)
     try:
-        process = await asyncio.create_subprocess_exec(
-            *command, stdin=source, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.PIPE
-        )
+        output, errors = await asyncio.to_thread(_communicate, process, stdin, timeout)
+    finally:
+        process.kill()  # has an effect only if the caller was cancelled
+    if process.returncode:
+        raise CommandFailed(command, process.returncode, errors.decode(errors="replace"))
+    return output.decode(errors="replace")
+
+
+def _start(command: tuple[str, ...]) -> subprocess.Popen[bytes]:
+    try:
+        # `Popen` uses vfork(2). uvloop's subprocesses use fork(2), which copies the page tables of `swarmd`.
+        return subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
     except FileNotFoundError as error:
         package = _PACKAGES.get(command[0], command[0])
         raise FileNotFoundError(
             errno.ENOENT, f"the command {command[0]} is missing: install the package {package}"
         ) from error
-    try:
-        async with asyncio.timeout(timeout):
-            output, errors = await process.communicate(stdin.encode() or None)
-    finally:
-        if process.returncode is None:
+
+
+def _communicate(process: subprocess.Popen[bytes], stdin: str, timeout: float) -> tuple[bytes, bytes]:
+    with process:
+        try:
+            return process.communicate(stdin.encode(), timeout)
+        except subprocess.TimeoutExpired:
             process.kill()
-            await process.wait()
-    if process.returncode:
-        raise CommandFailed(command, process.returncode, errors.decode(errors="replace"))
-    return output.decode(errors="replace")
+            raise TimeoutError from None

@@ -1,6 +1,7 @@
 """The output and errors of system commands."""
 
 import asyncio
+import time
 
 import pytest
 
@@ -25,3 +26,18 @@ def test_failure_without_output_reports_the_exit_status() -> None:
 def test_missing_command_is_named_in_the_error() -> None:
     with pytest.raises(FileNotFoundError, match="no-such-command"):
         asyncio.run(run("no-such-command"))
+
+
+def test_command_is_killed_after_its_timeout() -> None:
+    started = time.monotonic()
+    with pytest.raises(TimeoutError):
+        asyncio.run(run("sleep", "30", timeout=0.05))
+    assert time.monotonic() - started < 20
+
+
+def test_command_is_killed_when_its_caller_is_cancelled() -> None:
+    started = time.monotonic()
+    with pytest.raises(TimeoutError):
+        # `asyncio.run` returns only after the thread that waits for the command.
+        asyncio.run(asyncio.wait_for(run("sleep", "30", timeout=30), 0.05))
+    assert time.monotonic() - started < 20
