@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import functools
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any
@@ -46,6 +45,7 @@ class Service:
         self.spec_before_hold: Spec | None = None  # set by an update with a hold, until the next change
         self.has_hold_policy = False  # whether the temporary update policy of a hold may still be in place
         self.is_declared_one_shot = False  # by its compose file
+        self._is_removed = False
         self.observer = TaskObserver(self.tasks)
         self.observer.start()
 
@@ -138,8 +138,23 @@ class Service:
 
     def remove(self, *, timeout: float = CONVERGE_SECONDS) -> None:
         """Remove the service, and wait until its containers are gone from every node."""
-        for step in removal_steps([self], timeout):
-            step()
+        self.request_removal(timeout)
+        self.wait_removed(timeout)
+
+    def request_removal(self, timeout: float = CONVERGE_SECONDS) -> None:
+        """Remove the service, without waiting for its containers."""
+        from docker.errors import NotFound
+
+        self.observer.stop()
+        with contextlib.suppress(NotFound):
+            submit(lambda: self.cluster.api.remove_service(self.id), what=f"removal of {self.name}", timeout=timeout)
+            self._is_removed = True
+        self.cluster.forget(self)
+
+    def wait_removed(self, timeout: float = CONVERGE_SECONDS) -> None:
+        """Wait until the containers are gone from every node, if `request_removal` has removed the service."""
+        if self._is_removed:
+            wait_until(self._containers_gone, what=f"removal of {self.name}", timeout=timeout)
 
     def stop_watching(self) -> None:
         """Stop recording `transitions`. The service keeps running."""
@@ -287,19 +302,6 @@ class Service:
         reason = redact.mask_known(reason) + (f"; healthcheck output: {health}" if health else "")
         return "\n    ".join([f"{reason}\nThe log of {self.name} ends:", *log]) if log else reason
 
-    def _request_removal(self, timeout: float) -> bool:
-        """Return whether the service still existed."""
-        from docker.errors import NotFound
-
-        self.observer.stop()
-        try:
-            submit(lambda: self.cluster.api.remove_service(self.id), what=f"removal of {self.name}", timeout=timeout)
-        except NotFound:
-            self.cluster.forget(self)
-            return False
-        self.cluster.forget(self)
-        return True
-
     def _containers_gone(self) -> Done[None] | NotYet:
         filters = {"label": f"{SERVICE_LABEL}={self.id}"}
         for node in self.cluster.nodes:
@@ -308,23 +310,14 @@ class Service:
         return Done(None)
 
 
-def removal_steps(services: Iterable[Service], timeout: float = CONVERGE_SECONDS) -> list[Callable[[], None]]:
+def removal_steps(services: Iterable[Service]) -> list[Callable[[], None]]:
     """Return the steps that remove all services, and only then wait for their containers.
 
     Waiting for each in turn would take a drain timeout whenever a later service holds a request open, as a worker does
     at its message broker.
     """
-    services, removed = list(services), list[Service]()
-
-    def request(service: Service) -> None:
-        if service._request_removal(timeout):
-            removed.append(service)
-
-    def wait(service: Service) -> None:
-        if service in removed:
-            wait_until(service._containers_gone, what=f"removal of {service.name}", timeout=timeout)
-
-    return [functools.partial(step, service) for step in (request, wait) for service in services]
+    services = list(services)
+    return [*(each.request_removal for each in services), *(each.wait_removed for each in services)]
 
 
 @contextlib.contextmanager

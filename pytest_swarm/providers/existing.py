@@ -98,7 +98,7 @@ class ExistingService(Service):
         if self.has_hold_policy:
             self.restore(POLICY)
 
-    def _request_removal(self, timeout: float) -> bool:
+    def request_removal(self, timeout: float = CONVERGE_SECONDS) -> None:
         """Raise Refused: a removed service could not be restored."""
         raise Refused(f"{self.name} existed before the tests, so they may not remove it")
 

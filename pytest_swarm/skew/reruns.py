@@ -18,7 +18,7 @@ from pytest_swarm.skew.trials import Trial, Trials
 from swarm_loadgen.masking import Mask, printable
 
 CONTROL_RUNS = 5
-"""The recorded one, a second one, two across a second task, and one under load."""
+"""The minimum: the recorded one, a second one, two across a second task, and one under load."""
 _BETWEEN_TASKS = "fails between two tasks of the old version, too, so it was not split between versions"
 _ON_SECOND_TASK = "fails on a second task of the old version, so it ran only on the stack's own tasks"
 _STOPPED = "stopped passing on both versions, as when it reaches a quota or the end of a page"

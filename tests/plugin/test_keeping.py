@@ -33,9 +33,12 @@ FAKE_CLUSTER = """
             self.cluster = cluster
             self.name = name
 
-        def _request_removal(self, timeout):
+        def request_removal(self):
             note(f"removed service {self.name}")
             self.cluster.forget(self)
+
+        def wait_removed(self):
+            pass
 
         def stop_watching(self):
             note(f"stopped watching {self.name}")

@@ -96,7 +96,7 @@ def test_an_engine_that_is_gone_after_the_test_is_one_message(pytester: pytest.P
             raise requests.ConnectionError("Connection aborted.")
 
         class Service:
-            _request_removal = stop_watching = fail
+            request_removal = wait_removed = stop_watching = fail
 
         def test_it(swarm):
             swarm._services.append(Service())

@@ -10,7 +10,6 @@ from docker.errors import APIError
 
 from pytest_swarm.cluster.boot import Booted, BootTimes
 from pytest_swarm.providers.local import Cluster
-from pytest_swarm.runtime.waiting import Done
 
 
 class Service:
@@ -21,15 +20,13 @@ class Service:
         self._actions = actions
         self._refuses = refuses
 
-    def _request_removal(self, timeout: float) -> bool:
+    def request_removal(self) -> None:
         self._actions.append(f"removed {self.name}")
         if self._refuses:
             raise RuntimeError(f"{self.name} does not go")
-        return True
 
-    def _containers_gone(self) -> Done[None]:
+    def wait_removed(self) -> None:
         self._actions.append(f"waited for {self.name}")
-        return Done(None)
 
 
 class Bench(Cluster):
@@ -68,7 +65,8 @@ def test_everything_is_undone_even_when_parts_fail() -> None:
     with pytest.raises(ExceptionGroup) as caught:
         cluster.reset()
 
-    assert cluster.actions == ["removed first", "removed second", "waited for second", "activated n2", "activated n3"]
+    removal = ["removed first", "removed second", "waited for first", "waited for second"]
+    assert cluster.actions == [*removal, "activated n2", "activated n3"]
     removal, activation = caught.value.exceptions
     assert str(removal) == "first does not go"
     assert isinstance(activation, ExceptionGroup)
