@@ -98,7 +98,7 @@ class Agent:
             start_supervised(self._failures.run, "failure watcher"),
             start_supervised(self._session.run, "session"),
             start_supervised(self._watch_description, "node description"),
-            start_supervised(lambda: self._certificates.run(self._session.report_trust), "certificate renewer"),
+            start_supervised(lambda: self._certificates.run(self._session.report_tls_info), "certificate renewer"),
         ]
 
     async def close(self) -> None:

@@ -120,7 +120,7 @@ class Session:
         """Send the data plane's progress immediately."""
         self._send(self._handler.progress())
 
-    def report_trust(self, trust: NodeTrust) -> None:
+    def report_tls_info(self, trust: NodeTrust) -> None:
         """Send the node's root CA and certificate issuer; without a session the next `Hello` will carry them."""
         self._send(TrustUpdate(trust))
 

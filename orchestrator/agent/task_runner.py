@@ -101,16 +101,18 @@ class TaskRunner:
         work = self._handlers[operation.kind]
         if operation.should_cancel is None and operation.timeout_s is None:
             return Result(await work())
-        done, obsolete = await first_completed(work(), self._wait_obsolete(operation), timeout_s=operation.timeout_s)
+        done, superseded = await first_completed(
+            work(), self._wait_superseded(operation), timeout_s=operation.timeout_s
+        )
         if done:
             return Result(done.result())
-        if not obsolete:
+        if not superseded:
             logger.warning(
                 "timed out after %gs task=%s operation=%s", operation.timeout_s, self._task.id, operation.kind
             )
-        return Result(cancelled=obsolete is not None, timed_out=obsolete is None)
+        return Result(cancelled=superseded is not None, timed_out=superseded is None)
 
-    async def _wait_obsolete(self, operation: Operation) -> None:
+    async def _wait_superseded(self, operation: Operation) -> None:
         while operation.should_cancel is None or not operation.should_cancel():
             self._updated.clear()
             await self._updated.wait()

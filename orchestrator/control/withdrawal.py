@@ -2,7 +2,7 @@
 
 Four components take a step each, and each step waits for the one before it:
 
-1. `state/apply_task.py` begins the withdrawal, in the batch that makes the task undesired or unhealthy.
+1. `state/apply_task.py` begins the withdrawal, in the batch that shuts the task down or marks it unhealthy.
 2. This module decides when all ready nodes have acknowledged it, and when the endpoint is released.
 3. `Task.dispatched_state` withholds the desired state SHUTDOWN from the node until then.
 4. Only the node sees requests that arrived at the last moment: `agent/task_rules.py` (`_drain_and_stop`) waits for
@@ -217,7 +217,7 @@ def _may_be_in_dns_cache(state: ClusterState, task: Task, settings: ZeroLossSett
     clients retry requests, the drain has waited only for the task's own node, so the other nodes are checked here: only
     for DNS responses, because a busy client's connections through their load balancers never pause.
     """
-    if not state.is_on_dns_network(task):
+    if not state.has_dns_records(task):
         return False
     has_drained_clients = settings.drain and effective_drain_timeout(state, task) >= DNS_CACHE_WAIT_S
     return not (has_drained_clients and _has_no_dns_clients(task, settings, reports))

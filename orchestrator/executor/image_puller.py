@@ -19,7 +19,7 @@ from orchestrator.executor.engine_client import EngineClient, EngineError
 
 PULL_RESPONSE_TIMEOUT_S = 60.0
 """Timeout for the first response. A working registry sends the manifest within this time."""
-REFRESH_RESPONSE_TIMEOUT_S = 5.0
+CACHED_PULL_TIMEOUT_S = 5.0
 """Timeout for the first response if a local copy exists, which is preferable to a long wait."""
 UNREACHABLE_FOR_S = 600.0
 """How long an unreachable registry is not checked for moved tags, so that only one task waits for it."""
@@ -51,7 +51,7 @@ class ImagePuller:
         if is_local and (self._prefers_offline or _DIGEST.search(image) or is_unreachable):
             return
         try:
-            await self._pull(image, registry_auth, REFRESH_RESPONSE_TIMEOUT_S if is_local else PULL_RESPONSE_TIMEOUT_S)
+            await self._pull(image, registry_auth, CACHED_PULL_TIMEOUT_S if is_local else PULL_RESPONSE_TIMEOUT_S)
         except (EngineError, TimeoutError) as error:
             if isinstance(error, EngineError) and not error.is_not_found:
                 self._unreachable_until[registry] = clock.monotonic() + UNREACHABLE_FOR_S

@@ -19,14 +19,14 @@ class Demultiplexer:
     """
 
     def __init__(self, *, is_multiplexed: bool = True) -> None:
-        self._has_streams = is_multiplexed
+        self._is_multiplexed = is_multiplexed
         self._buffer = bytearray()
         self._stream = 0
         self._remaining = 0
 
     def feed(self, data: bytes) -> Iterator[tuple[int, bytes]]:
         """Yield the payloads that `data` completes."""
-        if not self._has_streams:
+        if not self._is_multiplexed:
             yield STDOUT, data
             return
         self._buffer += data

@@ -21,7 +21,7 @@ HANDLERS: dict[type, Callable[[ApplyContext, Any], None]] = {
     act.FinishRootRotation: apply_cluster.finish_root_rotation,
     act.RotateGossipKeys: apply_cluster.rotate_gossip_keys,
     act.BumpRevisions: apply_cluster.bump_revisions,
-    act.RaiseLevel: apply_cluster.raise_level,
+    act.RaiseLevel: apply_cluster.raise_feature_level,
     act.AddNode: apply_node.add_node,
     act.UpdateNodeSpec: apply_node.update_node_spec,
     act.SetNodeDescription: apply_node.set_node_description,

@@ -93,7 +93,7 @@ def bump_revisions(context: ApplyContext, action: act.BumpRevisions) -> None:
     context.bump_network_revision()
 
 
-def raise_level(context: ApplyContext, action: act.RaiseLevel) -> None:
+def raise_feature_level(context: ApplyContext, action: act.RaiseLevel) -> None:
     """Enable a feature level. Raises `UnsupportedFeature` if this manager does not support it."""
     if action.level <= context.state.level:
         raise OutOfSequence

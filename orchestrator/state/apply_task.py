@@ -101,7 +101,7 @@ def report_task_status(context: ApplyContext, action: act.ReportTaskStatus) -> N
     elif state is TaskState.RUNNING and task.endpoint is EndpointState.ABSENT:
         endpoint = {"endpoint": EndpointState.SERVING}
     # The container id is one of the task's DNS names.
-    dns_names_changed = action.status.container_id != task.status.container_id and context.state.is_on_dns_network(task)
+    dns_names_changed = action.status.container_id != task.status.container_id and context.state.has_dns_records(task)
     if endpoint or state.is_terminal or dns_names_changed:
         context.bump_network_revision()
     context.put(

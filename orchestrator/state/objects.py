@@ -123,7 +123,7 @@ class ClusterObjects:
         """The network with exactly this name, unless it is being removed."""
         return next((n for n in self.networks.values() if n.name == name and not n.removing), None)
 
-    def is_on_dns_network(self, task: Task) -> bool:
+    def has_dns_records(self, task: Task) -> bool:
         """Whether clients may have resolved the task by DNS, which every network but ingress provides."""
         return any(not network.ingress for network in self.networks_of(task))
 

@@ -113,7 +113,7 @@ def test_image_is_pulled_if_missing_or_its_tag_may_have_moved(
 def test_unreachable_registry_delays_only_one_task(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, registry: Registry
 ) -> None:
-    monkeypatch.setattr(image_puller, "REFRESH_RESPONSE_TIMEOUT_S", 0.05)
+    monkeypatch.setattr(image_puller, "CACHED_PULL_TIMEOUT_S", 0.05)
 
     async def scenario() -> None:
         engine = Engine("shop:1", "shop:2", "registry.example/shop:1")
