@@ -92,7 +92,7 @@ class Reporter:
 
     @property
     def _report_dir(self) -> Path:
-        return (self.session.options.report_dir or Path.cwd()).resolve()
+        return self.session.report_dir or Path.cwd().resolve()
 
     def write(self, status: int) -> int:
         """Write each report that can be written, and return the final exit status."""

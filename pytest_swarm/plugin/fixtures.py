@@ -81,9 +81,8 @@ def swarm_node_image(request: pytest.FixtureRequest, swarm_host: docker.DockerCl
     if problem := write_problem(cache_path()):
         message = f"images cannot be cached in {cache_path()}: {problem}; set XDG_CACHE_HOME to a writable folder"
         pytest.fail(message, pytrace=False)
-    report_dir = session.options.report_dir
     with as_failure(session):
-        shared = [report_dir.resolve()] if report_dir is not None else []
+        shared = [session.report_dir] if session.report_dir else []
         return usable_node_image(swarm_host, session.progress, shared, session.options.docker_version)
 
 
@@ -162,7 +161,7 @@ def load(request: pytest.FixtureRequest, swarm: Swarm) -> Iterator[Load]:
     from pytest_swarm.measure.series import Series
     from pytest_swarm.plugin.load import Load
 
-    root = session_of(request.config).options.report_dir or swarm.directory / "results"
+    root = session_of(request.config).report_dir or swarm.directory / "results"
     with contextlib.closing(Series(swarm, lambda name: _configure(request, root, name))) as series:
         if _is_local(swarm):
             series.prepare()
@@ -176,7 +175,7 @@ def watch(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
     from pytest_swarm.runtime.console import Console
 
     session = session_of(request.config)
-    root = session.options.report_dir or tmp_path_factory.mktemp("swarm")
+    root = session.report_dir or tmp_path_factory.mktemp("swarm")
     with sigterm_as_interrupt(), contextlib.ExitStack() as cleanup:
         fixture = Watch(lambda name: _configure(request, root, name), Console(session.progress), cleanup)
         yield from _recording(request, fixture)

@@ -52,11 +52,18 @@ class Session:
     failure_archives: list[FailureArchive] = dataclasses.field(default_factory=list)
     failures_not_archived: list[str] = dataclasses.field(default_factory=list)
     outcomes_of_workers: list[Outcome] = dataclasses.field(default_factory=list)
+    start_directory: Path = dataclasses.field(default_factory=Path.cwd)
+    """What the options' folders are relative to: a test may change the working directory."""
+
+    @property
+    def report_dir(self) -> Path | None:
+        """The absolute path of the report folder, if there is one."""
+        return self.options.report_dir and (self.start_directory / self.options.report_dir).resolve()
 
     @property
     def failures_directory(self) -> Path:
         """The folder for failure archives, which outlive the cluster's own folder."""
-        return (self.options.report_dir or self.options.storage).resolve() / "failures"
+        return (self.report_dir or (self.start_directory / self.options.storage).resolve()) / "failures"
 
     def expects(self, run: Result) -> bool:
         """Whether the run's test has caught `BudgetBroken`, which every valid run over its budget raises."""

@@ -52,10 +52,12 @@ def shop():
 """
 DEPLOYS = """
 @pytest.mark.loss_budget(lost=0)
-def test_clean(shop, watch):
+def test_clean(shop, watch, monkeypatch, tmp_path):
+    monkeypatch.chdir(tmp_path)
     with watch(shop.url, **QUICK) as run:
         shop.action = "newer"
         shop.serve(10)
+    assert not list(tmp_path.iterdir()), "the relative report folder has followed the working directory"
     assert (run.lost, run.versions) == (0, {"7", "8"})
     assert run.ledger.sent == shop.server.seen.total()
 
