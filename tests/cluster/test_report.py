@@ -24,7 +24,7 @@ def test_figures_and_files_of_a_load(deploy: Callable[..., Service], load: Load)
     with load(web, users=5, requests=REQUESTS) as run:
         web.scale(2)
 
-    figures = msgspec.to_builtins(summarize_run(run.result))
+    figures = json.loads(msgspec.json.encode(summarize_run(run.result)))
     schema = json.loads(SCHEMA_FILE.read_text())
     jsonschema.validate(figures, {"$ref": "#/$defs/RunSummary", "$defs": schema["$defs"]})
     assert (figures["sent"], figures["classes"]["answered"]) == (REQUESTS, REQUESTS)

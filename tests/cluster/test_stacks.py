@@ -153,13 +153,12 @@ def test_a_stack_is_checked_by_one_command(tmp_path: Path, stack: str, update: s
         assert run["lost"] == 0, result.stdout
 
 
-def test_a_crash_looping_service_fails_the_check_with_its_log(tmp_path: Path) -> None:
+def test_an_old_version_that_crash_loops_leaves_the_run_unproven(tmp_path: Path) -> None:
     result = check("failing", tmp_path, "--update", "web=stack-shop:2")
 
-    assert result.returncode == 1, result.stdout
-    reason = result.stderr.splitlines()[-1]
-    assert "ended 3 times in the same way: task: non-zero exit (3)" in reason
-    assert reason.endswith("The log of failing_web ends: there is no DATABASE_URL")
+    assert result.returncode == UNPROVEN, result.stdout
+    assert "ended 3 times in the same way: task: non-zero exit (3)" in unwrapped(result.stdout)
+    assert "The log of failing_web ends: there is no DATABASE_URL" in unwrapped(result.stdout)
 
 
 def test_compose_keys_keep_their_meaning(swarm: Cluster) -> None:
