@@ -29,12 +29,11 @@ NGINX = Proxy(
     "nginx",
     "nginx resolves a name only at startup. Put the name in a variable to make nginx re-resolve it:",
     # With a variable, nginx rewrites neither the path nor the service's redirects.
-    "resolver 127.0.0.11 valid=1s;\nset $to http://{name}:{port};\n"
+    "resolver 127.0.0.11 valid=1s;\nset $to http://{name}:{port};\nproxy_pass $to;\n"
     "# Only if the URL in proxy_pass had a path, as in `location /api/ {{ proxy_pass http://{name}:{port}/; }}`:\n"
     "# rewrite ^/api/(.*)$ /$1 break;\n"
     "# proxy_redirect http://$proxy_host/ /api/;\n"
-    "proxy_redirect http://$proxy_host/ /;\n"
-    "proxy_pass $to;",
+    "proxy_redirect http://$proxy_host/ /;",
 )
 NGINX_FASTCGI = dataclasses.replace(
     NGINX, lines="resolver 127.0.0.11 valid=1s;\nset $to {name}:{port};\nfastcgi_pass $to;"
