@@ -206,5 +206,6 @@ def test_a_bad_update_fails_and_the_report_names_the_loss(project: Project) -> N
     assert classes["closed-early"] > 0
     assert run["lost"] == classes["http-error"] + classes["closed-early"]
     page = (project.directory / "report" / "report.html").read_text()
-    assert "over budget: lost: allowed 0, seen" in page
+    assert "FAILED" in page
+    assert f"{run['lost']} of {run['sent']} lost" in page
     assert "status 500 after " in page
