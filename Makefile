@@ -48,7 +48,12 @@ unexport PYTHONDONTWRITEBYTECODE
 
 # The gate (`make test`) runs in parallel parts of about equal duration, one for each group of folders. With xdist
 # alone, every worker would collect all tests, which takes a quarter longer.
-PARTS := parts-commands parts-load parts-plugin parts-api parts-manager parts-others parts-whole
+# The longest parts come first.
+PARTS := parts-commands parts-plugin parts-load parts-api parts-whole parts-others parts-manager
+# Linux may give all containers together the CPU share of one process. Beside all parts at normal priority, the clusters
+# would get a tenth of a core, and their updates would time out.
+GATE_JOBS ?= 6
+$(PARTS) lint: SHELL := nice -n 5 $(SHELL)
 # These tests mostly wait, so they run on several xdist workers.
 COMMANDS := tests/unit/pytest_swarm/cli
 LOAD := $(addprefix tests/unit/,pytest_swarm/load pytest_swarm/measure pytest_swarm/test_ruler.py workloads)
@@ -102,7 +107,7 @@ demo: images
 # The gate: all checks, the tests without a cluster, and the tests marked `gate` on real clusters.
 test: environment
 	@echo "The checks, the tests without a cluster and those with one run side by side. Each prints when it ends."
-	@$(MAKE) --no-print-directory --output-sync=target -j $(CLUSTERS) $(PARTS) lint
+	@$(MAKE) --no-print-directory --output-sync=target -j $(GATE_JOBS) $(CLUSTERS) $(PARTS) lint
 
 # The linters and the tests that need neither Docker nor a network.
 checks: lint parts
