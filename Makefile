@@ -49,10 +49,10 @@ unexport PYTHONDONTWRITEBYTECODE
 # The gate (`make test`) runs in parallel parts of about equal duration, one for each group of folders. With xdist
 # alone, every worker would collect all tests, which takes a quarter longer.
 # The longest parts come first.
-PARTS := parts-commands parts-plugin parts-load parts-api parts-whole parts-others parts-manager
+PARTS := parts-plugin parts-commands parts-whole parts-api parts-load parts-others parts-manager
 # Linux may give all containers together the CPU share of one process. Beside all parts at normal priority, the clusters
 # would get a tenth of a core, and their updates would time out.
-GATE_JOBS ?= 6
+CHECK_JOBS ?= 4
 $(PARTS) lint: SHELL := nice -n 5 $(SHELL)
 # These tests mostly wait, so they run on several xdist workers.
 COMMANDS := tests/unit/pytest_swarm/cli
@@ -74,7 +74,7 @@ IN_SHOP = printf '\n%s\n' "\$$ $(1)" && (source .venv/bin/activate && cd $(SHOP)
 SKEW_SHOP = swarm-rollout skew compose.yml --image shop:$(1) --run 'pytest tests'
 
 .PHONY: setup example example-breaking example-corrected example-images \
-  demo test checks parts $(PARTS) clusters $(CLUSTERS) clusters-current article clusters-all weekly soak $(SOAK) \
+  demo test checks $(PARTS) clusters $(CLUSTERS) clusters-current article clusters-all weekly soak $(SOAK) \
   bench bench-latency bench-parts bench-proxies bench-deploys bench-releases bench-mesh $(MESH) lint environment lock lock-lowest reference images package browser clean
 
 # Create the virtual environment and the images, and run nothing.
@@ -107,13 +107,11 @@ demo: images
 # The gate: all checks, the tests without a cluster, and the tests marked `gate` on real clusters.
 test: environment
 	@echo "The checks, the tests without a cluster and those with one run side by side. Each prints when it ends."
-	@$(MAKE) --no-print-directory --output-sync=target -j $(GATE_JOBS) $(CLUSTERS) $(PARTS) lint
+	@$(MAKE) --no-print-directory -j clusters checks
 
 # The linters and the tests that need neither Docker nor a network.
-checks: lint parts
-
-parts: environment
-	@$(MAKE) --no-print-directory --output-sync=target -j $(PARTS)
+checks: environment
+	@$(MAKE) --no-print-directory --output-sync=target -j $(CHECK_JOBS) $(PARTS) lint
 
 parts-commands: environment
 	$(PYTEST) -p xdist -n 3 --dist worksteal $(COMMANDS)
