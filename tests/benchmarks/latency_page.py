@@ -25,7 +25,8 @@ new cluster.
 - In host mode, the client chooses the node, and notices a stopping task up to 0.2 s late. The orchestrator therefore
   keeps each old task running for 1 s longer than in the mesh, which is the default.
 - In the mesh, every node reloads its rules and lists its tracked connections for each replaced task. Here, four nodes
-  do that at the same moment on the same CPUs, which delays about one request in a hundred.
+  do that at the same moment on the same CPUs, which delays about one request in a hundred. Most of that time goes to
+  the four `swarmd` processes: a build that skipped the conntrack dump had no lower p99 (medians of five, in turns).
 - Docker's mesh needs IPVS: see [MESH.md](MESH.md).
 """
 
