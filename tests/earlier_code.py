@@ -1,16 +1,16 @@
 """Load an earlier version of the orchestrator from the git history."""
 
 import importlib
-import io
 import subprocess
 import sys
-import tarfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from types import ModuleType
 
 import pytest
+
+from tests.archives import extract
 
 CHECKOUT = Path(__file__).parents[1]
 OLDEST = "bcf1e5443f82eb84a98bcb5b8b0fe8054de8e24d"
@@ -34,8 +34,7 @@ def source_at(commit: str, path: str) -> bytes:
 
 def unpack(commit: str, folder: Path) -> Path:
     """Extract the orchestrator of the commit into the folder, and return the folder for `PYTHONPATH`."""
-    with tarfile.open(fileobj=io.BytesIO(source_at(commit, PACKAGE))) as tar:
-        tar.extractall(folder / PACKAGE, filter="data")
+    extract(source_at(commit, PACKAGE), folder / PACKAGE)
     return folder
 
 

@@ -98,7 +98,8 @@ def _unpack(file: Path, target: Path) -> None:
     try:
         with gzip.open(file) as unpacked:
             with tarfile.open(fileobj=unpacked, mode="r|") as archive:
-                archive.extractall(target, filter=_state_file_filter)
+                for member in archive:
+                    _extract(archive, member, target)
             # The checksum comes last, and is compared when all has been read.
             while unpacked.read(_CHUNK):
                 pass
@@ -135,10 +136,18 @@ def _is_reachable(manager: str) -> bool:
     return True
 
 
-def _state_file_filter(member: tarfile.TarInfo, target: str) -> tarfile.TarInfo | None:
-    """Extract only state files: backups of earlier versions contain the whole directory."""
-    top, *_ = (*PurePath(member.name).parts, "")
-    return tarfile.data_filter(member, target) if top in STATE_FILES else None
+def _extract(archive: tarfile.TarFile, member: tarfile.TarInfo, target: Path) -> None:
+    """Extract a state file. Debian 12's Python lacks the extraction filters of `tarfile`."""
+    parts = PurePath(member.name).parts
+    if not parts or parts[0] not in STATE_FILES:
+        return  # backups of earlier versions contain the whole directory
+    if ".." in parts or not (member.isfile() or member.isdir()):
+        raise tarfile.TarError(f"{member.name!r} is not a file of the state directory")
+    path = target.joinpath(*parts)
+    (path if member.isdir() else path.parent).mkdir(mode=0o700, parents=True, exist_ok=True)
+    if source := archive.extractfile(member):
+        with open(path, "wb", opener=lambda name, flags: os.open(name, flags, 0o600)) as file:
+            shutil.copyfileobj(source, file, _CHUNK)
 
 
 def _swap_files(directory: Path, restored: Path, previous: Path) -> None:

@@ -10,7 +10,6 @@ Its test passes with a lossless service and fails with a lossy one, and the repo
 from __future__ import annotations
 
 import dataclasses
-import io
 import json
 import os
 import pwd
@@ -29,6 +28,7 @@ import pytest
 from pytest_swarm.host.folders import cache_path
 from pytest_swarm.host.ownership import LABEL, Owner
 from pytest_swarm.images.sample_service import PACKED, pack
+from tests.archives import extract
 
 if TYPE_CHECKING:
     import docker
@@ -162,8 +162,7 @@ def make_images(host: docker.DockerClient, debian: str, directory: Path) -> None
         (directory / folder / "version").write_text(version)
 
     root = directory.with_name("first")  # beside the project, or its pytest would find the tests of Python itself
-    with tarfile.open(fileobj=io.BytesIO(python)) as archive:
-        archive.extractall(root, filter="tar")
+    extract(python, root)
     shutil.copy(directory / "second" / "shop", root)
     (root / "version").write_text("1")
     with tarfile.open(directory / "shop-1.tar.gz", "w:gz", compresslevel=1) as archive:

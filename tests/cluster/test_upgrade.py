@@ -28,6 +28,7 @@ from pytest_swarm.images.packages import download
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests import earlier_code
+from tests.archives import extract
 from tests.benchmarks.one_service import change
 from tests.cluster.conftest import COMMAND, IMAGE, QUICK, crashes
 from tests.cluster.faults.probes import process
@@ -277,8 +278,7 @@ def test_a_persistent_cluster_keeps_its_objects_across_an_upgrade(
     """The nodes of a cluster from an earlier `cluster create` restart with the current version."""
     import docker
 
-    with tarfile.open(fileobj=io.BytesIO(earlier_code.source_at(earlier_code.THIRD_LEVEL, ""))) as tar:
-        tar.extractall(tmp_path, filter="data")
+    extract(earlier_code.source_at(earlier_code.THIRD_LEVEL, ""), tmp_path)
     name = f"kept-{secrets.token_hex(4)}"
     command = [sys.executable, "-m", "pytest_swarm", "cluster"]
     try:

@@ -100,10 +100,11 @@ def _download(folder: Path) -> Path:
 def _build(folder: Path, archive: Path) -> Path:
     source = folder / "source"
     with tarfile.open(archive) as packed:
+        packed.extraction_filter = getattr(tarfile, "tar_filter", None)  # Debian 12's Python has no filters
         for member in packed:
             member.name = member.name.partition("/")[2]
             if member.name and not LEFT_OUT.match(member.name):
-                packed.extract(member, source, filter="tar")
+                packed.extract(member, source)
     # Those are for another make, which may have started this.
     settings = {name: value for name, value in os.environ.items() if not name.startswith("MAKE")}
     for command in (

@@ -239,6 +239,18 @@ def test_file_that_is_no_backup_changes_nothing(tmp_path: Path) -> None:
     assert not (tmp_path / "state").exists()
 
 
+@pytest.mark.parametrize(("name", "kind"), [("raft/../../outside", tarfile.REGTYPE), ("raft/link", tarfile.SYMTYPE)])
+def test_a_backup_cannot_write_outside_the_state_directory(tmp_path: Path, name: str, kind: bytes) -> None:
+    member = tarfile.TarInfo(name)
+    member.type, member.linkname = kind, str(tmp_path)
+    with tarfile.open(tmp_path / "swarm.tar.gz", "w:gz") as archive:
+        archive.add(manager(tmp_path / "old"), arcname=".")
+        archive.addfile(member)
+    with pytest.raises(InvalidArgument, match="is not a file of the state directory"):
+        restore(tmp_path / "state", tmp_path / "swarm.tar.gz")
+    assert sorted(os.listdir(tmp_path)) == ["old", "swarm.tar.gz"]
+
+
 def test_a_damaged_backup_changes_nothing(tmp_path: Path) -> None:
     directory, file = manager(tmp_path / "old", os.urandom(100_000)), tmp_path / "swarm.tar.gz"
     backup(directory, file)

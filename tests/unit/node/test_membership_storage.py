@@ -1,12 +1,10 @@
 """A member's persistent state, in plaintext and with autolock."""
 
 import asyncio
-import io
 import json
 import os
 import subprocess
 import sys
-import tarfile
 import threading
 from collections.abc import Callable
 from pathlib import Path
@@ -24,6 +22,7 @@ from orchestrator.node import membership_storage
 from orchestrator.node.membership_storage import MemberSettings, MembershipStorage
 from orchestrator.pki import authority
 from orchestrator.pki.autolock import AutolockKeyStore, new_unlock_key
+from tests.archives import extract
 from tests.until import until
 
 CLUSTER = authority.bootstrap_cluster("c1", ClusterSpec(), clock.now())
@@ -97,8 +96,7 @@ def test_version_without_format_numbers_reads_and_rewrites_the_file(tmp_path: Pa
     )
     if archive.returncode != 0:
         pytest.skip(f"the history of this checkout does not reach back to {WITHOUT_FORMAT[:7]}")
-    with tarfile.open(fileobj=io.BytesIO(archive.stdout)) as tar:
-        tar.extractall(tmp_path, filter="data")
+    extract(archive.stdout, tmp_path)
     MembershipStorage(tmp_path / "swarm").save(IDENTITY, SETTINGS)
     source = (
         "from pathlib import Path; from orchestrator.node.kept_membership import KeptMembership\n"

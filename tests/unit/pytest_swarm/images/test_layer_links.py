@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import hashlib
 import json
-import tarfile
 from pathlib import Path
 
 import pytest
 
 from pytest_swarm.images.layer_links import write_archive
+from tests.archives import extract
 
 
 def sha256(text: str) -> str:
@@ -45,8 +45,7 @@ def test_an_engine_gets_the_requested_images_and_links_to_their_layers(tmp_path:
 
     write_archive(first, str(first), first / "archives" / "1.tar", [shop])
 
-    with tarfile.open(first / "archives" / "1.tar") as archive:
-        archive.extractall(second, filter="fully_trusted")
+    extract((first / "archives" / "1.tar").read_bytes(), second)
     images = second / "image/overlay2/imagedb/content/sha256"
     assert [path.name for path in images.iterdir()] == [shop.removeprefix("sha256:")]
     assert other.removeprefix("sha256:") not in [path.name for path in images.iterdir()]
