@@ -51,7 +51,7 @@ unexport PYTHONDONTWRITEBYTECODE
 # The longest parts come first.
 PARTS := parts-plugin parts-commands parts-whole parts-api parts-load parts-others parts-manager
 # Linux may give all containers together the CPU share of one process. Beside all parts at normal priority, the clusters
-# would get a tenth of a core, and their updates would time out.
+# would get a tenth of a core, and their updates would time out. So fewer parts run at once, and at a lower priority.
 CHECK_JOBS ?= 4
 $(PARTS) lint: SHELL := nice -n 5 $(SHELL)
 # These tests mostly wait, so they run on several xdist workers.
@@ -74,7 +74,7 @@ IN_SHOP = printf '\n%s\n' "\$$ $(1)" && (source .venv/bin/activate && cd $(SHOP)
 SKEW_SHOP = swarm-rollout skew compose.yml --image shop:$(1) --run 'pytest tests'
 
 .PHONY: setup example example-breaking example-corrected example-images \
-  demo test checks $(PARTS) clusters $(CLUSTERS) clusters-current article clusters-all weekly soak $(SOAK) \
+  demo test checks parts $(PARTS) clusters $(CLUSTERS) clusters-current article clusters-all weekly soak $(SOAK) \
   bench bench-latency bench-parts bench-proxies bench-deploys bench-releases bench-mesh $(MESH) lint environment lock lock-lowest reference images package browser clean
 
 # Create the virtual environment and the images, and run nothing.
@@ -112,6 +112,9 @@ test: environment
 # The linters and the tests that need neither Docker nor a network.
 checks: environment
 	@$(MAKE) --no-print-directory --output-sync=target -j $(CHECK_JOBS) $(PARTS) lint
+
+# The same without the linters.
+parts: $(PARTS)
 
 parts-commands: environment
 	$(PYTEST) -p xdist -n 3 --dist worksteal $(COMMANDS)

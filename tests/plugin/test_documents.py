@@ -31,6 +31,7 @@ from tests.documents import CHECKOUT, DOCUMENTS, Example, anchors, commands, exa
 
 PYTHON = examples("python")
 COMMANDS = commands()
+TARGETS = set(re.findall(r"^([\w-]+):", (CHECKOUT / "Makefile").read_text(), re.M))
 TYPES = {
     "swarm": "Cluster",
     "fresh_swarm": "Cluster",
@@ -182,7 +183,7 @@ def test_a_documented_command_is_accepted(
         return
     elif program == "make":
         # Only looked up: even a dry run executes the recipe lines that call make.
-        assert set(arguments) <= set(re.findall(r"^([\w-]+):", (CHECKOUT / "Makefile").read_text(), re.M))
+        assert set(arguments) <= TARGETS
         return
     elif program == "swarmd":
         assert status_of_help(swarmd.main, arguments) == 0
@@ -370,3 +371,12 @@ def names_of(module: str, name: str) -> set[str]:
         if isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name) and node.value.id == "self"
     }
     return methods | assigned
+
+
+def test_the_workflows_call_only_make_targets_that_exist() -> None:
+    workflows = [yaml.safe_load(each.read_text()) for each in (CHECKOUT / ".github/workflows").glob("*.yml")]
+    steps = [step for each in workflows for job in each["jobs"].values() for step in job.get("steps", ())]
+    calls = [call for step in steps for call in re.findall(r"\bmake ([^&|;\n]*)", step.get("run", ""))]
+    called = {word for call in calls for word in call.split() if re.fullmatch(r"[a-z][a-z-]*", word)}
+
+    assert {"test", "weekly"} <= called <= TARGETS
