@@ -249,7 +249,7 @@ class Cause(Enum):
     NO_WAY_BACK = (
         "the old version failed on what the new version had left",
         "rollback-failed",
-        "after the rollback, the old version could not use data that the new one changed",
+        "the rollback restored an old version that cannot use the data which the new one changed",
         "Expand and contract: remove what the old version reads one release later, so that a rollback still works.",
         Trait.VERSION_SKEW,
     )
@@ -277,7 +277,7 @@ class Cause(Enum):
     FILE_UNKNOWN = (
         "a page named a file that the version which was asked does not have",
         "missing-asset",
-        "a page referenced an asset that the other version does not have",
+        "pages of one version load assets that the other version lacks",
         "Keep the assets of the previous release next to the new ones, or serve them from shared storage.",
         Trait.VERSION_SKEW,
     )

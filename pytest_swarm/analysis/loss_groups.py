@@ -35,7 +35,8 @@ class LossGroup:
         began = min(max(self.due, since), self.first)
         first, last = (f"{moment - since:.1f} s" for moment in (began, self.last))
         when = f"at {first}" if first == last else f"from {first} to {last}"
-        return f"{format_times(self.count)} {self.what}, {when}"
+        method = "GET " if self.what.startswith("/") else ""
+        return f"{method}{self.what}, {format_times(self.count)} {when}"
 
 
 def group_losses(losses: Iterable[Entry]) -> tuple[LossGroup, ...]:

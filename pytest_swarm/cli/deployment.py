@@ -68,7 +68,7 @@ def on_new_cluster(config: CheckConfig, reporter: Reporter) -> Iterator[Deployme
         host = resources.enter_context(contextlib.closing(connect_host()))
         notes(docker_host_warning(host))
         files = [find_file(path) for path in config.files]
-        shared = [options.report_dir.resolve()] if options.report_dir else []
+        shared = [session.report_dir] if session.report_dir else []
         node_image = usable_node_image(host, progress, shared, options.docker_version)
         plans = plan_versions(config, engine.publish_mode(), progress)
         plan, main = plans.old, plans.request.service

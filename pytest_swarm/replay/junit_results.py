@@ -24,6 +24,8 @@ class Case:
     message: str = dataclasses.field(default="", repr=False)
     started: float = 0.0
     finished: float = math.inf
+    is_estimated: bool = False
+    """Whether the times may enclose the requests of a neighbouring test instead."""
 
 
 def cases_in(document: bytes, written: float) -> list[Case]:
@@ -34,24 +36,24 @@ def cases_in(document: bytes, written: float) -> list[Case]:
         return []
     seen: Counter[str] = Counter()
     cases = []
-    for element, (started, finished) in zip(elements, _times(elements, written), strict=True):
+    for element, times in zip(elements, _times(elements, written), strict=True):
         name = "::".join(filter(None, [element.get("classname"), element.get("name")]))
         seen[name] += 1  # Playwright repeats a name for each browser
         failure = next((each for each in element if each.tag in ("failure", "error")), None)
         message = "" if failure is None else failure.get("message") or failure.text or ""
         outcome = Outcome.PASSED if element.find("skipped") is None else Outcome.SKIPPED
         name += f" ({seen[name]})" * (seen[name] > 1)
-        cases.append(Case(name, outcome if failure is None else Outcome.FAILED, message, started, finished))
+        cases.append(Case(name, outcome if failure is None else Outcome.FAILED, message, *times))
     return cases
 
 
-def _times(elements: list[ElementTree.Element], written: float) -> Iterator[tuple[float, float]]:
+def _times(elements: list[ElementTree.Element], written: float) -> Iterator[tuple[float, float, bool]]:
     """JUnit has only durations, so the times are estimated from the end, unless our pytest plugin has added them."""
     durations = [_number(each.get("time")) for each in elements]
     started = written - sum(durations)
     for element, seconds in zip(elements, durations, strict=True):
         exact = [_number(each.get("value")) for each in element.iter("property") if each.get("name") == PROPERTY]
-        yield (min(exact), max(exact)) if exact else (started - _SLACK_SECONDS, started + seconds)
+        yield (min(exact), max(exact), False) if exact else (started - _SLACK_SECONDS, started + seconds, True)
         started += seconds
 
 

@@ -57,7 +57,7 @@ class Session:
 
     @property
     def report_dir(self) -> Path | None:
-        """The absolute path of the report folder, if there is one."""
+        """The absolute path of the report folder. Messages show `options.report_dir`, as the user typed it."""
         return self.options.report_dir and (self.start_directory / self.options.report_dir).resolve()
 
     @property

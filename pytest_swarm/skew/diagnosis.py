@@ -61,12 +61,12 @@ class SkewCause(_Text, enum.Enum):
     )
     NEW_DATA = (
         "new-data",
-        "the old version cannot use data, cache entries or sessions that the new version writes",
+        "the old version cannot read the format in which the new version stores data",
         "release a version that reads both formats first, and write the new format one release later",
     )
     OLD_DATA = (
         "old-data",
-        "the new version cannot use data, cache entries or sessions that the old version still writes",
+        "the new version cannot read the format in which the old version still stores data",
         "let the new version read the old format too, and convert the data again when the old version is gone",
     )
     NEW_SESSIONS = (

@@ -87,6 +87,8 @@ class Trials:
             failed += [Case(each, Outcome.FAILED, "it was skipped or did not run") for each in missing]
         for case in failed:
             own = [each for each in trial.served if case.started <= each.response.started <= case.finished]
+            if case.is_estimated and not any(map(usual.is_unusual, own)):
+                own = []  # ordinary requests of another test would mislead
             message = shortened(
                 printable(case.message).strip().partition("\n")[0], lambda text: redact_text(masks()[1](text))
             )

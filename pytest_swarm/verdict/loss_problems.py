@@ -29,7 +29,11 @@ _AGES: Mapping[Cause, Age] = {
 _GROUPS_SHOWN = 5
 _Text = tuple[str, str, str]
 """The code, the title and the fix of losses whose cause is not known."""
-_BEFORE = "lost-before", "Requests failed before the change began", "Make the service work without a change first."
+_BEFORE = (
+    "lost-before",
+    "The old version already failed before the change began",
+    "The change is not the cause: repair the service, or request a page that works.",
+)
 _UNAVAILABLE = (
     "unavailable",
     "The service was unavailable or dropped requests during the deploy",
@@ -43,6 +47,10 @@ _ERRORS = (
 _SIGNED_OUT = Cause.SESSION_UNKNOWN.code, "The deploy signed users out", str(Cause.SESSION_UNKNOWN.advice)
 _MISSING_ASSET = Cause.FILE_UNKNOWN.code, capitalized(Cause.FILE_UNKNOWN.message), str(Cause.FILE_UNKNOWN.advice)
 _NOT_DIAGNOSED = "not-diagnosed", "Requests were lost, and this run does not show why", ""
+_OF_A_REPLACEMENT = {
+    *(each.code for each in (Cause.ONE_REPLICA, Cause.ALL_REPLICAS, Cause.PROXY, Cause.OVERLOADED)),
+    *(each.code for each in (Cause.STOPPED_BUSY, Cause.CLOSED_IDLE, Cause.NOT_LISTENING, Cause.HEALTHY_TOO_EARLY)),
+}
 
 
 def draft_of_cause(cause: Cause) -> Draft:
@@ -125,7 +133,21 @@ def describe_losses(draft: Draft, run: Measured) -> None:
     groups = group_losses(each for each in draft.losses if each.record.error != MISSING_OLD_ASSET)
     rest = sum(each.count for each in groups[_GROUPS_SHOWN:])
     draft.add("lost", *(each.line(began) for each in groups[:_GROUPS_SHOWN]), f"{rest} more" if rest else "")
-    draft.add("lost", f"{format_times(len(assets))} {assets[0].how}" if assets else "")
+    draft.add("lost", f"{assets[0].how}, {format_times(len(assets))}" if assets else "")
+    draft.add("version", _affected_version(draft, len(assets)))
     if run.service is not None and any(not each.is_fault for each in run.operations):
         times = Counter(describe_moment(each.record.finished, run.operations) for each in draft.losses)
         draft.add("when", ", ".join(f"{count} {when}" if len(times) > 1 else when for when, count in times.items()))
+
+
+def _affected_version(draft: Draft, old_assets: int) -> str:
+    """Return the version that fails, where the title does not name it."""
+    if draft.code in _OF_A_REPLACEMENT:
+        return "any: the cause is how the service is restarted, not a difference between old and new"
+    if draft.code == _UNAVAILABLE[0]:
+        return "neither old nor new responded to these requests"
+    if draft.code != Cause.FILE_UNKNOWN.code:
+        return ""
+    if old_assets == len(draft.losses):
+        return "new lacks assets that the pages of old still load"
+    return "both: a page came from one, and the request for its asset went to the other"

@@ -25,7 +25,18 @@ from swarm_loadgen.record import LOST_CLASSES
 OVER_BUDGET = "over-budget"
 _OF_LOSSES = {"ratio", "seconds_with_loss", *(each.replace("-", "_") for each in LOST_CLASSES)}
 """The budget keys that count lost requests in another way than `lost`."""
-_ORDER = {"fails": 0, "lost": 1, "when": 2, "down": 3, "step": 4, "service": 5, "log": 6, "test": 7, "requests": 7}
+_ORDER = {
+    "fails": 0,
+    "lost": 1,
+    "version": 2,
+    "when": 2,
+    "down": 3,
+    "step": 4,
+    "service": 5,
+    "log": 6,
+    "test": 7,
+    "requests": 7,
+}
 """Other labels follow these. The requests before a failure stay with their test."""
 _SAME_ENDING = 30
 """A driver puts its own prefix before the database's message."""

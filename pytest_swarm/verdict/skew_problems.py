@@ -63,11 +63,16 @@ def _of_a_single_replay(replay: ReplayAudit) -> Iterator[Draft]:
 
 
 def _add_symptoms(draft: Draft, problem: SkewProblem, replay: ReplayAudit, versions: Versions) -> None:
-    own = (each for each in replay.failures if each.combination in problem.combinations)
+    failures = (each for each in replay.failures if each.combination in problem.combinations)
+    own = [each for each in failures if f"{each.method} {each.route}" in problem.routes]
     # The logs name the service, so their lines come first.
     draft.logged += [Logged(f"{each.version} {each.service}".strip(), each.line) for each in problem.errors]
-    _add_routes(draft, [each for each in own if f"{each.method} {each.route}" in problem.routes], versions)
+    _add_routes(draft, own, versions)
     draft.add("when", _when(problem))
+    if problem.cause in ("new-data", "old-data"):
+        writer = "new" if problem.cause == "new-data" else "old"
+        writes = listed(each.after for each in own if each.after)
+        draft.add("after", writes and f"{writes} on {writer}")
     for test in problem.tests:
         draft.add("test", f"{test.name}: {test.message}")
         draft.add("requests", "; ".join(each for each, _ in itertools.groupby(test.requests)))
@@ -93,7 +98,7 @@ def _add_routes(draft: Draft, failures: Sequence[RouteFailure], versions: Versio
 def _add_assets(draft: Draft, replay: ReplayAudit) -> None:
     first, *others = replay.missing_assets
     draft.add("fails", f"{first}" + (f", and {counted(len(others), 'more asset')}" if others else ""))
-    draft.add("when", "on new, for pages that are loading or still open")
+    draft.add("when", "on new, for pages of old that are loading or still open")
     draft.add("assets", listed((each.path for each in others), most=5))
     draft.fix += _CDN
     draft.keys.add("assets_missing")

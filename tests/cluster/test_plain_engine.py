@@ -148,7 +148,7 @@ def test_the_action_checks_a_branch_against_its_base(shop: Path, tmp_path: Path)
     )
 
     assert (set(step["env"]), result.returncode) == (set(given), 1), result.stdout + result.stderr
-    assert "1. The old version cannot use data" in (tmp_path / "step.md").read_text()
+    assert "1. The old version cannot read the format" in (tmp_path / "step.md").read_text()
     assert git(tmp_path / "clone", "status", "--porcelain") == ""
 
 

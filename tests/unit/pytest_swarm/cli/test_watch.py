@@ -62,7 +62,9 @@ def test_each_planted_fault_is_counted_once(tmp_path: Path, capfd: pytest.Captur
     assert [each["lost"] for each in run["problems"]] == [8, 12]
     kinds = ["closed-early-fresh", "http-error-500", "http-error-without-text", "reset-fresh", "truncated-body"]
     assert run["kinds"] == dict.fromkeys(kinds, 4)
-    assert all(f" 4 times /: {describe_kind(kind)}" in unwrapped(output) for kind in kinds)
+    assert all(
+        re.search(rf" GET /: {re.escape(describe_kind(kind))}(, \S+)?, 4 times ", unwrapped(output)) for kind in kinds
+    )
 
 
 def test_a_service_that_loses_nothing(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:

@@ -119,7 +119,7 @@ def test_the_outcome_of_each_deploy_reaches_pytest_and_the_reports(pytester: pyt
     result = run_tests(pytester, DEPLOYS, "--swarm-report-dir=out", "--junitxml=junit.xml")
 
     result.assert_outcomes(passed=2, failed=1)
-    result.stdout.fnmatch_lines(["*_ test_lossy _*", "E *BudgetBroken: *", "*3 times*asset not found*"])
+    result.stdout.fnmatch_lines(["*_ test_lossy _*", "E *BudgetBroken: *", "*asset not found*3 times*"])
     result.stdout.fnmatch_lines(["E *lost: allowed 0, seen 3*"])
     runs = json.loads(Path("out/summary.json").read_text())["runs"]
     assert [run["lost"] for run in runs] == [0, 3, 0]

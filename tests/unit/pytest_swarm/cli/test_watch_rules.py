@@ -126,7 +126,8 @@ def test_losses_are_reported_by_kind_and_in_time() -> None:
         "FAILED  http://shop/  `./deploy.sh` in 10.0 s",
         "",
         "1. The service was unavailable or dropped requests during the deploy (4 requests lost)",
-        "   lost     4 times /: connection refused, from 2.0 s to 7.0 s",
+        "   lost     GET /: connection refused, 4 times from 2.0 s to 7.0 s",
+        "   version  neither old nor new responded to these requests",
         "   down     downtime: 300 ms, from 2.4 s after the command began",
         "   fix      Start the new version first, switch to it when it is ready, and shut the old one down",
         "            gracefully.",
@@ -217,13 +218,13 @@ def test_a_request_in_flight_when_the_command_began_is_attributed_to_it() -> Non
     waited = [record(9.0, 1.3, fate=REFUSED), record(10.5, fate=REFUSED)]
     successful = [record(n / 10) for n in range(250) if n not in (90, 105)]
     run = run_of(sorted([*successful, *waited], key=lambda each: each.scheduled))
-    assert losses_of(run) == ["2 times /: connection refused, from 0.0 s to 0.5 s"]
+    assert losses_of(run) == ["GET /: connection refused, 2 times from 0.0 s to 0.5 s"]
 
 
 def test_losses_begin_when_the_first_lost_request_was_sent() -> None:
     """Not when its client timed out."""
     records = [record(n / 10, *((5.0, TIMED_OUT) if 120 <= n < 130 and n % 2 else ())) for n in range(250)]
-    assert losses_of(run_of(records)) == ["5 times /: connect timeout, from 2.1 s to 7.9 s"]
+    assert losses_of(run_of(records)) == ["GET /: connect timeout, 5 times from 2.1 s to 7.9 s"]
 
 
 def test_many_old_assets_hide_no_other_loss() -> None:
@@ -232,8 +233,8 @@ def test_many_old_assets_hide_no_other_loss() -> None:
     pages = [record(n / 10, fate=REFUSED if n == 120 else ANSWERED) for n in range(250)]
     records = [dataclasses.replace(each, request_id=f"w-{n:04}") for n, each in enumerate([*files, *pages])]
     assert [line for line in lines_of(run_of(records)) if line.startswith("   lost")] == [
-        "   lost     40 times asset of the previous page not found",
-        "   lost     once /: connection refused, at 2.0 s",
+        "   lost     asset of the previous page not found, 40 times",
+        "   lost     GET /: connection refused, once at 2.0 s",
     ]
 
 
@@ -248,8 +249,8 @@ def test_an_address_that_always_loses_something_proves_nothing() -> None:
     run = run_of([record(n / 10, fate=REFUSED if n % 50 == 0 else ANSWERED) for n in range(250)])
     assert "unproven: 2 of 100 requests were lost before the deploy began" in run.verdict()
     assert losses_of(run) == [
-        "3 times /: connection refused, from 0.0 s to 10.0 s",
-        "2 times /: connection refused, from -10.0 s to -5.0 s",
+        "GET /: connection refused, 3 times from 0.0 s to 10.0 s",
+        "GET /: connection refused, 2 times from -10.0 s to -5.0 s",
     ]
     assert status_of(run) == 6
 

@@ -56,7 +56,7 @@ def test_a_bad_run_is_unfolded_with_its_losses() -> None:
 
     assert "❌" in text
     assert "<pre> INVALID shop:1 1. too thin 2. " in unwrapped(text)
-    assert "(1 request lost) lost once /: connection reset" in unwrapped(text)
+    assert "(1 request lost) lost GET /: connection reset, once" in unwrapped(text)
 
 
 HOSTILE = "![x](https://evil/y.png) `a` *b* _c_ <img src=z> | ``` \n</pre> # d"

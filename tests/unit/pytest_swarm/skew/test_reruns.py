@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import functools
 import http.client
 import itertools
 import json
@@ -189,9 +190,9 @@ def test_a_safe_release_runs_the_tests_once_in_each_combination(check: Callable[
     [
         ("dropped column", "migration", "breaks the old version", "old"),
         ("prepared statement", "migration", "prepared statements", "old"),
-        ("new enum value", "new-data", "cannot use data", "new-writes"),
+        ("new enum value", "new-data", "cannot read the format", "new-writes"),
         ("sessions", "new-data", "rejects sessions", "new-writes"),
-        ("missed rows", "old-data", "old version still writes", "old-writes"),
+        ("missed rows", "old-data", "old version still stores", "old-writes"),
         ("moved page", "address", "address", "new-writes"),
         ("wrong value", "new-version", "without the old one", "new"),
         ("job signature", "services", "job", "new"),
@@ -221,6 +222,22 @@ def test_the_last_requests_show_which_version_served_them(check: Callable[..., A
     (problem,) = problems_of(audited(check("moved page")))
 
     assert evidence(problem, "requests") == ["new POST /notes 201; old GET /-/pages/* 404"]
+
+
+def test_a_format_that_the_old_version_cannot_read_names_the_write(check: Callable[..., Audits]) -> None:
+    (problem,) = problems_of(audited(check("new enum value")))
+
+    assert evidence(problem, "after") == ["POST /notes on new"]
+
+
+@pytest.mark.parametrize(("fault", "is_shown"), [("wrong value", False), ("dropped column", True)])
+def test_estimated_times_show_only_requests_that_failed(
+    check: Callable[..., Audits], monkeypatch: pytest.MonkeyPatch, fault: str, is_shown: bool
+) -> None:
+    monkeypatch.setitem(globals(), "Case", functools.partial(Case, is_estimated=True))
+    (problem,) = problems_of(audited(check(fault)))
+
+    assert bool(evidence(problem, "requests")) is is_shown
 
 
 def test_an_application_that_migrates_as_it_starts_is_started_before_the_old_one_runs(check: Callable) -> None:

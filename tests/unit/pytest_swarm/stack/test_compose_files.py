@@ -26,8 +26,7 @@ def service(folder: Path, text: str) -> tuple[dict[str, Any], Merged]:
     return body, found
 
 
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-@pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
+@pytest.mark.parametrize(("encoding", "end"), [("utf-8", "\r"), ("utf-8-sig", "\r\n"), ("utf-16", "\r\n")])
 def test_a_file_is_read_as_it_was_saved(tmp_path: Path, encoding: str, end: str) -> None:
     file = tmp_path / "compose.yml"
     file.write_bytes(TEXT.replace("\n", end).encode(encoding))

@@ -89,6 +89,16 @@ def test_the_load_alone_finds_the_same_cause() -> None:
     assert (found.heading, found.affects) == (problems_of(dropped_column())[0].heading, ("rollout", "rollback"))
 
 
+@pytest.mark.parametrize(
+    ("cause", "version"),
+    [(Cause.ONE_REPLICA, ["any"]), (Cause.FILE_UNKNOWN, ["both"]), (Cause.NEW_VERSION_BROKEN, [])],
+)
+def test_the_version_is_stated_if_the_title_lacks_it(cause: Cause, version: list[str]) -> None:
+    (found,) = problems_of(release(Audits(), (cause, range(150, 160))))
+
+    assert [each.text.partition(":")[0] for each in found.evidence if each.label == "version"] == version
+
+
 def test_different_causes_stay_apart_and_the_worst_comes_first() -> None:
     losses = (Cause.STOPPED_BUSY, range(170, 200)), (Cause.NEW_VERSION_BROKEN, range(220, 222))
     run = release(Audits(services=crash("worker", "shop:1", "after the migration", MISSING)), *losses)
