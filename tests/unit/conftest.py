@@ -1,5 +1,6 @@
 """Shared by the tests that need no cluster."""
 
+import signal
 from collections.abc import Iterator
 
 import pytest
@@ -10,6 +11,13 @@ from tests import steady_time
 # How long an example takes says something about the machine's other work, and nothing about the code.
 settings.register_profile("at any speed", deadline=None)
 settings.load_profile("at any speed")
+
+
+@pytest.fixture(scope="session", autouse=True)
+def interruptible() -> None:
+    """A script's background job ignores SIGINT, which some tests send to their own process."""
+    if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
+        signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
 @pytest.fixture(scope="module", autouse=True)
