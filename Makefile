@@ -48,8 +48,8 @@ unexport PYTHONDONTWRITEBYTECODE
 
 # The gate (`make test`) runs in parallel parts of about equal duration, one for each group of folders. With xdist
 # alone, every worker would collect all tests, which takes a quarter longer.
-# The longest parts come first.
-PARTS := parts-plugin parts-commands parts-whole parts-api parts-load parts-others parts-manager
+# The longest parts and those that mostly wait come first, so that no core is idle at the end.
+PARTS := parts-plugin parts-commands parts-load parts-api parts-whole parts-others parts-manager
 # Linux may give all containers together the CPU share of one process. Beside all parts at normal priority, the clusters
 # would get a tenth of a core, and their updates would time out. So fewer parts run at once, and at a lower priority.
 CHECK_JOBS ?= 4
