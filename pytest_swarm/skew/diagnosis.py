@@ -49,6 +49,11 @@ class SkewCause(_Text, enum.Enum):
         "the migration breaks running tasks of the old version, which have cached the schema or prepared statements",
         "list the columns instead of SELECT *, or prepare a failed statement again; release that before the migration",
     )
+    SCHEMA_REFUSED = (
+        "migration",
+        "the old version refuses the migrated database: it redirects instead of serving its pages",
+        "if it compares the schema's version with its own, let it accept a newer one, and release that first",
+    )
     STARTUP = (
         "migration",
         "the new version breaks the old one by what it changes in the schema or the data as it starts",
@@ -116,7 +121,10 @@ def diagnose(failing: Occurrences, passing: Collection[Combination], layout: Lay
         # In `new`, the workers are still old, and the load keeps the old version busy.
         on_new = failing.get(Combination.NEW) if first.service not in layout.workers else None
         has_new_failed = on_new is not None and on_new.age is not Age.OLD and Combination.UPDATED not in passing
-        return SkewCause.MIGRATION_OF_BOTH if has_new_failed else SkewCause.MIGRATION
+        if has_new_failed:
+            return SkewCause.MIGRATION_OF_BOTH
+        is_redirected = 300 <= (first.status or 0) < 400 and not first.is_signed_out
+        return SkewCause.SCHEMA_REFUSED if is_redirected else SkewCause.MIGRATION
     is_of_kept_service = first.service and first.age is None and not first.is_sql
     if Combination.NEW in failing and (Combination.UPDATED in passing or is_of_kept_service):
         return SkewCause.SERVICES
