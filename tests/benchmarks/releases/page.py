@@ -167,9 +167,9 @@ of its first run, says more about your application. "Found" flatters it there. I
 only missing assets, and merely warned of the required column that breaks a form which the explorer did not reach.
 Optuna Dashboard's script failed behind the recording proxy, a fault that is now fixed, so its API was not tested.
 
-The false alarm of `check` in Wagtail 6.3.8 comes from two errors that the old version shows too, with some generated data
-only: adding a collection violates a unique constraint, and the editor failed once under load. In I Hate Money 7.0.1, both
-commands miss that the old version cannot verify the new password hashes, so they call the rollout safe.
+The false alarm of `check` in Wagtail 6.3.8 comes from two errors that the old version shows too, with some generated
+data only: adding a collection violates a unique constraint, and the editor failed once under load. In I Hate Money
+7.0.1, both commands miss that the old version cannot verify the new password hashes, so they call the rollout safe.
 
 On the overloaded machine, several safe releases got a warning that requests stalled during the migration.
 
