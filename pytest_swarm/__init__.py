@@ -44,9 +44,9 @@ if TYPE_CHECKING:
     from pytest_swarm.providers.existing import ExistingSwarm as ExistingSwarm
     from pytest_swarm.providers.existing import Refused as Refused
     from pytest_swarm.providers.local import Cluster as Cluster
-    from pytest_swarm.replay.recording import NothingRecorded as NothingRecorded
     from pytest_swarm.runtime.errors import SwarmError as SwarmError
     from pytest_swarm.runtime.waiting import DeadlineExceeded as DeadlineExceeded
+    from pytest_swarm.skew.replay.recording import NothingRecorded as NothingRecorded
     from pytest_swarm.stack.compose_files import BadStack as BadStack
     from pytest_swarm.stack.release import MigrationFailed as MigrationFailed
     from pytest_swarm.stack.release import Release as Release
@@ -78,7 +78,7 @@ _EXPORTS = {
     "plugin.watch": ("Watch",),
     "providers.existing": ("ExistingSwarm", "Refused"),
     "providers.local": ("Cluster",),
-    "replay.recording": ("NothingRecorded",),
+    "skew.replay.recording": ("NothingRecorded",),
     "runtime.errors": ("SwarmError",),
     "runtime.waiting": ("DeadlineExceeded",),
     "stack.compose_files": ("BadStack",),

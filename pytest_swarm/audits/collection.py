@@ -7,10 +7,10 @@ from msgspec import Struct, structs
 from pytest_swarm.audits.base import Audit
 from pytest_swarm.audits.release import ReleaseAudit
 from pytest_swarm.audits.replay import ReplayAudit
-from pytest_swarm.audits.schema import SchemaAudit
 from pytest_swarm.audits.services import ServicesAudit
 from pytest_swarm.audits.skew import SkewAudit
 from pytest_swarm.audits.writes import WritesAudit
+from pytest_swarm.database.audit import SchemaAudit
 
 
 class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):

@@ -14,12 +14,12 @@ from pytest_swarm.load.generator import InvalidRun, LoadFailed, Overloaded
 from pytest_swarm.load.node_targets import resolve_url
 from pytest_swarm.load.proxy_route import wait_for_route
 from pytest_swarm.measure.release_change import ReleaseChange, ReleaseSteps
-from pytest_swarm.replay.recording import NothingRecorded
 from pytest_swarm.runtime.errors import message_of
-from pytest_swarm.skew.check import Check
-from pytest_swarm.skew.control import establish, record
-from pytest_swarm.skew.stages import Stages
-from pytest_swarm.skew.swarm_backend import SwarmBackend
+from pytest_swarm.skew.core.check import Check
+from pytest_swarm.skew.core.control import establish, record
+from pytest_swarm.skew.core.stages import Stages
+from pytest_swarm.skew.replay.recording import NothingRecorded
+from pytest_swarm.skew.swarm.backend import SwarmBackend
 
 
 def check(deploying: Deploying, config: CheckConfig, reporter: Reporter) -> int:

@@ -14,9 +14,9 @@ from pytest_swarm.host.entry_point import UsageError
 from pytest_swarm.load.settings import BadLoad, LoadSettings, parse_settings
 from pytest_swarm.measure.series import require_locustfile
 from pytest_swarm.options import Options
-from pytest_swarm.replay.recording import Sources
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
-from pytest_swarm.skew.plan import Choices
+from pytest_swarm.skew.core.plan import Choices
+from pytest_swarm.skew.replay.recording import Sources
 from pytest_swarm.stack.release_plan import ReleaseRequest, parse_command
 from pytest_swarm.stack.translation import BadStack
 

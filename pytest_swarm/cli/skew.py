@@ -9,17 +9,17 @@ from pytest_swarm.cli.check_config import CheckConfig
 from pytest_swarm.cli.from_ref import with_versions
 from pytest_swarm.cli.reporting import FAILED, Reporter, exit_status
 from pytest_swarm.cluster.conditions import OperationFailed
-from pytest_swarm.compose.backend import ComposeBackend
-from pytest_swarm.compose.deployment import ComposeConfig, deployed
-from pytest_swarm.compose.engine import connected
-from pytest_swarm.compose.migration_load import MigrationLoad, causes_of
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, evaluate
-from pytest_swarm.replay.recording import NothingRecorded
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.runtime.waiting import DeadlineExceeded
-from pytest_swarm.skew.check import Check
-from pytest_swarm.skew.control import establish, record
-from pytest_swarm.skew.stages import Stages
+from pytest_swarm.skew.compose.backend import ComposeBackend
+from pytest_swarm.skew.compose.deployment import ComposeConfig, deployed
+from pytest_swarm.skew.compose.engine import connected
+from pytest_swarm.skew.compose.migration_load import MigrationLoad, causes_of
+from pytest_swarm.skew.core.check import Check
+from pytest_swarm.skew.core.control import establish, record
+from pytest_swarm.skew.core.stages import Stages
+from pytest_swarm.skew.replay.recording import NothingRecorded
 from pytest_swarm.stack.stack import NotStarted
 
 

@@ -25,19 +25,19 @@ from pytest_swarm.measure.process import CannotRun, display_name, require_comman
 from pytest_swarm.measure.result import ChangeOutcome
 from pytest_swarm.measure.url_target import UrlTarget
 from pytest_swarm.measure.url_workload import WatchOptions, address_of, fixed_rate, url_workload
-from pytest_swarm.replay.comparison import record_of
-from pytest_swarm.replay.messages import Request
-from pytest_swarm.replay.recording import NothingRecorded
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.waiting import DeadlineExceeded
-from pytest_swarm.skew.backend import UrlBackend
-from pytest_swarm.skew.check import Check
-from pytest_swarm.skew.control import establish, record
-from pytest_swarm.skew.plan import Choices
-from pytest_swarm.skew.stages import Stages
+from pytest_swarm.skew.core.backend import UrlBackend
+from pytest_swarm.skew.core.check import Check
+from pytest_swarm.skew.core.control import establish, record
+from pytest_swarm.skew.core.plan import Choices
+from pytest_swarm.skew.core.stages import Stages
+from pytest_swarm.skew.replay.comparison import record_of
+from pytest_swarm.skew.replay.messages import Request
+from pytest_swarm.skew.replay.recording import NothingRecorded
 from pytest_swarm.verdict.deploy import NAME_THE_VERSION
 from swarm_loadgen.config import HELD_CLIENTS
 from swarm_loadgen.masking import Mask

@@ -21,8 +21,8 @@ from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm, log_archive_of
 from pytest_swarm.cluster.swarm_logs import source_of
+from pytest_swarm.database.schemas import StackSchemas
 from pytest_swarm.load.launcher import has_local_network
-from pytest_swarm.observers.schemas import StackSchemas
 from pytest_swarm.observers.server_log import LogCollector
 from pytest_swarm.observers.stack_tasks import StackTasks, version_of
 from pytest_swarm.observers.task_output import read_task_log

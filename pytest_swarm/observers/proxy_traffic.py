@@ -21,7 +21,8 @@ from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.host.engine_client import engine_errors
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.observers.connections import task_addresses
-from pytest_swarm.observers.service_inspection import listening_ports, read_proc
+from pytest_swarm.observers.listening_ports import listening_ports
+from pytest_swarm.observers.service_inspection import read_proc
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from swarm_loadgen.record import ANSWERED, LOST_CLASSES, UNSENT, ClientRecord
 

@@ -16,6 +16,7 @@ from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL, image_of, stop_grace_seconds, update_policy
 from pytest_swarm.host.engine_client import engine_errors
 from pytest_swarm.load.launcher import has_local_network
+from pytest_swarm.observers.listening_ports import listening_ports
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
 if TYPE_CHECKING:
@@ -25,7 +26,6 @@ if TYPE_CHECKING:
     from pytest_swarm.providers.local import Cluster
 
 _CANNOT_RUN = (126, 127, 128)  # exit statuses of a command that the container lacks
-_TCP_LISTEN, _LOOPBACK = "0A", "7F"  # in /proc/net/tcp: the LISTEN state, and the 127 of a loopback address
 _CHECK_SECONDS = 5.0
 _ALL_CHECKS_SECONDS = 20.0
 _BEFORE_COMMAND = re.compile(r"-\w*c|--|[^-].*|")
@@ -139,14 +139,6 @@ def read_proc(cluster: Cluster, task: Mapping[str, Any], *files: str, pid: int |
     """Read files from /proc on the task's node, by default those of the task's main process."""
     pid = pid or int(task["Status"]["ContainerStatus"]["PID"])
     return cluster.node_of(task).read_command(["cat", *(f"/proc/{pid}/{file}" for file in files)])
-
-
-def listening_ports(tables: str) -> set[int]:
-    """Parse /proc/net/tcp and tcp6 for the listening ports that are reachable from outside."""
-    rows = [line.split() for line in tables.splitlines()]
-    local = [row[1].split(":") for row in rows if len(row) > 3 and row[3] == _TCP_LISTEN]
-    # An IPv4 address is written in the machine's byte order: 0100007F.
-    return {int(port, 16) for address, port in local if not (len(address) == 8 and address.endswith(_LOOPBACK))}
 
 
 def _find_healthcheck(cluster: Cluster, task: Mapping[str, Any], port: int, path: str) -> Command | None:

@@ -6,13 +6,13 @@ import contextlib
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from pytest_swarm.compose.deployment import ComposeConfig, deployed
-from pytest_swarm.compose.engine import connected
 from pytest_swarm.load.settings import parse_settings
 from pytest_swarm.plugin.errors import as_failure
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.session.session import Session
-from pytest_swarm.skew.switch import Switch
+from pytest_swarm.skew.compose.deployment import ComposeConfig, deployed
+from pytest_swarm.skew.compose.engine import connected
+from pytest_swarm.skew.core.switch import Switch
 from pytest_swarm.stack.git_ref import versions_from
 from pytest_swarm.stack.release_plan import ReleaseRequest, parse_command
 from pytest_swarm.stack.translation import BadStack

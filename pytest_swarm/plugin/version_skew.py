@@ -20,15 +20,15 @@ from pytest_swarm.plugin.load import Load, LoadRun, prepare_run
 from pytest_swarm.plugin.markers import CONTROL, HAS_PASSED_KEY, LAST_REQUESTS_KEY, VERSION_SKEW
 from pytest_swarm.plugin.run import apply_change
 from pytest_swarm.providers.local import Cluster
-from pytest_swarm.replay.explorer import Scope
-from pytest_swarm.replay.recording import Recorder
 from pytest_swarm.runtime.errors import is_expected
-from pytest_swarm.skew.check import Check
-from pytest_swarm.skew.control import Visit, establish, recording
-from pytest_swarm.skew.plan import Choices
-from pytest_swarm.skew.stages import Stages
-from pytest_swarm.skew.swarm_backend import SwarmBackend
-from pytest_swarm.skew.switch import Switch
+from pytest_swarm.skew.core.check import Check
+from pytest_swarm.skew.core.control import Visit, establish, recording
+from pytest_swarm.skew.core.plan import Choices
+from pytest_swarm.skew.core.stages import Stages
+from pytest_swarm.skew.core.switch import Switch
+from pytest_swarm.skew.replay.explorer import Scope
+from pytest_swarm.skew.replay.recording import Recorder
+from pytest_swarm.skew.swarm.backend import SwarmBackend
 from pytest_swarm.stack.release import Release
 
 __tracebackhide__ = is_expected

@@ -1,1 +1,1 @@
-"""Checks a release for version skew: plans the combinations of versions, runs tests or a replay in each, and judges."""
+"""Finds what the old and the new version of a release break in each other: a core, two back ends and the replay."""

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Sequence
 from typing import Literal, NamedTuple
 
 from pytest_swarm.analysis.entry import Entry
-from pytest_swarm.audits.schema import SchemaChange, changes_named_in
+from pytest_swarm.database.audit import SchemaChange, changes_named_in
 from pytest_swarm.verdict.model import Evidence, Step
 from swarm_loadgen.ids import without_ids
 

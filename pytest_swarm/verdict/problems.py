@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.budget import unit_of
 from pytest_swarm.analysis.findings import Code, Severity
-from pytest_swarm.audits.schema import SchemaChange, changes_named_in
+from pytest_swarm.database.audit import SchemaChange, changes_named_in
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.verdict import deploy
 from pytest_swarm.verdict.clients import cut_lines

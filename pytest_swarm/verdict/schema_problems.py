@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from pytest_swarm.analysis.advice import Cause
-from pytest_swarm.audits.schema import Kind, SchemaChange
+from pytest_swarm.database.audit import Kind, SchemaChange
 from pytest_swarm.verdict.drafts import Draft
 from pytest_swarm.verdict.wording import counted
 

@@ -20,10 +20,11 @@ PLUGIN_LAYERS = (
     ("providers",),
     ("load",),
     ("observers", "verdict"),
+    ("database",),
     ("measure",),
-    ("replay",),
-    ("skew",),
-    ("compose",),
+    ("skew.replay",),
+    ("skew.core",),
+    ("skew.compose", "skew.swarm"),
     ("report",),
     ("session",),
     ("cli", "plugin"),
@@ -34,9 +35,15 @@ PLUGIN_LAYERS = (
 ROW_OF = {part: row for row, parts in enumerate(PLUGIN_LAYERS) for part in parts}
 
 
+def part_of(module: str) -> str:
+    """The result of the schema comparison is an audit like the others, which the verdict reads."""
+    names = module.split(".")[1:]
+    return "audits" if names[:2] == ["database", "audit"] else ".".join(names[: 2 if names[0] == "skew" else 1])
+
+
 def plugin_sources() -> list[Path]:
-    """All but `__init__.py`, which exports names of every layer, and the functions that only old programs call."""
-    exempt = ("pytest_swarm", "pytest_swarm.compat.removed")
+    """All but the packages that span several layers, and the functions that only old programs call."""
+    exempt = ("pytest_swarm", "pytest_swarm.skew", "pytest_swarm.compat.removed")
     return [path for path in sources() if within(name := module_name(path), "pytest_swarm") and name not in exempt]
 
 
@@ -44,16 +51,16 @@ def test_each_part_of_the_plugin_imports_only_lower_layers() -> None:
     def is_allowed(module: str, imported: str) -> bool:
         if not imported.startswith("pytest_swarm."):
             return True
-        own, other = module.split(".")[1], imported.split(".")[1]
+        own, other = part_of(module), part_of(imported)
         return own == other or ROW_OF[other] < ROW_OF[own]
 
-    assert {module_name(path).split(".")[1] for path in plugin_sources()} == set(ROW_OF)
+    assert {part_of(module_name(path)) for path in plugin_sources()} == set(ROW_OF)
     assert violations(plugin_sources(), is_allowed) == []
 
 
 def test_plugin_architecture_page_lists_every_subpackage() -> None:
     page = (ROOT / "pytest_swarm/ARCHITECTURE.md").read_text("utf-8")
-    folders = [part for part in ROW_OF if (ROOT / "pytest_swarm" / part).is_dir()]
+    folders = [path for part in ROW_OF if (ROOT / "pytest_swarm" / (path := part.replace(".", "/"))).is_dir()]
     assert [part for part in folders if f"`{part}/`" not in page] == []
 
 

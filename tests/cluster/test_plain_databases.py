@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from pytest_swarm.audits.schema import SchemaAudit, TableUse
+from pytest_swarm.database.audit import SchemaAudit, TableUse
+from pytest_swarm.database.schemas import Schemas
 from pytest_swarm.host.ownership import Owner
 from pytest_swarm.observers.container_access import Container
-from pytest_swarm.observers.schemas import Schemas
 from tests.cluster.database_images import MARIADB, PASSWORD, POSTGRES, Database, built
 
 if TYPE_CHECKING:

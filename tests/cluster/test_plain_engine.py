@@ -16,8 +16,8 @@ import docker
 import pytest
 import yaml
 
-from pytest_swarm.compose.engine import PROJECT_LABEL
 from pytest_swarm.host.ownership import LABEL, Owner
+from pytest_swarm.skew.compose.engine import PROJECT_LABEL
 from pytest_swarm.stack.compose_program import compose_command
 from tests.cluster.test_replay import TESTS, broken_combinations
 from tests.cluster.test_stacks import CHECK_SECONDS, STACKS, local_images  # noqa: F401 - a fixture

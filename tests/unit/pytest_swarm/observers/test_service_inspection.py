@@ -10,10 +10,10 @@ import pytest
 
 from pytest_swarm.analysis.service_facts import PHP_FPM, ServiceFacts, server_named
 from pytest_swarm.cluster.engines import engine_named
+from pytest_swarm.observers.listening_ports import listening_ports
 from pytest_swarm.observers.service_inspection import (
     add_container_facts,
     facts_from_spec,
-    listening_ports,
     process_of,
     signal_name,
 )

@@ -15,9 +15,9 @@ from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.combinations import OF_A_RELEASE, Combination, Outcome
 from pytest_swarm.audits.release import MigrationRun, ReleaseAudit, ReleasedService
 from pytest_swarm.audits.replay import MissingAsset, ReplayAudit, RouteFailure, RouteResult
-from pytest_swarm.audits.schema import SchemaAudit, SchemaChange
 from pytest_swarm.audits.services import LoggedException, ServiceFailure, ServicesAudit
 from pytest_swarm.audits.skew import LoggedError, Method, SkewAudit, SkewProblem
+from pytest_swarm.database.audit import SchemaAudit, SchemaChange
 from pytest_swarm.measure.result import ChangeOutcome, Result
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.rollouts import STARTED, load_run

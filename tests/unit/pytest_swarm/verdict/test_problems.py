@@ -13,9 +13,9 @@ from pytest_swarm.analysis.findings import Code
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.combinations import Combination
 from pytest_swarm.audits.release import MigrationRun, ReleaseAudit
-from pytest_swarm.audits.schema import SchemaAudit
 from pytest_swarm.audits.skew import TestResult as SuiteTest
 from pytest_swarm.cli.main import _parser
+from pytest_swarm.database.audit import SchemaAudit
 from pytest_swarm.measure.result import Result
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.progress import Progress

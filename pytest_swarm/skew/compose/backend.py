@@ -1,0 +1,180 @@
+"""A Compose project as the back end of the check for version skew."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from pytest_swarm.analysis.exceptions import SEARCHED_LINES, excerpt
+from pytest_swarm.analysis.findings import RunFinding
+from pytest_swarm.analysis.phases import MIGRATION, Operation
+from pytest_swarm.audits.collection import Audits
+from pytest_swarm.audits.release import KeptService, MigrationRun, ReleaseAudit, ReleasedService
+from pytest_swarm.audits.services import ServiceFailure, ServicesAudit
+from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.database.schemas import Schemas
+from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.observers.container_access import Container
+from pytest_swarm.runtime.waiting import DeadlineExceeded
+from pytest_swarm.skew.compose.containers import Task, Template
+from pytest_swarm.skew.compose.copies import ComposeCopy, Site
+from pytest_swarm.skew.compose.release import Migration, Release
+from pytest_swarm.skew.compose.stack import Stack
+from pytest_swarm.skew.core.backend import Copy, CopyFailed
+from pytest_swarm.skew.replay.versions import LogLine, Probe, Version, public_origin
+from pytest_swarm.stack.release import MIGRATION_SECONDS, MigrationFailed
+
+_LOG_LINES = 12
+_THREADS = 6
+
+
+class ComposeBackend:
+    """One container serves each service. An update replaces the containers, and is not measured."""
+
+    def __init__(self, stack: Stack, release: Release, workload: LoadSettings) -> None:
+        self._stack = stack
+        self._release = release
+        self._site = Site(stack, release.entrance.port, workload)
+        self._threads = ThreadPoolExecutor(_THREADS, "compose")
+        self._offset = stack.engine.clock_offset()
+        self._copies: list[ComposeCopy] = []
+        self._due: Mapping[str, Template | None] = {}
+        self._failures: dict[Task, ServiceFailure] = {}
+        self._failed_before: dict[Task, int] = {}
+        self._when = "after the migration"
+        self._runs: list[MigrationRun] = []
+        self._schemas = Schemas(self._running_containers, stack.project.confidential)
+        self._schemas_read = self._threads.submit(self._schemas.read_before)
+        self.layout = release.layout
+        self.origin = public_origin(workload, release.entrance.published)
+        self.confidential = stack.project.confidential
+        self.operations: list[Operation] = []
+        self.during_migration: Callable[[], contextlib.AbstractContextManager[None]] = contextlib.nullcontext
+
+    def live(self, name: str) -> Version:
+        """Containers are replaced only now, because no combination may need those of the update."""
+        stack, path = self._stack, self._release.path or [self._release.entrance.service]
+        if not self._due:
+            return self._site.version(name, stack.live[path[0]])
+        try:
+            self._replace()
+            tasks = [stack.live[each] for each in path]
+            return self._site.ready(name, tasks, Probe.of_origin(self.origin), stack.timeout)
+        except (CopyFailed, OperationFailed, DeadlineExceeded) as error:
+            raise OperationFailed(f"{name} does not start {self._when}: {error}") from None
+
+    def start(self, *, is_new: bool, with_back_ends: bool) -> Copy:
+        project, release = self._stack.project, self._release
+        if not release.path:
+            raise CopyFailed("no service that the release changes accepts connections")
+        names = [each for each in release.path if with_back_ends or each not in self.layout.back_ends]
+        templates = [(project.new.get(each) if is_new else None) or project.old[each] for each in names]
+        name = self.layout.new if is_new else self.layout.old
+        copy = ComposeCopy(self._site, name, templates, self._threads)
+        self._copies.append(copy)
+        return copy
+
+    def migrate(self) -> None:
+        self._schemas_read.result()
+        self._failed_before = {task: task.failures() for task in self._stack.live.values()}
+        if self._release.migrations:
+            with self.during_migration():
+                for each in self._release.migrations:
+                    self._migrate(each)
+
+    def update(self) -> None:
+        self._note_failures()
+        project, live = self._stack.project, self._stack.live
+        current = {name for name in live if live[name].template.is_new}
+        self._due = {name: project.new[name] for name in self._release.lasting if name not in current}
+        self._when = "after the update"
+
+    def rollback(self) -> None:
+        self._note_failures()
+        self._due = {name: self._stack.project.old.get(name) for name in self._release.lasting}
+        self._when = "after the rollback"
+
+    def logs(self, since: float) -> Sequence[LogLine]:
+        tasks = [*self._stack.live.values(), *(task for copy in self._copies for task in copy.tasks)]
+        with ThreadPoolExecutor(_THREADS, "logs") as threads:
+            logs = threads.map(lambda task: task.log(since, self.confidential, self._offset), tasks)
+            return [line for log in logs for line in log]
+
+    def counting_table_use(self) -> contextlib.AbstractContextManager[None]:
+        return self._schemas.counting_table_use()
+
+    def audits(self) -> Audits:
+        """Return what the release changes, the services that crashed, and the changes of the schemas."""
+        project, release = self._stack.project, self._release
+        self._schemas_read.result()
+        if self._failed_before:
+            self._note_failures()
+        images = {name: template.image for name, template in project.old.items()}
+        changed = tuple(ReleasedService(name, images.get(name), project.new[name].image) for name in release.lasting)
+        kept = tuple(KeptService(name, images[name], name in release.one_shots) for name in release.kept)
+        watched = tuple(name for name in project.members if name not in release.one_shots)
+        return Audits(
+            release=ReleaseAudit(services=changed, migrations=tuple(self._runs), kept=kept),
+            services=ServicesAudit(watched=watched, failures=tuple(self._failures.values())),
+            schema=self._schemas.compare(),
+        )
+
+    def save_logs(self, results: Path) -> list[RunFinding]:
+        """Return any failure."""
+        return self._stack.save_logs(results)
+
+    def close(self) -> None:
+        """Wait for the containers that are being started or removed."""
+        self._threads.shutdown()
+
+    def _replace(self) -> None:
+        due, self._due, stack, path = self._due, {}, self._stack, self._release.path
+        self._note_failures()
+        # A proxy may have resolved its upstreams only once.
+        proxies = {each: stack.project.old[each] for each in path if each not in stack.project.new}
+        stack.stop([each for each in path if each in due or each in proxies], gracefully=False)
+        stack.stop(due)
+        stack.start({each: one for each, one in due.items() if one}, stack.project.after.depends_on)
+        stack.start(proxies, {})
+
+    def _migrate(self, migration: Migration) -> None:
+        stack, template = self._stack, migration.template
+        waiting = [name for name in migration.needs if not (name in stack.live and stack.live[name].template.is_new)]
+        stack.start({name: stack.project.new[name] for name in waiting}, stack.project.after.depends_on)
+        started, task = time.time(), template.launch(command=migration.command)
+        try:
+            failure = f"exit code {code}" if (code := task.wait_until_exited(MIGRATION_SECONDS)) else ""
+        except DeadlineExceeded:
+            failure = f"it did not end within {MIGRATION_SECONDS:g} s"
+        operation = Operation(f"{'failed ' * bool(failure)}{MIGRATION}", started, time.time(), has_failed=bool(failure))
+        self.operations.append(operation)
+        lines = task.log(0.0, self.confidential)[-SEARCHED_LINES:] if failure else []
+        log = tuple(excerpt([each.text for each in lines], _LOG_LINES, lines[0].redact)) if lines else ()
+        seconds = round(operation.seconds, 3)
+        self._runs.append(
+            MigrationRun(template.service, template.image, bool(migration.command), seconds, failure, log)
+        )
+        if failure:
+            line = task.explain_exit(self.confidential)
+            raise MigrationFailed(f"the migration in {template.service} failed with {template.image}: {line}")
+
+    def _running_containers(self) -> list[Container]:
+        return [task.container for task in list(self._stack.live.values()) if task.exit_code() is None]
+
+    def _note_failures(self) -> None:
+        for name, task in self._stack.live.items():
+            count = task.failures() - self._failed_before.get(task, 0)
+            if count and task not in self._failures:
+                line = task.explain_exit(self.confidential)
+                self._failures[task] = ServiceFailure(
+                    service=name,
+                    version=task.template.image,
+                    how="crashed",
+                    when=self._when,
+                    tasks=count,
+                    status=line,
+                    line=line,
+                )

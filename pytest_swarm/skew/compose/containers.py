@@ -1,0 +1,178 @@
+"""Starts containers from the templates that Docker Compose has created, and waits for them."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import functools
+import itertools
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any
+
+from pytest_swarm.analysis.exceptions import relevant_line
+from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.cluster.confidential import OutputFilter
+from pytest_swarm.cluster.log_files import LogSource
+from pytest_swarm.host.engine_client import engine_errors
+from pytest_swarm.observers.container_access import Container
+from pytest_swarm.observers.task_output import read_lines
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.signals import defer_interrupts
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
+from pytest_swarm.skew.compose.engine import Engine
+from pytest_swarm.skew.compose.files import File, archive_of
+from pytest_swarm.skew.replay.versions import LogLine
+
+POLL_SECONDS = 0.1
+MAX_RESTARTS = 8
+"""With the engine's backoff, a service has half a minute to find its dependencies."""
+_MAX_LOG_LINES = 20_000
+_LOG_READ_SECONDS = 10.0
+_HEALTHCHECK_SECONDS = 30.0
+_numbers = itertools.count(1)
+
+
+@dataclasses.dataclass(frozen=True, eq=False)
+class Template:
+    """One version of a service, as a container that never starts. `is_new` is None if the release keeps the service."""
+
+    engine: Engine
+    service: str
+    image: str
+    container: str
+    is_new: bool | None
+    aliases: Sequence[str] = ()
+    files: Sequence[File] = ()
+
+    @functools.cached_property
+    def details(self) -> Mapping[str, Any]:
+        return dict(self.engine.client.api.inspect_container(self.container))
+
+    def new_name(self) -> str:
+        return self.engine.owner.name_of(f"{self.service[:30]}-task{next(_numbers)}")
+
+    def launch(
+        self,
+        name: str = "",
+        *,
+        is_live: bool = False,
+        links: Mapping[str, str] | None = None,
+        command: Sequence[str] = (),
+    ) -> Task:
+        """Start a container. Raises OperationFailed.
+
+        Only a live one has the service's names, and is restarted. `links` map names to the containers that it finds
+        under them instead of the live ones. `command` replaces the service's, as in `docker compose run`.
+        """
+        api, config, name = self.engine.client.api, dict(self.details["Config"]), name or self.new_name()
+        config |= {"Cmd": list(command)} if command else {}
+        # The check runs healthchecks itself: the engine would first wait for their interval.
+        # The command stays behind NONE, because it may name the database's user.
+        disabled = {"Test": ["NONE", *((config.get("Healthcheck") or {}).get("Test") or ())]}
+        config |= {"Healthcheck": disabled, "Labels": self.engine.labels, "Image": self.details["Image"]}
+        config["Hostname"] = "" if self.container.startswith(config["Hostname"]) else config["Hostname"]
+        policy = {"Name": "on-failure", "MaximumRetryCount": MAX_RESTARTS} if is_live else {"Name": "no"}
+        first, *others = self.details["NetworkSettings"]["Networks"]
+        host = {**self.details["HostConfig"], "RestartPolicy": policy, "NetworkMode": first}
+        aliases, linked = list(self.aliases if is_live else ()), [(to, alias) for alias, to in (links or {}).items()]
+        endpoints = api.create_networking_config({first: api.create_endpoint_config(aliases, linked)})
+        try:
+            with defer_interrupts():  # an interrupted request would create the container after the cleanup
+                api.create_container_from_config({**config, "HostConfig": host, "NetworkingConfig": endpoints}, name)
+            for network in others:
+                api.connect_container_to_network(name, network, aliases=aliases, links=linked)
+            if self.files:
+                api.put_archive(name, "/", archive_of(self.files))
+            api.start(name)
+        except engine_errors() as error:
+            raise OperationFailed(f"{self.service} ({self.image}) cannot be started: {one_line(error)}") from None
+        task = Task(self, name, tuple(command))
+        role = "" if is_live else "migration" if links is None else "copy"
+        label = f"{self.service}.{name.rpartition('-')[2]}"
+        self.engine.started[name] = LogSource(self.service, label, f"containers/{name}", task.spec, role)
+        return task
+
+
+@dataclasses.dataclass(frozen=True, eq=False)
+class Task:
+    """A container that has been started."""
+
+    template: Template
+    name: str
+    command: Sequence[str] = dataclasses.field(default=(), repr=False)
+
+    @property
+    def spec(self) -> Mapping[str, Any]:
+        """What masking needs, in the format of a service's specification."""
+        template, config = self.template, self.template.details["Config"]
+        words = [*(config["Entrypoint"] or ()), *(config["Cmd"] or ()), *self.command]
+        container = {"Image": template.image, "Env": config["Env"], "Args": words}
+        return {"Name": template.service, "TaskTemplate": {"ContainerSpec": container}}
+
+    @property
+    def container(self) -> Container:
+        return Container(self.template.service, self.template.engine.client.api, self.name)
+
+    @property
+    def address(self) -> str:
+        """Empty while the container does not run."""
+        networks = self.container.details["NetworkSettings"]["Networks"].values()
+        return str(next(iter(networks))["IPAddress"])
+
+    def exit_code(self) -> int | None:
+        """Return None while the container runs, or is being restarted."""
+        state = self.container.details["State"]
+        return None if state["Running"] or state["Restarting"] else int(state["ExitCode"])
+
+    def failures(self) -> int:
+        """Return how often the container has failed."""
+        return int(self.container.details["RestartCount"]) + bool(self.exit_code())
+
+    def log(self, since: float, confidential: Collection[str], offset: float = 0.0) -> list[LogLine]:
+        """Return the lines since a Unix time. The engine's clock is `offset` seconds ahead."""
+        template, redact = self.template, OutputFilter(self.spec, confidential)
+        api, start = template.engine.client.api, max(0.0, since + offset)
+        lines = read_lines(api, f"containers/{self.name}", _MAX_LOG_LINES, _LOG_READ_SECONDS, start)
+        return [
+            LogLine(at - offset, text, redact, template.service, template.is_new) for at, text in lines if at >= start
+        ]
+
+    def explain_exit(self, confidential: Collection[str]) -> str:
+        log = self.log(0.0, confidential)
+        line = relevant_line([each.text for each in log], log[0].redact) if log else ""
+        return line or f"exit code {self.exit_code()}"
+
+    def wait_until_exited(self, timeout: float) -> int:
+        """Return the exit code. Raises DeadlineExceeded."""
+
+        def has_exited() -> Done[int] | NotYet:
+            return NotYet("it still runs") if (code := self.exit_code()) is None else Done(code)
+
+        return wait_until(
+            has_exited, what=f"{self.template.service} to exit", timeout=timeout, interval=POLL_SECONDS / 2
+        )
+
+    def wait_until_healthy(self, timeout: float) -> None:
+        """Wait until the healthcheck, if any, passes, or the container has exited. Raises DeadlineExceeded."""
+        kind, *words = (self.template.details["Config"].get("Healthcheck") or {}).get("Test") or ["NONE"]
+        command = ["/bin/sh", "-c", *words] if kind == "CMD-SHELL" else words
+
+        def is_healthy() -> Done[None] | NotYet:
+            with contextlib.suppress(*engine_errors()):  # the container is restarting, or has exited
+                if kind == "NONE" or self.container.run(command, seconds=_HEALTHCHECK_SECONDS).status == 0:
+                    return Done(None)
+            return NotYet("its healthcheck fails") if self.exit_code() is None else Done(None)
+
+        wait_until(is_healthy, what=f"{self.template.service} to be healthy", timeout=timeout, interval=POLL_SECONDS)
+
+    def remove(self, *, gracefully: bool = False) -> None:
+        """Archive the log, and remove the container. One that remains is removed with the project."""
+        engine = self.template.engine
+        api = engine.client.api
+        with contextlib.suppress(*engine_errors()):
+            if gracefully:
+                api.stop(self.name)
+            if source := engine.started.get(self.name):
+                engine.log_archive.read(api, [source], is_final=True)
+                engine.started.pop(self.name, None)
+            api.remove_container(self.name, force=True, v=True)

@@ -1,0 +1,87 @@
+"""Starts the old version of a Compose file on the user's engine, and removes everything afterwards."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+
+from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.load.proxy_route import NO_ROUTE
+from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.measure.saved_logs import notes_on_logs
+from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
+from pytest_swarm.skew.compose.backend import ComposeBackend
+from pytest_swarm.skew.compose.containers import POLL_SECONDS
+from pytest_swarm.skew.compose.engine import Engine, owning
+from pytest_swarm.skew.compose.project import create_project
+from pytest_swarm.skew.compose.release import Entrance, entrances_of, plan_release
+from pytest_swarm.skew.compose.stack import Stack
+from pytest_swarm.skew.core.backend import START_SECONDS
+from pytest_swarm.skew.replay.versions import Probe, Version, public_origin, upstream_at
+from pytest_swarm.stack.release_plan import ReleaseRequest
+from pytest_swarm.stack.stack import NotStarted, starting
+
+
+@dataclasses.dataclass(frozen=True)
+class ComposeConfig:
+    """`through` is SERVICE, SERVICE:PORT or :PORT; by default, a service that publishes a port gets the requests."""
+
+    files: Sequence[Path]
+    release: ReleaseRequest
+    workload: LoadSettings
+    through: str = ""
+    start_timeout: float | None = None
+    results: Path | None = None
+    """The folder in which the logs are saved if the old version does not start."""
+
+
+@contextlib.contextmanager
+def deployed(
+    engine: Engine, config: ComposeConfig, progress: Progress, notes: Callable[..., None]
+) -> Iterator[ComposeBackend]:
+    """Raises BadStack, and NotStarted if the old version does not serve."""
+    with contextlib.ExitStack() as resources:
+        resources.enter_context(owning(engine, progress))
+        with progress.durations.of("creating the stack"):
+            project = create_project(engine, config.files, config.release, progress)
+        notes(*project.notes)
+        entrances = entrances_of(project, config.release, config.through, config.workload)
+        stack = Stack(project, config.start_timeout or START_SECONDS)
+        resources.callback(stack.tunnel.close)
+        progress("starting the old version")
+        try:
+            with progress.durations.of("starting the old version"), starting():
+                stack.up()
+                entrance = _first_to_respond(stack, entrances, config.workload)
+        except NotStarted:
+            if config.results is not None:
+                notes(*notes_on_logs(config.results, stack.save_logs(config.results)))
+            raise
+        if len(entrances) > 1 or not (entrance.service in project.new or config.through):
+            notes(f"requests go to port {entrance.published} of {entrance.service}: change that with --through")
+        with progress.durations.of("planning the release"):
+            backend = ComposeBackend(stack, plan_release(stack, config.release, entrance), config.workload)
+        yield resources.enter_context(contextlib.closing(backend))
+
+
+def _first_to_respond(stack: Stack, entrances: Sequence[Entrance], workload: LoadSettings) -> Entrance:
+    """Raises OperationFailed and DeadlineExceeded."""
+
+    def responds() -> Done[Entrance] | NotYet:
+        statuses = {}
+        for each in entrances:
+            if (task := stack.live.get(each.service)) is None or task.exit_code() is not None:
+                reason = task.explain_exit(stack.project.confidential) if task else "it has 0 replicas"
+                raise OperationFailed(f"{each.service} does not run: {reason}")
+            upstream = upstream_at("127.0.0.1", stack.tunnel.forward(task.address, each.port), workload)
+            request = Probe.of_origin(public_origin(workload, each.published), workload.path).request
+            statuses[each] = Version("", upstream).send(request).status
+        serving = [each for each, status in statuses.items() if status == 404 or status not in (0, *NO_ROUTE)]
+        best = min(serving, key=lambda each: statuses[each] >= 400, default=None)
+        return Done(best) if best else NotYet(f"its statuses are {sorted(statuses.values())}, where 0 is no response")
+
+    what = f"{entrances[0].service} to respond"
+    return wait_until(responds, what=what, timeout=stack.timeout, interval=POLL_SECONDS / 2)

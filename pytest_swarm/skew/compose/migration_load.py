@@ -1,0 +1,104 @@
+"""Sends some recorded routes while a migration runs, to find the requests that wait for its locks."""
+
+from __future__ import annotations
+
+import contextlib
+import itertools
+import threading
+import time
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from http import HTTPStatus
+
+from pytest_swarm.analysis.advice import Cause
+from pytest_swarm.analysis.causes import Finding
+from pytest_swarm.analysis.entry import Entry
+from pytest_swarm.analysis.ledger import Ledger, balance
+from pytest_swarm.analysis.phases import Operation, split_into_phases
+from pytest_swarm.load.routes import RouteSettings
+from pytest_swarm.skew.replay.markers import new_marker
+from pytest_swarm.skew.replay.messages import Request
+from pytest_swarm.skew.replay.transport import TIMEOUT_SECONDS
+from pytest_swarm.skew.replay.versions import Version
+from swarm_loadgen.config import SAFE_METHODS
+from swarm_loadgen.record import ANSWERED, CLOSED_EARLY, HTTP_ERROR, TIMED_OUT, ClientRecord
+
+_MAX_ROUTES = 6
+"""Of each kind, reads and writes. More would overload small applications."""
+_INTERVAL_SECONDS = 2.0
+_EXAMPLES = 3
+
+
+class MigrationLoad:
+    def __init__(self, old: Version, routes: Sequence[RouteSettings]) -> None:
+        kinds = (
+            [each for each in dict.fromkeys(routes) if (each.method in SAFE_METHODS) is safe] for safe in (False, True)
+        )
+        self._routes = [each for kind in kinds for each in kind[:_MAX_ROUTES]]
+        self._old = old
+        self._records: list[ClientRecord] = []
+        self._numbers = itertools.count(1)
+
+    @contextlib.contextmanager
+    def running(self) -> Iterator[None]:
+        """Send each route once, and then those that succeeded again and again until the block ends."""
+        self._records = [each for each in map(self._send, self._routes) if each.request_class == ANSWERED]
+        usable = {(each.method, each.path) for each in self._records}
+        routes, has_ended = [each for each in self._routes if (each.method, each.name) in usable], threading.Event()
+
+        def repeat(position: int) -> None:
+            pause = _INTERVAL_SECONDS * (position + 1) / len(routes)
+            while not has_ended.wait(pause):
+                self._records.append(self._send(routes[position]))
+                pause = _INTERVAL_SECONDS
+
+        with ThreadPoolExecutor(len(routes) or 1, "migration-load") as threads:
+            try:
+                threads.map(repeat, range(len(routes)))
+                yield
+            finally:
+                has_ended.set()
+
+    def ledger(self, operations: Sequence[Operation]) -> Ledger:
+        now = time.time()
+        started = min((each.scheduled for each in self._records), default=now)
+        phases = split_into_phases(started, now, operations if self._records else ())
+        return balance(self._records, (), phases, len(self._records), strict_versions=False)
+
+    def _send(self, route: RouteSettings) -> ClientRecord:
+        marker = new_marker()
+        body = (route.body or b"").replace(b"{id}", marker.encode())
+        request = Request(
+            route.method, route.path.replace("{id}", marker), headers=tuple(route.headers.items()), body=body
+        )
+        response = self._old.send(request)
+        # A rejection may only show that the recorded session has ended. The combinations judge those.
+        request_class = ANSWERED if response.status < HTTPStatus.INTERNAL_SERVER_ERROR else HTTP_ERROR
+        if not response.status:
+            request_class = TIMED_OUT if response.finished - response.started >= TIMEOUT_SECONDS else CLOSED_EARLY
+        return ClientRecord(
+            f"migration-{next(self._numbers):06}",
+            "the stack",
+            response.started,
+            response.started,
+            method=route.method,
+            path=route.name,
+            request_class=request_class,
+            stage="done" if response.status else "head",
+            finished=response.finished,
+            finished_monotonic=response.finished,
+            status=response.status or None,
+        )
+
+
+def causes_of(ledger: Ledger, known: dict[tuple[str, str, int | None], Cause]) -> tuple[Finding, ...]:
+    """A loss has the cause of its route's failure in a combination, if there is one."""
+    lost: dict[Cause, list[Entry]] = {}
+    for entry in ledger.losses:
+        record = entry.record
+        cause = known.get((record.method, record.path, record.status), Cause.DURING_MIGRATION)
+        lost.setdefault(cause, []).append(entry)
+    return tuple(
+        Finding(cause, len(own), tuple(one.record.request_id for one in own[:_EXAMPLES]), str(cause.advice), losses=own)
+        for cause, own in lost.items()
+    )

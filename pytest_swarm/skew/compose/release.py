@@ -1,0 +1,158 @@
+"""Decides what a release does to a running Compose project, and which services a request passes."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+from pytest_swarm.database.sqlite_files import find_files
+from pytest_swarm.load.port_discovery import find_entrance
+from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.observers.container_access import read_errors
+from pytest_swarm.skew.compose.containers import Template
+from pytest_swarm.skew.compose.project import Project
+from pytest_swarm.skew.compose.stack import Stack
+from pytest_swarm.skew.core.backend import UNNAMED
+from pytest_swarm.skew.core.plan import Layout
+from pytest_swarm.stack.release_plan import (
+    Member,
+    ReleaseRequest,
+    dependencies_of,
+    in_dependency_order,
+    left_behind,
+    main_service,
+    prerequisites,
+)
+from pytest_swarm.stack.translation import BadStack, lookup
+
+
+@dataclasses.dataclass(frozen=True)
+class Entrance:
+    """The service that receives the requests, with its own port and the one that clients know."""
+
+    service: str
+    port: int
+    published: int
+
+
+@dataclasses.dataclass(frozen=True)
+class Migration:
+    template: Template
+    needs: Sequence[str]
+    """The changed services that must run their new version first."""
+    command: Sequence[str] = dataclasses.field(default=(), repr=False)
+
+
+@dataclasses.dataclass(frozen=True)
+class Release:
+    layout: Layout
+    entrance: Entrance
+    path: Sequence[str]
+    """The services that a copy of a version has, with the entrance first; empty if none of them changes."""
+    migrations: Sequence[Migration]
+    lasting: Sequence[str]
+    """The long-running services that change or are added."""
+    one_shots: frozenset[str]
+    kept: Sequence[str]
+    """The services that keep an image which the release replaces elsewhere."""
+
+
+def entrances_of(project: Project, request: ReleaseRequest, through: str, workload: LoadSettings) -> list[Entrance]:
+    """Return the ports that may receive the requests, all of one service. Raises BadStack."""
+    services = {name: {"ports": _ports(body)} for name, body in project.before.configuration["services"].items()}
+    name, _, number = through.partition(":")
+    if name in services and not services[name]["ports"]:
+        exposed = [str(each).partition("/")[0] for each in project.before.model["services"][name].get("expose") or ()]
+        services[name]["ports"] = [
+            {"target": int(each), "published": int(each)} for each in exposed if each.isdecimal()
+        ]
+    if (
+        name in services
+        and number.isdecimal()
+        and int(number) not in [each["published"] for each in services[name]["ports"]]
+    ):
+        return [Entrance(name, int(number), int(number))]  # nothing is published anyway
+    main = main_service(request, {each: project.members[each] for each in project.old}, project.new, name)
+    name, port = find_entrance(services, main, through, workload.destination)
+    ports = services[name]["ports"]
+    return [Entrance(name, each["target"], each["published"]) for each in ports if port in (None, each["published"])]
+
+
+def _ports(body: Mapping[str, Any]) -> list[dict[str, int]]:
+    tcp = (each for each in body.get("ports") or () if each.get("protocol", "tcp") == "tcp")
+    return [{"target": each["target"], "published": each.get("published") or each["target"]} for each in tcp]
+
+
+def plan_release(stack: Stack, request: ReleaseRequest, entrance: Entrance) -> Release:
+    """Call this when the old version serves. Raises BadStack."""
+    project = stack.project
+    for name, folders in project.separate.items():
+        found = []
+        with contextlib.suppress(*read_errors()):  # the service may have exited
+            found = find_files(stack.live[name].container, list(folders))
+        if found:
+            raise BadStack(f"each version has its own copy of the database {found[0]} of {name}: move it to a volume")
+    exited = {name for name, task in stack.live.items() if task.exit_code() == 0}
+    members = {
+        name: dataclasses.replace(each, is_one_shot=each.is_one_shot or name in exited)
+        for name, each in project.members.items()
+    }
+    running = {name: members[name] for name in project.old}
+    main = main_service(request, running, project.new, entrance.service if len(project.new) > 1 else "")
+    lasting = [name for name in project.new if not members[name].is_one_shot]
+    path = _path(stack, members, entrance.service, main)
+    migrations = _migrations(project, members, request, main, lasting)
+    others = [name for name in lasting if name not in (main, entrance.service) and members[name].replicas != 0]
+    images = project.old[main].image, project.new.get(main, project.old[main]).image
+    is_start_first = (
+        lookup(project.after.configuration["services"].get(main), "deploy.update_config.order") == "start-first"
+    )
+    layout = Layout(
+        *(images if images[0] != images[1] else UNNAMED),
+        has_migration=bool(migrations),
+        back_ends=tuple(name for name in others if name in path),
+        workers=tuple(name for name in others if name not in path),
+        has_overlap=is_start_first or (members[main].replicas or 1) > 1,
+        is_disposable=True,
+    )
+    kept = left_behind(running, {name: each.image for name, each in project.new.items()}, project.new)
+    one_shots = frozenset(name for name in members if members[name].is_one_shot)
+    return Release(layout, entrance, path, migrations, lasting, one_shots, kept)
+
+
+def _migrations(
+    project: Project, members: Mapping[str, Member], request: ReleaseRequest, main: str, lasting: Sequence[str]
+) -> list[Migration]:
+    def needs(name: str) -> list[str]:
+        added = dependencies_of([name], members).difference(project.old)
+        return sorted((prerequisites(name, members, main) | added).intersection(lasting))
+
+    one_shots = in_dependency_order(set(project.new).difference(lasting), members)
+    migrations = [Migration(project.new[name], needs(name)) for name in one_shots]
+    if request.migrate:
+        migrations.append(Migration(project.new.get(main, project.old[main]), needs(main), request.migrate))
+    return migrations
+
+
+def _path(stack: Stack, members: Mapping[str, Member], entrance: str, main: str) -> list[str]:
+    project = stack.project
+    if entrance not in stack.live:
+        raise BadStack(f"{entrance} has 0 replicas: choose another service with --through")
+
+    def is_on_path(name: str) -> bool:
+        if name == main:
+            return bool(stack.ports_of(name))
+        mounts = project.old[name].details["Mounts"]
+        # Behind an unchanged proxy, there may be further stateless ones.
+        is_between = entrance not in project.new and not any(each["RW"] for each in mounts)
+        return (name in project.new or is_between) and stack.serves_http(name)
+
+    names = [name for name in stack.live if name != entrance and not members[name].is_one_shot]
+    with ThreadPoolExecutor(thread_name_prefix="ports") as threads:
+        found = [name for name, is_on in zip(names, threads.map(is_on_path, names), strict=True) if is_on]
+    # The last ones start first, and a proxy needs its upstreams.
+    path = [entrance, *sorted(found, key=lambda name: name in project.new)]
+    return path if any(name in project.new for name in path) else []

@@ -1,0 +1,140 @@
+"""Takes a release through its combinations of versions, and lets each method judge them."""
+
+from __future__ import annotations
+
+import contextlib
+import statistics
+import time
+
+from pytest_swarm.audits.collection import Audits
+from pytest_swarm.audits.combinations import OF_A_RELEASE, Combination
+from pytest_swarm.audits.skew import NOT_IN_RELEASE
+from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.skew.core.backend import CopyFailed
+from pytest_swarm.skew.core.control import Control
+from pytest_swarm.skew.core.logged_errors import logged_errors
+from pytest_swarm.skew.core.plan import Choices, Stage, needs_copy, stage_of
+from pytest_swarm.skew.core.results import Coverage, audits_of
+from pytest_swarm.skew.core.stages import Pair, Stages
+from pytest_swarm.skew.core.tally import ALONE_TIMES, TOGETHER_TIMES
+from pytest_swarm.skew.replay import asset_check
+from pytest_swarm.skew.replay.proxy import serving
+from pytest_swarm.skew.replay.suite import run_suite
+from pytest_swarm.skew.replay.versions import Version
+
+_STARTED_AFTER = {
+    Combination.OLD: (Combination.NEW, Combination.NEW_WEB),
+    # The new version has now written whatever may keep the old one from starting.
+    Combination.NEW: (Combination.OLD_RESTARTED, Combination.OLD_WEB),
+}
+"""The copies that may start once a combination is over, so that they are ready when their turn comes."""
+
+
+class Check:
+    """`run` takes all steps of the release. `audits` returns the results so far, also after a step has failed."""
+
+    def __init__(self, stages: Stages, control: Control, choices: Choices, progress: Progress) -> None:
+        self._stages = stages
+        self._control = control
+        self._choices = choices
+        self._progress = progress
+        self._coverage = Coverage(alone=stages.alone)
+
+    def run(self) -> None:
+        """Raises OperationFailed and DeadlineExceeded."""
+        stages, control, started = self._stages, self._control, time.time()
+        control.tally.all_new = Combination.UPDATED if self._is_due(Combination.UPDATED) else Combination.NEW
+        if control.reruns:
+            self._progress("running the tests on the old version, just before the release")
+            control.reruns.repeat_control(stages.live())
+        if stages.backend.layout.is_disposable:
+            control.tally.excused |= logged_errors(stages.backend.logs(started - control.seconds)).keys()
+        self._coverage.seconds += time.time() - started
+        stages.advance(Stage.MIGRATED)
+        for combination in OF_A_RELEASE:
+            self._visit(combination)
+            for later in filter(self._is_due, () if self._coverage.alone else _STARTED_AFTER.get(combination, ())):
+                stages.start_early(later)
+        stages.advance(Stage.ROLLED_BACK if self._choices.rollback else Stage.UPDATED)
+        stages.close()
+
+    def run_once(self, *, is_rolled_back: bool) -> None:
+        """Judge the version that runs after a deploy which the check does not conduct."""
+        name = Combination.ROLLED_BACK if is_rolled_back else Combination.NEW
+        self._judge(name, self._stages.select(name if is_rolled_back else Combination.UPDATED))
+
+    def audits(self) -> Audits:
+        return audits_of(self._control, self._coverage, self._stages.backend.layout)
+
+    def _is_due(self, combination: Combination) -> bool:
+        is_limited = combination is Combination.UPDATED and any(
+            each.is_limited_on_copies for each in self._control.methods
+        )
+        return (combination in self._control.combinations or is_limited) and combination in self._choices.combinations
+
+    def _visit(self, combination: Combination) -> None:
+        coverage, name = self._coverage, combination
+        if combination is Combination.UPDATED and coverage.alone and Combination.NEW not in coverage.ran:
+            name = Combination.NEW  # it runs only now
+            self._control.tally.all_new = name
+        if not self._is_due(name):
+            if name in self._control.combinations:
+                coverage.untested[name] = "--combinations leaves it out"
+            elif name in self._choices.combinations != OF_A_RELEASE:
+                coverage.untested[name] = NOT_IN_RELEASE
+            return
+        self._stages.advance(stage_of(combination))
+        started = time.monotonic()
+        if pair := self._select(combination):
+            coverage.untested.pop(name, None)
+            is_old_alone = combination is Combination.OLD
+            with self._stages.backend.counting_table_use() if is_old_alone else contextlib.nullcontext():
+                self._judge(name, pair)
+        coverage.seconds += time.monotonic() - started
+
+    def _select(self, combination: Combination) -> Pair | None:
+        """Return the versions, or note why the combination is not tested."""
+        coverage = self._coverage
+        if self._is_late() and self._control.tally.has_failed:
+            coverage.untested[combination] = "the release had failed, and --rerun-time was used up"
+        elif coverage.restart_failure and combination is Combination.ROLLED_BACK:
+            coverage.untested[combination] = "the old version cannot start again"
+        elif coverage.alone and needs_copy(combination):
+            coverage.untested[combination] = "the versions did not run side by side"
+        else:
+            try:
+                return self._stages.select(combination)
+            except CopyFailed as error:
+                coverage.note_failed_copy(combination, error, self._stages.backend.layout)
+        return None
+
+    def _judge(self, name: Combination, pair: Pair) -> None:
+        control, layout = self._control, self._stages.backend.layout
+        action = "running the tests" if control.reruns else "replaying the recording"
+        step = f"{action} {name.describe('old', 'new')}"
+        left = sum(map(self._is_due, OF_A_RELEASE[OF_A_RELEASE.index(name) :]))
+        seconds = left * statistics.median(control.reruns.trials.durations) if control.reruns else 0
+        self._progress(step + f" (about {seconds:.0f} s of tests are left)" * bool(seconds))
+        with self._progress.durations.of(step):
+            for method in control.methods:
+                method.run(name, pair, TOGETHER_TIMES if self._is_late() else ALONE_TIMES)
+            if name is Combination.NEW:
+                old = None if pair.old is pair.new else pair.old.send
+                missing = asset_check.missing(control.assets, pair.new.send, old, control.mask)
+                self._coverage.missing_assets = list(dict.fromkeys(missing))
+        self._coverage.ran.append(name)
+        sources = control.visit.sources
+        if name is Combination.NEW and sources.command and sources.old_folder and layout.is_disposable:
+            self._run_new_tests(sources.command, pair.new)
+
+    def _run_new_tests(self, command: str, new: Version) -> None:
+        """New features write data that the old version must survive. These tests have no control, so none is judged."""
+        self._progress("running the new version's own tests on it")
+        headers = tuple(self._control.workload.headers.items())
+        with serving(lambda _: new.upstream, self._stages.backend.origin, headers) as base_url:
+            run = run_suite(command, base_url, is_quiet=True)
+        self._coverage.new_tests = run
+
+    def _is_late(self) -> bool:
+        reruns = self._control.reruns
+        return reruns is not None and sum(reruns.trials.durations) > self._choices.rerun_seconds

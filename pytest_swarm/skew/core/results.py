@@ -1,0 +1,179 @@
+"""Turns what a check has seen into its audits: the matrix of routes, the tests, and the problems."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Iterator
+
+from msgspec import structs
+
+from pytest_swarm.audits.collection import Audits
+from pytest_swarm.audits.combinations import Combination, Outcome, worst
+from pytest_swarm.audits.replay import (
+    ExcludedRoute,
+    MissingAsset,
+    Notice,
+    ReplayAudit,
+    ReplayCode,
+    RouteFailure,
+    RouteResult,
+)
+from pytest_swarm.audits.skew import Method, SkewAudit
+from pytest_swarm.skew.core.backend import CopyFailed
+from pytest_swarm.skew.core.control import Control
+from pytest_swarm.skew.core.diagnosis import SkewCause, failures_of_test, logged_error, problem_of, problems_of
+from pytest_swarm.skew.core.evidence import Age, Failures, Kind, Symptom
+from pytest_swarm.skew.core.plan import Layout
+from pytest_swarm.skew.replay.matrix import notice
+from pytest_swarm.skew.replay.suite import SuiteRun
+
+
+@dataclasses.dataclass
+class Coverage:
+    """Which combinations a check has run, and what kept it from the others."""
+
+    alone: str = ""
+    """Why the versions cannot run side by side, if they cannot."""
+    ran: list[Combination] = dataclasses.field(default_factory=list)
+    untested: dict[Combination, str] = dataclasses.field(default_factory=dict)
+    restart_failure: str = ""
+    restart_untested: str = ""
+    missing_assets: list[MissingAsset] = dataclasses.field(default_factory=list)
+    new_tests: SuiteRun | None = None
+    """The run of the new version's own tests, if it has any."""
+    seconds: float = 0.0
+
+    def note_failed_copy(self, combination: Combination, error: CopyFailed, layout: Layout) -> None:
+        if combination is Combination.OLD_RESTARTED:
+            self.restart_failure, self.restart_untested = (str(error), "") if error.has_exited else ("", str(error))
+        elif combination is Combination.NEW or combination.is_split:
+            self.alone = f"{layout.new} did not start beside the old version: {error}"
+            self.untested[combination] = "the versions did not run side by side"
+        else:
+            self.untested[combination] = f"its copy did not start: {error}"
+
+
+def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
+    reruns, tally = control.reruns, control.tally
+    # The name of a test may hold a secret.
+    failures = {
+        each._replace(name=reruns.shown(each.name)) if reruns and each.kind is Kind.TEST else each: occurrences
+        for each, occurrences in tally.failures.items()
+    }
+    has_failed_twin = any(Combination.SECOND_TASK in each for each in failures.values())
+    combinations = [Combination.SECOND_TASK] * has_failed_twin + coverage.ran
+    rows, excluded = _rows(control, coverage.ran)
+    results = tuple(reruns.tests(coverage.ran)) if reruns else ()
+    cells = {Symptom(Kind.ROUTE, f"{each.method} {each.route}"): each.cells for each in rows}
+    cells |= {Symptom(Kind.TEST, each.name): each.cells for each in results}
+
+    def passed(symptom: Symptom) -> list[Combination]:
+        """A route that was skipped, as after a failed login, has not passed."""
+        skipped = [each for each, outcome in cells.get(symptom, {}).items() if outcome is Outcome.SKIPPED]
+        return [each for each in coverage.ran if each not in failures[symptom] and each not in skipped]
+
+    problems = problems_of(failures, passed, layout)
+    problems += [problem_of(SkewCause.RESTART, {}, Combination.OLD_RESTARTED)] * bool(coverage.restart_failure)
+    problems += [problem_of(SkewCause.ASSETS, {}, Combination.NEW)] * bool(coverage.missing_assets)
+    tests = [one for each in failures if each.kind is Kind.TEST for one in failures_of_test(each.name, failures[each])]
+    ignored = [each for each in tally.ignored if each.kind is Kind.LOG and each not in failures]
+    skew = SkewAudit(
+        old=layout.old,
+        new=layout.new,
+        methods=tuple(name for name, used in zip(Method, (reruns, control.replays), strict=True) if used),
+        replay_reason=control.replay_reason,
+        combinations=tuple(combinations),
+        untested={each: control.mask(reason) for each, reason in coverage.untested.items()},
+        problems=tuple(problems),
+        tests=results,
+        test_failures=tuple(sorted(tests, key=lambda each: combinations.index(each.combination))),
+        other_errors=tuple(logged_error(tally.ignored[each]) for each in ignored),
+        test_runs=len(reruns.trials.durations) if reruns else 0,
+        test_seconds=round(sum(reruns.trials.durations) + (coverage.new_tests.seconds if coverage.new_tests else 0), 3)
+        if reruns
+        else 0.0,
+        seconds=round(control.visit.seconds + control.seconds + coverage.seconds, 3),
+    )
+    routes = sorted(_route_failures(failures, layout), key=lambda each: combinations.index(each.combination))
+    replay = ReplayAudit(
+        old=layout.old,
+        new=layout.new,
+        combinations=combinations,
+        routes=_with_failures([_with_ignored(each, tally.ignored) for each in rows], routes),
+        failures=routes,
+        excluded=excluded,
+        restart_failure=control.mask(coverage.restart_failure),
+        missing_assets=coverage.missing_assets,
+        is_logged_in=control.is_logged_in,
+        is_replayed=control.replays is not None,
+        notices=list(_notices(control, coverage, layout)),
+        recording_seconds=control.visit.seconds,
+        seconds=control.seconds + coverage.seconds,
+    )
+    return Audits(replay=replay, skew=skew)
+
+
+def _route_failures(failures: Failures, layout: Layout) -> Iterator[RouteFailure]:
+    for symptom in (each for each in failures if each.kind is Kind.ROUTE):
+        method, _, route = symptom.name.partition(" ")
+        for combination, evidence in failures[symptom].items():
+            yield RouteFailure(
+                method=method,
+                route=route,
+                combination=combination,
+                version=layout.new
+                if evidence.age is Age.NEW and combination is not Combination.SECOND_TASK
+                else layout.old,
+                status=evidence.status or 0,
+                detail=evidence.message,
+                exception=evidence.exception,
+                after=evidence.after,
+            )
+
+
+def _rows(control: Control, ran: list[Combination]) -> tuple[list[RouteResult], list[ExcludedRoute]]:
+    """Return the routes of the replay or, without one, those that the tests requested."""
+    if control.replays:
+        return control.replays.matrix.routes(), control.replays.matrix.excluded()
+    assert control.reruns is not None
+    rows, excluded = [], []
+    for name in control.reruns.usual.results:
+        symptom, (method, _, route) = Symptom(Kind.ROUTE, name), name.partition(" ")
+        cells, reason = control.reruns.cells(symptom, ran), control.reruns.why_not_judged(symptom)
+        if reason and ran and worst(*cells.values()) is Outcome.SKIPPED:
+            excluded.append(ExcludedRoute(method=method, route=route, reason=reason))
+        else:
+            is_query = name in control.reruns.usual.queries
+            rows.append(RouteResult(method=method, route=route, cells=cells, skipped=reason, is_query=is_query))
+    return rows, excluded
+
+
+def _with_ignored(row: RouteResult, ignored: Failures) -> RouteResult:
+    for combination, evidence in ignored.get(Symptom(Kind.ROUTE, f"{row.method} {row.route}"), {}).items():
+        return structs.replace(row, skipped=f"{evidence.message} in {combination}, but not in every run")
+    return row
+
+
+def _with_failures(rows: list[RouteResult], failures: list[RouteFailure]) -> list[RouteResult]:
+    """A route may have failed only under the tests, or be one that the control never requested."""
+    by_name = {(each.method, each.route): each for each in rows}
+    for each in failures:
+        row = by_name.get((each.method, each.route)) or RouteResult(method=each.method, route=each.route, cells={})
+        by_name[each.method, each.route] = structs.replace(row, cells=row.cells | {each.combination: Outcome.FAILED})
+    return list(by_name.values())
+
+
+def _notices(control: Control, coverage: Coverage, layout: Layout) -> Iterator[Notice]:
+    if control.replays:
+        # With reruns, the tests prove the release, however little was replayed.
+        yield from () if control.reruns and coverage.ran else control.replays.matrix.notices()
+        yield from control.replays.notices
+    elif not coverage.ran:
+        yield notice(ReplayCode.NOT_REPLAYED)
+    if coverage.alone and layout.is_disposable:
+        yield notice(ReplayCode.NOT_SIDE_BY_SIDE, reason=control.mask(coverage.alone))
+    if (run := coverage.new_tests) is not None and run.status != 0:
+        yield notice(ReplayCode.NEW_TESTS_FAILED, count=sum(each.outcome is Outcome.FAILED for each in run.cases))
+    if coverage.restart_untested:
+        yield notice(ReplayCode.RESTART_UNTESTED, reason=control.mask(coverage.restart_untested))
+    yield from control.notices

@@ -1,0 +1,86 @@
+"""Decides which symptoms count: the control did not have them, and they recur. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable, Container
+
+from pytest_swarm.audits.combinations import Combination
+from pytest_swarm.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms
+
+ALONE_TIMES = 5
+"""How often in a row a single symptom must occur. One with a chance of 1 in 5 does that once in 3,125 tries."""
+TOGETHER_TIMES = 3
+"""The same for this many tests that fail together."""
+AFTER_FAILURE_TIMES = 2
+"""The same once the release has failed anyway."""
+
+Occurred = dict[Symptom, dict[Combination, Evidence]]
+
+
+@dataclasses.dataclass
+class Tally:
+    """The symptoms of all runs so far."""
+
+    excused: set[Symptom] = dataclasses.field(default_factory=set)
+    """Those that need no version skew."""
+    failures: Occurred = dataclasses.field(default_factory=dict)
+    ignored: Occurred = dataclasses.field(default_factory=dict)
+    """Those that did not recur, and the errors that the new version logs alone."""
+    all_new: Combination = Combination.NEW
+    """The combination in which no service is old."""
+
+    @property
+    def has_failed(self) -> bool:
+        """Whether the release fails, whatever follows. An error of the new version may still be excused."""
+        return any(
+            symptom.kind is not Kind.LOG or combination is Combination.OLD or not _may_be_own(evidence)
+            for symptom, occurrences in self.failures.items()
+            for combination, evidence in occurrences.items()
+        )
+
+    def recurring(
+        self,
+        combination: Combination,
+        first: Symptoms,
+        again: Callable[[], Symptoms],
+        unjudged: Container[Symptom] = (),
+        limit: int = ALONE_TIMES,
+    ) -> dict[Symptom, Evidence]:
+        """Return the symptoms of a run that count. `again` repeats the run; there are at most `limit` in all."""
+        if combination is self.all_new:
+            self._excuse_errors_of_new(combination, first)
+        found = {each: first[each] for each in first if each not in self.excused and each not in unjudged}
+        counted = {each: found[each] for each in found if each in self.failures or found[each].is_certain}
+        if has_failure := any(each.kind is not Kind.LOG for each in counted):  # the errors are their evidence
+            counted |= {each: found[each] for each in found if each.kind is Kind.LOG}
+        doubtful = {each: found[each] for each in found if each not in counted}
+        is_together = sum(each.kind is Kind.TEST for each in doubtful) >= TOGETHER_TIMES
+        has_failed = has_failure or self.has_failed or any(each.is_certain for each in counted.values())
+        times = AFTER_FAILURE_TIMES if has_failed else TOGETHER_TIMES if is_together else ALONE_TIMES
+        for _ in range(min(times, limit) - 1):
+            if not doubtful:
+                break
+            later = again()
+            for each in doubtful.keys() - later.keys():
+                self.ignored.setdefault(each, {})[combination] = doubtful.pop(each)
+            for each in (later.keys() - first.keys()) - self.excused:
+                self.ignored.setdefault(each, {})[combination] = later[each]
+        return counted | doubtful
+
+    def add(self, combination: Combination, symptoms: Symptoms) -> None:
+        for symptom, evidence in symptoms.items():
+            self.failures.setdefault(symptom, {}).setdefault(combination, evidence)
+
+    def _excuse_errors_of_new(self, combination: Combination, symptoms: Symptoms) -> None:
+        """An error that the new version causes alone is no version skew, unless the old one causes it alone, too."""
+        for symptom, evidence in symptoms.items():
+            is_own = _may_be_own(evidence) and Combination.OLD not in self.failures.get(symptom, ())
+            if symptom.kind is Kind.LOG and is_own and symptom not in self.excused:
+                self.excused.add(symptom)
+                self.ignored[symptom] = self.failures.pop(symptom, {}) | {combination: evidence}
+
+
+def _may_be_own(error: Evidence) -> bool:
+    """A database cannot tell which version sent a statement. Another unchanged service that fails is incompatible."""
+    return error.age is Age.NEW or (error.age is None and error.is_sql)

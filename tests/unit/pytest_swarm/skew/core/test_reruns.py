@@ -1,0 +1,413 @@
+"""A small suite judges a notebook application with a worker and a back end, whose releases have one fault each."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import functools
+import http.client
+import itertools
+import json
+import random
+import time
+from collections.abc import Callable, Iterator
+
+import msgspec
+import pytest
+
+from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.audits.collection import Audits
+from pytest_swarm.audits.combinations import Combination, Outcome
+from pytest_swarm.audits.skew import Method
+from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.skew.core import trials
+from pytest_swarm.skew.core.control import record
+from pytest_swarm.skew.core.evidence import Evidence, Kind, Symptom
+from pytest_swarm.skew.core.plan import Choices, Layout
+from pytest_swarm.skew.core.stages import Stages
+from pytest_swarm.skew.core.tally import Tally
+from pytest_swarm.skew.replay import recording
+from pytest_swarm.skew.replay.explorer import Scope
+from pytest_swarm.skew.replay.junit_results import Case
+from pytest_swarm.skew.replay.recording import NothingRecorded, Sources
+from pytest_swarm.skew.replay.suite import SuiteRun
+from pytest_swarm.skew.replay.transport import Upstream
+from pytest_swarm.skew.replay.versions import LogLine, Version
+from pytest_swarm.verdict.problems import problems_of
+from pytest_swarm.verdict.scope import untested_by_tests
+from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
+from tests.unit.pytest_swarm.skew.core.loopback import WORKLOAD, Loopback, check_release
+from tests.unit.pytest_swarm.verdicts import audited, conclusion_of, evidence
+
+TOKEN = "otter-swims-far-1234"
+JSON = {"Content-Type": "application/json"}
+
+
+@dataclasses.dataclass
+class Stack:
+    fault: str
+    notes: list[dict] = dataclasses.field(default_factory=list)
+    log: list[LogLine] = dataclasses.field(default_factory=list)
+    services: int = 1
+    """The version of the stack's own worker and back end."""
+    is_migrated: bool = False
+    has_new_started: bool = False
+
+    def on_step(self, name: str) -> None:
+        self.is_migrated, self.services = True, 2 if name == "update" else 1
+
+
+class Task:
+    def __init__(self, stack: Stack, version: int, has_back_end: bool) -> None:
+        self.stack, self.version, self.has_back_end = stack, version, has_back_end
+        self.is_early, self.own = not stack.is_migrated, set()
+        stack.has_new_started |= version == 2
+
+    def __call__(self, request: Received) -> Reply:
+        stack, is_old = self.stack, self.version == 1
+        broken = {
+            "dropped column": stack.is_migrated and is_old and request.method == "POST",
+            "prepared statement": stack.is_migrated and self.is_early and request.path != "/",
+            "new enum value": stack.has_new_started and is_old and request.path.startswith("/notes/"),
+            "one error": stack.is_migrated
+            and request.path == "/"
+            and not any("Lookup" in each.text for each in stack.log),
+            "unasserted error": stack.is_migrated and is_old and request.path == "/",
+        }
+        if broken.get(stack.fault):
+            self.log("web", self.version, f"LookupError: {stack.fault} for {TOKEN}")
+            return 500, JSON, "{}"
+        return self.create() if request.method == "POST" else self.read(request.path)
+
+    def log(self, service: str, version: int | None, line: str) -> None:
+        self.stack.log.append(LogLine(time.time(), line, str, service, version and version == 2))
+
+    def create(self) -> Reply:
+        stack, fault = self.stack, self.stack.fault
+        back_end = self.version if self.has_back_end else stack.services
+        is_lost = (fault == "job signature" and stack.services != self.version) or (
+            fault == "service contract" and back_end != self.version
+        )
+        if fault == "silent job" and stack.services < self.version:
+            self.log("worker", stack.services, f"TypeError: mail() takes 1 argument, job {len(stack.notes)}")
+        if fault == "kept worker" and self.version == 2:
+            self.log("mailer", None, "KeyError: 'locale'")
+        if fault == "silent sql" and stack.is_migrated and self.version == 1:
+            self.log("db", None, '2026-01-01 [7] ERROR:  column "legacy" does not exist at character 8')
+        if fault == "noisy new" and self.version == 2:
+            self.log("web", 2, "ImportError: no optional accelerator")
+        self.log("web", self.version, f"ConnectionError: no mail server for note {len(stack.notes)}")
+        if fault == "quota" and len(stack.notes) >= 13:
+            return 400, JSON, "{}"
+        self.own.add(len(stack.notes))
+        stack.notes.append({"by": self.version, "ok": not is_lost and (fault, self.version) != ("wrong value", 2)})
+        folder = "/-/pages" if (fault, self.version) == ("moved page", 2) else "/notes"
+        return 201, {"Location": f"{folder}/{len(stack.notes) - 1}"}, ""
+
+    def read(self, path: str) -> Reply:
+        fault = self.stack.fault
+        if path == "/":
+            return 200, JSON, "{}"
+        if path.endswith("/preview"):
+            return 404, JSON, "{}"
+        number = int(path.rpartition("/")[2])
+        if (path.startswith("/-/") and self.version == 1) or (fault == "local state" and number not in self.own):
+            return 404, JSON, "{}"
+        note = self.stack.notes[number]
+        if fault == "sessions" and note["by"] > self.version:
+            return 401, JSON, "{}"
+        if fault == "both formats" and note["by"] != self.version:
+            return 500, JSON, "{}"
+        is_missed = fault == "missed rows" and note["by"] < self.version
+        return 200, JSON, json.dumps({"ok": note["ok"] and not is_missed})
+
+
+def send(base_url: str, method: str, path: str) -> tuple[str, bytes]:
+    with contextlib.closing(http.client.HTTPConnection(base_url.removeprefix("http://"), timeout=10)) as connection:
+        connection.request(method, path, headers={"Authorization": f"Bearer {TOKEN}"})
+        response = connection.getresponse()
+        return response.getheader("Location", ""), response.read()
+
+
+def note_is_saved(base_url: str) -> bool:
+    location = send(base_url, "POST", "/notes")[0]
+    return bool(location) and json.loads(send(base_url, "GET", location)[1]).get("ok", False)
+
+
+def home_is_requested(base_url: str) -> bool:
+    return bool(send(base_url, "GET", "/"))
+
+
+@pytest.fixture
+def check(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., Audits]]:
+    def run(fault: str, *tests: Callable, layout: dict | None = None, **choices: object) -> Audits:
+        def run_suite(command: str, base_url: str, *_: object, **__: object) -> SuiteRun:
+            cases = []
+            for test in tests or (note_is_saved, home_is_requested):
+                started, result = time.time(), test(base_url)
+                outcome = {True: Outcome.PASSED, False: Outcome.FAILED, None: Outcome.SKIPPED}[result]
+                cases.append(Case(test.__name__, outcome, f"assert False, {TOKEN}\nmore", started, time.time()))
+            return SuiteRun(cases, 0, 1.0)
+
+        def start(version: int, has_back_end: bool) -> Version:
+            port = servers.enter_context(function_server(Task(stack, version, has_back_end)))
+            return Version(f"notes:{version}", Upstream("127.0.0.1", port))
+
+        for module in (recording, trials):
+            monkeypatch.setattr(module, "run_suite", run_suite)
+        stack, given = Stack(fault), {"has_migration": True, "is_disposable": True, **(layout or {})}
+        run.backend = Loopback(Layout("notes:1", "notes:2", **given), start, stack.log, stack.on_step)
+        stages = Stages(run.backend)
+        visit = record(stages, Sources("tests", paths=("/",), scope=Scope(allow_writes=True)), WORKLOAD, Progress(None))
+        return check_release(stages, visit, Choices(**{"rollback": True, **choices}))[0]
+
+    with contextlib.ExitStack() as servers:
+        yield run
+
+
+def notes_of(audits: Audits) -> tuple[str, ...]:
+    return conclusion_of(audited(audits)).notes
+
+
+ALL_SERVICES = {"workers": ("worker",), "back_ends": ("api",)}
+
+
+def test_a_safe_release_runs_the_tests_once_in_each_combination(check: Callable[..., Audits]) -> None:
+    audits = check("", layout=ALL_SERVICES)
+
+    assert "Reran 2 tests in 11 combinations: " in conclusion_of(audited(audits)).totals
+    assert not list(untested_by_tests(audits.skew))
+    assert audits.skew.test_runs == 5 + 11
+    assert not problems_of(audited(audits))
+    assert not any(audits.metrics().values())
+    assert {(row.route, *set(row.cells.values())) for row in audits.replay.routes} == {
+        (route, Outcome.PASSED) for route in ("/", "/notes", "/notes/*")
+    }
+
+
+@pytest.mark.parametrize(
+    ("fault", "cause", "words", "first"),
+    [
+        ("dropped column", "migration", "breaks the old version", "old"),
+        ("prepared statement", "migration", "prepared statements", "old"),
+        ("new enum value", "new-data", "cannot read the format", "new-writes"),
+        ("sessions", "new-data", "rejects sessions", "new-writes"),
+        ("missed rows", "old-data", "old version still stores", "old-writes"),
+        ("moved page", "address", "address", "new-writes"),
+        ("wrong value", "new-version", "without the old one", "new"),
+        ("job signature", "services", "job", "new"),
+        ("service contract", "services", "call", "new-web"),
+    ],
+)
+def test_the_pattern_names_the_cause(check: Callable, fault: str, cause: str, words: str, first: str) -> None:
+    audits = check(fault, layout=ALL_SERVICES)
+
+    (problem,) = audits.skew.problems
+    assert (problem.cause, problem.combinations[0], words in problem.message) == (cause, first, True)
+    assert [(each.name, each.message) for each in problem.tests] == [("note_is_saved", "assert False, *")]
+    assert TOKEN not in json.dumps(msgspec.to_builtins(audits))
+    assert [each.code for each in problems_of(audited(audits))] == [cause]
+
+
+def test_versions_that_cannot_read_each_other_have_two_problems(check: Callable[..., Audits]) -> None:
+    problems = check("both formats").skew.problems
+
+    assert [(each.cause, each.combinations[0]) for each in problems] == [
+        ("new-data", "new-writes"),
+        ("old-data", "old-writes"),
+    ]
+
+
+def test_the_last_requests_show_which_version_served_them(check: Callable[..., Audits]) -> None:
+    (problem,) = problems_of(audited(check("moved page")))
+
+    assert evidence(problem, "requests") == ["new POST /notes 201; old GET /-/pages/* 404"]
+
+
+def test_a_format_that_the_old_version_cannot_read_names_the_write(check: Callable[..., Audits]) -> None:
+    (problem,) = problems_of(audited(check("new enum value")))
+
+    assert evidence(problem, "after") == ["POST /notes on new"]
+
+
+@pytest.mark.parametrize(("fault", "is_shown"), [("wrong value", False), ("dropped column", True)])
+def test_estimated_times_show_only_requests_that_failed(
+    check: Callable[..., Audits], monkeypatch: pytest.MonkeyPatch, fault: str, is_shown: bool
+) -> None:
+    monkeypatch.setitem(globals(), "Case", functools.partial(Case, is_estimated=True))
+    (problem,) = problems_of(audited(check(fault)))
+
+    assert bool(evidence(problem, "requests")) is is_shown
+
+
+def test_an_application_that_migrates_as_it_starts_is_started_before_the_old_one_runs(check: Callable) -> None:
+    (problem,) = check("new enum value", layout={"has_migration": False}).skew.problems
+
+    assert (problem.cause, problem.combinations[0], "as it starts" in problem.message) == ("migration", "old", True)
+
+
+def test_a_server_error_fails_even_if_no_test_asserts_on_it(check: Callable[..., Audits]) -> None:
+    audits = check("unasserted error")
+
+    (problem,) = problems_of(audited(audits))
+    assert evidence(problem, "fails") == ["GET / returns 500 instead of 200"]
+    assert evidence(problem, "when")[0].startswith("on old after the migration")
+    assert [each.partition(": ")[2] for each in evidence(problem, "log")] == ["LookupError: unasserted error for *"]
+    assert (audits.metrics()["tests_failed"], audits.metrics()["routes_failed"]) == (0, 1)
+
+
+@pytest.mark.parametrize(
+    ("fault", "cause", "quote"),
+    [
+        ("silent job", "services", "old worker logged: TypeError: mail() takes 1 argument"),
+        ("kept worker", "services", "mailer logged: KeyError: 'locale'"),
+        ("silent sql", "migration", 'db logged: ERROR: column "legacy" does not exist'),
+    ],
+)
+def test_an_error_that_only_a_log_shows_fails_the_release(check: Callable, fault: str, cause: str, quote: str) -> None:
+    audits = check(fault, layout=ALL_SERVICES)
+
+    (problem,) = audits.skew.problems
+    assert (problem.cause, problem.tests, str(*problem.errors)[: len(quote)]) == (cause, (), quote)
+    assert (audits.metrics()["errors_logged"], "errors_logged" in audits.skew.covered()) == (1, False)
+
+
+@pytest.mark.parametrize("layout", [{}, ALL_SERVICES])
+def test_an_error_that_the_new_version_logs_alone_is_only_quoted(check: Callable, layout: dict) -> None:
+    audits = check("noisy new", layout=layout)
+
+    assert not audits.skew.problems
+    assert any(each.endswith("new web logged: ImportError: no optional accelerator") for each in notes_of(audits))
+
+
+def test_an_allowed_route_also_allows_its_test_and_its_exception(check: Callable[..., Audits]) -> None:
+    audits = check("dropped column")
+
+    assert [audits.metrics()[each] for each in ("routes_failed", "tests_failed", "errors_logged")] == [1, 1, 1]
+    verdicts = Budget.parse("routes_failed=1").judge(None, audits.metrics(), audits.skew.covered())
+    assert all(each.is_kept for each in verdicts)
+
+
+@pytest.mark.parametrize("failing_runs", [{2}, {3}, {7, 8, 9, 10}])
+def test_a_flaky_test_is_named_and_raises_no_alarm(check: Callable[..., Audits], failing_runs: set[int]) -> None:
+    runs = itertools.count(1)
+
+    def flaky(base_url: str) -> bool:
+        return next(runs) not in failing_runs
+
+    audits = check("", note_is_saved, flaky)
+
+    assert not audits.skew.problems
+    assert "flaky, so a failure that did not recur was ignored: flaky" in notes_of(audits)
+    assert audits.skew.methods == (Method.RERUN,)
+
+
+def test_a_test_that_fails_one_time_in_five_almost_never_counts() -> None:
+    chance, symptom, alarms = random.Random(1), Symptom(Kind.TEST, "flaky"), 0
+
+    def run() -> dict:
+        return {symptom: Evidence()} if chance.random() < 0.2 else {}
+
+    for _ in range(2000):
+        tally = Tally({each for _ in range(5) for each in run()})
+        alarms += any(tally.recurring(each, run(), run) for each in Combination)
+
+    assert alarms <= 5
+
+
+def test_a_test_that_fails_between_two_old_tasks_is_not_split(check: Callable[..., Audits]) -> None:
+    audits = check("local state")
+
+    skew = audits.skew
+    assert not skew.problems
+    assert skew.tests[0].cells[Combination.NEW] is Outcome.PASSED
+    assert skew.tests[0].cells[Combination.NEW_WRITES] is Outcome.SKIPPED
+    assert "not judged, because it fails between two tasks of the old version" in "\n".join(notes_of(audits))
+
+
+def test_a_test_that_uses_up_a_quota_is_not_blamed_on_the_release(check: Callable[..., Audits]) -> None:
+    skew = check("quota").skew
+
+    assert not skew.problems
+    assert not skew.doubts()
+    assert "stopped passing on both versions" in skew.tests[0].not_judged
+
+
+def test_tests_that_skip_themselves_do_not_pass(check: Callable[..., Audits]) -> None:
+    def skips(base_url: str) -> bool | None:
+        return note_is_saved(base_url) or None
+
+    (problem,) = check("wrong value", skips, always_fails).skew.problems
+
+    assert problem.tests[0].message == "it was skipped or did not run"
+
+
+def always_fails(base_url: str) -> bool:
+    return False
+
+
+def test_a_run_in_which_most_tests_do_not_count_is_unproven(check: Callable[..., Audits]) -> None:
+    runs = itertools.count(1)
+
+    def fails_last(base_url: str) -> bool:
+        return note_is_saved(base_url) and next(runs) != 5
+
+    assert [each.code for each in check("", fails_last).skew.doubts()] == ["tests-not-judged"]
+
+
+def test_data_that_mixed_versions_may_have_damaged_is_not_taken_for_a_quota(check: Callable[..., Audits]) -> None:
+    runs = itertools.count(1)
+
+    def stops(base_url: str) -> bool:
+        return note_is_saved(base_url) and next(runs) < 8
+
+    assert [each.code for each in check("", stops).skew.doubts()] == ["test-stopped-passing"]
+
+
+def test_a_server_error_that_does_not_recur_is_named(check: Callable[..., Audits]) -> None:
+    audits = check("one error")
+
+    assert not audits.skew.problems
+    assert "not judged: GET / returns 500 instead of 200 in old, but not in every run" in notes_of(audits)
+
+
+def test_an_optional_address_that_looks_like_a_known_route_does_not_fail(check: Callable[..., Audits]) -> None:
+    runs = itertools.count(1)
+
+    def previews(base_url: str) -> bool:
+        return (next(runs) <= 5 or bool(send(base_url, "GET", "/notes/preview"))) and note_is_saved(base_url)
+
+    assert not check("", previews).skew.problems
+
+
+def once() -> Callable[[str], bool]:
+    runs = itertools.count()
+    return lambda base_url: note_is_saved(base_url) and not next(runs)
+
+
+def test_tests_that_do_not_repeat_are_replayed(check: Callable[..., Audits]) -> None:
+    alone, beside = check("dropped column", once()), check("dropped column", once(), home_is_requested)
+
+    assert (alone.skew.methods, beside.skew.methods) == ((Method.REPLAY,), (Method.RERUN, Method.REPLAY))
+    assert "the tests' requests were replayed, because 1 of the tests passes only once" in notes_of(beside)
+    assert alone.metrics()["routes_failed"] == beside.metrics()["routes_failed"] == 1
+    with pytest.raises(NothingRecorded, match="no test passes twice"):
+        check("", once(), method=Method.RERUN)
+
+
+def test_slow_tests_are_replayed(check: Callable[..., Audits]) -> None:
+    skew = check("", rerun_seconds=5).skew
+
+    assert (skew.methods, skew.replay_reason) == (
+        (Method.REPLAY,),
+        "12 more runs would take 12 s, and --rerun-time allows 5 s",
+    )
+
+
+def test_combinations_that_are_left_out_are_named(check: Callable[..., Audits]) -> None:
+    audits = check("", combinations=(Combination.OLD, Combination.NEW_WRITES), rollback=False)
+
+    assert audits.skew.combinations == ("old", "new-writes")
+    left_out = "new, old-writes, alternating-old, alternating-new, old-restarted"
+    assert f"not tested, because --combinations leaves it out: {left_out}" in notes_of(audits)
+    assert check.backend.steps == ["start old", "migrate", "start new", "update"]
