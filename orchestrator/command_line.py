@@ -23,7 +23,7 @@ from orchestrator.config import from_environment
 from orchestrator.model.errors import ClusterError, InvalidArgument
 from orchestrator.preflight import check_machine, lock_state
 
-_SETTINGS = """\
+_EPILOG = """\
 environment variables (defaults in parentheses):
   SWARM_ENGINE_SOCKET     Docker Engine socket (/run/engine/docker.sock)
   SWARM_API_SOCKET        API socket in addition to /var/run/docker.sock
@@ -32,23 +32,31 @@ environment variables (defaults in parentheses):
   SWARM_METRICS_ADDR      address of the Prometheus metrics endpoint, such as 127.0.0.1:9324 (disabled)
   SWARM_SHUTDOWN_TIMEOUT  seconds that a machine shutdown waits for tasks to move to other nodes (75)
   SWARM_LOG_LEVEL         DEBUG, INFO, WARNING, ERROR or CRITICAL (INFO)
+
+examples:
+  swarmd check
+  swarmd install
 """
 _LOG_FORMAT = "time=%(asctime)s level=%(levelname)s logger=%(name)s %(message)s"
 _STANDARD_RECORD_ATTRIBUTES = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName"}
 """The attributes that every log record has. All others come from `extra`."""
 
 
-def main(arguments: Sequence[str] | None = None) -> int:
-    """Run the daemon, or the command that is given; returns the exit code. Exits with 2 for unknown arguments."""
+def build_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="swarmd",
         description="Adds a swarm mode with zero-downtime updates to this machine's Docker Engine.",
-        epilog=_SETTINGS,
+        epilog=_EPILOG,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("-v", "--version", action="version", version=f"swarmd version {__version__}")
     add_subcommands(parser)
-    args = parser.parse_args(arguments)
+    return parser
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    """Run the daemon, or the command that is given; returns the exit code. Exits with 2 for unknown arguments."""
+    args = build_parser().parse_args(arguments)
     try:
         config = from_environment()
     except InvalidArgument as error:

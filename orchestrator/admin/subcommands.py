@@ -16,16 +16,24 @@ def add_subcommands(parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(run=None)
     commands = parser.add_subparsers(title="commands", metavar="COMMAND")
 
-    def command(name: str, text: str, run: Callable[[Config, argparse.Namespace], int]) -> argparse.ArgumentParser:
-        subparser = commands.add_parser(name, help=text, description=f"{text[0].upper()}{text[1:]}.")
+    def command(
+        name: str, text: str, run: Callable[[Config, argparse.Namespace], int], example_arguments: str = ""
+    ) -> argparse.ArgumentParser:
+        subparser = commands.add_parser(
+            name,
+            help=text,
+            description=f"{text[0].upper()}{text[1:]}.",
+            epilog=f"example:\n  swarmd {name} {example_arguments}".rstrip(),
+            formatter_class=argparse.RawDescriptionHelpFormatter,
+        )
         subparser.set_defaults(run=run)
         return subparser
 
-    check_parser = command("check", "check that this machine meets the requirements for a node", _check)
+    check_parser = command("check", "check that this machine meets the requirements for a node", _check, "192.168.7.1")
     check_parser.add_argument(
         "managers", metavar="MANAGER", nargs="*", help="address of a manager to test the connection to"
     )
-    command("install", "install swarmd in front of this machine's engine; containers keep running", _install)
+    command("install", "install swarmd in front of this machine's Docker Engine; containers keep running", _install)
     uninstall_parser = command(
         "uninstall", "remove swarmd and restore plain Docker; containers keep running", _uninstall
     )
@@ -35,10 +43,12 @@ def add_subcommands(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="uninstall even if the node is in a swarm: stop its tasks and delete its swarm state",
     )
-    backup_parser = command("backup", "save the swarm state, including its keys, to a file (managers only)", _backup)
-    backup_parser.add_argument("file", metavar="FILE", type=Path)
-    restore_parser = command("restore", "restore a manager on this machine from a backup", _restore)
-    restore_parser.add_argument("file", metavar="FILE", type=Path)
+    backup_parser = command(
+        "backup", "save the swarm state, including its keys, to a file (managers only)", _backup, "swarm.tar.gz"
+    )
+    backup_parser.add_argument("file", metavar="FILE", type=Path, help="backup file to write")
+    restore_parser = command("restore", "restore a manager on this machine from a backup", _restore, "swarm.tar.gz")
+    restore_parser.add_argument("file", metavar="FILE", type=Path, help="file that `swarmd backup` wrote")
 
 
 def run_subcommand(config: Config, arguments: argparse.Namespace) -> int:

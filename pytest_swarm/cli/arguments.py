@@ -1,4 +1,4 @@
-"""Argument types, and the options that the commands share with pytest."""
+"""Argument types, examples in help texts, and the options that the commands share with pytest."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any, TypeAlias, TypeVar
 
 from pytest_swarm.analysis.budget import BadBudget, parse_seconds
 from pytest_swarm.host.entry_point import UsageError
-from pytest_swarm.options import DECLARATIONS, Options, build_options, positive
+from pytest_swarm.options import DECLARATIONS, ENGINES, Options, build_options, positive
 
 T = TypeVar("T")
 Commands: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
@@ -48,6 +48,25 @@ def duration(text: str) -> float:
     with contextlib.suppress(ValueError):
         return parse_seconds(text)
     raise argparse.ArgumentTypeError(f"expected a duration such as 30s or 500ms, not {text!r}")
+
+
+class _ExampleFormatter(argparse.HelpFormatter):
+    """Wraps all text except the examples, which must stay on one line each to be copied."""
+
+    def _fill_text(self, text: str, width: int, indent: str) -> str:
+        return text if text.startswith(("example:\n", "examples:\n")) else super()._fill_text(text, width, indent)
+
+
+def add_examples(command: argparse.ArgumentParser, *examples: str) -> None:
+    """End the command's help with these complete command lines."""
+    command.epilog = "\n  ".join(["examples:" if len(examples) > 1 else "example:", *examples])
+    command.formatter_class = _ExampleFormatter
+
+
+def add_engine_option(command: argparse._ActionsContainer) -> None:
+    """Add --engine for a command that boots one cluster."""
+    text = "orchestrator that runs the cluster: orchestrator (swarmd) or docker (Docker's swarm mode)"
+    command.add_argument("--engine", choices=ENGINES, default=ENGINES[0], help=f"{text} (default: %(default)s)")
 
 
 def add_options(command: argparse._ActionsContainer, group: str) -> None:

@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pytest_swarm.cli.arguments import Commands
+from pytest_swarm.cli.arguments import Commands, add_examples
 from pytest_swarm.cluster import cleanup
 from pytest_swarm.host.entry_point import with_engine
 from pytest_swarm.host.folders import cache_path
@@ -58,6 +58,7 @@ def add_clean_command(commands: Commands) -> None:
     clean = commands.add_parser(
         "clean", help="free the disk space of unused images and caches", description=DESCRIPTION
     )
+    add_examples(clean, "swarm-rollout clean --dry-run", "swarm-rollout clean --all")
     clean.add_argument("runs", nargs="*", metavar="RUN", help="remove only these runs, and keep the images")
     clean.add_argument("-a", "--all", action="store_true", help="also remove the clusters of `cluster create`")
     clean.add_argument("--dry-run", action="store_true", help="only list what would be removed")

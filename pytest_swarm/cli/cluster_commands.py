@@ -11,10 +11,10 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pytest_swarm.cli.arguments import Commands, argument, count
+from pytest_swarm.cli.arguments import Commands, add_engine_option, add_examples, argument, count
 from pytest_swarm.cluster import cleanup, persistent
 from pytest_swarm.host.entry_point import CommandError, with_engine
-from pytest_swarm.options import DEFAULT_DOCKER, DOCKER_VERSIONS, ENGINES, default_managers, docker_major
+from pytest_swarm.options import DEFAULT_DOCKER, DOCKER_VERSIONS, default_managers, docker_major
 from pytest_swarm.runtime.progress import Progress
 
 if TYPE_CHECKING:
@@ -24,12 +24,18 @@ DEFAULT_NAME = "swarm"
 
 
 def add_cluster_commands(parent: Commands) -> None:
-    cluster = parent.add_parser("cluster", help="create and manage persistent test clusters")
+    cluster = parent.add_parser(
+        "cluster",
+        help="create and manage persistent test clusters",
+        description="Create and manage test clusters that stay until you remove them.",
+    )
+    add_examples(cluster, "swarm-rollout cluster create", "swarm-rollout cluster rm swarm")
     commands = cluster.add_subparsers(title="commands", metavar="COMMAND", required=True)
 
     create = commands.add_parser(
         "create", help="boot a cluster", description="Boot a cluster whose nodes have the sample service's images."
     )
+    add_examples(create, "swarm-rollout cluster create --name demo --nodes 3")
     create.add_argument("--name", type=_name, default=DEFAULT_NAME, help="name of the cluster (default: %(default)s)")
     create.add_argument(
         "--nodes", type=count, default=4, metavar="N", help="number of cluster nodes (default: %(default)s)"
@@ -37,12 +43,7 @@ def add_cluster_commands(parent: Commands) -> None:
     create.add_argument(
         "--managers", type=count, metavar="N", help="number of managers (default: 3, or 1 with under 3 nodes)"
     )
-    create.add_argument(
-        "--engine",
-        choices=ENGINES,
-        default=ENGINES[0],
-        help="cluster engine: orchestrator (swarmd) or docker (Docker's swarm mode) (default: %(default)s)",
-    )
+    add_engine_option(create)
     create.add_argument(
         "--docker-version",
         type=argument(docker_major),
@@ -53,14 +54,16 @@ def add_cluster_commands(parent: Commands) -> None:
     create.add_argument("--bare", action="store_true", help="boot the nodes, but do not run `swarm init`")
     create.set_defaults(run=_create)
 
-    ls = commands.add_parser("ls", help="list the clusters", description="List every cluster on this engine.")
+    ls = commands.add_parser("ls", help="list the clusters", description="List every cluster on this Docker Engine.")
+    add_examples(ls, "swarm-rollout cluster ls")
     ls.set_defaults(run=_ls)
 
     env = commands.add_parser(
         "env",
         help="print the variables that point the docker CLI at a node",
-        description='Print the variables that point the docker CLI at a node: eval "$(... cluster env NAME)".',
+        description="Print the variables that point the docker CLI at a node, as shell commands.",
     )
+    add_examples(env, 'eval "$(swarm-rollout cluster env demo n2)"')
     env.add_argument("name", metavar="NAME", help="name of the cluster")
     env.add_argument("node", metavar="NODE", nargs="?", default="n1", help="node, from n1 to nN (default: %(default)s)")
     env.set_defaults(run=_env)
@@ -70,16 +73,19 @@ def add_cluster_commands(parent: Commands) -> None:
         help="load an image into every node",
         description="Load a local image, or an archive from docker save or docker export, into every node.",
     )
+    add_examples(load, "swarm-rollout cluster load demo shop:2", "swarm-rollout cluster load demo app.tar --tag app:1")
     load.add_argument("name", metavar="NAME", help="name of the cluster")
     load.add_argument("source", metavar="IMAGE|TAR", help="name of an image, or path of an archive")
     load.add_argument("-t", "--tag", metavar="NAME:TAG", help="name of the image in the nodes (default: unchanged)")
     load.set_defaults(run=_load)
 
     rm = commands.add_parser("rm", help="remove clusters", description="Remove clusters with all their services.")
+    add_examples(rm, "swarm-rollout cluster rm demo")
     rm.add_argument("names", metavar="NAME", nargs="+", help="name of a cluster")
     rm.set_defaults(run=_rm)
 
     prune = commands.add_parser("prune", help="remove the leftovers of crashed runs", description=cleanup.DESCRIPTION)
+    add_examples(prune, "swarm-rollout cluster prune --dry-run")
     cleanup.add_arguments(prune)
     prune.set_defaults(run=cleanup.prune_command)
 

@@ -8,6 +8,7 @@ import os
 import sys
 from pathlib import Path
 
+from pytest_swarm.cli.arguments import add_examples
 from pytest_swarm.cli.clean import add_clean_command
 from pytest_swarm.cli.cluster_commands import add_cluster_commands
 from pytest_swarm.cli.stack_options import add_stack_commands
@@ -64,6 +65,11 @@ def _parser() -> argparse.ArgumentParser:
     description = "Measure how many requests a rolling update or any other deploy loses."
     parser = argparse.ArgumentParser(prog="swarm-rollout", description=description)
     parser.add_argument("--version", action="version", version=f"%(prog)s {_version()}")
+    add_examples(
+        parser,
+        "swarm-rollout check compose.yml --image shop:2",
+        "swarm-rollout watch http://localhost:8080/ -- ./deploy.sh",
+    )
     commands = parser.add_subparsers(title="commands", metavar="COMMAND", required=True)
     add_watch_command(commands)
     add_stack_commands(commands)

@@ -6,11 +6,19 @@ import argparse
 from collections.abc import Callable
 from pathlib import Path
 
-from pytest_swarm.cli.arguments import Commands, add_options, add_report_options, count, duration, not_empty
+from pytest_swarm.cli.arguments import (
+    Commands,
+    add_engine_option,
+    add_examples,
+    add_options,
+    add_report_options,
+    count,
+    duration,
+    not_empty,
+)
 from pytest_swarm.cli.dialects import FlagDialect
 from pytest_swarm.cli.replay_options import add_replay_options
 from pytest_swarm.cli.request_options import add_request_options
-from pytest_swarm.options import ENGINES
 from pytest_swarm.runtime.progress import Progress
 
 _DURATIONS = "print the duration of each step at the end"
@@ -24,6 +32,11 @@ def add_stack_commands(commands: Commands) -> None:
         description="Deploy a Compose file on a disposable cluster, apply a release under load, and report the lost "
         "requests with their causes. Exit status: 0 if the update stayed within its budget, 1 if not or if the run is "
         "invalid (the measurement failed), 6 if the run is unproven (it did not test the update).",
+    )
+    add_examples(
+        check,
+        "swarm-rollout check compose.yml --image shop:2 --rollback",
+        "swarm-rollout check --context staging --update shop_web=shop:2 --restore",
     )
     add = _add_stack_options(check).add_argument
     _add_release_options(add)
@@ -44,6 +57,7 @@ def add_stack_commands(commands: Commands) -> None:
         description="Try several update policies, and print the fastest one that stays within the budget. On an "
         "existing swarm, the service's policy and image are restored afterwards.",
     )
+    add_examples(advise, "swarm-rollout advise compose.yml --update web=shop:2 --engine docker")
     add = _add_stack_options(advise).add_argument
     text = "service to update, and its new image"
     add("--update", action="append", required=True, type=_update, metavar="SERVICE=IMAGE", help=text)
@@ -59,11 +73,16 @@ def add_stack_commands(commands: Commands) -> None:
 def _add_skew_command(commands: Commands) -> None:
     skew = commands.add_parser(
         "skew",
-        help="check a release for version skew, on any Docker engine",
+        help="check a release for version skew, on any Docker Engine",
         usage="%(prog)s [options] FILE... (--from REF | --image IMAGE | --to FILE) (--run COMMAND | --explore)",
         description="Run the old and the new version of a Compose file side by side in an isolated project, and test "
         "each combination of them, with the migration and the rollback. Exit status: 0 if none fails, 1 if one does, "
         "6 if the run is unproven (it did not test the release).",
+    )
+    add_examples(
+        skew,
+        "swarm-rollout skew compose.yml --image shop:2 --run 'pytest tests'",
+        "swarm-rollout skew compose.yml --from origin/main --explore",
     )
     skew.add_argument("files", nargs="+", metavar="FILE", type=Path, help="Compose file; several files are merged")
     add = skew.add_argument_group("stack and release").add_argument
@@ -116,12 +135,7 @@ def _add_load_options(command: argparse.ArgumentParser) -> None:
     add("--users", type=count, default=10, metavar="N", help="number of users for --locustfile (default: 10)")
     group = command.add_argument_group("cluster")
     add = group.add_argument
-    add(
-        "--engine",
-        choices=ENGINES,
-        default=ENGINES[0],
-        help="cluster engine: orchestrator (swarmd) or docker (Docker's swarm mode) (default: %(default)s)",
-    )
+    add_engine_option(group)
     add_options(group, "cluster")
     text = "time limit for each service of the old version to start (default: 2m or more; one-shot services: 15m)"
     add("--start-timeout", type=duration, metavar="TIME", help=text)

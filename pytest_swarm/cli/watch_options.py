@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 
-from pytest_swarm.cli.arguments import Commands, add_report_options, duration, not_empty
+from pytest_swarm.cli.arguments import Commands, add_examples, add_report_options, duration, not_empty
 from pytest_swarm.cli.dialects import UrlDialect
 from pytest_swarm.cli.replay_options import add_replay_options
 from pytest_swarm.cli.request_options import add_request_options
@@ -19,6 +19,11 @@ def add_watch_command(commands: Commands) -> None:
         description="Send requests to a URL while a command deploys, and report the lost requests. Neither Docker nor "
         "a cluster is needed. Exit status: 0 if the run stayed within its budget, 1 if not, 6 if the run is invalid "
         "(the measurement failed) or unproven (it did not test the deploy). If the command fails, its status is used.",
+    )
+    add_examples(
+        watch,
+        "swarm-rollout watch http://localhost:8080/ -- ./deploy.sh",
+        "swarm-rollout watch http://localhost:8080/ --loss-budget lost=0,p99=1s -- kamal deploy",
     )
     watch.add_argument("url", metavar="URL", help="URL to send requests to; further URLs are like --visit")
     # Everything after its first word belongs to the command.
