@@ -25,6 +25,10 @@ def with_subcommands(parser: argparse.ArgumentParser) -> Iterator[argparse.Argum
         yield from with_subcommands(command)
 
 
+COMMANDS = {each.prog: each for program in PROGRAMS.values() for each in with_subcommands(program)}
+"""Every command by its full name, such as `swarm-rollout cluster ls`."""
+
+
 def examples_in(help_text: str) -> list[str]:
     """The command lines at the end of a help text."""
     found = re.search(r"^examples?:\n((?:  .+\n?)+)\Z", help_text, re.M)

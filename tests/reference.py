@@ -1,5 +1,7 @@
 """Writes `docs/reference.md` from the code: the fixtures, and what `from pytest_swarm import ...` gives.
 
+It also writes `docs/reference-commands.md`, which `tests/command_reference.py` renders.
+
     python -m tests.reference
 
 It reads the source rather than the objects, so that types are shown as they are written.
@@ -18,6 +20,7 @@ from typing import NamedTuple
 import pytest_swarm
 from pytest_swarm.load.settings import LoadOptions, LoadSettings
 from pytest_swarm.plugin import fixtures
+from tests import command_reference
 
 PAGE = Path(__file__).parents[1] / "docs" / "reference.md"
 INTRODUCTION = """\
@@ -25,6 +28,7 @@ INTRODUCTION = """\
 
 This page begins with what most tests need, and ends with [the rest of the API](#the-rest-of-the-api). Fixtures need no
 import; import the classes as in `from pytest_swarm import Cluster`. Times are in seconds.
+Other pages list [every option of the commands](reference-commands.md) and [the checks' rules](reference-rules.md).
 
 Everything on this page keeps working in later versions, and so do the options, commands, labels, routes and file
 formats that the manual names. Other names in modules are internal and may change.
@@ -270,3 +274,4 @@ def _item(code: str, text: str) -> str:
 
 if __name__ == "__main__":
     PAGE.write_text(page(), encoding="utf-8")
+    command_reference.PAGE.write_text(command_reference.page(), encoding="utf-8")

@@ -112,7 +112,7 @@ def _add_release_options(add: Callable[..., object]) -> None:
 
 def _add_stack_options(command: argparse.ArgumentParser) -> argparse._ArgumentGroup:
     command.add_argument("files", nargs="*", metavar="FILE", type=Path, help="Compose file; several files are merged")
-    group = command.add_argument_group("stack and update")
+    group = command.add_argument_group("stack and release")
     add = group.add_argument
     text = "Compose file, as in docker stack deploy; may be repeated"
     add("-c", "--compose-file", action="append", default=[], metavar="FILE", type=Path, help=text)

@@ -10,7 +10,6 @@ import ast
 import dataclasses
 import functools
 import re
-import shlex
 import subprocess
 import sys
 from collections.abc import Callable
@@ -19,14 +18,13 @@ from pathlib import Path
 import pytest
 import yaml
 
-from orchestrator import __main__ as swarmd
 from pytest_swarm import options
 from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.budget import Budget
-from pytest_swarm.cli import main as command_line
 from pytest_swarm.cli.replay_options import LOGIN_VARIABLE
 from pytest_swarm.faults.methods import FaultMethods
 from pytest_swarm.load.settings import LoadSettings
+from tests.commands import PROGRAMS, parse, words_of
 from tests.documents import CHECKOUT, DOCUMENTS, Example, anchors, commands, examples, first_column, inline, languages
 
 PYTHON = examples("python")
@@ -143,25 +141,12 @@ def test_the_fixtures_and_markers_of_the_examples_exist(
 # Commands, options and settings ------------------------------------------------------------------------------
 
 
-def status_of_help(main: Callable[[list[str]], int], arguments: list[str]) -> object:
-    """The parser reads all other arguments before it reaches --help and exits.
-
-    The words after `--` are the user's command, which would be run.
-    """
-    end = arguments.index("--") if "--" in arguments else len(arguments)
-    with pytest.raises(SystemExit) as ended:
-        main([*arguments[:end], "--help", *arguments[end:]])
-    return ended.value.code
-
-
 @pytest.mark.parametrize(("example", "command"), COMMANDS, ids=[f"{each.name}: {text}" for each, text in COMMANDS])
 def test_a_documented_command_is_accepted(
     example: Example, command: str, pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Run as much as needs no Docker: pytest collects, and the commands parse their arguments."""
-    words = shlex.split(command)
-    if words[0] == "eval":
-        words = shlex.split(words[1].removeprefix("$(").removesuffix(")"))
+    words = words_of(command)
     while "=" in words[0]:
         name, _, value = words.pop(0).partition("=")
         monkeypatch.setenv(name, value)
@@ -175,18 +160,15 @@ def test_a_documented_command_is_accepted(
         return
     if program == "pytest":
         call = [sys.executable, "-m", "pytest", *arguments, "--collect-only", "-q", "-p", "no:cacheprovider"]
-    elif program == "swarm-rollout":
-        assert status_of_help(command_line.main, arguments) == 0
+    elif program in PROGRAMS:
+        parse(program, arguments)
         return
     elif words[:3] == [words[0], "-m", "pytest_swarm"]:
-        assert status_of_help(command_line.main, words[3:]) == 0
+        parse("swarm-rollout", words[3:])
         return
     elif program == "make":
         # Only looked up: even a dry run executes the recipe lines that call make.
         assert set(arguments) <= TARGETS
-        return
-    elif program == "swarmd":
-        assert status_of_help(swarmd.main, arguments) == 0
         return
     elif program in {
         "docker",
@@ -208,6 +190,32 @@ def test_a_documented_command_is_accepted(
     assert ended.returncode == 0, ended.stdout + ended.stderr
 
 
+@pytest.mark.parametrize(
+    "command",
+    [
+        "swarm-rollout skew compose.yml --nonsense x",
+        "swarm-rollout check compose.yml --nodes many",
+        "swarm-rollout advise compose.yml",
+        'eval "$(swarm-rollout cluster env swarm n1 --nonsense)"',
+        "python -m pytest_swarm clean --nonsense",
+        "swarmd install --nonsense",
+        "pytest --swarm-nonsense",
+        "make nonsense",
+    ],
+)
+def test_a_wrong_command_would_be_noticed(
+    command: str, pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    with pytest.raises((SystemExit, AssertionError)):
+        test_a_documented_command_is_accepted(COMMANDS[0][0], command, pytester, monkeypatch)
+
+
+def test_a_wrong_gitlab_job_would_be_noticed() -> None:
+    source = "job: {script: [swarm-rollout check compose.yml --nonsense]}"
+    with pytest.raises(SystemExit, match="2"):
+        test_a_workflow_passes_valid_inputs(Example(DOCUMENTS[0], 1, "yaml", source))
+
+
 @pytest.mark.parametrize("example", examples("ini"), ids=names(examples("ini")))
 def test_a_documented_ini_file_is_accepted(example: Example, pytester: pytest.Pytester) -> None:
     pytester.makeini(example.source)
@@ -216,12 +224,12 @@ def test_a_documented_ini_file_is_accepted(example: Example, pytester: pytest.Py
 
 
 @pytest.mark.parametrize("example", examples("yaml"), ids=names(examples("yaml")))
-@pytest.mark.usefixtures("pytester")  # its folder gets the files that a command writes
 def test_a_workflow_passes_valid_inputs(example: Example) -> None:
     """A workflow calls the gate as a separate job, or the action as a step."""
     source = yaml.safe_load(example.source)
     if "script" in (job := next(iter(source.values())) if isinstance(source, dict) else {}):  # GitLab
-        assert status_of_help(command_line.main, shlex.split(job["script"][-1])[1:]) == 0
+        program, *arguments = words_of(job["script"][-1])
+        parse(Path(program).name, arguments)
         return
     *_, call = source if isinstance(source, list) else source["jobs"].values()
     used = CHECKOUT / call["uses"].removeprefix("./vendor/swarm-rollout/")
@@ -260,29 +268,6 @@ def words_about_options(path: Path) -> set[str]:
 def test_every_option_is_documented() -> None:
     declared = {word for each in options.DECLARATIONS for word in (each.flag, each.variable)}
     assert declared <= words_about_options(CHECKOUT / "docs/first-test.md")
-
-
-@pytest.mark.parametrize(
-    ("command", "pages"),
-    [
-        ("watch", ["watch", "version-skew"]),
-        ("check", ["stacks", "watch", "version-skew"]),
-        ("skew", ["stacks", "watch", "version-skew"]),
-        ("advise", ["stacks", "watch"]),
-        ("cluster create", ["engines"]),
-        ("cluster load", ["engines"]),
-        ("clean", ["engines"]),
-    ],
-)
-def test_every_option_of_a_command_is_documented(
-    command: str, pages: list[str], capsys: pytest.CaptureFixture[str]
-) -> None:
-    assert status_of_help(command_line.main, command.split()) == 0
-    declared, documented = (
-        set(re.findall(r"(?<![\w-])--[a-z][a-z-]*", text))
-        for text in (capsys.readouterr().out, "".join((CHECKOUT / f"docs/{page}.md").read_text() for page in pages))
-    )
-    assert declared - documented <= {"--help"}
 
 
 def test_every_variable_of_the_daemon_is_documented() -> None:

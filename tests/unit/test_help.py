@@ -7,9 +7,8 @@ import re
 
 import pytest
 
-from tests.commands import PROGRAMS, examples_in, parse, with_subcommands, words_of
+from tests.commands import COMMANDS, examples_in, parse, words_of
 
-COMMANDS = {each.prog: each for program in PROGRAMS.values() for each in with_subcommands(program)}
 for_each_command = pytest.mark.parametrize("command", COMMANDS.values(), ids=COMMANDS)
 
 
