@@ -7,12 +7,13 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from enum import Enum, Flag, auto
+from enum import Enum
 from typing import NamedTuple
 
 from pytest_swarm.analysis.healthchecks import compose_lines, default_check
 from pytest_swarm.analysis.proxies import NGINX, NGINX_FASTCGI, traefik_label
 from pytest_swarm.analysis.service_facts import ServiceFacts
+from pytest_swarm.analysis.skew_causes import SkewCause
 
 Advice = tuple[str, str]
 """What to do, and the configuration lines for the compose file or the proxy."""
@@ -95,19 +96,8 @@ def _healthcheck(context: _Context, advice: str = "Add a healthcheck") -> Advice
     return f"{advice}:", compose_lines(facts.check)
 
 
-class Trait(Flag):
-    NONE = 0
-    QUOTES_RESPONSE = auto()
-    """The first failed response explains the others, so the finding quotes it."""
-    _SKEW = auto()
-    VERSION_SKEW = _SKEW | QUOTES_RESPONSE
-
-
-_SEE_LOGS = "Read the service's log, which is saved in the folder `logs` of the run's results."
-
-
 class Cause(Enum):
-    """Why a request was lost. Each member is (value, code, message, advice[, traits]).
+    """Why a request was lost. Each member is (value, code, message, advice), or (value, code, skew cause).
 
     Programs match on the value and the code, so neither may change. Users read the message, after "N lost because".
     """
@@ -115,13 +105,17 @@ class Cause(Enum):
     code: str
     message: str
     advice: str | Callable[[_Context], Advice]
-    traits: Trait
+    skew: SkewCause | None
 
     def __new__(
-        cls, value: str, code: str, message: str, advice: str | Callable[[_Context], Advice], traits: Trait = Trait.NONE
+        cls, value: str, code: str, what: str | SkewCause, advice: str | Callable[[_Context], Advice] = ""
     ) -> Cause:
         cause = object.__new__(cls)
-        cause._value_, cause.code, cause.message, cause.advice, cause.traits = value, code, message, advice, traits
+        cause._value_, cause.code = value, code
+        if isinstance(what, SkewCause):
+            cause.skew, cause.message, cause.advice = what, what.message, f"{what.fix[0].upper()}{what.fix[1:]}."
+        else:
+            cause.skew, cause.message, cause.advice = None, what, advice
         return cause
 
     NODE_DIED = (
@@ -197,89 +191,46 @@ class Cause(Enum):
         "a new task passed its healthcheck before it was ready",
         lambda context: _healthcheck(context, "Make the healthcheck request what clients request"),
     )
-    OLD_VERSION_BROKEN = (
-        "the old version failed once the new one had begun",
-        "old-version-failed",
-        "the old version failed after the new one started",
-        "Expand and contract: keep what the old version reads, and remove it one release later.",
-        Trait.VERSION_SKEW,
-    )
+    OLD_VERSION_BROKEN = ("the old version failed once the new one had begun", "old-version-failed", SkewCause.STARTUP)
     OLD_VERSION_MIGRATED = (
         "the old version failed after the migration",
         "old-version-failed-after-migration",
-        "the old version failed after the migration",
-        "Expand and contract: give a new column a default, and remove what the old version uses one release later.",
-        Trait.VERSION_SKEW,
+        SkewCause.MIGRATION,
     )
     DURING_MIGRATION = (
         "requests failed while the migration ran",
         "failed-during-migration",
         "requests failed while the migration ran",
         "Check whether it locks a table: build indexes concurrently, update rows in batches, and set a lock timeout.",
-        Trait.QUOTES_RESPONSE,
     )
     NEW_VERSION_TOO_EARLY = (
         "the new version failed as long as the old one still ran",
         "new-version-too-early",
-        "the new version failed while the old one was still running",
-        "Make the new version work without the data that only it writes, until the old version is gone.",
-        Trait.VERSION_SKEW,
+        SkewCause.OLD_DATA,
     )
     VERSIONS_CLASH = (
         "the old and the new version did not go together while both ran",
         "incompatible-versions",
-        "the old and new versions were incompatible while both were running",
-        "Make each version read what the other writes, or include the version in the keys of stored data.",
-        Trait.VERSION_SKEW,
+        SkewCause.MIXED_DATA,
     )
-    NEW_VERSION_BROKEN = (
-        "the new version answers with errors",
-        "new-version-failed",
-        "the new version returns errors",
-        _SEE_LOGS,
-        Trait.VERSION_SKEW,
-    )
+    NEW_VERSION_BROKEN = ("the new version answers with errors", "new-version-failed", SkewCause.NEW_VERSION)
     BOTH_VERSIONS_BROKEN = (
         "both versions failed once the new one had begun",
         "both-versions-failed",
-        "both versions failed after the new one started",
-        "Check what the new version changes in the shared data at startup: neither version can use the result.",
-        Trait.VERSION_SKEW,
+        SkewCause.MIGRATION_OF_BOTH,
     )
-    NO_WAY_BACK = (
-        "the old version failed on what the new version had left",
-        "rollback-failed",
-        "the rollback restored an old version that cannot use the data which the new one changed",
-        "Expand and contract: remove what the old version reads one release later, so that a rollback still works.",
-        Trait.VERSION_SKEW,
-    )
+    NO_WAY_BACK = ("the old version failed on what the new version had left", "rollback-failed", SkewCause.ROLLBACK)
     SESSION_UNKNOWN = (
         "one version did not know the sessions of the other",
         "incompatible-sessions",
-        "one version rejected the sessions of the other",
-        "Sign sessions with a key that both versions read from a secret, or keep them in a shared store.",
-        Trait.VERSION_SKEW,
+        SkewCause.MIXED_SESSIONS,
     )
-    SESSION_GONE = (
-        "another task did not know the session",
-        "session-not-shared",
-        "sessions are not shared between tasks",
-        "Sign sessions with a key that all tasks read from a secret, or keep them in a shared store.",
-        Trait.VERSION_SKEW,
-    )
-    LOGIN_ASKED = (
-        "the new version asks for a login",
-        "login-required",
-        "the new version requires a login",
-        "If that is intended, request a public page, or send a session with --header 'Cookie: ...'.",
-        Trait.VERSION_SKEW,
-    )
+    SESSION_GONE = ("another task did not know the session", "session-not-shared", SkewCause.LOCAL_SESSIONS)
+    LOGIN_ASKED = ("the new version asks for a login", "login-required", SkewCause.LOGIN)
     FILE_UNKNOWN = (
         "a page named a file that the version which was asked does not have",
         "missing-asset",
-        "pages of one version load assets that the other version lacks",
-        "Keep the assets of the previous release next to the new ones, or serve them from shared storage.",
-        Trait.VERSION_SKEW,
+        SkewCause.ASSETS,
     )
     OVERLOADED = (
         "the service had too much to do while its tasks were replaced",
@@ -287,25 +238,24 @@ class Cause(Enum):
         "the service was overloaded while its tasks were replaced",
         "Keep more tasks serving, with `order: start-first` or a lower `parallelism`. If database connections ran out,"
         " reserve some for the additional tasks.",
-        Trait.QUOTES_RESPONSE,
     )
     OWN_FAILURE = (
         "the service failed by itself",
         "service-failure",
         "the service itself failed",
-        _SEE_LOGS,
-        Trait.QUOTES_RESPONSE,
+        "Read the service's log, which is saved in the folder `logs` of the run's results.",
     )
     UNEXPLAINED = (
         "the cause is not known",
         "unknown",
         "an unidentified failure occurred",
         "See the request details.",
-        Trait.QUOTES_RESPONSE,
     )
 
 
-VERSION_SKEW_CAUSES = frozenset(cause for cause in Cause if Trait.VERSION_SKEW in cause.traits)
+VERSION_SKEW_CAUSES = frozenset(cause for cause in Cause if cause.skew)
+QUOTING_CAUSES = VERSION_SKEW_CAUSES | {Cause.DURING_MIGRATION, Cause.OVERLOADED, Cause.OWN_FAILURE, Cause.UNEXPLAINED}
+"""The first failed response of these explains the others, so the finding quotes it."""
 
 
 def advice_for_cause(cause: Cause, facts: ServiceFacts, max_latency: float, stale_seconds: float = 0.0) -> Advice:

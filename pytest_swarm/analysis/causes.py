@@ -9,8 +9,8 @@ from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 
+from pytest_swarm.analysis.advice import QUOTING_CAUSES, advice_for_cause
 from pytest_swarm.analysis.advice import Cause as Cause
-from pytest_swarm.analysis.advice import Trait, advice_for_cause
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation
@@ -113,7 +113,7 @@ def find_causes(
         requests = tuple(entry.record.request_id for entry in entries[:_EXAMPLES])
         # The copies of a check start after the migration, so the time of their first clash would point to it.
         is_of_copies = cause is Cause.VERSIONS_CLASH and cause in (replayed or {}).values()
-        is_quoted = Trait.QUOTES_RESPONSE in cause.traits and not is_of_copies
+        is_quoted = cause in QUOTING_CAUSES and not is_of_copies
         first = describe_first_failure(entries, changes) if is_quoted else ""
         findings.append(Finding(cause, len(entries), requests, advice, lines, first, entries))
     return tuple(findings)

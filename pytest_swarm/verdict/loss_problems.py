@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.advice import VERSION_SKEW_CAUSES, Cause
 from pytest_swarm.analysis.causes import Finding
@@ -15,17 +15,13 @@ from pytest_swarm.analysis.phases import ROLLBACK, describe_moment, is_named
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.audits.quotes import may_have_exception
 from pytest_swarm.audits.release import ReleaseCode
-from pytest_swarm.verdict.drafts import Age, Draft, Logged, Rank, Route
+from pytest_swarm.verdict.drafts import Draft, Logged, Rank, Route
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
 from pytest_swarm.verdict.wording import Versions, capitalized
 from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.record import HTTP_ERROR, MISSING_OLD_ASSET, SIGNED_OUT
 
-_AGES: Mapping[Cause, Age] = {
-    **dict.fromkeys([Cause.OLD_VERSION_BROKEN, Cause.OLD_VERSION_MIGRATED, Cause.NO_WAY_BACK], "old"),
-    **dict.fromkeys([Cause.NEW_VERSION_BROKEN, Cause.NEW_VERSION_TOO_EARLY, Cause.LOGIN_ASKED], "new"),
-}
 _GROUPS_SHOWN = 5
 _Text = tuple[str, str, str]
 """The code, the title and the fix of losses whose cause is not known."""
@@ -56,7 +52,7 @@ _OF_A_REPLACEMENT = {
 def draft_of_cause(cause: Cause) -> Draft:
     rank = Rank.RELEASE if cause in VERSION_SKEW_CAUSES else Rank.LOSSES
     advice = cause.advice if isinstance(cause.advice, str) else ""
-    return Draft(rank, cause.code, capitalized(cause.message), advice, age=_AGES.get(cause, ""))
+    return Draft(rank, cause.code, capitalized(cause.message), advice, age=cause.skew.version if cause.skew else "")
 
 
 def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:

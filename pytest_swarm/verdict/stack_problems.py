@@ -7,16 +7,17 @@ from collections.abc import Iterator, Sequence
 from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.exceptions import relevant_line
 from pytest_swarm.analysis.phases import MIGRATION, ROLLBACK, is_named
+from pytest_swarm.analysis.skew_causes import SkewCause
 from pytest_swarm.audits.services import VERBS, ServiceFailure
 from pytest_swarm.audits.writes import WritesAudit
 from pytest_swarm.verdict.drafts import Draft, Logged, Rank
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
-from pytest_swarm.verdict.wording import Versions
+from pytest_swarm.verdict.wording import Versions, sentence
 
 WRITES_LOST, WRITES_DISTURBED = "writes-lost", "writes-disturbed"
 _CRASH_FIXES = {
-    "old": "Keep what the old version uses, and let it start on a newer schema; release that first.",
+    "old": sentence(SkewCause.RESTART.fix),
     "new": "Correct the new version or its configuration: the saved log has the whole error.",
     "": "Read the service's saved log: the release may overload it, or send it what it cannot handle.",
 }

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import enum
 from collections.abc import Callable, Collection, Mapping
-from typing import Literal, NamedTuple
 
+from pytest_swarm.analysis.skew_causes import SkewCause as SkewCause
 from pytest_swarm.audits.combinations import Combination
 from pytest_swarm.audits.skew import CauseCode, LoggedError, SkewProblem, TestFailure
 from pytest_swarm.skew.core.evidence import Age, Evidence, Failures, Kind, Symptom
@@ -13,97 +12,20 @@ from pytest_swarm.skew.core.plan import Layout
 
 Occurrences = Mapping[Combination, Evidence]
 _BY_METHOD = (Combination.NEW_WRITES, Combination.OLD_WRITES)
-_FAILING_VERSIONS: Mapping[CauseCode, Literal["old", "new"]] = {
-    "migration": "old",
-    "restart": "old",
-    "new-data": "old",
-    "old-data": "new",
-    "new-version": "new",
+CAUSES_BY_CODE: Mapping[CauseCode, Collection[SkewCause]] = {
+    "second-task": {SkewCause.SECOND_TASK},
+    "migration": {
+        *(SkewCause.MIGRATION, SkewCause.MIGRATION_OF_BOTH, SkewCause.STARTUP),
+        *(SkewCause.CACHED_SCHEMA, SkewCause.SCHEMA_REFUSED),
+    },
+    "restart": {SkewCause.RESTART},
+    "new-data": {SkewCause.NEW_DATA, SkewCause.NEW_SESSIONS},
+    "old-data": {SkewCause.OLD_DATA, SkewCause.OLD_SESSIONS},
+    "services": {SkewCause.SERVICES},
+    "address": {SkewCause.ADDRESS, SkewCause.ASSETS},
+    "new-version": {SkewCause.NEW_VERSION},
 }
-
-
-class _Text(NamedTuple):
-    code: CauseCode
-    message: str
-    fix: str
-
-
-class SkewCause(_Text, enum.Enum):
-    SECOND_TASK = (
-        "second-task",
-        "the old version fails beside a second task of itself, as in every start-first update",
-        "let two tasks share their files and locks, or run one replica with `order: stop-first`",
-    )
-    MIGRATION = (
-        "migration",
-        "the migration breaks the old version",
-        "keep the schema usable by the old version: only add to it, with defaults, and let that version accept it",
-    )
-    MIGRATION_OF_BOTH = (
-        "migration",
-        "the migration breaks both versions",
-        "correct the migration: neither version works with the schema or the data that it leaves",
-    )
-    CACHED_SCHEMA = (
-        "migration",
-        "the migration breaks running tasks of the old version, which have cached the schema or prepared statements",
-        "list the columns instead of SELECT *, or prepare a failed statement again; release that before the migration",
-    )
-    SCHEMA_REFUSED = (
-        "migration",
-        "the old version refuses the migrated database: it redirects instead of serving its pages",
-        "if it compares the schema's version with its own, let it accept a newer one, and release that first",
-    )
-    STARTUP = (
-        "migration",
-        "the new version breaks the old one by what it changes in the schema or the data as it starts",
-        "expand and contract: keep what the old version uses, and write new values one release after reading them",
-    )
-    RESTART = (
-        "restart",
-        "the old version cannot start again once the migration or the new version has run",
-        "let the old version start on a newer schema, and release that first",
-    )
-    NEW_DATA = (
-        "new-data",
-        "the old version cannot read the format in which the new version stores data",
-        "release a version that reads both formats first, and write the new format one release later",
-    )
-    OLD_DATA = (
-        "old-data",
-        "the new version cannot read the format in which the old version still stores data",
-        "let the new version read the old format too, and convert the data again when the old version is gone",
-    )
-    NEW_SESSIONS = (
-        "new-data",
-        "the old version rejects sessions or tokens that the new version issues",
-        "share the signing key, accept both formats first, and issue the new one a release later",
-    )
-    OLD_SESSIONS = (
-        "old-data",
-        "the new version rejects sessions or tokens that the old version issues",
-        "share the signing key, and accept the old format until those sessions have expired",
-    )
-    SERVICES = (
-        "services",
-        "services of different versions are incompatible: a job or a call between them fails",
-        "let the receiver accept both forms first, and change the sender one release later",
-    )
-    ADDRESS = (
-        "address",
-        "a client is sent to an address that only one version has",
-        "serve both addresses for one release, and link or redirect to the new one only after that",
-    )
-    ASSETS = (
-        "address",
-        "pages of the old version load scripts or stylesheets that the new version lacks",
-        "keep the previous release's assets beside the new ones",
-    )
-    NEW_VERSION = (
-        "new-version",
-        "the new version fails on the existing data and clients, even without the old one beside it",
-        "look for a bug in the new version, rows that its migration missed, or a change that clients notice",
-    )
+_CODES = {cause: code for code, causes in CAUSES_BY_CODE.items() for cause in causes}
 
 
 def diagnose(failing: Occurrences, passing: Collection[Combination], layout: Layout) -> SkewCause:
@@ -163,9 +85,9 @@ def problems_of(
     for symptom, cause in causes.items():
         for combination, evidence in failures[symptom].items():
             # Neither version may be able to read what the other writes.
-            has_direction = cause.code in ("new-data", "old-data") and combination in _BY_METHOD
+            has_direction = _CODES[cause] in ("new-data", "old-data") and combination in _BY_METHOD
             other = _data_cause(evidence, evidence.age) if has_direction and evidence.age else cause
-            group = groups.setdefault(cause if other.code == cause.code else other, {})
+            group = groups.setdefault(cause if _CODES[other] == _CODES[cause] else other, {})
             group.setdefault(symptom, {})[combination] = evidence
     problems = [problem_of(cause, group) for cause, group in groups.items()]
     return sorted(problems, key=lambda each: list(Combination).index(each.combinations[0]))
@@ -181,10 +103,10 @@ def problem_of(cause: SkewCause, failures: Failures, *combinations: Combination)
 
     failing = {*combinations, *(each for occurrences in failures.values() for each in occurrences)}
     return SkewProblem(
-        cause=cause.code,
+        cause=_CODES[cause],
         message=cause.message,
         fix=cause.fix,
-        version="" if cause is SkewCause.MIGRATION_OF_BOTH else _FAILING_VERSIONS.get(cause.code, ""),
+        version=cause.version,
         combinations=tuple(each for each in Combination if each in failing),
         tests=tuple(failures_of_test(name, occurrences)[0] for name, occurrences in of_kind(Kind.TEST)),
         routes=tuple(name for name, _ in of_kind(Kind.ROUTE)),

@@ -8,9 +8,10 @@ import re
 import pytest
 import yaml
 
-from pytest_swarm.analysis.advice import VERSION_SKEW_CAUSES, Cause, Trait, advice_for_cause
+from pytest_swarm.analysis.advice import Cause, advice_for_cause
 from pytest_swarm.analysis.causes import Finding
 from pytest_swarm.analysis.service_facts import ServiceFacts, server_named
+from pytest_swarm.analysis.skew_causes import SkewCause
 
 FACTS = ServiceFacts(replicas=1, order="stop-first", has_healthcheck=False, target_port=8080, name="api")
 
@@ -31,16 +32,11 @@ def test_programs_still_match_on_the_value() -> None:
     assert (cause.code, cause.message) == ("stopped-in-flight", "a task was stopped with in-flight requests")
 
 
-def test_version_skew_quotes_a_response_but_not_every_quote_is_version_skew() -> None:
-    quoting = {cause for cause in Cause if Trait.QUOTES_RESPONSE in cause.traits}
+def test_a_loss_from_version_skew_has_the_wording_of_the_catalogue() -> None:
+    advice, _ = advice_for_cause(Cause.OLD_VERSION_MIGRATED, FACTS, 1.0)
 
-    assert quoting - VERSION_SKEW_CAUSES == {
-        Cause.DURING_MIGRATION,
-        Cause.OVERLOADED,
-        Cause.OWN_FAILURE,
-        Cause.UNEXPLAINED,
-    }
-    assert quoting > VERSION_SKEW_CAUSES
+    assert Cause.OLD_VERSION_MIGRATED.message == SkewCause.MIGRATION.message
+    assert advice == SkewCause.MIGRATION.fix.capitalize() + "."
 
 
 @pytest.mark.parametrize(

@@ -2,8 +2,9 @@
 
 import pytest
 
+from pytest_swarm.analysis.skew_causes import SkewCause
 from pytest_swarm.audits.combinations import Combination
-from pytest_swarm.skew.core.diagnosis import SkewCause, diagnose
+from pytest_swarm.skew.core.diagnosis import diagnose
 from pytest_swarm.skew.core.evidence import Evidence
 from pytest_swarm.skew.core.plan import Layout
 

@@ -147,7 +147,7 @@ def test_a_script_that_the_new_version_lacks_has_its_own_limit(check: Check, fau
     audit = audits.replay
 
     (problem,) = problems_of(audited(audits))
-    assert problem.title == "Pages of the old version load scripts or stylesheets that the new version lacks"
+    assert problem.title == "Pages of one version load assets that the other version lacks"
     assert evidence(problem, "fails") == [f"GET /app.js, {response}"]
     assert audit.metrics() == {"routes_failed": 0, "assets_missing": 1}
 

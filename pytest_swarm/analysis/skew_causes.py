@@ -1,0 +1,109 @@
+"""The catalogue of version skew: each fault, with its message and its fix. Pure.
+
+Two detectors name these faults, each under its own stable codes: `version_skew.py` from the lost requests of a load,
+and `skew/core/diagnosis.py` from the combinations that fail. A message must hold for both, and follow "N lost because".
+"""
+
+from __future__ import annotations
+
+import enum
+from typing import Literal, NamedTuple
+
+
+class _Fault(NamedTuple):
+    message: str
+    fix: str
+    version: Literal["old", "new", ""] = ""
+    """The version that fails, if it is only one."""
+
+
+_SHARE_SESSIONS = "sign sessions with a key that all tasks read from a secret, or keep them in a shared store"
+
+
+class SkewCause(_Fault, enum.Enum):
+    SECOND_TASK = (
+        "the old version fails beside a second task of itself, as in every start-first update",
+        "let two tasks share their files and locks, or run one replica with `order: stop-first`",
+    )
+    MIGRATION = (
+        "the migration breaks the old version",
+        "expand and contract: only add to the schema, with defaults, and let the old version accept it",
+        "old",
+    )
+    MIGRATION_OF_BOTH = (
+        "a change to the schema or the data breaks both versions",
+        "correct the migration, or what the new version changes as it starts: neither version can use the result",
+    )
+    CACHED_SCHEMA = (
+        "the migration breaks running tasks of the old version, which have cached the schema or prepared statements",
+        "list the columns instead of SELECT *, or prepare a failed statement again; release that before the migration",
+        "old",
+    )
+    SCHEMA_REFUSED = (
+        "the old version refuses the migrated database: it redirects instead of serving its pages",
+        "if it compares the schema's version with its own, let it accept a newer one, and release that first",
+        "old",
+    )
+    STARTUP = (
+        "the new version, once started, breaks the old one by what it changes in the schema or the data",
+        "expand and contract: keep what the old version uses, and write new values one release after reading them",
+        "old",
+    )
+    RESTART = (
+        "the old version cannot start again once the migration or the new version has run",
+        "keep what the old version uses, and let it start on a newer schema; release that first",
+        "old",
+    )
+    NEW_DATA = (
+        "the old version cannot read the format in which the new version stores data",
+        "release a version that reads both formats first, and write the new format one release later",
+        "old",
+    )
+    OLD_DATA = (
+        "the new version cannot use the data that the old version still stores",
+        "let the new version read the old format too, and convert the data again when the old version is gone",
+        "new",
+    )
+    MIXED_DATA = (
+        "the old and new versions are incompatible while both are running",
+        "make each version read what the other writes, or include the version in the keys of stored data",
+    )
+    ROLLBACK = (
+        "the rollback restored an old version that cannot use the data which the new one changed",
+        "expand and contract: remove what the old version reads one release later, so that a rollback still works",
+        "old",
+    )
+    NEW_SESSIONS = (
+        "the old version rejects sessions or tokens that the new version issues",
+        "share the signing key, accept both formats first, and issue the new one a release later",
+        "old",
+    )
+    OLD_SESSIONS = (
+        "the new version rejects sessions or tokens that the old version issues",
+        "share the signing key, and accept the old format until those sessions have expired",
+        "new",
+    )
+    MIXED_SESSIONS = "one version rejects the sessions of the other", _SHARE_SESSIONS
+    LOCAL_SESSIONS = "sessions are not shared between tasks", _SHARE_SESSIONS
+    LOGIN = (
+        "the new version requires a login",
+        "if that is intended, request a public page, or send a session with --header 'Cookie: ...'",
+        "new",
+    )
+    SERVICES = (
+        "services of different versions are incompatible: a job or a call between them fails",
+        "let the receiver accept both forms first, and change the sender one release later",
+    )
+    ADDRESS = (
+        "a client is sent to an address that only one version has",
+        "serve both addresses for one release, and link or redirect to the new one only after that",
+    )
+    ASSETS = (
+        "pages of one version load assets that the other version lacks",
+        "keep the previous release's assets beside the new ones, or serve them from shared storage",
+    )
+    NEW_VERSION = (
+        "the new version returns errors or unexpected responses",
+        "read its log, and look for a bug, rows that its migration missed, or a change that clients notice",
+        "new",
+    )
