@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from tabulate import tabulate
 
+from tests.benchmarks.releases.machines import describe_machines
 from tests.benchmarks.releases.pairs import PAIRS, Pair
 from tests.benchmarks.releases.results import Break, Check, Measured
 from tests.benchmarks.releases.scoring import Score, score
@@ -28,13 +29,13 @@ def page_of(results: Mapping[str, Measured]) -> str:
     checks = [check for measured in known.values() for check in measured.checks]
     dates = sorted({check.date for check in checks})
     period = " to ".join(dict.fromkeys(dates[:1] + dates[-1:]))
-    machines = "; ".join(dict.fromkeys(check.machine for check in checks))
+    machines = describe_machines([check.machine for check in checks])
     applications = [
         {"application": f"[{each.title}](releases/applications/{each.name}/compose.yml)", "stack": each.stack}
         for each in dict.fromkeys(pair.application for pair in known)
     ]
     return _PAGE.format(
-        measured=f"Measured {period} on {machines}." if checks else "No check has been run yet.",
+        measured=f"Measured {period} on {machines}" if checks else "No check has been run yet.",
         results="".join(
             _section(title, own)
             for is_held_out, title in _GROUPS.items()
@@ -133,7 +134,8 @@ _PAGE = """\
 # Real releases
 
 Whether `swarm-rollout skew` finds the releases of real applications that break the version beside them, without being
-told where. {measured}
+told where.
+{measured}
 Command: `make bench-releases`; `python -m tests.benchmarks.releases --help` shows how to run a part.
 
 Each pair is checked with `swarm-rollout skew compose.yml --image NEW`: a site with `--explore --login`, and an API with

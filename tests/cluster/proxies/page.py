@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
+from tests.benchmarks.releases.machines import describe_machines
 from tests.benchmarks.results import ENGINES, docker_of, replace_section, spread, table_of
 from tests.benchmarks.watched import Row
 
@@ -73,7 +74,7 @@ def section_of(measured: Measured) -> str:
     dates = sorted({row.date for row in rows})
     return _SECTION.format(
         dates=" to ".join(dict.fromkeys([dates[0], dates[-1]])),
-        machines="; ".join(dict.fromkeys(row.machine for row in rows)),
+        machines=describe_machines([row.machine for row in rows]),
         docker=docker_of([vars(row) for row in rows]) or "Docker",
         table=changes_table(measured),
     )
@@ -110,7 +111,7 @@ def _line(proxy: str, change: str, engine: str, rows: Sequence[Row]) -> dict[str
 
 _SECTION = """\
 Losses while a three-replica service changes behind common proxies, at 100 requests per second.
-Measured {dates} with {docker} on {machines}.
+Measured {dates} with {docker} on {machines}
 Command: `make bench-proxies`; `PROXY=nginx` selects one proxy.
 
 - The client is [`swarm-rollout watch`](../../docs/watch.md). Each change is one sample, whatever its request count.
