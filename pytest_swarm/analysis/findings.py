@@ -118,7 +118,7 @@ class Code(FindingKind):
     CLIENT_NEVER_TIMES_OUT = _NOTE, "HttpUser has no default timeout: a request that hangs is never counted"
     CLIENT_UNKNOWN = _NOTE, "it is unknown which failures the client of {client} hides from Locust"
     NO_REQUEST_IDS = _NOTE, "the locustfile's requests have no id: duplicates cannot be detected"
-    ERRORS_ACCEPTED = _NOTE, "the locustfile counts {count} responses with a 5xx status as successful"
+    ERRORS_ACCEPTED = _NOTE, "the locustfile counts {count} {noun} with a 5xx status as successful"
     NO_REQUEST_LOG = _NOTE, "the service does not log request ids: duplicates cannot be detected"
     NO_VERSION_HEADER = _NOTE, "no response names a version: the run does not show that both versions responded"
     BROKEN_ASSETS = _NOTE, "{assets}"

@@ -112,7 +112,7 @@ def blind_spots(ledger: Ledger, expected: Expectations) -> Iterator[RunFinding]:
     if output.clients:
         yield from hidden_by(output.clients)
         if count := sum(each.request_class == ANSWERED and (each.record.status or 0) >= 500 for each in ledger.entries):
-            yield Code.ERRORS_ACCEPTED(count=count)
+            yield Code.ERRORS_ACCEPTED(count=count, noun="response" if count == 1 else "responses")
     elif ledger.answered and not ledger.is_logged:
         yield Code.NO_REQUEST_LOG()
     if ledger.answered and not ledger.names_versions and len(ledger.versions) < expected.versions:

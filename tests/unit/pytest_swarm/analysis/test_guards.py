@@ -5,6 +5,8 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Sequence
 
+import pytest
+
 from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.guards import Control, Expectations, LoadOutput, blind_spots, verdict, violations
 from pytest_swarm.analysis.ledger import ClientRecord, Ledger, ServerEvent, balance
@@ -248,13 +250,14 @@ def test_an_open_ended_load_that_misses_a_phase_needs_a_higher_rate() -> None:
     ]
 
 
-def test_errors_that_a_locust_file_counts_as_successes_are_reported() -> None:
-    records = [dataclasses.replace(each, status=status) for each, status in zip(GOOD, (200, 404, 503), strict=True)]
+@pytest.mark.parametrize(("statuses", "counted"), [((200, 404, 503), "1 response"), ((200, 500, 503), "2 responses")])
+def test_errors_that_a_locust_file_counts_as_successes_are_reported(statuses: tuple[int, ...], counted: str) -> None:
+    records = [dataclasses.replace(each, status=status) for each, status in zip(GOOD, statuses, strict=True)]
     ledger = balance(records, [], PHASES, len(records))
 
     def is_reported(*clients: str) -> bool:
         messages = noted(ledger, expectations(0, 2, 0, CLEAN, clients=clients))
-        return "the locustfile counts 1 responses with a 5xx status as successful" in messages
+        return f"the locustfile counts {counted} with a 5xx status as successful" in messages
 
     assert is_reported("HttpUser")
     # Without a Locust file, the test itself chose the accepted statuses.
