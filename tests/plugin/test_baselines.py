@@ -152,7 +152,7 @@ def test_bad_input_is_one_line(project: pytest.Pytester, arguments: list[str], m
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.fnmatch_lines([message])
-    result.stderr.no_fnmatch_line("*Traceback*")
+    assert len(result.stderr.str().strip().splitlines()) == 1
 
 
 def test_github_gets_a_summary(project: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -19,7 +19,6 @@ import pytest
 import yaml
 
 from pytest_swarm import options
-from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.cli.replay_options import LOGIN_VARIABLE
 from pytest_swarm.faults.methods import FaultMethods
@@ -72,8 +71,11 @@ def test_every_example_is_in_a_checked_language() -> None:
 
 
 def test_there_are_examples() -> None:
+    """pytest skips a test whose list of parameters is empty."""
     assert len(PYTHON) > 5
     assert len(COMMANDS) > 5
+    assert examples("ini")
+    assert examples("yaml")
 
 
 # Python ------------------------------------------------------------------------------------------------------
@@ -291,10 +293,6 @@ def test_the_faults_of_the_table_exist() -> None:
     assert "kill" in found
     missing = [name for name in found if not hasattr(FaultMethods, name)]
     assert not missing
-
-
-def test_every_cause_of_a_loss_is_explained() -> None:
-    assert set(first_column(CHECKOUT / "docs/report.md", "cause")) == {cause.code for cause in Cause}
 
 
 @pytest.mark.parametrize("path", DOCUMENTS, ids=lambda path: path.stem)

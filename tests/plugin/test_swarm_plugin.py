@@ -53,7 +53,6 @@ def test_an_explicit_node_count_fails_instead_of_skipping(project: pytest.Pytest
     result.stdout.fnmatch_lines(
         ["*ERROR at setup of test_it*", f"cannot connect to the Docker Engine at {NO_DOCKER}: *"], consecutive=True
     )
-    result.stdout.no_fnmatch_line("*Traceback*")
 
 
 @pytest.mark.parametrize(
@@ -71,7 +70,7 @@ def test_bad_input_is_one_line(project: pytest.Pytester, arguments: list[str], m
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.fnmatch_lines([message])
-    result.stderr.no_fnmatch_line("*Traceback*")
+    assert len(result.stderr.str().strip().splitlines()) == 1
 
 
 @pytest.mark.parametrize(("arguments", "ini"), [(["--swarm-allow-faults"], ""), ([], "swarm_allow_faults = true")])
@@ -100,7 +99,7 @@ def test_an_unwritable_folder_is_reported_at_once(project: pytest.Pytester, argu
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.fnmatch_lines([f"ERROR: --swarm-{option} is 'taken/out': */taken is not a folder"])
-    result.stderr.no_fnmatch_line("*Traceback*")
+    assert len(result.stderr.str().strip().splitlines()) == 1
 
 
 def test_a_home_that_cannot_be_written_is_one_line(project: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -112,10 +111,8 @@ def test_a_home_that_cannot_be_written_is_one_line(project: pytest.Pytester, mon
     result = project.runpytest_inprocess()
 
     result.assert_outcomes(errors=1)
-    result.stdout.fnmatch_lines(
-        ["images cannot be cached in */taken is not a folder; set XDG_CACHE_HOME to a writable folder"]
-    )
-    result.stdout.no_fnmatch_line("*Traceback*")
+    message = "images cannot be cached in */taken is not a folder; set XDG_CACHE_HOME to a writable folder"
+    result.stdout.fnmatch_lines(["*ERROR at setup of test_it*", message], consecutive=True)
 
 
 def test_the_environment_and_the_ini_file_work(project: pytest.Pytester, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -74,7 +74,7 @@ def test_outsider_can_read_only_the_root_certificate(swarm: Cluster, outsider: A
         # Neither a Docker API nor a DNS server responds to an outsider.
         assert found["responses"] == {}, found
         if found["ca"] is None:
-            assert not succeed(swarm.leader, "node", "inspect", "--format", "{{.ManagerStatus}}", node.name) or managers
+            assert succeed(swarm.leader, "node", "inspect", "--format", "{{.Spec.Role}}", node.name) == "worker"
             continue
         managers += 1
         assert found["ca"].strip() == succeed(swarm.leader, "swarm", "ca")

@@ -16,10 +16,6 @@ def a_node(*others: str) -> Gossip:
     return node
 
 
-def kinds(outcome: Outcome) -> list[tuple[str, Kind]]:
-    return [(to, message.kind) for to, message in outcome.outgoing]
-
-
 def ack_for(message: Message, sender: str, number: int = 1, *updates: Update) -> Message:
     return Message(sender, 99, number, Kind.ACK, 0, message.sequence, updates=updates)
 

@@ -59,12 +59,18 @@ def test_no_two_loads_share_a_request_id(tmp_path: Path, monkeypatch: pytest.Mon
         stage.results.mkdir()
         (stage.results / "requests.jsonl").write_text(SUCCESS_LINE)
         with contextlib.suppress(KeyError), stage.run:
-            # It may have a query with a secret.
-            assert list(stage.results.rglob(CONFIG_FILE)) == []
             raise KeyError
 
     assert len(prefixes) == 3
     assert all(prefix.startswith("load1-") for prefix in prefixes)
+
+
+def test_the_configuration_is_deleted_once_the_generator_has_read_it(stage: Stage) -> None:
+    """It may hold credentials, and would remain if pytest were killed during the change."""
+    stage.end("answered")
+
+    with stage.run:
+        assert list(stage.results.rglob(CONFIG_FILE)) == []
 
 
 def test_a_load_that_cannot_start_leaves_nothing_running(stage: Stage) -> None:
