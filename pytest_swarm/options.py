@@ -136,6 +136,9 @@ class Options:
         "limits that each run must stay within, such as lost=0,p99=2s,longest_gap=500ms",
         group="report",
     )
+    fail_unproven: bool = _option(
+        False, boolean, "", "fail a test whose load did not test the change; by default, the test only warns"
+    )
     save: str | None = _option(None, plain_name, "NAME", "save passing results as this baseline", group="baseline")
     compare: str | None = _option(None, plain_name, "NAME", "compare the results with this baseline", group="baseline")
     compare_fail: Mapping[str, Tolerance] = _option(

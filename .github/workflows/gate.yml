@@ -26,6 +26,10 @@ on:
         description: Loss budget for each load; a test's marker overrides it
         type: string
         default: lost=0,p99=2s
+      fail-unproven:
+        description: Fail a test whose load did not test the change, such as an update that replaced no task
+        type: boolean
+        default: true
       nodes:
         description: Number of cluster nodes
         type: string
@@ -61,6 +65,7 @@ jobs:
       SWARM_NODES: ${{ inputs.nodes }}
       SWARM_ENGINE: ${{ inputs.engine }}
       SWARM_LOSS_BUDGET: ${{ inputs.loss-budget }}
+      SWARM_FAIL_UNPROVEN: ${{ inputs.fail-unproven }}
       SWARM_REPORT_DIR: swarm-report
       # Scheduled runs are always on the default branch, but their event has no repository field.
       ON_DEFAULT_BRANCH: ${{ github.event_name == 'schedule' || github.ref_name == github.event.repository.default_branch }}

@@ -161,11 +161,12 @@ def load(request: pytest.FixtureRequest, swarm: Swarm) -> Iterator[Load]:
     from pytest_swarm.measure.series import Series
     from pytest_swarm.plugin.load import Load
 
-    root = session_of(request.config).report_dir or swarm.directory / "results"
+    session = session_of(request.config)
+    root = session.report_dir or swarm.directory / "results"
     with contextlib.closing(Series(swarm, lambda name: _configure(request, root, name))) as series:
         if _is_local(swarm):
             series.prepare()
-        yield from _recording(request, Load(series))
+        yield from _recording(request, Load(series, fails_unproven=session.options.fail_unproven))
 
 
 @pytest.fixture

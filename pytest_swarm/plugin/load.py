@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
+import warnings
+from types import TracebackType
 from typing import Unpack
+
+import pytest
 
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import UpdatePolicy
 from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.load.generator import InvalidRun
 from pytest_swarm.load.settings import LoadOptions, LoadSettings, parse_settings
 from pytest_swarm.measure.measurement import Measurement
+from pytest_swarm.measure.result import Location
 from pytest_swarm.measure.series import Series
 from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.plugin.run import Run
@@ -18,13 +24,22 @@ from pytest_swarm.plugin.run import Run
 class LoadRun(Run):
     """One load on a service. It runs inside the `with` block, and the results are available after it."""
 
-    def __init__(self, measurement: Measurement[ServiceTarget]) -> None:
+    def __init__(self, measurement: Measurement[ServiceTarget], *, fails_unproven: bool = False) -> None:
         super().__init__(measurement)
+        self._fails_unproven = fails_unproven
         self._target = measurement.target
         self.cluster: Swarm = self._target.swarm
         self.service: Service = self._target.service
         self.entrance: Service = self._target.entrance
         self.run_id = self._target.run_id
+
+    def __exit__(self, kind: object, error: BaseException | None, trace: TracebackType | None) -> None:
+        __tracebackhide__ = True
+        super().__exit__(kind, error, trace)
+        if self.gaps and self._fails_unproven:
+            raise InvalidRun(self.explain())
+        if self.gaps:
+            _warn(f"{self.name} is {self.verdict}; --swarm-fail-unproven makes this a failure", self.location)
 
     @property
     def policy(self) -> UpdatePolicy:
@@ -40,8 +55,9 @@ class LoadRun(Run):
 class Load:
     """The `load` fixture: call it with a service to get a run."""
 
-    def __init__(self, series: Series) -> None:
+    def __init__(self, series: Series, *, fails_unproven: bool = False) -> None:
         self._series = series
+        self._fails_unproven = fails_unproven
         self.runs: list[LoadRun] = []
 
     def __call__(self, service: Service, *, through: Service | None = None, **settings: Unpack[LoadOptions]) -> LoadRun:
@@ -51,5 +67,13 @@ class Load:
 
 def prepare_run(load: Load, service: Service, workload: LoadSettings, through: Service | None) -> LoadRun:
     """As `load(service)`, with parsed settings. A method would become part of the public interface."""
-    load.runs.append(LoadRun(load._series.add(service, workload, through)))
+    load.runs.append(LoadRun(load._series.add(service, workload, through), fails_unproven=load._fails_unproven))
     return load.runs[-1]
+
+
+def _warn(message: str, location: Location) -> None:
+    """Warn, but never raise: a suite with `-W error` must keep passing unless it opts in."""
+    try:
+        warnings.warn_explicit(message, pytest.PytestWarning, *location)
+    except pytest.PytestWarning as warning:
+        warnings.showwarning(warning, pytest.PytestWarning, *location)

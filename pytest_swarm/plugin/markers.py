@@ -48,7 +48,7 @@ def marked_budget(item: pytest.Item) -> Budget | None:
                 raise BadBudget("expected limits by name, such as lost=0, p99='2s'")
             outer = Budget.of(marker.kwargs)
         except BadBudget as error:
-            pytest.fail(f"the marker {LOSS_BUDGET} of {item.name}: {error}", pytrace=False)
+            raise pytest.fail.Exception(f"the marker {LOSS_BUDGET} of {item.name}: {error}", pytrace=False) from None
         budget = outer if budget is None else budget.over(outer)
     return budget
 

@@ -114,8 +114,7 @@ def test_an_invalid_marker_keyword_is_a_test_error(project: pytest.Pytester, wor
     result = run(project, source)
 
     result.assert_outcomes(errors=1, passed=1)
-    result.stdout.fnmatch_lines([message.replace("[", "[[]")])
-    result.stdout.no_fnmatch_line("*Traceback*")
+    result.stdout.fnmatch_lines(["*ERROR at setup of test_it*", message.replace("[", "[[]")], consecutive=True)
 
 
 @pytest.mark.parametrize("fixture", ["", "load"])
@@ -210,3 +209,41 @@ def test_a_junit_file_has_the_metrics_of_each_load(project: pytest.Pytester) -> 
     assert properties["swarm.load1.lost"] == "0"
     assert properties["swarm.load2.valid"] == "yes"
     assert properties["swarm.load2.verdict"] == "nothing was sent, so nothing is proved"
+
+
+UNPROVEN = """
+    import dataclasses
+
+    import pytest
+    from conftest import Target
+    from pytest_swarm.analysis.findings import Code
+
+    @pytest.mark.loss_budget(lost=0)
+    def test_unproven(load, monkeypatch):
+        finish = Target.finish
+        findings = [Code.NO_TASK_REPLACED()]
+        monkeypatch.setattr(Target, "finish", lambda *args: dataclasses.replace(finish(*args), findings=findings))
+        with load(None):
+            pass
+
+    @pytest.mark.loss_budget(lost=0)
+    def test_proven(load):
+        with load(None):
+            pass
+"""
+
+
+@pytest.mark.parametrize("filters", [(), ("-W", "error")])
+def test_an_unproven_run_warns_and_keeps_a_strict_suite_passing(project: pytest.Pytester, filters) -> None:
+    result = run(project, UNPROVEN, *filters)
+
+    result.assert_outcomes(passed=2, warnings=1)
+    warning = "*.py:7: PytestWarning: load1 is unproven: the update replaced no task*--swarm-fail-unproven*"
+    result.stdout.fnmatch_lines(["*::test_unproven", warning], consecutive=True)
+
+
+def test_an_option_makes_an_unproven_run_fail(project: pytest.Pytester) -> None:
+    result = run(project, UNPROVEN, "--swarm-fail-unproven")
+
+    result.assert_outcomes(passed=1, failed=1, warnings=0)
+    result.stdout.fnmatch_lines(["E *InvalidRun: unproven: the update replaced no task*", "FAILED *::test_unproven*"])

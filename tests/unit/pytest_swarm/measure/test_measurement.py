@@ -79,7 +79,8 @@ def test_losses_before_the_update_are_not_attributed_to_it(stage: Stage) -> None
 
 def test_an_update_that_lost_nothing_is_not_blamed(stage: Stage) -> None:
     stage.end("refused")
-    run = updated(stage, ["refused", "answered", "answered"], ("shop:1", "shop:2"))
+    with pytest.warns(pytest.PytestWarning, match="lost only before the change"):
+        run = updated(stage, ["refused", "answered", "answered"], ("shop:1", "shop:2"))
 
     assert run.causes == ()
     assert run.verdict.startswith("unproven: requests were lost only before the change began: ")
@@ -88,7 +89,8 @@ def test_an_update_that_lost_nothing_is_not_blamed(stage: Stage) -> None:
 
 def test_a_test_that_asserts_on_lost_is_warned_that_nothing_was_replaced(stage: Stage) -> None:
     stage.end("answered")
-    run = updated(stage, ["answered"] * 3)
+    with pytest.warns(pytest.PytestWarning, match="the update replaced no task"):
+        run = updated(stage, ["answered"] * 3)
 
     assert run.lost == 0
     assert run.explain().startswith(
