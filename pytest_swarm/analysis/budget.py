@@ -64,6 +64,8 @@ AUDIT_KEYS = {
     "services_failed": "the services of a stack were not watched",
     "schema_changes": "no database schema was compared",
     **{f"writes_{fate}": "no write was read back" for fate in ("lost", "late", "duplicated")},
+    **{f"dns_{each}": "no DNS watch ended during the load" for each in ("wrong", "stale", "incomplete", "gaps")},
+    "failover": "no leader failover was timed during the load",
 }
 """The keys that audits measure, each with the reason why a run may lack it."""
 _NO_LOG = "the service does not log its requests"
@@ -82,7 +84,10 @@ _METRICS: Mapping[str, _Metric] = {
     "websocket_gap": _of_websockets("seconds", lambda websockets: websockets.longest_gap),
     "streams_cut": _of_streams("count", lambda streams: len(streams.cuts)),
     "stream_gap": _of_streams("seconds", lambda streams: streams.longest_gap),
-    **{key: _Metric("count", lambda _: None, missing) for key, missing in AUDIT_KEYS.items()},
+    **{
+        key: _Metric("seconds" if key == "failover" else "count", lambda _: None, missing)
+        for key, missing in AUDIT_KEYS.items()
+    },
 }
 _IMPLIED = dict.fromkeys(
     ("routes_failed", "tests_failed", "errors_logged", "assets_missing", "services_failed", "writes_lost"), 0

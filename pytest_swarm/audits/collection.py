@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import Struct, structs
 
 from pytest_swarm.audits.base import Audit
+from pytest_swarm.audits.orchestration import OrchestrationAudit
 from pytest_swarm.audits.release import ReleaseAudit
 from pytest_swarm.audits.replay import ReplayAudit
 from pytest_swarm.audits.services import ServicesAudit
@@ -22,6 +23,7 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
     services: ServicesAudit | None = None
     writes: WritesAudit | None = None
     schema: SchemaAudit | None = None
+    orchestration: OrchestrationAudit | None = None
 
     def present(self) -> dict[str, Audit]:
         """Return the audits that ran, by name."""

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from pytest_swarm.analysis.phases import Operation, Replacement
+from pytest_swarm.audits.orchestration import OrchestrationAudit
 from pytest_swarm.cluster.access import SwarmNode
 from pytest_swarm.cluster.conditions import AT_REST, is_running, node_is_empty, slot_of
 from pytest_swarm.cluster.engines import Engine
@@ -71,6 +72,7 @@ class Swarm(abc.ABC):
         self.confidential: set[str] = set()
         """Values supplied by the user that are masked in messages and archives."""
         self._log_archive = LogArchive()
+        self._orchestration = OrchestrationAudit()
         self._services: list[Service] = []
 
     @property
@@ -182,3 +184,8 @@ class Swarm(abc.ABC):
 def log_archive_of(swarm: Swarm) -> LogArchive:
     """Return the logs that were read so far. An attribute would become part of the public interface."""
     return swarm._log_archive
+
+
+def orchestration_of(swarm: Swarm) -> OrchestrationAudit:
+    """Return the DNS watches and the leader failovers so far."""
+    return swarm._orchestration

@@ -13,10 +13,11 @@ from __future__ import annotations
 import contextlib
 import ipaddress
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
+from pytest_swarm.audits.orchestration import DnsCounts
 from pytest_swarm.cluster.access import ClusterAccess
 from pytest_swarm.cluster.conditions import is_running, parse_timestamp
 from pytest_swarm.cluster.service import Service
@@ -35,7 +36,15 @@ LINGER_SECONDS = 1.5
 class DnsWatch:
     """Queries a DNS name on every node while its `with` block runs. The results are in `ledger` afterwards."""
 
-    def __init__(self, cluster: ClusterAccess, service: Service, name: str, network: str, image: str) -> None:
+    def __init__(
+        self,
+        cluster: ClusterAccess,
+        service: Service,
+        name: str,
+        network: str,
+        image: str,
+        on_end: Callable[[DnsCounts], None] = lambda _: None,
+    ) -> None:
         self.cluster = cluster
         self.service = service
         self.name = name
@@ -45,6 +54,7 @@ class DnsWatch:
         """Every query with its response."""
         self.lives: tuple[Life, ...] = ()
         """When each of the service's containers ran, and with which address."""
+        self._on_end = on_end
         self._local_name = name.lower().removesuffix(f".{network.lower()}")
         self._containers = LifetimeRecorder(cluster.nodes, service.id)
         self._cleanup = contextlib.ExitStack()
@@ -82,6 +92,20 @@ class DnsWatch:
                 lives = (*vips, *self._containers.finish())
                 self.lives = tuple(life for life in lives if is_within(network, life.address))
                 self._ledger = check_responses(self.samples, self.lives, self._serving(network["Id"]), span)
+                self._on_end(self._counts())
+
+    def _counts(self) -> DnsCounts:
+        ledger = self.ledger
+        return DnsCounts(
+            name=self.name,
+            queries=ledger.samples,
+            changes=ledger.changes,
+            ttl_seconds=max((each.ttl for each in self.samples), default=0),
+            wrong=ledger.wrong_answers,
+            stale=ledger.stale_answers,
+            incomplete=ledger.incomplete_answers,
+            gaps=ledger.gaps,
+        )
 
     def _create_probe(self) -> str:
         source = Path(__file__).with_name("probe.py").read_text("utf-8")

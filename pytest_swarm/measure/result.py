@@ -78,7 +78,7 @@ class Result:
     address: str = ""
     """The URL of a watched deploy, without its query."""
     audits: Audits = dataclasses.field(default_factory=Audits)
-    """The further checks: `release`, `replay`, `skew`, `services`, `writes` and `schema`; None if not run."""
+    """The further checks: `release`, `replay`, `skew`, `services`, `writes`, `schema` and `orchestration`, or None."""
     measures_update: bool = True
     """False for `swarm-rollout skew`, whose ledger has only the requests during the migration."""
 

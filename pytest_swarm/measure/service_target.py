@@ -19,11 +19,12 @@ from pytest_swarm.analysis.proxies import recognise, version_of
 from pytest_swarm.analysis.reachability import Route, route_findings
 from pytest_swarm.analysis.stalls import migration_stalls
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
+from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.replay import ReplayAudit
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import update_policy
-from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.cluster.swarm import Swarm, orchestration_of
 from pytest_swarm.load.first_responses import diagnose
 from pytest_swarm.load.generator import AFTER_SECONDS, LoadGenerator, Overloaded, user_folder
 from pytest_swarm.load.launcher import Launcher, files_of, has_local_network, launcher_for
@@ -96,7 +97,7 @@ class ServiceTarget:
         # Behind a proxy, the client's connections end at the proxy.
         ports = [] if self._is_proxied else service.published_ports
         self._connections = ConnectionFollower(swarm, service, workload.port or ports[0]) if ports else None
-        self._began = time.time()
+        self._began, self._earlier_orchestration = time.time(), orchestration_of(swarm)
         try:
             with self._timed("warm-up"):
                 self._generator.prepare()
@@ -269,6 +270,7 @@ class ServiceTarget:
         info = ServiceInfo(engine, deployment.image, deployment.replicas, self.policy, version, title)
         causes = self._causes(ledger, route, replay)
         audits = self.stack.audits(ledger, self._warmed_up, operations, self._logs)
+        audits = audits.merged(Audits(orchestration=orchestration_of(self.swarm).since(self._earlier_orchestration)))
         return Observation(workload, ledger, operations, expected, findings, causes=causes, service=info, audits=audits)
 
     def _causes(self, ledger: Ledger, route: Route, replay: ReplayAudit | None) -> tuple[Finding, ...]:

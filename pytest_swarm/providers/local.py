@@ -10,6 +10,9 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from msgspec import structs
+
+from pytest_swarm.audits.orchestration import DnsCounts
 from pytest_swarm.cluster.access import SwarmNode
 from pytest_swarm.cluster.boot import Booted, BootPlan, boot, wait_until_ready
 from pytest_swarm.cluster.cleanup import owned_resources
@@ -89,7 +92,9 @@ class Cluster(Swarm, FaultMethods):
         Only polling detects a failover. The remaining managers never report a leader that they cannot reach.
         """
         self.wait_for_leader(timeout)
-        return time.time() - fault.started
+        seconds, record = time.time() - fault.started, self._orchestration
+        self._orchestration = structs.replace(record, failover_seconds=(*record.failover_seconds, seconds))
+        return seconds
 
     def node(self, name: str | SwarmNode) -> Node:
         """Return the node with this name: `n1`, `n2` and so on, managers first. Raises ValueError if there is none."""
@@ -206,7 +211,11 @@ class Cluster(Swarm, FaultMethods):
         """Query a DNS name (default: the service's) repeatedly from a task on every node. The tasks run `image`
         (default: the service's), which must contain Python.
         """
-        return DnsWatch(self, service, name or service.name, network, image or service.deployment.image)
+        image = image or service.deployment.image
+        return DnsWatch(self, service, name or service.name, network, image, self._record_dns)
+
+    def _record_dns(self, counts: DnsCounts) -> None:
+        self._orchestration = structs.replace(self._orchestration, dns=(*self._orchestration.dns, counts))
 
     def activate_all(self) -> None:
         """Activate every drained or paused node. Failures are raised together as an ExceptionGroup."""

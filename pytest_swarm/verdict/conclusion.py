@@ -130,6 +130,7 @@ def _facts(run: Measured) -> Iterator[str]:
         yield f"requests during the migration: {run.ledger.lost} of {run.ledger.sent} lost"
     if writes := run.audits.writes:
         yield f"writes: {', '.join(writes.counts())}"
+    yield from run.audits.orchestration.facts() if run.audits.orchestration else ()
     yield from clients.held_lines(run.ledger)
     if waits := [each.record.held_seconds or 0.0 for each in run.ledger.held]:
         yield f"{counted(len(waits), 'request')} waited for a task, the longest {format_figure(max(waits), 'seconds')}"

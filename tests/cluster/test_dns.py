@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
+from pytest_swarm import Load
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.providers.local import Cluster
 from tests.cluster.conftest import IMAGE, overlay_network
@@ -17,6 +18,17 @@ pytestmark = pytest.mark.cluster
 def webnet(request: pytest.FixtureRequest, swarm: Cluster) -> Iterator[str]:
     with overlay_network(request, swarm, "webnet") as name:
         yield name
+
+
+@pytest.mark.gate
+@pytest.mark.loss_budget(lost=0, dns_wrong=0, dns_stale=0, dns_incomplete=0)
+def test_dns_during_an_update(swarm: Cluster, webnet: str, deploy: Callable[..., Service], load: Load) -> None:
+    web = deploy(replicas=2, networks=[webnet])
+
+    with load(web, users=5, requests=None), swarm.dns(web, "tasks.web", network=webnet) as watch:
+        web.update(image=f"{IMAGE}:2")
+
+    assert watch.ledger.changes >= 2 * len(swarm.nodes), watch.ledger.explain()
 
 
 @pytest.mark.parametrize("order", ["stop-first", "start-first"])

@@ -9,20 +9,19 @@ import pytest
 from pytest_swarm import Load
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.providers.local import Cluster
-from tests.cluster.faults.tasks import others, report
+from tests.cluster.faults.tasks import others
 
 pytestmark = pytest.mark.cluster
 
 
 @pytest.mark.gate
-def test_isolating_the_leader_loses_nothing(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
+@pytest.mark.loss_budget(lost=0, duplicates=0, failover="10s")
+def test_leader_failover(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
+    """A failover takes under a second: the limit leaves room for a busy machine."""
     leader = swarm.leader
     web = deploy(replicas=2, constraints=[f"node.hostname!={leader.name}"])
 
-    with load(web, requests=None, targets=others(swarm, leader)) as run, swarm.isolate(leader) as fault:
-        failover = swarm.failover_seconds(fault)
+    with load(web, requests=None, targets=others(swarm, leader)), swarm.isolate(leader) as fault:
+        swarm.failover_seconds(fault)
+        assert swarm.leader is not leader
         web.scale(3)
-
-    report(f"leader isolated, failover after {failover:.2f} s", run)
-    assert run.lost == 0, run.explain()
-    assert run.duplicates == 0, run.explain()

@@ -14,6 +14,7 @@ from tests.cluster.losses import assert_nothing_lost
 pytestmark = pytest.mark.cluster
 
 
+@pytest.mark.loss_budget(lost=0, duplicates=0)
 def test_the_article_loses_nothing(deploy: Callable[..., Service], load: Load) -> None:
     """The article's setup, which lost 8 of 500: Docker's default order, and all requests sent to one node."""
     web = deploy(replicas=3)

@@ -16,6 +16,7 @@ import pytest_swarm.load.launcher
 import pytest_swarm.measure.service_target
 from pytest_swarm import LoadRun
 from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.audits.orchestration import OrchestrationAudit
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.log_archive import LogArchive
 from pytest_swarm.cluster.service_spec import Deployment
@@ -136,6 +137,7 @@ class Stage:
             engine=engine_named("orchestrator"),
             docker_version="26.1.5",
             _log_archive=LogArchive(),
+            _orchestration=OrchestrationAudit(),
             confidential=set(),
             services=(),
             api=SimpleNamespace(services=list),
