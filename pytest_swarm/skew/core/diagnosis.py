@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
 
-from pytest_swarm.analysis.skew_causes import SkewCause as SkewCause
+from pytest_swarm.analysis.skew_causes import SkewCause
 from pytest_swarm.audits.combinations import Combination
 from pytest_swarm.audits.skew import CauseCode, LoggedError, SkewProblem, TestFailure
 from pytest_swarm.skew.core.evidence import Age, Evidence, Failures, Kind, Symptom

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 
 from msgspec import structs
 
+from pytest_swarm.analysis.skew_causes import SkewCause
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.combinations import Combination, Outcome, worst
 from pytest_swarm.audits.replay import (
@@ -21,7 +22,7 @@ from pytest_swarm.audits.replay import (
 from pytest_swarm.audits.skew import Method, SkewAudit
 from pytest_swarm.skew.core.backend import CopyFailed
 from pytest_swarm.skew.core.control import Control
-from pytest_swarm.skew.core.diagnosis import SkewCause, failures_of_test, logged_error, problem_of, problems_of
+from pytest_swarm.skew.core.diagnosis import failures_of_test, logged_error, problem_of, problems_of
 from pytest_swarm.skew.core.evidence import Age, Failures, Kind, Symptom
 from pytest_swarm.skew.core.plan import Layout
 from pytest_swarm.skew.replay.matrix import notice
