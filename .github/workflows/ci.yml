@@ -14,6 +14,26 @@ concurrency:
   cancel-in-progress: true
 
 jobs:
+  # Updates, scaling, DNS, leader failover and loss budgets, on four nodes.
+  scenarios:
+    if: github.event_name != 'schedule'
+    runs-on: ubuntu-latest
+    timeout-minutes: 25
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13"
+      - run: make setup PYTHON=python3.13
+      - run: .venv/bin/pytest --swarm-nodes=4 --swarm-fail-unproven --swarm-report-dir=swarm-report
+        timeout-minutes: 15
+      - if: always()
+        uses: actions/upload-artifact@v6
+        with:
+          name: swarm-report-scenarios
+          path: swarm-report
+          if-no-files-found: ignore
+
   test:
     if: github.event_name != 'schedule'
     runs-on: ubuntu-latest
@@ -50,6 +70,32 @@ jobs:
           if-no-files-found: ignore
       - if: always()
         run: make clean
+
+  all-clusters:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-latest
+    timeout-minutes: 240
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0 # the tests of upgrades run earlier versions of the code
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13"
+      - run: sudo modprobe ip_vs
+      - run: make clusters-all PYTHON=python3.13
+        timeout-minutes: 210
+      - if: ${{ !cancelled() }}
+        run: make bench
+        timeout-minutes: 15
+      - if: always()
+        uses: actions/upload-artifact@v6
+        with:
+          name: swarm-report-all-clusters
+          path: |
+            swarm-report
+            bench-report
+          if-no-files-found: ignore
 
   # All dependencies are locked. This weekly job tests their latest versions.
   newest-versions:
