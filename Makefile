@@ -1,7 +1,8 @@
-# Start with `make example`, `make demo` or `make test`.
+# Start with `make demo`, `make bench` or `make test`; `make help` lists the targets.
 # Everything is cached by its content: a second run installs and builds nothing.
 
 SHELL := /bin/bash
+.DEFAULT_GOAL := help
 NODES ?= 4
 REPORT ?= swarm-report
 # Load only the named plugins: autoloading all installed ones adds seconds to every process.
@@ -13,8 +14,9 @@ CLUSTER = $(ON_CLUSTERS) --swarm-nodes=$(NODES) --swarm-report-dir=$(REPORT)$(WI
 
 BENCH_REPORT ?= bench-report
 BENCH ?= short
+OPTIONS ?=
 MESH_REPORT ?= mesh-report
-BOTH := $(ON_CLUSTERS) -m benchmark --swarm-nodes=4 --swarm-engine=orchestrator,docker --swarm-report-dir=$(BENCH_REPORT)
+BOTH := $(ON_CLUSTERS) -m benchmark --swarm-nodes=$(NODES) --swarm-engine=orchestrator,docker --swarm-report-dir=$(BENCH_REPORT)
 
 # Writes its rows to the folder $(1), and passes $(2) to pytest. An invalid run only leaves out its own row.
 LATENCY = rm -f $(1)/rows.jsonl; for turn in $$(seq $(TURNS)); do \
@@ -68,19 +70,35 @@ OWN := $(addprefix tests/cluster/test_, cluster_command.py example.py tunnel.py)
 MARKED = $(shell grep -rl --include='test_*.py' 'pytest.mark.$(1)' tests/cluster tests/seed)
 GATE = $(call MARKED,gate)
 
+# An update, DNS and a leader failover: three of the tests of `pytest --swarm-nodes=4`.
+DEMO := $(addprefix tests/cluster/,test_rolling_update.py::test_the_article_loses_nothing \
+  test_dns.py::test_dns_during_an_update test_failover.py::test_leader_failover)
+
 SHOP := examples/shop
 # Prints the command $(1) as a user would type it, and runs it in the shop's folder with .venv activated.
 IN_SHOP = printf '\n%s\n' "\$$ $(1)" && (source .venv/bin/activate && cd $(SHOP) && $(1))
 SKEW_SHOP = swarm-rollout skew compose.yml --image shop:$(1) --run 'pytest tests'
 
-.PHONY: setup example example-breaking example-corrected example-images \
+.PHONY: help setup example example-breaking example-corrected example-images \
   demo test checks parts $(PARTS) clusters $(CLUSTERS) clusters-current article clusters-all weekly soak $(SOAK) \
-  bench bench-latency bench-parts bench-proxies bench-deploys bench-releases bench-mesh $(MESH) lint environment lock lock-lowest reference images package browser clean
+  bench bench-publish bench-latency bench-parts bench-proxies bench-deploys bench-releases bench-mesh $(MESH) lint environment lock lock-lowest reference images package browser clean
 
-# Create the virtual environment and the images, and run nothing.
+## List the main targets.
+help:
+	@awk '/^## / { text = substr($$0, 4) } /^[a-z-]+:/ && text { printf "%-17s %s\n", substr($$1, 1, length($$1) - 1), text; text = "" }' Makefile
+
+## Test an update, DNS and a leader failover under load, on four nodes.
+demo: images
+	@$(CLUSTER) $(DEMO)
+
+## Compare swarmd and Docker's swarm mode in five minutes. OPTIONS go to `swarm-rollout bench`.
+bench: images
+	@.venv/bin/swarm-rollout bench --nodes $(NODES) --report-dir $(BENCH_REPORT) $(OPTIONS)
+
+## Create the virtual environment and the images, and run nothing.
 setup: images
 
-# Test two releases of the shop in examples/shop: shop:2 must fail, and its corrected form shop:3 must pass.
+## Run `skew` on two releases of examples/shop: shop:2 must fail, and shop:3 must pass.
 example: example-breaking example-corrected
 	@printf '%s\n' "" "As expected, shop:2 failed and shop:3 passed. To repeat a command, first run:" \
 	  "  source .venv/bin/activate && cd $(SHOP)"
@@ -96,20 +114,16 @@ example-breaking: example-images
 example-corrected: example-images
 	@$(call IN_SHOP,$(call SKEW_SHOP,3) --report-dir swarm-report/corrected)
 
-# Build shop:1, shop:2 and shop:3, without a registry.
+## Build shop:1, shop:2 and shop:3, without a registry.
 example-images: environment
 	@.venv/bin/python $(SHOP)/build_images.py
 
-# Update a service under load on a real cluster. No request is lost.
-demo: images
-	@$(CLUSTER) tests/cluster/test_rolling_update.py::test_the_article_loses_nothing
-
-# The gate: all checks, the tests without a cluster, and the tests marked `gate` on real clusters.
+## Run the gate: the checks, and the tests marked `gate` on real clusters.
 test: environment
 	@echo "The checks, the tests without a cluster and those with one run side by side. Each prints when it ends."
 	@$(MAKE) --no-print-directory -j clusters checks
 
-# The linters and the tests that need neither Docker nor a network.
+## Run the linters, and the tests that need neither Docker nor a network.
 checks: environment
 	@$(MAKE) --no-print-directory --output-sync=target -j $(CHECK_JOBS) $(PARTS) lint
 
@@ -149,36 +163,35 @@ clusters-own: WITHIN_REPORT := /own
 clusters-own: images
 	$(CLUSTER) -q -m gate --durations=5 $(filter $(OWN), $(GATE))
 
-# The same with Docker 28 on the host and in the nodes, under both orchestrators. The host engine is a temporary one,
-# beside the machine's, with the containerd image store. Needs root. CI runs it once a week.
+## Run the gate's cluster tests with Docker 28, under both orchestrators. Needs root.
+# The host engine is a temporary one, beside the machine's, with the containerd image store. CI runs it once a week.
 # Without IPVS, Docker's swarm mode needs a node for each replica, so three nodes are too few.
 clusters-current: environment
 	@SWARM_DOCKER_VERSION=$(CURRENT_DOCKER) SWARM_ENGINE=orchestrator,docker .ci/with-private-engine $(CURRENT_DOCKER) \
 	  make --no-print-directory --keep-going $(CLUSTERS) NODES=4
 
-# The scenarios of the article "I tried the Docker swarm" (see README.md): update, scaling, DNS and leader failover.
-# The same as `pytest --swarm-nodes=4`.
+## Run `pytest --swarm-nodes=4`: updates, scaling, DNS, leader failover and loss budgets.
 article: images
 	$(CLUSTER)
 
-# Every test on a cluster, except the soaks and benchmarks. Takes more than an hour.
+## Run every cluster test except the soaks and benchmarks. Takes more than an hour.
 clusters-all: images
 	$(CLUSTER) tests/cluster tests/seed tests/recorded
 
-# The cluster tests that mostly overlap with the gate's, and ten times the gate's simulation and fuzz cases.
-# CI runs them once a week.
+## Run ten times the gate's simulation and fuzz cases, and the cluster tests marked `weekly`.
 weekly: images
 	SIMULATION_TIMES=10 FUZZ_TIMES=10 $(PYTEST) -p schemathesis tests/simulation tests/fuzz
 	$(CLUSTER) -m weekly $(call MARKED,weekly)
 
-# The tests that are too long for the gate. Each part can also run by itself, for example `make soak-faults`.
+## Run the long and the repeated tests. Takes hours.
+# Each part can also run by itself, for example `make soak-faults`.
 soak:
 	@$(MAKE) --no-print-directory --keep-going $(SOAK)
 
 soak-parts: images browser
 	SIMULATION_TIMES=500 FUZZ_TIMES=250 .venv/bin/pytest -m "soak or not soak" tests/unit tests/fuzz tests/simulation tests/plugin
 
-# The same update as in `make demo`, ten times in each update order.
+# The article's update, ten times in each update order.
 soak-updates: images
 	$(CLUSTER) --swarm-repeat=$(TIMES) -m soak tests/cluster/test_rolling_update.py
 
@@ -207,17 +220,19 @@ soak-kernel: clusters
 soak-lasting: images
 	$(CLUSTER) -m soak tests/benchmarks/test_lasting.py
 
-# Compare both engines: lost requests, DNS responses, latency, and cost. Takes an hour. BENCH=full tries all pairs of settings
-# and takes hours.
-bench: bench-latency
+## Rewrite tests/benchmarks/RESULTS.md: losses, DNS and costs. Takes an hour, and needs wrk.
+# A failure leaves the page as it is. BENCH=full tries all pairs of settings, and takes hours.
+bench-publish: images
 	@rm -f $(BENCH_REPORT)/rows.jsonl
-	@BENCH=$(BENCH) $(BOTH) \
-	  $(addprefix tests/benchmarks/test_,matrix.py costs.py published_ports.py shared_connections.py); \
-	$(BOTH) --swarm-repeat=3 tests/benchmarks/test_names.py; \
+	.venv/bin/swarm-rollout bench --nodes $(NODES) --repeat 3 --report-dir $(BENCH_REPORT)/suite
+	BENCH=$(BENCH) $(BOTH) $(addprefix tests/benchmarks/test_,matrix.py costs.py published_ports.py shared_connections.py)
+	$(BOTH) --swarm-repeat=3 tests/benchmarks/test_names.py
+	.venv/bin/python -m tests.benchmarks.suite_page $(BENCH_REPORT)/suite
 	.venv/bin/python -m tests.benchmarks.results $(BENCH_REPORT) --write tests/benchmarks/RESULTS.md \
-	  --command "make bench$(patsubst %, BENCH=%,$(filter-out short,$(BENCH)))"
+	  --command "make bench-publish$(patsubst %, BENCH=%,$(filter-out short,$(BENCH)))"
 
-# The latency during an update, quiet and busy: a part of tests/benchmarks/RESULTS.md. The engines take TURNS turns.
+## Rewrite the latency section of RESULTS.md.
+# The orchestrators take TURNS turns, on a quiet and on a busy machine.
 bench-latency: images
 	@$(call LATENCY,$(BENCH_REPORT)/latency)
 	@.venv/bin/python -m tests.benchmarks.latency_page $(BENCH_REPORT)/latency
@@ -227,7 +242,7 @@ bench-parts: images
 	$(CLUSTER) -m benchmark \
 	  $(addprefix tests/benchmarks/test_,agents.py keep_alive.py long_runs.py overhead.py replaced_tasks.py ruler.py scale.py)
 
-# Requests lost behind Traefik, nginx, haproxy and Caddy, with each engine: a part of tests/benchmarks/RESULTS.md.
+## Rewrite the proxy section of RESULTS.md: losses behind Traefik, nginx, haproxy and Caddy.
 # PROXY=traefik measures only that one. An interrupted run keeps its results so far.
 bench-proxies: images
 	@status=0; for proxy in $(or $(PROXY),traefik nginx haproxy caddy); do \
@@ -235,18 +250,18 @@ bench-proxies: images
 	  .venv/bin/python -m tests.cluster.proxies.page; \
 	done; exit $$status
 
-# Requests lost by common single-machine deploy methods, each run TIMES times: tests/benchmarks/DEPLOYS.md. Takes an
-# hour; DEPLOY=nginx measures only that one. REMARK adds a note about the machine to the page.
+## Rewrite DEPLOYS.md: the requests that single-machine deploy methods lose. Takes an hour.
+# Each runs TIMES times; DEPLOY=nginx measures only that one. REMARK adds a note about the machine to the page.
 bench-deploys: images
 	@TIMES=$(TIMES) REMARK='$(REMARK)' $(BOTH) tests/benchmarks/deploys $(if $(DEPLOY),-k '$(DEPLOY)'); status=$$?; \
 	.venv/bin/python -m tests.benchmarks.deploys.page && exit $$status
 
-# Run `skew` on releases of real applications: tests/benchmarks/RELEASES.md. Takes hours, and
-# needs micromamba. PAIR=wagtail checks only those pairs. REMARK adds a note about the machine to the page.
+## Rewrite RELEASES.md: `skew` on releases of real applications. Takes hours, and needs micromamba.
+# PAIR=wagtail checks only those pairs. REMARK adds a note about the machine to the page.
 bench-releases: images browser
 	.venv/bin/python -m tests.benchmarks.releases $(PAIR) --times $(TIMES) --remark '$(REMARK)'
 
-# Compare both engines on a kernel with IPVS, where Docker's swarm mode has its routing mesh: tests/benchmarks/MESH.md.
+## Rewrite MESH.md: both orchestrators on a guest kernel with IPVS. Takes two hours.
 # PART=article measures only that part. An interrupted run keeps its results so far. REMARK adds a note about the
 # machine to the page.
 bench-mesh: images
@@ -279,6 +294,7 @@ mesh-names:
 mesh-latency:
 	$(call LATENCY,$(BENCH_REPORT),-k "mesh and quiet")
 
+## Run ruff and mypy.
 lint: environment
 	.venv/bin/ruff check .
 	.venv/bin/ruff format --check .
@@ -288,7 +304,7 @@ lint: environment
 environment:
 	@.ci/set-up
 
-# Lock the newest versions of all dependencies: of the environment, the nodes and the load container.
+## Lock the newest versions of all dependencies: of the environment, the nodes and the load container.
 lock: environment
 	@.ci/lock-versions
 
@@ -296,12 +312,12 @@ lock: environment
 lock-lowest: environment
 	@.ci/lock-versions lowest
 
-# Regenerate docs/reference.md and the schema of summary.json from the code.
+## Regenerate the reference pages and the schema of summary.json from the code.
 reference: environment
 	@.venv/bin/python -m tests.summary_schema
 	@.venv/bin/python -m tests.reference
 
-# Build swarmd as a Debian package, to install on your own machines: docs/own-machines.md.
+## Build swarmd as a Debian package, to install on your own machines: docs/own-machines.md.
 package: environment
 	@.venv/bin/python -m pytest_swarm.images.debian_package dist
 
@@ -313,6 +329,6 @@ images: environment
 browser:
 	@.ci/set-up-browser
 
-# Remove what crashed runs left behind in Docker. The images stay, because they are the cache.
+## Remove what crashed runs left behind in Docker. The images stay, because they are the cache.
 clean: environment
 	@.venv/bin/pytest-swarm-cleanup

@@ -72,14 +72,17 @@ def add_engine_option(command: argparse._ActionsContainer) -> None:
 def add_options(command: argparse._ActionsContainer, group: str) -> None:
     """Add one group of the options that `Options` declares."""
     for option in (each for each in DECLARATIONS if each.group == group):
-        default = _DEFAULTS.get(option.field)
-        shown = default or option.default_text
-        text = option.help.replace("%", "%%") + (f" (default: {shown})" if shown else "")
-        parse = not_empty if option.field in _BASELINE_NAMES else argument(option.parse)
-        value: dict[str, Any] = (
-            {"type": parse, "metavar": option.metavar} if option.metavar else {"action": "store_true"}
-        )
-        command.add_argument(f"--{option.name}", dest=option.field, default=default, help=text, **value)
+        add_option(command, option.field, _DEFAULTS.get(option.field))
+
+
+def add_option(command: argparse._ActionsContainer, field: str, default: str | None = None, text: str = "") -> None:
+    """Add the option for a field of `Options`, optionally with the command's own default and help text."""
+    option = next(each for each in DECLARATIONS if each.field == field)
+    shown = default or option.default_text
+    text = (text or option.help).replace("%", "%%") + (f" (default: {shown})" if shown else "")
+    parse = not_empty if field in _BASELINE_NAMES else argument(option.parse)
+    value: dict[str, Any] = {"type": parse, "metavar": option.metavar} if option.metavar else {"action": "store_true"}
+    command.add_argument(f"--{option.name}", dest=field, default=default, help=text, **value)
 
 
 def add_report_options(command: argparse.ArgumentParser) -> argparse._ArgumentGroup:

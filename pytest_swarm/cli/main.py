@@ -9,6 +9,7 @@ import sys
 from pathlib import Path
 
 from pytest_swarm.cli.arguments import add_examples
+from pytest_swarm.cli.bench_options import add_bench_command
 from pytest_swarm.cli.clean import add_clean_command
 from pytest_swarm.cli.cluster_commands import add_cluster_commands
 from pytest_swarm.cli.stack_options import add_stack_commands
@@ -67,10 +68,12 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--version", action="version", version=f"%(prog)s {_version()}")
     add_examples(
         parser,
+        "swarm-rollout bench",
         "swarm-rollout check compose.yml --image shop:2",
         "swarm-rollout watch http://localhost:8080/ -- ./deploy.sh",
     )
     commands = parser.add_subparsers(title="commands", metavar="COMMAND", required=True)
+    add_bench_command(commands)
     add_watch_command(commands)
     add_stack_commands(commands)
     add_cluster_commands(commands)

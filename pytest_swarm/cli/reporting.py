@@ -32,6 +32,15 @@ def exit_status(result: Result, *, if_invalid: int) -> int:
     return result.change.exit_status or statuses.get(result.status, FAILED)
 
 
+def add_result(session: Session, result: Result) -> str:
+    """Add a result for the reports and, if it is valid, for the baselines. Return its name in a baseline."""
+    name = f"{result.config.scenario} {result.config.name}"
+    session.runs.append(result)
+    for figures in figures_in(properties_of([result])).values():
+        session.figures[name] = figures
+    return name
+
+
 class Reporter:
     """Records and reports the results of one command. Raises UsageError up front if an output path is not writable."""
 
@@ -55,9 +64,7 @@ class Reporter:
     def record(self, result: Result, status: int) -> int:
         """Add the command's only result, and print its verdict. Return the exit status, which a baseline may change."""
         session = self.session
-        session.runs.append(result)
-        for name, figures in figures_in(properties_of([result])).items():
-            session.figures[f"{result.config.scenario} {name}"] = figures
+        add_result(session, result)
         session.fails_on_baseline = has_regressed(session)
         status = status or FAILED if session.fails_on_baseline else status
         session.any_failed = session.has_failed = status != PASSED

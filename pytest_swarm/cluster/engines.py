@@ -30,6 +30,8 @@ class Engine:
     boot_command: tuple[str, ...] = ()
     """An idempotent command to run in each node once its API responds."""
     needs_ipvs: bool = False
+    forces_host_mode: bool = False
+    """For a comparison with an orchestrator that has no routing mesh on this kernel."""
 
     def title_on(self, docker_version: str) -> str:
         """Return the title, followed by the nodes' Docker version if it is known."""
@@ -37,7 +39,7 @@ class Engine:
 
     def publish_mode(self) -> PublishMode:
         """Return where services publish ports: on every node (ingress), or only where a task runs (host)."""
-        return "host" if self.needs_ipvs and not has_ipvs() else "ingress"
+        return "host" if self.forces_host_mode or (self.needs_ipvs and not has_ipvs()) else "ingress"
 
     def header_note(self) -> str | None:
         """Return a line for pytest's header if this machine limits the engine."""

@@ -346,6 +346,14 @@ class Summary(_Part):
     failures: Annotated[list[FailureSummary], about("The archives of failed tests' clusters.")]
 
 
+class Overview(Struct):
+    """A table that precedes the runs, in the terminal and on the page."""
+
+    title: str
+    rows: list[dict[str, str]]
+    notes: list[str]
+
+
 class Drawing(_Part):
     """The packed chart of one run, and its time origin in seconds since the epoch."""
 

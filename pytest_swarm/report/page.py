@@ -19,7 +19,7 @@ from pytest_swarm.cluster.engines import docker_named
 from pytest_swarm.cluster.log_archive import LOGS_FOLDER
 from pytest_swarm.host.writable import write_atomically
 from pytest_swarm.report.figure import COLOURS, figure_of, packed
-from pytest_swarm.report.model import Drawing, RunSummary, Summary
+from pytest_swarm.report.model import Drawing, Overview, RunSummary, Summary
 from pytest_swarm.report.timeline import MOST_SUCCESS_BARS, build_timeline
 from pytest_swarm.verdict.model import Word
 from pytest_swarm.verdict.wording import counted
@@ -41,6 +41,8 @@ class Chapter:
     drawing: Drawing
     logs: Sequence[str] = ()
     """The saved logs, as paths relative to the page."""
+    locust_report: str = ""
+    """Locust's own report, relative to the page; empty for a run without a load."""
 
     @property
     def word(self) -> str:
@@ -57,19 +59,23 @@ class Chapter:
         return run.valid and not run.is_unproven and not (has_lost or has_failed or run.has_change_failed)
 
 
-def write_page(directory: Path, summary: Summary, drawings: Sequence[Drawing]) -> Path:
+def write_page(
+    directory: Path, summary: Summary, drawings: Sequence[Drawing], overview: Overview | None = None
+) -> Path:
     """Write the page and return its path. `drawings` must be in the order of the summary's runs."""
     chapters = [
-        Chapter(run, drawing, [str(each.relative_to(directory)) for each in sorted(directory.glob(_logs(run)))])
+        Chapter(
+            run, drawing, _find(directory, run, f"{LOGS_FOLDER}/*.log"), "".join(_find(directory, run, "locust.html"))
+        )
         for run, drawing in zip(summary.runs, drawings, strict=True)
     ]
     directory.mkdir(parents=True, exist_ok=True)
-    write_atomically(directory / FILE_NAME, render(summary, chapters))
+    write_atomically(directory / FILE_NAME, render(summary, chapters, overview))
     return directory / FILE_NAME
 
 
-def _logs(run: RunSummary) -> str:
-    return f"{glob.escape(run.folder)}/{LOGS_FOLDER}/*.log"
+def _find(directory: Path, run: RunSummary, pattern: str) -> list[str]:
+    return [str(each.relative_to(directory)) for each in sorted(directory.glob(f"{glob.escape(run.folder)}/{pattern}"))]
 
 
 def draw(run: Result) -> Drawing:
@@ -77,12 +83,13 @@ def draw(run: Result) -> Drawing:
     return Drawing(origin=timeline.origin, figure=packed(figure_of(timeline)))
 
 
-def render(summary: Summary, chapters: Sequence[Chapter]) -> str:
+def render(summary: Summary, chapters: Sequence[Chapter], overview: Overview | None = None) -> str:
     """Render the page. Text from tests, services and the network is escaped."""
     script = "\n".join((_FOLDER / name).read_text(encoding="utf-8") for name in _SCRIPTS)
     return _template().render(
         summary=summary,
         chapters=chapters,
+        overview=overview,
         classes=CLASSES,
         loads_of=Counter(chapter.summary.test for chapter in chapters),
         colours=COLOURS,

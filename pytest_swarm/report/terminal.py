@@ -16,7 +16,7 @@ from pytest_swarm.analysis.budget import unit_of
 from pytest_swarm.analysis.ledger import share_bound
 from pytest_swarm.analysis.scenario_names import short_names
 from pytest_swarm.cluster.engines import docker_named, engine_named
-from pytest_swarm.report.model import ClusterSummary, FailureSummary, RunSummary, Summary
+from pytest_swarm.report.model import ClusterSummary, FailureSummary, Overview, RunSummary, Summary
 from pytest_swarm.verdict.text import WIDTH, footnotes, problem_lines
 from swarm_loadgen.record import CLASSES, DUPLICATE, LOST_CLASSES, UNSENT
 
@@ -27,7 +27,7 @@ REGRESSION = "REGRESSION: "
 # The repetition number that the plugin adds to the parameters in a test id.
 _REPETITION = re.compile(r"(?<=[\[-])run\d+(-|(?=\]))")
 _NODE_ID = re.compile(r"\S*\.py::\S*")
-_NUMBER = re.compile(r"-|<?[\d.]+[s%]?")
+_NUMBER = re.compile(r"-|<?[\d.]+[s%]?|\d+ of \d+")
 
 
 def summary_lines(summary: Summary) -> Iterator[str]:
@@ -40,6 +40,11 @@ def summary_lines(summary: Summary) -> Iterator[str]:
     for run in summary.runs:
         yield "\n" + _wrap(f"{run.scenario} {run.load}" + (f" ({run.policy.order})" if run.policy else ""))
         yield from run_lines(run)
+
+
+def overview_lines(overview: Overview) -> list[str]:
+    table = _align(overview.rows, without=()) if overview.rows else []
+    return [_wrap(overview.title), "", *table, "", *"\n".join(map(_wrap, overview.notes)).splitlines()]
 
 
 def boot_line(cluster: ClusterSummary) -> str:

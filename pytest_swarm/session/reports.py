@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from pytest_swarm.report.github import append_summary, error_commands, step_summary
-from pytest_swarm.report.model import Outcome
+from pytest_swarm.report.model import Outcome, Overview
 from pytest_swarm.report.summary import write_summary
 from pytest_swarm.report.terminal import (
     comparison_lines,
@@ -23,7 +23,9 @@ from pytest_swarm.session.outcome import joined, outcome_of
 from pytest_swarm.session.session import Session
 
 
-def write_reports(session: Session, *, has_figures: bool = True, has_paths: bool = True) -> Iterator[str]:
+def write_reports(
+    session: Session, *, has_figures: bool = True, has_paths: bool = True, overview: Overview | None = None
+) -> Iterator[str]:
     """Write the reports one by one, and yield the lines for the terminal.
 
     A report that cannot be written does not stop the others: an ExceptionGroup is raised at the end.
@@ -40,7 +42,8 @@ def write_reports(session: Session, *, has_figures: bool = True, has_paths: bool
         yield from summary_lines(summary)
     if (summary.clusters or summary.runs) and session.options.report_dir is not None:
         with _collecting(errors):
-            yield from (f"written: {path}" for path in _write_files(outcome, session.options.report_dir) if has_paths)
+            paths = _write_files(outcome, session.options.report_dir, overview)
+            yield from (f"written: {path}" for path in paths if has_paths)
     yield from failure_lines(summary.failures, outcome.not_archived)
     if session.comparison is not None:
         yield from comparison_lines(session.comparison, baseline)
@@ -68,13 +71,13 @@ def _collecting(errors: list[OSError]) -> Iterator[None]:
         errors.append(error)
 
 
-def _write_files(outcome: Outcome, directory: Path) -> Iterator[Path]:
+def _write_files(outcome: Outcome, directory: Path, overview: Overview | None) -> Iterator[Path]:
     yield write_summary(directory, outcome.summary)
     if outcome.summary.runs:
         # Jinja is imported only if there is a page to write.
         from pytest_swarm.report.page import write_page
 
-        yield write_page(directory, outcome.summary, outcome.drawings)
+        yield write_page(directory, outcome.summary, outcome.drawings, overview)
 
 
 def _save(session: Session, name: str, docker_version: str) -> str:

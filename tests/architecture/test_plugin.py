@@ -22,7 +22,7 @@ PLUGIN_LAYERS = (
     ("observers", "verdict"),
     ("database",),
     ("measure",),
-    ("skew.replay",),
+    ("bench", "skew.replay"),
     ("skew.core",),
     ("skew.compose", "skew.swarm"),
     ("report",),

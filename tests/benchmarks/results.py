@@ -357,7 +357,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(prog="python -m tests.benchmarks.results", description="Render a benchmark run.")
     parser.add_argument("directory", type=Path, help="report directory of the run")
     parser.add_argument("--write", type=Path, metavar="FILE", help="also merge the Markdown into this file")
-    parser.add_argument("--command", default="make bench", help="command to credit for the run")
+    parser.add_argument("--command", default="make bench-publish", help="command to credit for the run")
     options = parser.parse_args(arguments)
     try:
         rows = read_rows(options.directory)

@@ -1,4 +1,4 @@
-"""The duration of each engine's operations, and an idle node's resource usage. `make bench` runs both engines."""
+"""The duration of each orchestrator's operations, and an idle node's resource usage, for `make bench-publish`."""
 
 from __future__ import annotations
 

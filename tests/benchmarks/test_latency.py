@@ -12,9 +12,9 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from pytest_swarm import Load
+from pytest_swarm.bench.stage import wait_listening
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.providers.local import Cluster
-from tests.benchmarks.test_matrix import wait_listening
 from tests.cluster.conftest import NEXT_IMAGE
 
 TIMEOUT_SECONDS = 600
@@ -23,11 +23,11 @@ pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(TIMEOUT_SECONDS)]
 RATE = 50
 SERVICE = {"BOOT_SECONDS": "2", "BLOCK_SECONDS": "0"}
 BUSY_LOOPS = {"quiet": 0, "busy": 4}
-PUBLISH_MODES = {"host mode": "host", "mesh": "ingress"}
+ROUTES = ("host mode", "mesh")
 
 
 @pytest.mark.parametrize("machine", BUSY_LOOPS)
-@pytest.mark.parametrize("route", PUBLISH_MODES, ids=lambda each: each.split()[0])
+@pytest.mark.parametrize("route", ROUTES, ids=lambda each: each.split()[0])
 def test_latency_during_an_update(
     swarm: Cluster,
     deploy: Callable[..., Service],
@@ -39,7 +39,7 @@ def test_latency_during_an_update(
 ) -> None:
     if route == "mesh" and swarm.engine.publish_mode() == "host":
         pytest.skip("Docker's routing mesh needs IPVS")
-    monkeypatch.setattr(swarm.engine, "publish_mode", lambda: PUBLISH_MODES[route])
+    monkeypatch.setattr(swarm.engine, "forces_host_mode", route == "host mode")
     web = deploy(replicas=3, env=SERVICE)
     wait_listening(swarm, web)
 

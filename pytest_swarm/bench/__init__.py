@@ -1,0 +1,1 @@
+"""The benchmark suite of `swarm-rollout bench`: its scenarios, how they run, and the table of their results."""

@@ -1,0 +1,75 @@
+"""What one benchmark runs, under which conditions, and what its reader must know about them. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Iterator, Mapping
+
+from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.bench.scenarios import Scenario, obstacle
+from pytest_swarm.options import Options
+
+_NO_DRAIN = {"swarm.drain": "off", "swarm.withdraw": "off"}
+
+
+@dataclasses.dataclass(frozen=True)
+class Plan:
+    """Every orchestrator gets the same scenarios, the same cluster and the same way to publish ports."""
+
+    scenarios: Mapping[str, Scenario]
+    options: Options
+    missing_ipvs: str = ""
+    """Why Docker's routing mesh does not work on this machine; empty if it does."""
+    drains: bool = True
+
+    @property
+    def has_mesh(self) -> bool:
+        return not (self.missing_ipvs and "docker" in self.options.engines)
+
+    @property
+    def labels(self) -> Mapping[str, str]:
+        return {} if self.drains else _NO_DRAIN
+
+    def run_name(self, scenario: str, engine: str, number: int) -> str:
+        """Name a run as a test with parameters. Baselines match by name, so host mode never meets the mesh."""
+        return f"bench::{scenario}[{engine}-{'mesh' if self.has_mesh else 'host'}-run{number}]"
+
+    def budget_for(self, scenario: Scenario) -> Budget:
+        return Budget({key: limit for key, limit in self.options.loss_budget.limits.items() if scenario.measures(key)})
+
+    def obstacles(self) -> Iterator[str]:
+        """Yield what must change before the benchmark can run."""
+        options = self.options
+        for name, scenario in self.scenarios.items():
+            if reason := obstacle(scenario, options.nodes, options.managers, has_mesh=self.has_mesh):
+                yield f"the scenario {name} cannot run: {reason}; change --nodes, --managers or --scenario"
+        for key in dict.fromkeys([*options.loss_budget.limits, *options.compare_fail]):
+            if not any(each.measures(key) for each in self.scenarios.values()):
+                yield f"no selected scenario measures {key}: remove that limit, or change --scenario"
+        if not self.drains and "orchestrator" not in options.engines:
+            yield "--no-drain applies only to swarmd: remove it, or add orchestrator to --engine"
+
+    def notes(self) -> Iterator[str]:
+        options, scenarios = self.options, self.scenarios.values()
+        if not self.has_mesh:
+            yield f"Docker's routing mesh was not measured, because {self.missing_ipvs}. {_host_mode(options)}"
+        if not self.drains:
+            yield "swarmd ran without draining: it did not wait for a task's requests or DNS records to end."
+        if "docker" in options.engines and any(each.watches_dns for each in scenarios):
+            yield (
+                "A DNS response is stale if one of its tasks stops before its TTL ends. Docker's TTL is 600 s, which "
+                "matters only to clients that cache."
+            )
+        if options.repeat == 1:
+            yield "Each row is one run, and one sample: --repeat 10 shows rarer losses."
+        else:
+            yield f"Counts are totals of {options.repeat} runs, and times are medians."
+
+
+def _host_mode(options: Options) -> str:
+    if len(options.engines) == 1:
+        return "Ports were published in host mode, where Docker loses less than in its mesh."
+    return (
+        "Both orchestrators published ports in host mode, where Docker loses less than in its mesh. "
+        "--engine orchestrator measures swarmd's own mesh."
+    )

@@ -1,0 +1,179 @@
+"""Deploys the sample service for a scenario, and applies the scenario's event to it."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import time
+from collections.abc import Mapping
+
+from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.bench.scenarios import Event, Scenario, Traffic
+from pytest_swarm.cluster.conditions import is_running
+from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.service_spec import Healthcheck, Spec
+from pytest_swarm.cluster.submission import api_errors
+from pytest_swarm.images.sample_service import COMMAND, NAME
+from pytest_swarm.load.settings import LoadOptions
+from pytest_swarm.observers.listening_ports import listening_ports
+from pytest_swarm.observers.service_inspection import read_proc
+from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
+
+_OLD_IMAGE, _NEW_IMAGE = f"{NAME}:1", f"{NAME}:2"
+_HEALTHCHECK = Healthcheck(test=["CMD", COMMAND, "--check"], interval=0.5, retries=3, start_period=30.0)
+_NETWORK = "bench"
+_WAIT_SECONDS = 90.0
+_FAULT_SECONDS = 300.0
+_TRAFFIC: Mapping[Traffic, LoadOptions] = {
+    Traffic.FRESH: {},
+    Traffic.KEEP_ALIVE: {"keep_alive": True},
+    Traffic.POST: {"method": "POST", "body_bytes": 1000},
+    Traffic.STREAMING: {"path": "/stream"},
+}
+
+
+@dataclasses.dataclass(frozen=True)
+class Stage:
+    """A scenario whose service is running. Start a load with `load_options`, and then call `apply`."""
+
+    cluster: Cluster
+    scenario: Scenario
+    service: Service
+    victim: str
+    """The node that the event kills, if any. The load avoids it, as a load balancer would."""
+
+    @property
+    def load_options(self) -> LoadOptions:
+        scenario = self.scenario
+        survivors = tuple(node.name for node in self.cluster.nodes if node.name != self.victim)
+        return {
+            "users": scenario.users,
+            "requests": None,
+            "targets": "one-node" if scenario.uses_one_node else survivors,
+            "connect_timeout": 2.0,
+            **_TRAFFIC[scenario.traffic],
+        }
+
+    def apply(self) -> None:
+        """Apply the event, and wait until the service has recovered."""
+        with contextlib.ExitStack() as watches:
+            if self.scenario.watches_dns:
+                watches.enter_context(self.cluster.dns(self.service, f"tasks.{self.service.name}", network=_NETWORK))
+            self._apply_event()
+
+    def _apply_event(self) -> None:
+        cluster, web, scenario = self.cluster, self.service, self.scenario
+        match scenario.event:
+            case Event.UPDATE:
+                web.update(image=_NEW_IMAGE)
+            case Event.SCALE:
+                web.scale(scenario.peak_replicas)
+                # Scaling down removes the newest tasks, which must have in-flight requests by then.
+                wait_listening(cluster, web)
+                time.sleep(2 * scenario.responds_after)
+                web.scale(scenario.replicas)
+            case Event.SCALE_UP:
+                web.scale(scenario.peak_replicas)
+            case Event.SCALE_DOWN:
+                web.scale(1)
+            case Event.DRAIN:
+                cluster.drain(web.nodes()[-1])
+            case Event.NETWORK:
+                self._attach_network()
+            case Event.FAILOVER:
+                self._kill_leader()
+                web.scale(scenario.peak_replicas)
+            case Event.LEADER_KILLED:
+                self._kill_leader()
+                web.update(image=_NEW_IMAGE)
+            case Event.TASK_KILLED:
+                cluster.kill_task(next(filter(is_running, web.tasks())))
+            case Event.WORKER_KILLED:
+                cluster.kill(self.victim, limit=_FAULT_SECONDS)
+                self._wait_running_elsewhere()
+            case Event.ENGINE_KILLED:
+                cluster.kill_engine(web.nodes()[-1]).heal()
+                web.wait_converged()
+
+    def _kill_leader(self) -> None:
+        self.cluster.failover_seconds(self.cluster.kill(self.victim, limit=_FAULT_SECONDS), _WAIT_SECONDS)
+
+    def _attach_network(self) -> None:
+        """Attaching a network replaces every task."""
+
+        def with_network(spec: Spec) -> Spec:
+            return {**spec, "TaskTemplate": {**spec["TaskTemplate"], "Networks": [{"Target": _NETWORK}]}}
+
+        started, superseded = time.time(), [task["ID"] for task in self.service.tasks()]
+        self.service.reconfigure(with_network)
+        self.service.wait_converged(superseded=superseded)
+        self.cluster.operations.append(Operation(Event.NETWORK.value, started, time.time()))
+
+    def _wait_running_elsewhere(self) -> None:
+        victim, expected = self.cluster.node_ids()[self.victim], self.scenario.replicas
+
+        def attempt() -> Done[None] | NotYet:
+            try:
+                count = sum(is_running(task) and task["NodeID"] != victim for task in self.service.tasks())
+            except api_errors() as error:
+                return NotYet(str(error))
+            return Done(None) if count >= expected else NotYet(f"{count} of {expected} are running")
+
+        wait_until(attempt, what="all replicas on the other nodes", timeout=_WAIT_SECONDS)
+
+
+def prepare_stage(cluster: Cluster, scenario: Scenario, labels: Mapping[str, str] | None = None) -> Stage:
+    """Deploy the scenario's service with these labels. The caller resets the cluster afterwards."""
+    if scenario.watches_dns or scenario.event is Event.NETWORK:
+        _ensure_network(cluster)
+    leader = cluster.leader.name
+    drain_timeout = {"swarm.drain-timeout": f"{scenario.drain_timeout:g}s"} if scenario.drain_timeout else {}
+    web = cluster.deploy(
+        _OLD_IMAGE,
+        name="web",
+        command=[COMMAND],
+        replicas=scenario.replicas,
+        order=scenario.order,
+        parallelism=scenario.parallelism,
+        delay=scenario.delay,
+        stop_grace_period=scenario.grace,
+        healthcheck=_HEALTHCHECK if scenario.healthcheck else None,
+        labels={**drain_timeout, **(labels or {})},
+        constraints=[f"node.hostname!={leader}"] if scenario.event is Event.FAILOVER else [],
+        networks=[_NETWORK] if scenario.watches_dns else [],
+        # Docker's virtual IPs need IPVS, as its mesh does.
+        endpoint_mode="dnsrr" if scenario.watches_dns and cluster.engine.publish_mode() == "host" else "vip",
+        env={
+            "BOOT_SECONDS": str(scenario.listens_after),
+            "BLOCK_SECONDS": str(scenario.responds_after),
+            "GRACEFUL": "1" if scenario.graceful else "",
+        },
+    )
+    wait_listening(cluster, web)
+    return Stage(cluster, scenario, web, leader if scenario.event.kills_leader else _worker(cluster, web, scenario))
+
+
+def wait_listening(cluster: Cluster, service: Service) -> None:
+    """Wait until every running task listens, which Docker's swarm mode does not do without a healthcheck."""
+
+    def attempt() -> Done[None] | NotYet:
+        for task in filter(is_running, service.tasks()):
+            if not listening_ports(read_proc(cluster, task, "net/tcp", "net/tcp6")):
+                return NotYet(f"task {task['Slot']} does not listen")
+        return Done(None)
+
+    wait_until(attempt, what=f"the tasks of {service.name} to listen", timeout=_WAIT_SECONDS)
+
+
+def _worker(cluster: Cluster, service: Service, scenario: Scenario) -> str:
+    """Return the worker that the scenario kills, preferably one with a task."""
+    if scenario.event is not Event.WORKER_KILLED:
+        return ""
+    workers, used = [node.name for node in cluster.nodes[cluster.managers :]], service.nodes()
+    return next((name for name in workers if name in used), workers[-1])
+
+
+def _ensure_network(cluster: Cluster) -> None:
+    if not any(each["Name"] == _NETWORK for each in cluster.api.networks()):
+        cluster.api.create_network(_NETWORK, driver="overlay")

@@ -1,0 +1,190 @@
+"""`swarm-rollout bench`: runs the scenarios on each orchestrator in turn, and reports them in one table."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import itertools
+import os
+import platform
+import time
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from pytest_swarm.bench.plan import Plan
+from pytest_swarm.bench.scenarios import Scenario
+from pytest_swarm.bench.stage import prepare_stage
+from pytest_swarm.bench.table import NAMES, Row, cells, failures
+from pytest_swarm.cli.reporting import FAILED, PASSED, add_result
+from pytest_swarm.cluster.engines import docker_named
+from pytest_swarm.cluster.preflight import usable_node_image
+from pytest_swarm.host.engine_client import connect_host, docker_host_warning
+from pytest_swarm.host.entry_point import INTERRUPTED, UsageError
+from pytest_swarm.host.error_format import format_error
+from pytest_swarm.host.writable import write_atomically
+from pytest_swarm.images.node import ensure_service_images
+from pytest_swarm.images.services import Found, find_images
+from pytest_swarm.load.settings import parse_settings
+from pytest_swarm.measure.measurement import results_directory
+from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Result
+from pytest_swarm.measure.series import Series
+from pytest_swarm.providers.local import Cluster
+from pytest_swarm.report.model import Overview
+from pytest_swarm.report.terminal import overview_lines
+from pytest_swarm.runtime.console import Console
+from pytest_swarm.runtime.messages import Dialect
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.session.clusters import session_cluster
+from pytest_swarm.session.reports import write_reports
+from pytest_swarm.session.session import Session, has_regressed, load_baseline
+
+if TYPE_CHECKING:
+    import docker
+
+FILE_NAME = "bench.json"
+_FORMAT = 1
+
+
+def bench(plan: Plan, console: Console, dialect: Dialect) -> int:
+    """Run the plan, report, and return the exit status. Raises UsageError before anything starts."""
+    if obstacle := next(plan.obstacles(), None):
+        raise UsageError(obstacle)
+    session = Session(plan.options, console.progress, dialect)
+    load_baseline(session)
+    benchmark = Benchmark(plan, session, console)
+    with contextlib.closing(connect_host()) as host:
+        console.notes(docker_host_warning(host))
+        node_image = usable_node_image(host, console.progress, [benchmark.folder], plan.options.docker_version)
+        images = find_images(ensure_service_images(host, progress=console.progress), host, console.progress)
+        # The reports of an earlier benchmark must not pass for those of one that fails.
+        for name in (FILE_NAME, "summary.json", "report.html"):
+            (benchmark.folder / name).unlink(missing_ok=True)
+        try:
+            for engine in plan.options.engines:
+                benchmark.run_on(engine, host, node_image, images)
+        except KeyboardInterrupt:
+            console.alert("interrupted: the table has the runs so far")
+            benchmark.report(is_complete=False)
+            return INTERRUPTED
+    return benchmark.report()
+
+
+class Benchmark:
+    """The runs of one plan. A run that fails is an error in its row, and the others continue."""
+
+    def __init__(self, plan: Plan, session: Session, console: Console) -> None:
+        assert session.report_dir is not None
+        self.folder: Path = session.report_dir
+        self._plan = plan
+        self._session = session
+        self._console = console
+        self._rows = [
+            Row(scenario=name, description=scenario.description, engine=engine)
+            for name, scenario in plan.scenarios.items()
+            for engine in plan.options.engines
+        ]
+        self._scenario_of: dict[str, Scenario] = {}  # by the name of a run in a baseline
+        self._numbers = itertools.count(1)
+        self._errors: list[str] = []  # those that belong to no row
+
+    def run_on(self, engine: str, host: docker.DockerClient, node_image: str, images: Mapping[str, Found]) -> None:
+        """Boot a cluster, and run every scenario on it."""
+        rows = [row for row in self._rows if row.engine == engine]
+        try:
+            with session_cluster(self._session, engine, host, node_image, images) as cluster:
+                cluster.engine.forces_host_mode = not self._plan.has_mesh
+                must_reset = False
+                for number, row in itertools.product(range(1, self._plan.options.repeat + 1), rows):
+                    if must_reset:
+                        cluster.reset()
+                    self._run(cluster, row, number)
+                    must_reset = True
+        except Exception as error:  # noqa: BLE001 - the other orchestrator still runs
+            message = f"the cluster failed: {self._describe(error)}"
+            unfinished = [row for row in rows if len(row.runs) + len(row.errors) < self._plan.options.repeat]
+            for row in unfinished:
+                row.errors.append(message)
+            self._errors += [] if unfinished else [f"FAILED {NAMES[engine]}: {message}"]
+
+    def _run(self, cluster: Cluster, row: Row, number: int) -> None:
+        plan, scenario = self._plan, self._plan.scenarios[row.scenario]
+        name, total = plan.run_name(row.scenario, row.engine, number), len(self._rows) * plan.options.repeat
+        self._console.note(f"[{next(self._numbers)}/{total}] {row.title}: {row.description}")
+
+        def configure(load: str) -> MeasureConfig:
+            return MeasureConfig(name, results_directory(self.folder, name, load), plan.budget_for(scenario), load)
+
+        try:
+            result = measure(cluster, scenario, plan.labels, configure)
+        except Exception as error:  # noqa: BLE001 - the other scenarios still run
+            row.errors.append(self._describe(error))
+            self._console.note(f"  failed: {row.errors[-1]}")
+            return
+        row.add(result)
+        self._scenario_of[add_result(self._session, result)] = scenario
+        self._console.note(f"  {result.verdict(self._session.dialect)}")
+
+    def _describe(self, error: Exception) -> str:
+        return format_error(error, dialect=self._session.dialect) or f"{type(error).__name__}: {one_line(error)}"
+
+    def report(self, *, is_complete: bool = True) -> int:
+        """Print the table, write the reports, and return the exit status."""
+        session, rows = self._session, [row for row in self._rows if row.runs or row.errors]
+        problems = [*failures(rows), *self._errors]
+        session.has_failed = self._has_regressed() or bool(problems) or not is_complete
+        overview = Overview(self._setup(), list(map(cells, rows)), [*self._plan.notes(), *problems])
+        self._console.result(["", *overview_lines(overview), ""])
+        self._write_json(rows, overview, is_complete)
+        self._console.result(write_reports(session, has_figures=False, overview=overview))
+        if session.runs:
+            self._console.result([f"Locust's reports: {session.options.report_dir}/*/load1/locust.html"])
+        return FAILED if session.has_failed else PASSED
+
+    def _has_regressed(self) -> bool:
+        """A tolerance for DNS or failover applies only to the scenarios that measure them."""
+        has_regressed(self._session)
+        if (comparison := self._session.comparison) is None:
+            return False
+        rows = tuple(row for row in comparison.rows if self._scenario_of[row.run].measures(row.key))
+        self._session.comparison = dataclasses.replace(comparison, rows=rows)
+        return bool(self._session.comparison.regressions)
+
+    def _setup(self) -> str:
+        options, versions = self._plan.options, {each.docker_version for each in self._session.clusters.values()}
+        kernel = f"{platform.system()} {platform.release().partition('-')[0]}"
+        ports = "routing mesh" if self._plan.has_mesh else "host-mode ports"
+        parts = [f"{options.nodes} nodes", *map(docker_named, versions), ports, kernel, f"{os.cpu_count()} CPUs"]
+        return ", ".join(parts)
+
+    def _write_json(self, rows: list[Row], overview: Overview, is_complete: bool) -> None:
+        content = {
+            "format": _FORMAT,
+            "created": time.time(),
+            "complete": is_complete,
+            "setup": overview.title,
+            "mesh": self._plan.has_mesh,
+            "drain": self._plan.drains,
+            "notes": list(self._plan.notes()),
+            "rows": rows,
+        }
+        self.folder.mkdir(parents=True, exist_ok=True)
+        write_atomically(self.folder / FILE_NAME, msgspec.json.format(msgspec.json.encode(content)).decode() + "\n")
+        self._console.result([f"written: {self._session.options.report_dir}/{FILE_NAME}"])
+
+
+def measure(
+    cluster: Cluster, scenario: Scenario, labels: Mapping[str, str], configure: Callable[[str], MeasureConfig]
+) -> Result:
+    """Run one scenario under load."""
+    with contextlib.closing(Series(cluster, configure)) as series:
+        series.prepare()
+        stage = prepare_stage(cluster, scenario, labels)
+
+        def change(_: object) -> ChangeOutcome:
+            stage.apply()
+            return ChangeOutcome()
+
+        return series.add(stage.service, parse_settings(stage.load_options), None).run(change)

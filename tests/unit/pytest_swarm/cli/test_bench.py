@@ -1,0 +1,221 @@
+"""`swarm-rollout bench` with fabricated clusters and runs: its table, its files and its exit status."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import json
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_swarm.analysis.findings import Code
+from pytest_swarm.audits.collection import Audits
+from pytest_swarm.audits.orchestration import DnsCounts, OrchestrationAudit
+from pytest_swarm.bench.scenarios import DEFAULT, SCENARIOS
+from pytest_swarm.cli import bench
+from pytest_swarm.cli.main import main
+from pytest_swarm.cluster import engines
+from pytest_swarm.runtime.waiting import DeadlineExceeded
+from tests.printed import unwrapped
+from tests.unit.pytest_swarm.rollouts import books, cluster_of, load_run
+
+NAME_OF = {scenario: name for name, scenario in SCENARIOS.items()}
+DNS = DnsCounts(name="tasks.web", queries=800, changes=8, ttl_seconds=1, wrong=2, stale=5, incomplete=0, gaps=0)
+
+
+class Machine:
+    """`events` has what goes wrong, by (scenario, orchestrator): an exception, a finding or a number of losses."""
+
+    def __init__(self) -> None:
+        self.events = {}
+        self.failovers = [0.5]
+        self.actions = []
+
+    @contextlib.contextmanager
+    def boot(self, session, engine, *_):
+        if error := self.events.get(("boot", engine)):
+            raise error
+        cluster = session.clusters[engine] = cluster_of(engine)
+        cluster.engine, cluster.reset = engines.engine_named(engine), lambda: self.actions.append("reset")
+        yield cluster
+
+    def measure(self, cluster, scenario, labels, configure):
+        name, engine, config = NAME_OF[scenario], cluster.engine, configure("load1")
+        self.actions.append((name, engine.name, engine.publish_mode(), labels.get("swarm.drain")))
+        event = self.events.get((name, engine.name), 0)
+        if isinstance(event, BaseException):
+            raise event
+        lost, findings = (event, ()) if isinstance(event, int) else (0, [event])
+        ledger, update = books(30, dict.fromkeys(range(12, 12 + lost), "reset"))
+        if scenario.event.kills_leader:
+            self.failovers.append(self.failovers.pop(0))
+        failovers = (self.failovers[0],) * scenario.event.kills_leader
+        audits = Audits(orchestration=OrchestrationAudit(dns=(DNS,) * scenario.watches_dns, failover_seconds=failovers))
+        verdicts = tuple(config.budget.judge(ledger, audits.metrics()))
+        (config.results / "locust.html").touch()
+        run = load_run(ledger, [update], findings=findings)
+        return dataclasses.replace(run, config=config, audits=audits, verdicts=verdicts)
+
+
+@pytest.fixture(autouse=True)
+def machine(monkeypatch: pytest.MonkeyPatch) -> Machine:
+    machine = Machine()
+    monkeypatch.setattr(engines, "has_ipvs", lambda: True)
+    monkeypatch.setattr(engines, "can_load_ipvs", lambda: False)
+    monkeypatch.setattr(bench, "connect_host", lambda: SimpleNamespace(close=lambda: None))
+    for name in ("docker_host_warning", "usable_node_image", "ensure_service_images", "find_images"):
+        monkeypatch.setattr(bench, name, lambda *_, **__: "")
+    monkeypatch.setattr(bench, "session_cluster", machine.boot)
+    monkeypatch.setattr(bench, "measure", machine.measure)
+    return machine
+
+
+@pytest.fixture
+def run(capfd: pytest.CaptureFixture[str]):
+    def run(*arguments: str, status: int = 0) -> str:
+        returned = main(["bench", *arguments])
+        out, err = capfd.readouterr()
+        assert returned == status, out + err
+        return unwrapped(err if status == 2 else out)
+
+    return run
+
+
+def saved() -> dict:
+    return json.loads(Path("bench-report/bench.json").read_text())
+
+
+def test_losses_are_reported_and_fail_nothing_without_a_budget(machine: Machine, run) -> None:
+    machine.events["article", "docker"] = 3
+
+    out = run()
+
+    assert "article swarmd 0 of 30 0.95s 1.00s - - - article Docker 3 of 30 0.95s" in out
+    assert "dns Docker 0 of 30 0.95s 1.00s 2 of 800 5 - failover swarmd 0 of 30 0.95s 1.00s - - 0.50s" in out
+    assert [(row["scenario"], row["engine"]) for row in saved()["rows"]] == [
+        (name, engine) for name in DEFAULT for engine in ("orchestrator", "docker")
+    ]
+    assert saved()["rows"][1]["runs"][0]["lost"] == 3
+    assert machine.actions.count("reset") == 2 * (len(DEFAULT) - 1)
+    page = Path("bench-report/report.html").read_text()
+    assert "<td>3 of 30</td>" in page
+    assert page.count("/load1/locust.html") == 2 * len(DEFAULT)
+
+
+@pytest.mark.parametrize(
+    ("has_ipvs", "engine", "mode"),
+    [
+        (True, "orchestrator,docker", "ingress"),
+        (False, "orchestrator,docker", "host"),
+        (False, "orchestrator", "ingress"),
+    ],
+)
+def test_all_orchestrators_publish_ports_alike(machine: Machine, run, monkeypatch, has_ipvs, engine, mode) -> None:
+    monkeypatch.setattr(engines, "has_ipvs", lambda: has_ipvs)
+
+    out = run("--scenario", "article", "--engine", engine)
+
+    assert [action[2] for action in machine.actions] == [mode] * len(engine.split(","))
+    assert ("mesh was not measured, because this kernel has no IPVS" in out) == (mode == "host")
+    assert saved()["mesh"] == (mode == "ingress")
+
+
+@pytest.mark.parametrize(
+    ("event", "reason"),
+    [
+        (DeadlineExceeded("web did not converge"), "web did not converge"),
+        (KeyError("Slot"), "KeyError: 'Slot'"),
+        (Code.NO_TASK_REPLACED(), "unproven: the update replaced no task"),
+        (Code.CONTROL_UNUSED(), "invalid run: the control target"),
+    ],
+)
+def test_a_scenario_that_fails_to_run_fails_the_command_but_not_the_others(
+    machine: Machine, run, event, reason
+) -> None:
+    machine.events["article", "orchestrator"] = event
+
+    out = run("--scenario", "article,scaling", "--save", "main", status=1)
+
+    assert "article swarmd FAILED - - - - - article Docker 0 of 30" in out
+    assert "scaling swarmd 0 of 30" in out
+    assert f"FAILED article on swarmd: {reason}" in out
+    assert not Path(".swarm/main.json").exists()
+
+
+def test_a_cluster_that_does_not_boot_leaves_no_earlier_report(machine: Machine, run) -> None:
+    run("--scenario", "article")
+    machine.events["boot", "orchestrator"] = DeadlineExceeded("n2 is not Ready")
+
+    assert "article Docker 0 of 30" in run("--scenario", "article", status=1)
+    run("--scenario", "article", "--engine", "orchestrator", status=1)
+
+    assert saved()["rows"][0]["errors"] == ["the cluster failed: n2 is not Ready"]
+    assert not Path("bench-report/report.html").exists()
+
+
+def test_ctrl_c_keeps_the_runs_so_far(machine: Machine, run) -> None:
+    machine.events["scaling", "orchestrator"] = KeyboardInterrupt()
+
+    run(status=130)
+
+    assert not saved()["complete"]
+    assert [row["scenario"] for row in saved()["rows"]] == ["article", "graceful"]
+
+
+def test_repeats_give_totals_and_medians(machine: Machine, run) -> None:
+    machine.events["failover", "docker"], machine.failovers = 1, [9.0, 1.0, 2.0]
+
+    out = run("--scenario", "failover", "--engine", "docker", "--repeat", "3")
+
+    assert "failover Docker 3 of 90 0.95s 1.00s - - 2.00s" in out
+
+
+def test_a_limit_applies_to_the_scenarios_that_measure_it(run) -> None:
+    run("--loss-budget", "lost=0,dns_wrong=2,failover=500ms")
+    out = run("--engine", "docker", "--loss-budget", "dns_wrong=1,failover=0.4", status=1)
+
+    assert out.count("OVER BUDGET") == 2
+    assert "OVER BUDGET dns on Docker: dns_wrong: allowed 1, seen 2" in out
+    assert "OVER BUDGET failover on Docker: failover: allowed 0.4 s, seen 0.5 s" in out
+
+
+def test_a_baseline_finds_a_slower_failover_and_never_meets_another_port_mode(machine, run, monkeypatch) -> None:
+    options = ["--engine", "docker", "--scenario", "article,failover"]
+    compare = [*options, "--compare", "main", "--compare-fail", "lost:0,failover:50%"]
+    run(*options, "--save", "main")
+    run(*compare)
+    machine.failovers = [0.8]
+
+    assert "failover was 0.5 s, is 0.8 s" in run(*compare, status=1)
+    monkeypatch.setattr(engines, "has_ipvs", lambda: False)
+    assert "nothing was compared" in run(*compare, status=1)
+
+
+def test_no_drain_labels_the_service_and_says_so(machine: Machine, run) -> None:
+    out = run("--scenario", "article", "--engine", "orchestrator", "--no-drain")
+
+    assert machine.actions == [("article", "orchestrator", "ingress", "off")]
+    assert "swarmd ran without draining" in out
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ("--nodes 2", "the scenario failover cannot run: a new leader needs 3 managers"),
+        ("--scenario article --loss-budget failover=1s", "no selected scenario measures failover"),
+        ("--no-drain --engine docker", "--no-drain applies only to swarmd"),
+        ("--compare absent", "there is no .swarm/absent.json"),
+    ],
+)
+def test_what_cannot_run_is_refused_before_a_cluster_boots(machine: Machine, run, arguments, message) -> None:
+    assert message in run(*arguments.split(), status=2)
+    assert machine.actions == []
+
+
+def test_list_describes_every_scenario(machine: Machine, run) -> None:
+    out = run("--list")
+
+    assert [name for name, each in SCENARIOS.items() if f"{name} {each.description}" not in out] == []
+    assert machine.actions == []
