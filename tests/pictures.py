@@ -4,6 +4,7 @@
 
 Each argument after the folder is a part of a test's name and the name of its picture. The picture `report` is the
 verdict and the matrix instead. Both come from `check compose.yml --image shop:2 --run 'pytest tests' --rollback`.
+The picture `update` is the whole page of `make demo`, with one run open: `swarm-report docs/images article=update`.
 """
 
 from __future__ import annotations
@@ -29,6 +30,10 @@ for (let each = arguments[0].querySelector(".matrix"); (each = each.nextElementS
 for (const each of document.querySelectorAll("footer, .legend ul")) each.style.display = "none";
 return document.body;
 """
+WHOLE_PAGE = """
+for (const each of document.querySelectorAll("footer, .figure ~ .note")) each.style.display = "none";
+return document.body;
+"""
 
 
 def main(report: str, folder: str, *pictures: str) -> None:
@@ -37,9 +42,10 @@ def main(report: str, folder: str, *pictures: str) -> None:
     with chrome() as driver:
         for picture in pictures:
             test, _, name = picture.partition("=")
+            is_page = name in ("report", "update")
             driver.execute_cdp_cmd(
                 "Emulation.setDeviceMetricsOverride",
-                {"width": WIDTH, "height": 3000, "deviceScaleFactor": 1.5 if name == "report" else 1, "mobile": False},
+                {"width": WIDTH, "height": 3000, "deviceScaleFactor": 1.5 if is_page else 1, "mobile": False},
             )
             driver.get((Path(report) / "report.html").resolve().as_uri())
             run = driver.execute_script(FIGURE, test)
@@ -47,6 +53,8 @@ def main(report: str, folder: str, *pictures: str) -> None:
             figure = driver.execute_script(ONLY_REQUESTS, run)
             if name == "report":
                 figure = driver.execute_script(UP_TO_MATRIX, run)
+            elif name == "update":
+                figure = driver.execute_script(WHOLE_PAGE)
             figure.screenshot(str(Path(folder) / f"{name}.png"))
 
 

@@ -35,6 +35,6 @@ def test_the_breaking_release_fails_and_the_corrected_one_passes() -> None:
     assert [each["code"] for each in breaking["problems"]] == ["migration"]
     assert (corrected["status"], corrected["problems"]) == ("passed", [])
     starts = ("FAILED", "PASSED", "1. ", "   log ", "   fix ")
-    sample = [each for each in (CHECKOUT / "README.md").read_text().splitlines() if each.startswith(starts)]
+    sample = [each for each in (SHOP / "README.md").read_text().splitlines() if each.startswith(starts)]
     # The title may end with a count of lost requests.
     assert (len(sample), [each for each in sample if each not in result.stdout]) == (len(starts), [])

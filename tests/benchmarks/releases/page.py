@@ -134,7 +134,9 @@ _PAGE = """\
 # Real releases
 
 Whether `swarm-rollout skew` finds the releases of real applications that break the version beside them, without being
-told where.
+told where. These checks use our browser walk or our own tests. On work that it had not seen, the check
+[did worse](../../docs/version-skew.md#misses-and-false-alarms).
+
 {measured}
 Command: `make bench-releases`; `python -m tests.benchmarks.releases --help` shows how to run a part.
 
