@@ -206,7 +206,7 @@ class Cause(Enum):
     NEW_VERSION_TOO_EARLY = (
         "the new version failed as long as the old one still ran",
         "new-version-too-early",
-        SkewCause.OLD_DATA,
+        SkewCause.TOO_EARLY,
     )
     VERSIONS_CLASH = (
         "the old and the new version did not go together while both ran",

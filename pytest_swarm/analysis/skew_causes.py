@@ -31,7 +31,7 @@ class SkewCause(_Fault, enum.Enum):
         "old",
     )
     MIGRATION_OF_BOTH = (
-        "a change to the schema or the data breaks both versions",
+        "both versions fail once the migration or the new version has run",
         "correct the migration, or what the new version changes as it starts: neither version can use the result",
     )
     CACHED_SCHEMA = (
@@ -45,8 +45,8 @@ class SkewCause(_Fault, enum.Enum):
         "old",
     )
     STARTUP = (
-        "the new version, once started, breaks the old one by what it changes in the schema or the data",
-        "expand and contract: keep what the old version uses, and write new values one release after reading them",
+        "the old version fails once the new one has started",
+        "expand and contract: if the new version changes the schema or data as it starts, keep what the old one uses",
         "old",
     )
     RESTART = (
@@ -62,6 +62,11 @@ class SkewCause(_Fault, enum.Enum):
     OLD_DATA = (
         "the new version cannot use the data that the old version still stores",
         "let the new version read the old format too, and convert the data again when the old version is gone",
+        "new",
+    )
+    TOO_EARLY = (
+        "the new version fails while the old one is still running",
+        "make the new version work without the data that only it writes, until the old version is gone",
         "new",
     )
     MIXED_DATA = (

@@ -243,7 +243,7 @@ def test_estimated_times_show_only_requests_that_failed(
 def test_an_application_that_migrates_as_it_starts_is_started_before_the_old_one_runs(check: Callable) -> None:
     (problem,) = check("new enum value", layout={"has_migration": False}).skew.problems
 
-    assert (problem.cause, problem.combinations[0], "once started" in problem.message) == ("migration", "old", True)
+    assert (problem.cause, problem.combinations[0], "has started" in problem.message) == ("migration", "old", True)
 
 
 def test_a_server_error_fails_even_if_no_test_asserts_on_it(check: Callable[..., Audits]) -> None:
