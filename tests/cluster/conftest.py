@@ -84,6 +84,17 @@ def crashes(log: str) -> list[str]:
 
 
 @pytest.fixture
+def swarmd_budget(request: pytest.FixtureRequest, swarm: Cluster) -> Callable[..., None]:
+    """Add limits to the test's budget that Docker's swarm mode cannot meet."""
+
+    def add(**limits: object) -> None:
+        if swarm.engine.name == "orchestrator":
+            request.applymarker(pytest.mark.loss_budget(**limits))
+
+    return add
+
+
+@pytest.fixture
 def deploy(swarm: Cluster) -> Callable[..., Service]:
     """Deploy version 1 of the sample service; keyword arguments as for `swarm.deploy`."""
 

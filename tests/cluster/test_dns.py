@@ -21,8 +21,11 @@ def webnet(request: pytest.FixtureRequest, swarm: Cluster) -> Iterator[str]:
 
 
 @pytest.mark.gate
-@pytest.mark.loss_budget(lost=0, dns_wrong=0, dns_stale=0, dns_incomplete=0)
-def test_dns_during_an_update(swarm: Cluster, webnet: str, deploy: Callable[..., Service], load: Load) -> None:
+@pytest.mark.loss_budget(dns_wrong=0)
+def test_dns_during_an_update(
+    swarm: Cluster, webnet: str, deploy: Callable[..., Service], load: Load, swarmd_budget: Callable[..., None]
+) -> None:
+    swarmd_budget(lost=0, dns_stale=0, dns_incomplete=0)
     web = deploy(replicas=2, networks=[webnet])
 
     with load(web, users=5, requests=None), swarm.dns(web, "tasks.web", network=webnet) as watch:

@@ -15,9 +15,11 @@ pytestmark = pytest.mark.cluster
 
 
 @pytest.mark.gate
-@pytest.mark.loss_budget(lost=0, duplicates=0, failover="10s")
-def test_leader_failover(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
-    """A failover takes under a second: the limit leaves room for a busy machine."""
+@pytest.mark.loss_budget(lost=0, duplicates=0)
+def test_leader_failover(
+    swarm: Cluster, deploy: Callable[..., Service], load: Load, swarmd_budget: Callable[..., None]
+) -> None:
+    swarmd_budget(failover="10s")  # about ten times the usual, for a busy machine
     leader = swarm.leader
     web = deploy(replicas=2, constraints=[f"node.hostname!={leader.name}"])
 

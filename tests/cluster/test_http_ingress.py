@@ -132,7 +132,7 @@ def test_a_restart_of_the_leader_loses_nothing(swarm: Cluster, deploy: Callable[
 
     with (
         load(web, users=USERS, requests=None, targets="all-nodes", keep_alive=True) as run,
-        recorded_operation(swarm, "update"),
+        recorded_operation(swarm, "docker service update"),
     ):
         begin_update(swarm.leader, web.name, "--image", NEXT_IMAGE)
         fault = swarm.kill_swarmd(swarm.leader)

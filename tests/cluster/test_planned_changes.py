@@ -69,7 +69,7 @@ def test_an_update_that_fails_loses_nothing(
             begin_update(swarm.leader, web.name, "--image", MISSING_IMAGE, *no_restart)
             wait_for_update(swarm.leader, web.name, state)
         # A working image fixes the service, whatever state the failed update left.
-        with recorded_operation(swarm, "update"):
+        with recorded_operation(swarm, "docker service update"):
             begin_update(swarm.leader, web.name, "--image", NEXT_IMAGE, "--update-failure-action", "pause")
             wait_for_update(swarm.leader, web.name, "completed")
 

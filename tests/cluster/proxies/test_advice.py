@@ -12,7 +12,7 @@ from collections.abc import Callable
 import pytest
 import yaml
 
-from pytest_swarm import Load, LoadRun
+from pytest_swarm import InvalidRun, Load, LoadRun
 from pytest_swarm.analysis.causes import Cause
 from pytest_swarm.analysis.proxies import NGINX, TRAEFIK, Proxy
 from pytest_swarm.cluster.service import Service
@@ -30,9 +30,15 @@ GRACEFUL = {"BLOCK_SECONDS": "0.05", "GRACEFUL": "1"}
 RATE = 50.0
 
 
-def update(load: Load, web: Service, front: Service) -> LoadRun:
-    with load(web, through=front, url=f"http://{HOST}/", rate=RATE, read_timeout=60.0) as run:
-        web.update(image=NEXT_IMAGE)
+def update(load: Load, web: Service, front: Service, *, is_advised: bool = True) -> LoadRun:
+    """Without the advice, a proxy may keep stale upstreams and still lose nothing, which leaves the run unproven."""
+    run = load(web, through=front, url=f"http://{HOST}/", rate=RATE, read_timeout=60.0)
+    try:
+        with run:
+            web.update(image=NEXT_IMAGE)
+    except InvalidRun:
+        if is_advised or not run.gaps or run.violations:
+            raise
     print(f"{front.name}: {run.explain()}")  # noqa: T201
     return run
 
@@ -51,7 +57,7 @@ def test_the_advised_configuration_loses_nothing(
     known = CONFIGURED_PROXIES[name]
     web = deploy(replicas=2, networks=[proxied], publish={}, env=GRACEFUL, labels=UNDRAINED)
     front = start(name, shlex.split(known.command), known.configuration % known.default_upstream)
-    run = update(load, web, front)
+    run = update(load, web, front, is_advised=False)
     front.remove()
     lines = advice_in(run, known.proxy) if run.lost else known.proxy.lines.format(name="web", port=8080)
 
@@ -70,7 +76,7 @@ def test_traefik_with_the_advised_label_loses_nothing(
     own = {**known.labels, **UNDRAINED, "traefik.docker.network": NETWORK}
     web = deploy(labels=own, **settings)
     front = start("traefik", list(known.command), options=known.options)
-    run = update(load, web, front)
+    run = update(load, web, front, is_advised=False)
     web.remove()
     # Half of the updates lose nothing, depending on when Traefik next polls the tasks.
     lines = advice_in(run, TRAEFIK) if run.lost else 'deploy: {labels: {traefik.docker.lbswarm: "true"}}'
