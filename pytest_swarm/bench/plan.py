@@ -26,6 +26,11 @@ class Plan:
     def has_mesh(self) -> bool:
         return not (self.missing_ipvs and "docker" in self.options.engines)
 
+    def scenario(self, name: str) -> Scenario:
+        """Without a mesh, a node serves only its own task, so the load cannot stay on one node."""
+        scenario = self.scenarios[name]
+        return scenario if self.has_mesh else dataclasses.replace(scenario, uses_one_node=False)
+
     @property
     def labels(self) -> Mapping[str, str]:
         return {} if self.drains else _NO_DRAIN
@@ -67,9 +72,7 @@ class Plan:
 
 
 def _host_mode(options: Options) -> str:
-    if len(options.engines) == 1:
-        return "Ports were published in host mode, where Docker loses less than in its mesh."
-    return (
-        "Both orchestrators published ports in host mode, where Docker loses less than in its mesh. "
-        "--engine orchestrator measures swarmd's own mesh."
-    )
+    note = "Ports were published in host mode, and the load followed the tasks, so Docker loses less than in its mesh."
+    if "orchestrator" not in options.engines:
+        return note
+    return f"{note} In this mode, swarmd keeps each old task 1 s longer: --engine orchestrator measures its mesh."

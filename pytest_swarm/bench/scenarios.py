@@ -7,6 +7,7 @@ import math
 from collections.abc import Iterator, Mapping
 from enum import StrEnum
 
+from pytest_swarm.analysis.budget import AUDIT_KEYS
 from pytest_swarm.cluster.service_spec import Order
 
 _QUORUM_AFTER_A_LOSS = 3
@@ -109,7 +110,9 @@ class Scenario:
         """Whether a run of this scenario has a value for this budget key."""
         if key == "failover":
             return self.event.kills_leader
-        return self.watches_dns or not key.startswith("dns_")
+        if key.startswith("dns_"):
+            return self.watches_dns
+        return key not in AUDIT_KEYS and not key.startswith(("websocket", "stream"))
 
 
 DEFAULT: Mapping[str, Scenario] = {

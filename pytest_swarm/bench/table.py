@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.measure.result import Result
+from pytest_swarm.runtime.messages import Dialect
 
 NAMES = {"orchestrator": "swarmd", "docker": "Docker"}
 
@@ -41,10 +42,10 @@ class Row(Struct, kw_only=True):
     def title(self) -> str:
         return f"{self.scenario} on {NAMES[self.engine]}"
 
-    def add(self, result: Result) -> None:
+    def add(self, result: Result, dialect: Dialect) -> None:
         """Add a run. The counts of an invalid or unproven run would mislead, so it is an error."""
         if result.messages(Severity.INVALID, Severity.UNPROVEN):
-            self.errors.append(result.verdict())
+            self.errors.append(result.verdict(dialect))
             return
         self.runs.append(figures_of(result))
         self.over_budget += map(str, result.broken)

@@ -7,6 +7,7 @@ import dataclasses
 import itertools
 import os
 import platform
+import shutil
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
@@ -59,9 +60,7 @@ def bench(plan: Plan, console: Console, dialect: Dialect) -> int:
         console.notes(docker_host_warning(host))
         node_image = usable_node_image(host, console.progress, [benchmark.folder], plan.options.docker_version)
         images = find_images(ensure_service_images(host, progress=console.progress), host, console.progress)
-        # The reports of an earlier benchmark must not pass for those of one that fails.
-        for name in (FILE_NAME, "summary.json", "report.html"):
-            (benchmark.folder / name).unlink(missing_ok=True)
+        _remove_reports(benchmark.folder)
         try:
             for engine in plan.options.engines:
                 benchmark.run_on(engine, host, node_image, images)
@@ -70,6 +69,14 @@ def bench(plan: Plan, console: Console, dialect: Dialect) -> int:
             benchmark.report(is_complete=False)
             return INTERRUPTED
     return benchmark.report()
+
+
+def _remove_reports(folder: Path) -> None:
+    """The reports of an earlier benchmark must not pass for this one's."""
+    for name in (FILE_NAME, "summary.json", "report.html"):
+        (folder / name).unlink(missing_ok=True)
+    for run in folder.glob(f"bench_*-run*-{'[0-9a-f]' * 10}"):
+        shutil.rmtree(run, ignore_errors=True)
 
 
 class Benchmark:
@@ -82,8 +89,8 @@ class Benchmark:
         self._session = session
         self._console = console
         self._rows = [
-            Row(scenario=name, description=scenario.description, engine=engine)
-            for name, scenario in plan.scenarios.items()
+            Row(scenario=name, description=plan.scenario(name).description, engine=engine)
+            for name in plan.scenarios
             for engine in plan.options.engines
         ]
         self._scenario_of: dict[str, Scenario] = {}  # by the name of a run in a baseline
@@ -110,7 +117,7 @@ class Benchmark:
             self._errors += [] if unfinished else [f"FAILED {NAMES[engine]}: {message}"]
 
     def _run(self, cluster: Cluster, row: Row, number: int) -> None:
-        plan, scenario = self._plan, self._plan.scenarios[row.scenario]
+        plan, scenario = self._plan, self._plan.scenario(row.scenario)
         name, total = plan.run_name(row.scenario, row.engine, number), len(self._rows) * plan.options.repeat
         self._console.note(f"[{next(self._numbers)}/{total}] {row.title}: {row.description}")
 
@@ -123,7 +130,7 @@ class Benchmark:
             row.errors.append(self._describe(error))
             self._console.note(f"  failed: {row.errors[-1]}")
             return
-        row.add(result)
+        row.add(result, self._session.dialect)
         self._scenario_of[add_result(self._session, result)] = scenario
         self._console.note(f"  {result.verdict(self._session.dialect)}")
 

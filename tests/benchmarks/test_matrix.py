@@ -5,7 +5,6 @@ BENCH=planned omits the faults, and BENCH=full covers all pairs of settings.
 
 from __future__ import annotations
 
-import contextlib
 import os
 from typing import Any
 
@@ -47,9 +46,12 @@ def test_what_is_lost(swarm: Cluster, load: Load, result_log: ResultLog, scenari
         pytest.skip(reason)
     stage = prepare_stage(swarm, scenario)
     run = load(stage.service, **stage.load_options)
-    # The table marks an invalid run. One that has no result fails the test below.
-    with contextlib.suppress(InvalidRun), run:
-        stage.apply()
+    try:
+        with run:
+            stage.apply()
+    except InvalidRun:
+        if not run.has_ended:  # otherwise the table marks it
+            raise
     result_log.add("matrix", {**row, **figures(run), "note": run.verdict if run.violations or run.gaps else ""})
 
 

@@ -21,7 +21,6 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded
 from tests.printed import unwrapped
 from tests.unit.pytest_swarm.rollouts import books, cluster_of, load_run
 
-NAME_OF = {scenario: name for name, scenario in SCENARIOS.items()}
 DNS = DnsCounts(name="tasks.web", queries=800, changes=8, ttl_seconds=1, wrong=2, stale=5, incomplete=0, gaps=0)
 
 
@@ -42,7 +41,8 @@ class Machine:
         yield cluster
 
     def measure(self, cluster, scenario, labels, configure):
-        name, engine, config = NAME_OF[scenario], cluster.engine, configure("load1")
+        engine, config = cluster.engine, configure("load1")
+        name = config.scenario.removeprefix("bench::").partition("[")[0]
         self.actions.append((name, engine.name, engine.publish_mode(), labels.get("swarm.drain")))
         event = self.events.get((name, engine.name), 0)
         if isinstance(event, BaseException):
@@ -119,7 +119,7 @@ def test_all_orchestrators_publish_ports_alike(machine: Machine, run, monkeypatc
 
     assert [action[2] for action in machine.actions] == [mode] * len(engine.split(","))
     assert ("mesh was not measured, because this kernel has no IPVS" in out) == (mode == "host")
-    assert saved()["mesh"] == (mode == "ingress")
+    assert saved()["mesh"] == ("one node" in saved()["rows"][0]["description"]) == (mode == "ingress")
 
 
 @pytest.mark.parametrize(
@@ -152,7 +152,7 @@ def test_a_cluster_that_does_not_boot_leaves_no_earlier_report(machine: Machine,
     run("--scenario", "article", "--engine", "orchestrator", status=1)
 
     assert saved()["rows"][0]["errors"] == ["the cluster failed: n2 is not Ready"]
-    assert not Path("bench-report/report.html").exists()
+    assert [each.name for each in Path("bench-report").iterdir()] == ["bench.json"]
 
 
 def test_ctrl_c_keeps_the_runs_so_far(machine: Machine, run) -> None:
@@ -205,6 +205,7 @@ def test_no_drain_labels_the_service_and_says_so(machine: Machine, run) -> None:
     [
         ("--nodes 2", "the scenario failover cannot run: a new leader needs 3 managers"),
         ("--scenario article --loss-budget failover=1s", "no selected scenario measures failover"),
+        ("--loss-budget writes_lost=0", "no selected scenario measures writes_lost"),
         ("--no-drain --engine docker", "--no-drain applies only to swarmd"),
         ("--compare absent", "there is no .swarm/absent.json"),
     ],
