@@ -109,8 +109,7 @@ class Fault:
         with self._lock:
             if not self.is_active:
                 return
-            if self._timer is not None:
-                self._timer.cancel()
+            cancel_limit(self)
             self.is_ending = True
             self._undo()
             self.finished = time.time()
@@ -138,3 +137,9 @@ class Fault:
 
     def __exit__(self, *_: object) -> None:
         self.heal()
+
+
+def cancel_limit(fault: Fault) -> None:
+    """Keep the fault from ending by itself. A method would become part of the public interface."""
+    if fault._timer is not None:
+        fault._timer.cancel()

@@ -25,7 +25,7 @@ from pytest_swarm.cluster.service_spec import Deployment, EndpointMode, Healthch
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm, node_named, try_all
 from pytest_swarm.dns.watcher import DnsWatch
-from pytest_swarm.faults.fault import Fault
+from pytest_swarm.faults.fault import Fault, cancel_limit
 from pytest_swarm.faults.faults import Faults
 from pytest_swarm.faults.methods import FaultMethods
 from pytest_swarm.host.folders import cache_directory
@@ -233,6 +233,8 @@ class Cluster(Swarm, FaultMethods):
     def close(self) -> None:
         """Stop observing the services and close the connections to the nodes. The containers keep running."""
         self._stop_watching()
+        for fault in self.faults.active:
+            cancel_limit(fault)  # its nodes may be gone by then
         for node in self.nodes:
             node.close()
 

@@ -9,6 +9,7 @@ import pytest
 from docker.errors import APIError
 
 from pytest_swarm.cluster.boot import Booted, BootTimes
+from pytest_swarm.faults.fault import Kind
 from pytest_swarm.providers.local import Cluster
 
 
@@ -114,3 +115,14 @@ def test_services_of_wider_fixtures_stay() -> None:
 
     assert cluster.actions[0] == "removed narrow"
     assert "removed wide" not in cluster.actions
+
+
+def test_a_fault_does_not_heal_itself_once_its_cluster_is_closed() -> None:
+    cluster = Bench()
+    cluster.nodes[0].close = lambda: None
+    fault = cluster.faults.begin(Kind.KILLED, "n1 killed", [], list, lambda: cluster.actions.append("started n1"), 60.0)
+
+    cluster.close()
+
+    fault._timer.join(30.0)
+    assert (fault._timer.is_alive(), cluster.actions) == (False, [])
