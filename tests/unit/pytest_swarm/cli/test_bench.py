@@ -142,6 +142,7 @@ def test_a_scenario_that_fails_to_run_fails_the_command_but_not_the_others(
     assert "scaling swarmd 0 of 30" in out
     assert f"FAILED article on swarmd: {reason}" in out
     assert not Path(".swarm/main.json").exists()
+    assert "all passed" not in Path("bench-report/report.html").read_text()
 
 
 def test_a_cluster_that_does_not_boot_leaves_no_earlier_report(machine: Machine, run) -> None:
