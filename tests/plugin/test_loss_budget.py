@@ -211,6 +211,8 @@ def test_a_junit_file_has_the_metrics_of_each_load(project: pytest.Pytester) -> 
     assert properties["swarm.load2.verdict"] == "nothing was sent, so nothing is proved"
 
 
+NO_REWRITING = "--assert=plain"
+"""Otherwise the inner pytest warns of the modules that the outer one has imported."""
 UNPROVEN = """
     import dataclasses
 
@@ -235,7 +237,7 @@ UNPROVEN = """
 
 @pytest.mark.parametrize("filters", [(), ("-W", "error")])
 def test_an_unproven_run_warns_and_keeps_a_strict_suite_passing(project: pytest.Pytester, filters) -> None:
-    result = run(project, UNPROVEN, *filters)
+    result = run(project, UNPROVEN, NO_REWRITING, *filters)
 
     result.assert_outcomes(passed=2, warnings=1)
     warning = "*.py:7: PytestWarning: load1 is unproven: the update replaced no task*--swarm-fail-unproven*"
@@ -243,7 +245,7 @@ def test_an_unproven_run_warns_and_keeps_a_strict_suite_passing(project: pytest.
 
 
 def test_an_option_makes_an_unproven_run_fail(project: pytest.Pytester) -> None:
-    result = run(project, UNPROVEN, "--swarm-fail-unproven")
+    result = run(project, UNPROVEN, NO_REWRITING, "--swarm-fail-unproven")
 
     result.assert_outcomes(passed=1, failed=1, warnings=0)
     result.stdout.fnmatch_lines(["E *InvalidRun: unproven: the update replaced no task*", "FAILED *::test_unproven*"])
