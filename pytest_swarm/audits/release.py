@@ -44,6 +44,9 @@ class ReleasedService(Struct, frozen=True, forbid_unknown_fields=True):
     new_image: Annotated[str, Meta(description="The same as `old_image` if only other settings change.")]
     has_exited: Annotated[bool, Meta(description="Whether it turned out to be a one-shot service.")] = False
     is_idle: Annotated[bool, Meta(description="Whether it has 0 replicas before and after the release.")] = False
+    is_healthy: Annotated[
+        bool | None, Meta(description="Whether the new version has passed its healthcheck; null if it has none.")
+    ] = None
 
     def __str__(self) -> str:
         if self.old_image is None:
@@ -72,12 +75,31 @@ class KeptService(Struct, frozen=True, forbid_unknown_fields=True):
     is_one_shot: bool
 
 
+class SameCode(Struct, frozen=True, forbid_unknown_fields=True):
+    """A service whose new image does not change the code that runs."""
+
+    service: str
+    mount: Annotated[str, Meta(description="The mount that hides the new code; empty if the images are equal.")] = ""
+
+
+class SkippedMigration(Struct, frozen=True, forbid_unknown_fields=True):
+    """A service of the release that appears to be a migration, and did not run."""
+
+    service: str
+    reason: Annotated[str, Meta(description="Such as `has 0 replicas`.")]
+
+
 class ReleaseAudit(Audit, frozen=True, kw_only=True):
     """What a release changed, and how its migrations ended."""
 
     services: tuple[ReleasedService, ...] = ()
     migrations: Annotated[tuple[MigrationRun, ...], Meta(description="In the order in which they ran.")] = ()
     kept: tuple[KeptService, ...] = ()
+    same_code: tuple[SameCode, ...] = ()
+    borrowed: Annotated[
+        tuple[str, ...], Meta(description="Paths of the working tree whose code the old version may run.")
+    ] = ()
+    skipped_migrations: tuple[SkippedMigration, ...] = ()
 
     def findings(self) -> Sequence[RunFinding]:
         # The migration command takes the place of a one-shot service.

@@ -32,6 +32,8 @@ class Layout:
     """The other changed services that serve HTTP. A copy of a version includes them."""
     workers: tuple[str, ...] = ()
     """The remaining changed services. They are not copied, so they stay old until the update."""
+    overlapping_workers: tuple[str, ...] = ()
+    """The workers whose old and new tasks run at once in production: they have several replicas, or start first."""
     has_overlap: bool = False
     """Whether two tasks of the web service run at once in production."""
     is_disposable: bool = False
