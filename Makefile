@@ -65,7 +65,7 @@ MANAGER := $(addprefix tests/unit/,admission assignments control manager state)
 CLUSTERS := clusters-shared clusters-own
 CURRENT_DOCKER := 28
 # Tests that boot their own small clusters, or need none. All others share one.
-OWN := $(addprefix tests/cluster/test_, cluster_command.py example.py tunnel.py)
+OWN := $(addprefix tests/cluster/test_, cluster_command.py example.py generated_stacks.py tunnel.py)
 # The test files that use a given marker. Collecting the other files would add seconds to each process.
 MARKED = $(shell grep -rl --include='test_*.py' 'pytest.mark.$(1)' tests/cluster tests/seed)
 GATE = $(call MARKED,gate)

@@ -34,6 +34,10 @@ class SkewCause(_Fault, enum.Enum):
         "both versions fail once the migration or the new version has run",
         "correct the migration, or what the new version changes as it starts: neither version can use the result",
     )
+    DATA_LOST = (
+        "the migration deletes or damages data that existed before the release",
+        "keep existing rows and sessions usable: look for a cascading delete, a rebuilt table or a partial backfill",
+    )
     CACHED_SCHEMA = (
         "the migration breaks running tasks of the old version, which have cached the schema or prepared statements",
         "list the columns instead of SELECT *, or prepare a failed statement again; release that before the migration",
@@ -62,6 +66,11 @@ class SkewCause(_Fault, enum.Enum):
     OLD_DATA = (
         "the new version cannot use the data that the old version still stores",
         "let the new version read the old format too, and convert the data again when the old version is gone",
+        "new",
+    )
+    OLD_PASSWORDS = (
+        "the new version rejects a login with the account data that the old version stored",
+        "verify the old password hashes too, and write the new kind only when the old version is gone",
         "new",
     )
     TOO_EARLY = (
@@ -99,6 +108,10 @@ class SkewCause(_Fault, enum.Enum):
         "services of different versions are incompatible: a job or a call between them fails",
         "let the receiver accept both forms first, and change the sender one release later",
     )
+    WORKERS = (
+        "old and new workers conflict while both are running",
+        "let a worker claim each job with a lock, or run one replica with `order: stop-first`",
+    )
     ADDRESS = (
         "a client is sent to an address that only one version has",
         "serve both addresses for one release, and link or redirect to the new one only after that",
@@ -107,8 +120,18 @@ class SkewCause(_Fault, enum.Enum):
         "pages of one version load assets that the other version lacks",
         "keep the previous release's assets beside the new ones, or serve them from shared storage",
     )
+    CHANGED_REQUEST = (
+        "the new version rejects a request that the old version accepts",
+        "accept the old form of the request too, until open pages and released clients no longer send it",
+        "new",
+    )
+    CHANGED_RESPONSE = (
+        "the new version returns a response that the old version's clients do not expect",
+        "keep the fields and values that clients read, and add the new ones beside them",
+        "new",
+    )
     NEW_VERSION = (
         "the new version returns errors or unexpected responses",
-        "read its log, and look for a bug, rows that its migration missed, or a change that clients notice",
+        "correct the error that its log or response shows: it occurs without the old version, too",
         "new",
     )

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from msgspec import Struct, structs
 
+from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.audits.base import Audit
 from pytest_swarm.audits.orchestration import OrchestrationAudit
+from pytest_swarm.audits.proof import missing_evidence
 from pytest_swarm.audits.release import ReleaseAudit
 from pytest_swarm.audits.replay import ReplayAudit
 from pytest_swarm.audits.services import ServicesAudit
@@ -37,6 +39,13 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
         lines = [each.exception for each in both.replay.failures]
         lines += [each.line for problem in (both.skew.problems if both.skew else ()) for each in problem.errors]
         return structs.replace(both, schema=both.schema.explaining(lines))
+
+    def doubts(self) -> list[RunFinding]:
+        """Return why a run that would pass is unproven."""
+        return self.missing_evidence() + [each for one in (self.replay, self.skew) if one for each in one.doubts()]
+
+    def missing_evidence(self) -> list[RunFinding]:
+        return missing_evidence(self.release or ReleaseAudit(), self.skew.exercised) if self.skew else []
 
     def metrics(self) -> dict[str, float]:
         """Return the measured values by budget key."""

@@ -20,6 +20,7 @@ class Combination(enum.StrEnum):
     ALTERNATING_OLD = "alternating-old"
     ALTERNATING_NEW = "alternating-new"
     OLD_RESTARTED = "old-restarted"
+    BOTH_WORKERS = "both-workers"
     UPDATED = "updated"
     OLD_WEB = "old-web"
     ROLLED_BACK = "rolled-back"
@@ -53,6 +54,7 @@ _DETAILS = {
     Combination.ALTERNATING_OLD: ("old new", "with requests that alternate between {old} and {new}"),
     Combination.ALTERNATING_NEW: ("new old", "with requests that alternate between {new} and {old}"),
     Combination.OLD_RESTARTED: ("old old", "on a task of {old} that starts after {new}"),
+    Combination.BOTH_WORKERS: ("old old", "on {old} with old and new workers together"),
     Combination.UPDATED: ("new new", "on {new} after the update of all services"),
     Combination.OLD_WEB: ("old old", "on {old} with the new workers and back ends"),
     Combination.ROLLED_BACK: ("old old", "on {old} after the rollback"),

@@ -24,6 +24,10 @@ class ReleaseCode(FindingKind):
         "{service} was taken for a long-running service, but has exited, so it did not run before the update: let a "
         "service depend on it with the condition service_completed_successfully, or set deploy.mode to replicated-job",
     )
+    MIGRATION_SKIPPED = (
+        Severity.UNPROVEN,
+        "the service {service} {reason}, so the migration did not run: pass its command with {use.migrate}",
+    )
     NO_REPLICAS = (
         Severity.CAVEAT,
         "{service} has 0 replicas, so its new version did not run: if it is a migration, pass its command with "
@@ -107,9 +111,10 @@ class ReleaseAudit(Audit, frozen=True, kw_only=True):
         unproven, warning = ReleaseCode.MIGRATION_NOT_RUN, ReleaseCode.OLD_IMAGE_KEPT
         kinds = [unproven if each.is_one_shot and not is_migrated else warning for each in self.kept]
         kept = [kind(service=each.name, image=each.image) for kind, each in zip(kinds, self.kept, strict=True)]
-        kept += [
-            ReleaseCode.NO_REPLICAS(service=each.name) for each in self.services if each.is_idle and not is_migrated
-        ]
+        skipped = {each.service: each.reason for each in self.skipped_migrations}
+        kept += [ReleaseCode.MIGRATION_SKIPPED(service=name, reason=reason) for name, reason in skipped.items()]
+        idle = [each.name for each in self.services if each.is_idle and each.name not in skipped]
+        kept += [ReleaseCode.NO_REPLICAS(service=name) for name in idle if not is_migrated]
         return kept + [ReleaseCode.ONE_SHOT_UNDECLARED(service=each.name) for each in self.services if each.has_exited]
 
     def explaining(self, finding: RunFinding) -> RunFinding:

@@ -11,11 +11,22 @@ from msgspec import Meta, Struct
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 from pytest_swarm.audits.base import Audit
 from pytest_swarm.audits.combinations import Combination, Outcome
+from pytest_swarm.audits.proof import Exercised
 
-SKIPS_ITSELF = "is skipped on the old version"
 NOT_IN_RELEASE = "the release has no such services, or the recording no write"
 
-CauseCode = Literal["second-task", "migration", "restart", "new-data", "old-data", "services", "address", "new-version"]
+CauseCode = Literal[
+    "second-task",
+    "migration",
+    "restart",
+    "new-data",
+    "old-data",
+    "services",
+    "address",
+    "new-version",
+    "data-lost",
+    "workers",
+]
 
 
 class Method(enum.StrEnum):
@@ -28,11 +39,6 @@ class SkewCode(FindingKind):
         Severity.UNPROVEN,
         "{test} has stopped passing on both versions, because of the release or of its own earlier runs: let it pass "
         "20 times in a row on one database, or pass --skew-method replay",
-    )
-    TESTS_NOT_JUDGED = (
-        Severity.UNPROVEN,
-        "only {count} of {total} tests were judged: let the others pass repeatedly on the old version, or pass "
-        "--skew-method replay",
     )
 
 
@@ -88,6 +94,19 @@ class SkewProblem(_Part, frozen=True, kw_only=True):
     tests: Annotated[tuple[TestFailure, ...], Meta(description="The first failure of each.")] = ()
     routes: tuple[str, ...] = ()
     errors: tuple[LoggedError, ...] = ()
+    services: Annotated[tuple[str, ...], Meta(description="The workers that ran in both versions at once.")] = ()
+    is_of_old_data: Annotated[bool, Meta(description="Whether only data from before the release fails.")] = False
+    outlasts_rollback: Annotated[
+        bool, Meta(description="Whether an old service fails on what the new version wrote, queued or issued.")
+    ] = False
+
+
+class OldReads(_Part, frozen=True, kw_only=True):
+    """The reads that were stable just before the migration, and were repeated with the same sessions."""
+
+    count: int
+    expired: Annotated[tuple[str, ...], Meta(description="Routes with a rejection that time may explain.")] = ()
+    local: Annotated[tuple[str, ...], Meta(description="Routes that were repeated only on the first task.")] = ()
 
 
 class SkewAudit(Audit, frozen=True, kw_only=True):
@@ -105,6 +124,8 @@ class SkewAudit(Audit, frozen=True, kw_only=True):
     other_errors: Annotated[
         tuple[LoggedError, ...], Meta(description="Those that did not recur, or that the new version logs alone.")
     ] = ()
+    exercised: Exercised = Exercised()
+    old_reads: OldReads | None = None
     test_runs: int = 0
     test_seconds: Annotated[float, Meta(description="How long all runs of the test command took.")] = 0.0
     seconds: Annotated[float, Meta(description="How long the check took, without the steps of the release.")] = 0.0
@@ -123,12 +144,7 @@ class SkewAudit(Audit, frozen=True, kw_only=True):
 
     def doubts(self) -> list[RunFinding]:
         """Return why a run that would pass is unproven."""
-        found = [SkewCode.TEST_STOPPED_PASSING(test=each.name) for each in self.tests if each.is_unproven]
-        total = sum(each.not_judged != SKIPS_ITSELF for each in self.tests)
-        count = sum(Outcome.PASSED in each.cells.values() for each in self.tests)
-        if self.methods == (Method.RERUN,) and (not count or 2 * count < total):
-            found.append(SkewCode.TESTS_NOT_JUDGED(count=count, total=total))
-        return found
+        return [SkewCode.TEST_STOPPED_PASSING(test=each.name) for each in self.tests if each.is_unproven]
 
     def where(self, combination: Combination) -> str:
         return combination.describe(self.old, self.new)

@@ -145,7 +145,7 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
         findings = [Code.CUT_SHORT(reason=change.cut_short), *minor]
     elif findings == minor and all(each.is_kept for each in verdicts):
         doubts = [each for each in denials if each not in minor]
-        doubts += [each for audit in (audits.replay, audits.skew) if audit for each in audit.doubts()]
+        doubts += audits.doubts()
         findings += doubts[:1] or observed.findings_if_passing
     return Result(
         config=config,

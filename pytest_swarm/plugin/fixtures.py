@@ -192,21 +192,24 @@ def record(load: Load) -> Iterator[Record]:
 
 
 @pytest.fixture(scope="session")
-def version_switch(swarm: Swarm) -> Iterator[VersionSwitch]:
+def version_switch(swarm: Swarm, request: pytest.FixtureRequest) -> Iterator[VersionSwitch]:
     """Provides the `base_url` for tests marked `version_skew`: `version_switch.serve(release)`."""
-    from pytest_swarm.plugin.version_skew import VersionSwitch
+    from pytest_swarm.plugin.version_skew import VersionSwitch, require_evidence
 
     with contextlib.ExitStack() as cleanup:
-        yield VersionSwitch(cleanup)
+        yield (switch := VersionSwitch(cleanup))
+        require_evidence(switch._switch, request.session)
 
 
 @pytest.fixture(scope="session")
 def compose_switch(request: pytest.FixtureRequest) -> Iterator[ComposeSwitch]:
     """As `version_switch`, on any Docker Engine and without a cluster: `compose_switch.serve(file, image)`."""
     from pytest_swarm.plugin.compose_switch import ComposeSwitch
+    from pytest_swarm.plugin.version_skew import require_evidence
 
     with sigterm_as_interrupt(), contextlib.ExitStack() as cleanup:
-        yield ComposeSwitch(cleanup, session_of(request.config))
+        yield (switch := ComposeSwitch(cleanup, session_of(request.config)))
+        require_evidence(switch._switch, request.session)
 
 
 @pytest.fixture(scope="session")

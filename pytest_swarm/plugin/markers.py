@@ -18,7 +18,7 @@ VERSION_SKEW = "version_skew"
 CONTROL = "control"
 COMBINATIONS = (
     *(CONTROL, "old", "new", "new-web", "new-writes", "old-writes", "alternating-old", "alternating-new"),
-    *("old-restarted", "updated", "old-web", "rolled-back"),
+    *("old-restarted", "both-workers", "updated", "old-web", "rolled-back"),
 )
 """In the order of a release. Spelled out, because importing the audits would slow down every start of pytest."""
 MARKERS = (

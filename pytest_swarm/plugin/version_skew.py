@@ -137,9 +137,20 @@ def selected(switch: Switch | None, name: str, item: pytest.Item) -> Iterator[No
         yield
     finally:
         requests = switch.requests
+        if combination is not None:
+            switch.note_test(
+                item.nodeid.partition("[")[0], combination, is_judged=item.stash.get(HAS_PASSED_KEY, False)
+            )
         switch.select(None)
     if not requests and item.stash.get(HAS_PASSED_KEY, False):
         pytest.fail("the test sent no request to base_url, so it tested no version", False)
+
+
+def require_evidence(switch: Switch | None, session: pytest.Session) -> None:
+    """Fail a session that would pass, unless its marked tests have tested the release."""
+    is_passing = not (session.testsfailed or session.exitstatus)
+    if switch is not None and is_passing and (missing := switch.missing_evidence()):
+        pytest.fail(f"the release is unproven: {missing[0]}", False)
 
 
 def _backend_of(steps: ReleaseSteps, through: Service | None, workload: LoadSettings) -> SwarmBackend:

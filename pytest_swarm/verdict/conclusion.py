@@ -93,7 +93,7 @@ def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
     # A failed change hides the run's doubts in its status.
     has_doubts = any(each.severity in (Severity.INVALID, Severity.UNPROVEN) for each in run.findings)
     is_suspect = any(each.code in _UNTIMED and each.affects and not each.is_allowed for each in problems)
-    if has_doubts or is_suspect:
+    if has_doubts or is_suspect or run.audits.missing_evidence():
         return Safety.UNPROVEN
     untested = run.audits.skew.untested if run.audits.skew else {}
     if any(step_of(each) is step and reason != NOT_IN_RELEASE for each, reason in untested.items()):
@@ -152,6 +152,8 @@ def _warnings(run: Measured, dialect: Dialect) -> Iterator[str]:
     yield from (
         each.message.render(dialect) for each in run.findings if each.severity in shown or each.kind in _WARNINGS
     )
+    if run.status is Status.OVER_BUDGET:
+        yield from (each.message.render(dialect) for each in run.audits.missing_evidence())
     changes = unexplained_changes(run)
     for change in changes[:_CHANGES_SHOWN]:
         is_ambiguous = len({(each.service, each.database) for each in changes}) > 1

@@ -67,6 +67,14 @@ def untested_by_tests(skew: SkewAudit) -> Iterator[str]:
         yield f"not tested, because {reason}: {', '.join(names)}"
     for first in skew.other_errors[: not skew.problems]:
         yield f"not counted, because it did not recur or needs no old version: {first}{_more(len(skew.other_errors))}"
+    if (reads := skew.old_reads) is None:
+        return
+    if not reads.count:
+        yield "data from before the release was not read: no read of the old version could be repeated"
+    if reads.expired:
+        yield f"not judged on data from before the release, which may have expired: {listed(reads.expired)}"
+    if reads.local:
+        yield f"only the first task of old read data from before the release in: {listed(reads.local)}"
 
 
 def untested_routes(replay: ReplayAudit) -> Iterator[str]:

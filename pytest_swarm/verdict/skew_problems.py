@@ -33,8 +33,7 @@ def skew_drafts(audits: Audits, versions: Versions) -> Iterator[Draft]:
         draft = Draft(Rank.RELEASE, problem.cause, capitalized(problem.message), sentence(problem.fix))
         draft.age = problem.version
         draft.steps = set(map(step_of, problem.combinations))
-        if problem.cause == "new-data":
-            # What the new version wrote outlasts a rollback, although a fresh session may not meet it.
+        if problem.outlasts_rollback:  # although a fresh session after the rollback may not meet it
             draft.steps.add(Step.ROLLBACK)
         if problem.tests or problem.routes or problem.errors:
             _add_symptoms(draft, problem, replay, versions)
@@ -69,6 +68,7 @@ def _add_symptoms(draft: Draft, problem: SkewProblem, replay: ReplayAudit, versi
     draft.logged += [Logged(f"{each.version} {each.service}".strip(), each.line) for each in problem.errors]
     _add_routes(draft, own, versions)
     draft.add("when", _when(problem))
+    draft.add("service", listed(problem.services))
     if problem.cause in ("new-data", "old-data"):
         writer = "new" if problem.cause == "new-data" else "old"
         writes = listed(each.after for each in own if each.after)
@@ -109,6 +109,8 @@ def _when(problem: SkewProblem) -> str:
     first, *others = problem.combinations
     has_old_workers = problem.cause == "services" and first is Combination.NEW
     parts = [first.describe("old", "new") + " with the old workers" * has_old_workers]
+    if problem.is_of_old_data:
+        parts.insert(0, "with data and sessions from before the release, ")
     if Combination.ROLLED_BACK in others:
         others.remove(Combination.ROLLED_BACK)
         parts.append(", and after the rollback")

@@ -25,6 +25,10 @@ class Switch:
         return ["old POST /orders 500"]
     def describe(self, combination):
         return f"in {combination}"
+    def note_test(self, name, combination, is_judged):
+        self.is_judged = is_judged
+    def missing_evidence(self):
+        return ["the migration did not run"] * self.is_judged
 
 @pytest.fixture(scope="session")
 def base_url(version_switch):
@@ -60,3 +64,14 @@ def test_all_tests_run_in_one_combination_before_the_next(
         ["*the test sent no request to base_url*", "*test_fails_on_old?old?*", "This test ran in old."]
     )
     result.stdout.fnmatch_lines(["*last requests*", "old POST /orders 500"])
+
+
+def test_a_passing_session_fails_without_evidence(
+    pytester: pytest.Pytester, run_apart: Callable[..., pytest.RunResult]
+) -> None:
+    pytester.makepyfile(test_it=PROJECT)
+
+    result = run_apart("-k", "test_sends")
+
+    result.assert_outcomes(passed=len(COMBINATIONS) - 1, errors=1, skipped=1)
+    result.stdout.fnmatch_lines(["*the release is unproven: the migration did not run*"])

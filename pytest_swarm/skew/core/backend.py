@@ -7,6 +7,7 @@ import dataclasses
 from collections.abc import Sequence
 from typing import Protocol
 
+from pytest_swarm.audits.release import ReleaseAudit
 from pytest_swarm.load.host_target import HostTarget
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.runtime.errors import ExpectedError
@@ -60,6 +61,15 @@ class Backend(Protocol):
     def start(self, *, is_new: bool, with_back_ends: bool) -> Copy:
         """Start a copy of the web service and the proxies before it, without waiting. Raises CopyFailed."""
 
+    def was_reached(self) -> bool:
+        """As `Copy.was_reached`, for the stack's own tasks."""
+
+    def overlapping_workers(self) -> contextlib.AbstractContextManager[None]:
+        """Run a new task of each such worker beside the old ones. Raises CopyFailed."""
+
+    def release_audit(self) -> ReleaseAudit:
+        """Return what has been observed of the release so far."""
+
     def migrate(self) -> None: ...
 
     def update(self) -> None: ...
@@ -71,6 +81,9 @@ class Backend(Protocol):
 
     def counting_table_use(self) -> contextlib.AbstractContextManager[None]:
         """Attribute what the databases do meanwhile to the old version."""
+
+    def watching_migration(self) -> contextlib.AbstractContextManager[None]:
+        """Attribute the locks and the vanished rows of the databases meanwhile to the migration."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -95,6 +108,13 @@ class UrlBackend:
     def start(self, *, is_new: bool, with_back_ends: bool) -> Copy:
         raise CopyFailed("no copy can be started at a URL")
 
+    def was_reached(self) -> bool:
+        """The URL is the only service that is known."""
+        return True
+
+    def release_audit(self) -> ReleaseAudit:
+        return ReleaseAudit()
+
     def migrate(self) -> None:
         """The deploy command takes all steps of the release."""
 
@@ -105,3 +125,5 @@ class UrlBackend:
 
     def counting_table_use(self) -> contextlib.AbstractContextManager[None]:
         return contextlib.nullcontext()
+
+    watching_migration = overlapping_workers = counting_table_use

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import statistics
 import time
+from collections.abc import Sequence
 
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.combinations import OF_A_RELEASE, Combination
@@ -12,15 +13,19 @@ from pytest_swarm.audits.skew import NOT_IN_RELEASE
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.skew.core.backend import CopyFailed
 from pytest_swarm.skew.core.control import Control
+from pytest_swarm.skew.core.evidence import Age
 from pytest_swarm.skew.core.logged_errors import logged_errors
 from pytest_swarm.skew.core.plan import Choices, Stage, needs_copy, stage_of
 from pytest_swarm.skew.core.results import Coverage, audits_of
+from pytest_swarm.skew.core.router import BeforeDeletion, Router
+from pytest_swarm.skew.core.stable_reads import Read
 from pytest_swarm.skew.core.stages import Pair, Stages
 from pytest_swarm.skew.core.tally import ALONE_TIMES, TOGETHER_TIMES
+from pytest_swarm.skew.core.traffic import Served
 from pytest_swarm.skew.replay import asset_check
+from pytest_swarm.skew.replay.messages import Request
 from pytest_swarm.skew.replay.proxy import serving
 from pytest_swarm.skew.replay.suite import run_suite
-from pytest_swarm.skew.replay.versions import Version
 
 _STARTED_AFTER = {
     Combination.OLD: (Combination.NEW, Combination.NEW_WEB),
@@ -28,6 +33,7 @@ _STARTED_AFTER = {
     Combination.NEW: (Combination.OLD_RESTARTED, Combination.OLD_WEB),
 }
 """The copies that may start once a combination is over, so that they are ready when their turn comes."""
+_WRITERS = {Combination.NEW_WRITES: Age.NEW, Combination.OLD_WRITES: Age.OLD}
 
 
 class Check:
@@ -50,7 +56,7 @@ class Check:
         if stages.backend.layout.is_disposable:
             control.tally.excused |= logged_errors(stages.backend.logs(started - control.seconds)).keys()
         self._coverage.seconds += time.time() - started
-        stages.advance(Stage.MIGRATED)
+        stages.advance(Stage.MIGRATED, self._remember_reads)
         for combination in OF_A_RELEASE:
             self._visit(combination)
             for later in filter(self._is_due, () if self._coverage.alone else _STARTED_AFTER.get(combination, ())):
@@ -65,6 +71,10 @@ class Check:
 
     def audits(self) -> Audits:
         return audits_of(self._control, self._coverage, self._stages.backend.layout)
+
+    def _remember_reads(self) -> None:
+        if stored := self._control.stored:
+            stored.remember([each for method in self._control.methods for each in method.reads()], self._stages.live())
 
     def _is_due(self, combination: Combination) -> bool:
         is_limited = combination is Combination.UPDATED and any(
@@ -90,6 +100,7 @@ class Check:
             is_old_alone = combination is Combination.OLD
             with self._stages.backend.counting_table_use() if is_old_alone else contextlib.nullcontext():
                 self._judge(name, pair)
+            coverage.reached[name] = self._stages.was_reached(combination)
         coverage.seconds += time.monotonic() - started
 
     def _select(self, combination: Combination) -> Pair | None:
@@ -116,8 +127,7 @@ class Check:
         seconds = left * statistics.median(control.reruns.trials.durations) if control.reruns else 0
         self._progress(step + f" (about {seconds:.0f} s of tests are left)" * bool(seconds))
         with self._progress.durations.of(step):
-            for method in control.methods:
-                method.run(name, pair, TOGETHER_TIMES if self._is_late() else ALONE_TIMES)
+            self._run_methods(name, pair)
             if name is Combination.NEW:
                 old = None if pair.old is pair.new else pair.old.send
                 missing = asset_check.missing(control.assets, pair.new.send, old, control.mask)
@@ -125,13 +135,41 @@ class Check:
         self._coverage.ran.append(name)
         sources = control.visit.sources
         if name is Combination.NEW and sources.command and sources.old_folder and layout.is_disposable:
-            self._run_new_tests(sources.command, pair.new)
+            self._run_new_tests(sources.command, pair)
 
-    def _run_new_tests(self, command: str, new: Version) -> None:
+    def _run_methods(self, name: Combination, pair: Pair) -> None:
+        control, stored, writer = self._control, self._control.stored, _WRITERS.get(name)
+        found = stored.read_old(name, pair) if stored else {}
+        if writer and control.reruns:
+            control.reruns.trials.before_deletion[name] = self._before_deletion(writer, pair)
+        for method in control.methods:
+            method.run(name, pair, TOGETHER_TIMES if self._is_late() else ALONE_TIMES)
+        if writer and stored:
+            found = stored.hidden_by_deletion(writer)
+        # These come last: if a route fails on fresh data, too, the age of the data is not the cause.
+        control.tally.add(name, {each: found[each] for each in found if each not in control.tally.excused})
+
+    def _before_deletion(self, writer: Age, pair: Pair) -> BeforeDeletion:
+        control = self._control
+
+        def name_of(served: Served) -> str:
+            return control.reruns.usual.name_of(served) if control.reruns else served.name(control.mask)
+
+        def read(deletion: Request, recent: Sequence[Served]) -> None:
+            own = (each for each in recent if each.age is writer)
+            included = (each for each in own if not control.visit.sources.scope.excludes(each.request.target))
+            reads = [Read.of(name_of(each), each.request, each.response) for each in included]
+            if control.stored:
+                control.stored.before_deletion(deletion, reads, writer, pair)
+
+        return read
+
+    def _run_new_tests(self, command: str, pair: Pair) -> None:
         """New features write data that the old version must survive. These tests have no control, so none is judged."""
         self._progress("running the new version's own tests on it")
         headers = tuple(self._control.workload.headers.items())
-        with serving(lambda _: new.upstream, self._stages.backend.origin, headers) as base_url:
+        router = Router(Combination.NEW, pair, self._before_deletion(Age.NEW, pair))
+        with serving(router.choose, self._stages.backend.origin, headers, router.observe) as base_url:
             run = run_suite(command, base_url, is_quiet=True)
         self._coverage.new_tests = run
 

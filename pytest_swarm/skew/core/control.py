@@ -18,6 +18,7 @@ from pytest_swarm.skew.core.plan import Choices, plan
 from pytest_swarm.skew.core.replays import Replays
 from pytest_swarm.skew.core.reruns import CONTROL_RUNS, Reruns
 from pytest_swarm.skew.core.stages import Pair, Stages
+from pytest_swarm.skew.core.stored_data import StoredData
 from pytest_swarm.skew.core.tally import Tally
 from pytest_swarm.skew.core.trials import Trials, recorded_trial
 from pytest_swarm.skew.replay import as_load, asset_check
@@ -57,6 +58,8 @@ class Control:
     reruns: Reruns | None
     replays: Replays | None
     replay_reason: str
+    stored: StoredData | None
+    """None outside a disposable stack, where other clients change the data."""
     assets: Sequence[Request]
     notices: Sequence[Notice]
     mask: Mask
@@ -123,9 +126,13 @@ def establish(
             notices.append(notice(ReplayCode.RECORDING_LIMITED, limit=f"nothing was replayed: {error}"))
     captured = as_load.capture(replayer, replays.control.attempts if replays else _as_recorded(steps, reruns), old.send)
     assets = _served_assets(list(visited.recorder.assets.values()), old.send, replayer.mask, notices)
+    methods = [each for each in (reruns, replays) if each]
+    stored = StoredData(backend, tally, status_only=workload.status_only) if backend.layout.is_disposable else None
     try:
-        if not stages.alone:
-            twin = _compare_tasks(stages, [each for each in (reruns, replays) if each], tally)
+        if stored and not stages.alone:
+            # This comes first, because further runs may end the sessions of the control.
+            stored.compare_tasks([each for method in methods for each in method.reads()], old, stages.twin())
+            twin = _compare_tasks(stages, methods, tally)
             assets = asset_check.served(assets, twin.send)
     except CopyFailed as error:
         stages.alone = f"a second task of the old version did not start: {error}"
@@ -145,6 +152,7 @@ def establish(
         reruns=reruns,
         replays=replays,
         replay_reason=(reason or "") if replays else "",
+        stored=stored,
         assets=assets,
         notices=notices,
         mask=replayer.mask,

@@ -49,9 +49,17 @@ class Evidence:
     is_unknown_address: bool = False
     """Whether the version has never served the route that it rejected."""
     is_signed_out: bool = False
+    is_login: bool = False
+    is_of_old_data: bool = False
+    """Whether the request has the ids and the session that it had before the release."""
     is_sql: bool = False
     is_certain: bool = False
     """Whether chance cannot explain it, so that it counts without recurring."""
+
+    @property
+    def is_rejection(self) -> bool:
+        """Whether the failure is a response other than a server error."""
+        return 0 < (self.status or 0) < 500
 
 
 Symptoms = Mapping[Symptom, Evidence]

@@ -29,7 +29,7 @@ Redact = Callable[[str], str]
 
 def log_delay(combination: Combination, layout: Layout) -> float:
     """Return how long after the last request the logs are read."""
-    has_jobs = layout.workers and combination in (Combination.NEW, Combination.OLD_WEB)
+    has_jobs = layout.workers and combination in (Combination.NEW, Combination.BOTH_WORKERS, Combination.OLD_WEB)
     return _JOB_SECONDS if has_jobs else LOG_DELAY_SECONDS
 
 

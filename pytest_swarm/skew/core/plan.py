@@ -61,14 +61,15 @@ def stage_of(combination: Combination) -> Stage:
 
 
 def needs_copy(combination: Combination) -> bool:
-    """Whether a version has to run beside the stack's own tasks."""
-    return combination not in (Combination.OLD, Combination.UPDATED, Combination.ROLLED_BACK)
+    """Whether the web service has to run beside the stack's own tasks."""
+    return combination not in (Combination.OLD, Combination.BOTH_WORKERS, Combination.UPDATED, Combination.ROLLED_BACK)
 
 
 def occurs(combination: Combination, layout: Layout) -> bool:
     """Whether the release passes through the combination, and it differs from the earlier ones."""
     services = {
         Combination.NEW_WEB: layout.back_ends,
+        Combination.BOTH_WORKERS: layout.overlapping_workers,
         Combination.UPDATED: layout.workers,
         Combination.OLD_WEB: layout.other_services,
     }

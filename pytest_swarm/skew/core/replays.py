@@ -13,6 +13,7 @@ from pytest_swarm.skew.core.backend import CopyFailed
 from pytest_swarm.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms
 from pytest_swarm.skew.core.logged_errors import log_delay, logged_during, logged_errors
 from pytest_swarm.skew.core.plan import needs_copy
+from pytest_swarm.skew.core.stable_reads import Read
 from pytest_swarm.skew.core.stages import Pair, Stages
 from pytest_swarm.skew.core.tally import Tally
 from pytest_swarm.skew.core.traffic import UNKNOWN_ADDRESS
@@ -44,6 +45,12 @@ class Replays:
     @property
     def is_limited_on_copies(self) -> bool:
         return self._on_copies != self.control.steps
+
+    def reads(self) -> list[Read]:
+        """Return the exchanges of the recording and of the control."""
+        exchanges = [(each, each.request, each.response) for each in self.control.steps]
+        exchanges += [(each.step, each.request, each.response) for each in self.control.attempts]
+        return [Read.of(" ".join(step.name), request, response) for step, request, response in exchanges]
 
     def compare_tasks(self, pair: Pair) -> Symptoms:
         """Replay across two tasks of the old version, and return what fails on the second one alone."""
@@ -140,6 +147,7 @@ class Replays:
                     after=" ".join(last_write.step.name) if last_write and is_other else "",
                     is_unknown_address=each.judgement.is_unknown_address or is_gone,
                     is_signed_out=each.judgement.is_signed_out,
+                    is_login=each.step.is_login,
                     is_certain=True,
                 )
             last_write = each if each.step.is_write else last_write

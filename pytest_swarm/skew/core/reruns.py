@@ -7,9 +7,10 @@ from collections.abc import Iterator
 from http import HTTPStatus
 
 from pytest_swarm.audits.combinations import Combination, Outcome
-from pytest_swarm.audits.skew import SKIPS_ITSELF, TestResult
+from pytest_swarm.audits.skew import TestResult
 from pytest_swarm.skew.core.evidence import Evidence, Kind, Symptom, Symptoms
 from pytest_swarm.skew.core.plan import needs_copy
+from pytest_swarm.skew.core.stable_reads import Read
 from pytest_swarm.skew.core.stages import Pair
 from pytest_swarm.skew.core.tally import ALONE_TIMES, TOGETHER_TIMES, Tally
 from pytest_swarm.skew.core.traffic import Usual
@@ -80,6 +81,11 @@ class Reruns:
     def is_limited_on_copies(self) -> bool:
         return bool(self._unjudged.on_second_task)
 
+    def reads(self) -> list[Read]:
+        """Return the exchanges of the control."""
+        served = (each for trial in self.control for each in trial.served)
+        return [Read.of(self.usual.name_of(each), each.request, each.response) for each in served]
+
     def compare_tasks(self, pair: Pair) -> Symptoms:
         """Run the tests across two tasks of the old version, and return what fails on the second one alone."""
         tally, between = Tally(self._tally.excused), self._unjudged.between_tasks
@@ -127,7 +133,7 @@ class Reruns:
             return self._unjudged.reason(symptom)
         if Outcome.PASSED in (history := self._history[symptom.name]):
             return "does not pass repeatedly on the old version"
-        return "fails on the old version" if Outcome.FAILED in history else SKIPS_ITSELF
+        return "fails on the old version" if Outcome.FAILED in history else "is skipped on the old version"
 
     def tests(self, ran: list[Combination]) -> Iterator[TestResult]:
         tally = self._tally
@@ -191,6 +197,8 @@ class Reruns:
             return set()
         limited = {each for each in fresh if found[each].status == HTTPStatus.TOO_MANY_REQUESTS}
         fresh -= limited
+        if combination is Combination.BOTH_WORKERS:  # both keep running, so only a rejection can show a quota
+            fresh = {each for each in fresh if found[each].status is not None}
         alone = [each for each in (Combination.NEW, Combination.OLD) if each.choose(*pair) != combination.choose(*pair)]
         for each in alone:
             if fresh:

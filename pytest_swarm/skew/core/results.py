@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from msgspec import structs
 
 from pytest_swarm.analysis.skew_causes import SkewCause
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.combinations import Combination, Outcome, worst
+from pytest_swarm.audits.proof import Exercised
 from pytest_swarm.audits.replay import (
     ExcludedRoute,
     MissingAsset,
@@ -19,7 +20,7 @@ from pytest_swarm.audits.replay import (
     RouteFailure,
     RouteResult,
 )
-from pytest_swarm.audits.skew import Method, SkewAudit
+from pytest_swarm.audits.skew import Method, SkewAudit, TestResult
 from pytest_swarm.skew.core.backend import CopyFailed
 from pytest_swarm.skew.core.control import Control
 from pytest_swarm.skew.core.diagnosis import failures_of_test, logged_error, problem_of, problems_of
@@ -36,6 +37,7 @@ class Coverage:
     alone: str = ""
     """Why the versions cannot run side by side, if they cannot."""
     ran: list[Combination] = dataclasses.field(default_factory=list)
+    reached: dict[Combination, bool] = dataclasses.field(default_factory=dict)
     untested: dict[Combination, str] = dataclasses.field(default_factory=dict)
     restart_failure: str = ""
     restart_untested: str = ""
@@ -89,6 +91,8 @@ def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
         tests=results,
         test_failures=tuple(sorted(tests, key=lambda each: combinations.index(each.combination))),
         other_errors=tuple(logged_error(tally.ignored[each]) for each in ignored),
+        exercised=_exercised(control, coverage, results),
+        old_reads=control.stored.audit() if control.stored else None,
         test_runs=len(reruns.trials.durations) if reruns else 0,
         test_seconds=round(sum(reruns.trials.durations) + (coverage.new_tests.seconds if coverage.new_tests else 0), 3)
         if reruns
@@ -112,6 +116,14 @@ def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
         seconds=control.seconds + coverage.seconds,
     )
     return Audits(replay=replay, skew=skew)
+
+
+def _exercised(control: Control, coverage: Coverage, results: Sequence[TestResult]) -> Exercised:
+    """A replay judges the tests that passed in the recording: the others may not have sent their requests."""
+    cases = control.visit.tests.cases if control.visit.tests else ()
+    rerun = sum(any(cell is not Outcome.SKIPPED for cell in each.cells.values()) for each in results)
+    replayed = sum(each.outcome is Outcome.PASSED for each in cases) if control.replays else 0
+    return Exercised(reached=coverage.reached, tests=len(cases), tests_judged=min(max(rerun, replayed), len(cases)))
 
 
 def _route_failures(failures: Failures, layout: Layout) -> Iterator[RouteFailure]:

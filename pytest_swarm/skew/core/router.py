@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import dataclasses
 import threading
+from collections.abc import Callable, Sequence
 
 from pytest_swarm.audits.combinations import Combination
 from pytest_swarm.skew.core.evidence import Age
 from pytest_swarm.skew.core.stages import Pair
 from pytest_swarm.skew.core.traffic import Served
+from pytest_swarm.skew.replay.destructive import is_destructive
 from pytest_swarm.skew.replay.messages import Request, Response
 from pytest_swarm.skew.replay.recording import MAX_EXCHANGES
 from pytest_swarm.skew.replay.steps import is_asset
@@ -18,16 +20,21 @@ _ASSET_DESTINATIONS = ("script", "style", "font", "image", "manifest", "worker",
 _KEPT_BODY_BYTES = 16 * 1024
 _MAX_SERVED = 10 * MAX_EXCHANGES
 
+BeforeDeletion = Callable[[Request, Sequence[Served]], None]
+"""Gets a request that will destroy something, and the exchanges since the previous one."""
+
 
 class Router:
     """The proxy's `choose` and `observe` for one combination."""
 
-    def __init__(self, combination: Combination, pair: Pair) -> None:
+    def __init__(self, combination: Combination, pair: Pair, before_deletion: BeforeDeletion | None = None) -> None:
         self.served: list[Served] = []
         """The exchanges so far, without assets."""
         self.requests = 0
         self._combination = combination
-        self._versions = {Age.OLD: pair.old, Age.NEW: pair.new}
+        self._pair = pair
+        self._before_deletion = before_deletion
+        self._last_deletion = 0
         self._ages = combination.choose(Age.OLD, Age.NEW)
         self._turns = 0
         self._page = self._ages[1]
@@ -41,8 +48,11 @@ class Router:
             self.requests += 1
             is_first = self._turns % 2 == 0 if self._combination.alternates else request.is_write
             self._turns += not is_file
+        if self._before_deletion and not is_file and is_destructive(request):
+            recent, self._last_deletion = self.served[self._last_deletion :], len(self.served)
+            self._before_deletion(request, recent)
         self._current.age = self._owner_of(request) if is_file else self._ages[not is_first]
-        return self._versions[self._current.age].upstream
+        return self._pair.of(self._current.age).upstream
 
     def observe(self, request: Request, response: Response) -> None:
         if self._is_asset(request, response) or len(self.served) >= _MAX_SERVED:
@@ -63,6 +73,6 @@ class Router:
         if not self._combination.is_split or request.method != "GET":
             return age
         if (key := (age, request.target)) not in self._has_asset:
-            response = self._versions[age].send(request)
+            response = self._pair.of(age).send(request)
             self._has_asset[key] = response.status != 404 and response.media_type != "text/html"
         return age if self._has_asset[key] else age.other

@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Callable
 from typing import NamedTuple
 
 from pytest_swarm.audits.combinations import Combination
 from pytest_swarm.skew.core.backend import START_SECONDS, Backend, Copy, CopyFailed
-from pytest_swarm.skew.core.plan import Stage, stage_of
+from pytest_swarm.skew.core.evidence import Age
+from pytest_swarm.skew.core.plan import Stage, needs_copy, stage_of
 from pytest_swarm.skew.replay.versions import Probe, Version, wait_until_serving
 
 
@@ -16,6 +18,9 @@ class Pair(NamedTuple):
 
     old: Version
     new: Version
+
+    def of(self, age: Age) -> Version:
+        return self.new if age is Age.NEW else self.old
 
 
 class _Role(NamedTuple):
@@ -41,27 +46,43 @@ class Stages:
         self._copies: dict[_Role, Copy] = {}
         self._ready: dict[_Role, Version] = {}
         self._failed: dict[_Role, CopyFailed] = {}
+        self._reached: set[_Role | Stage] = set()
+        self._new_workers: contextlib.ExitStack | None = None
 
     def live(self) -> Version:
         layout = self.backend.layout
         return self.backend.live(layout.new if self.stage is Stage.UPDATED else layout.old)
 
-    def advance(self, stage: Stage) -> None:
+    def advance(self, stage: Stage, before_migration: Callable[[], None] = lambda: None) -> None:
         """Raises OperationFailed and DeadlineExceeded."""
         backend = self.backend
-        steps = {Stage.MIGRATED: backend.migrate, Stage.UPDATED: backend.update, Stage.ROLLED_BACK: backend.rollback}
+        steps = {
+            Stage.MIGRATED: lambda: self._migrate(before_migration),
+            Stage.UPDATED: backend.update,
+            Stage.ROLLED_BACK: backend.rollback,
+        }
         while self.stage < stage:
             following = Stage(self.stage + 1)
+            self._stop_new_workers()
+            self._ready = {}
             steps[following]()
-            self.stage, self._ready = following, {}
+            self.stage = following
+
+    def _migrate(self, before: Callable[[], None]) -> None:
+        with self.backend.watching_migration():
+            before()
+            self.backend.migrate()
+            if not self.backend.layout.has_migration:  # the new version may migrate as it starts
+                with contextlib.suppress(CopyFailed):  # the combination `new` reports it
+                    self._version(_NEW)
 
     def select(self, combination: Combination) -> Pair:
         """Return the versions of a combination, when they respond. Raises CopyFailed, and as `advance` does."""
         self.advance(stage_of(combination))
-        live, role, layout = self.live(), self._role_of(combination), self.backend.layout
-        if combination is Combination.OLD and not layout.has_migration:
-            with contextlib.suppress(CopyFailed):  # the combination `new` reports it
-                self._version(_NEW)
+        live, role = self.live(), self._role_of(combination)
+        if combination is Combination.BOTH_WORKERS and self._new_workers is None:
+            (workers := contextlib.ExitStack()).enter_context(self.backend.overlapping_workers())
+            self._new_workers = workers
         if role is not None and role.is_new:
             return Pair(live, self._version(role))
         if self.stage > Stage.MIGRATED:
@@ -72,6 +93,15 @@ class Stages:
         with contextlib.suppress(CopyFailed):  # here, the new version is only a reference
             return Pair(own, self._version(_NEW, timeout=0) if _NEW in self._copies else own)
         return Pair(own, own)
+
+    def was_reached(self, combination: Combination) -> bool:
+        """Whether the containers of the selected combination have received requests through their entrance."""
+        role = self._role_of(combination)
+        receivers: dict[_Role | Stage, Copy | Backend] = {role: self._copies[role]} if role else {}
+        if role is None or combination.is_split:
+            receivers[self.stage] = self.backend
+        self._reached |= {key for key, each in receivers.items() if key not in self._reached and each.was_reached()}
+        return receivers.keys() <= self._reached
 
     def start_early(self, combination: Combination) -> None:
         """Let the copy of a later combination start meanwhile. `select` reports a failure."""
@@ -92,16 +122,22 @@ class Stages:
 
     def close(self) -> None:
         """Remove the copies."""
+        self._stop_new_workers()
         self._ready = {}
         while self._copies:
             self._copies.popitem()[1].close()
+
+    def _stop_new_workers(self) -> None:
+        workers, self._new_workers = self._new_workers, None
+        if workers is not None:
+            workers.close()
 
     def _role_of(self, combination: Combination) -> _Role | None:
         """Return the copy that gets requests in a combination."""
         match combination:
             case Combination.SECOND_TASK:
                 return _TWIN
-            case Combination.OLD | Combination.UPDATED | Combination.ROLLED_BACK:
+            case _ if not needs_copy(combination):
                 return None
             case Combination.NEW_WEB | Combination.OLD_WEB:
                 return _Role(combination is Combination.NEW_WEB, with_back_ends=not self.backend.layout.back_ends)

@@ -5,7 +5,11 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 
+from msgspec import structs
+
+from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.audits.combinations import Combination
+from pytest_swarm.audits.proof import Exercised, missing_evidence
 from pytest_swarm.skew.core.backend import Backend, CopyFailed
 from pytest_swarm.skew.core.plan import Stage, occurs
 from pytest_swarm.skew.core.router import Router
@@ -25,6 +29,8 @@ class Switch:
         if not backend.layout.is_disposable:
             raise CopyFailed("both versions can run side by side only in a local cluster, not on an existing swarm")
         self._layout = backend.layout
+        self._reached: dict[Combination, bool] = {}
+        self._judged: dict[str, bool] = {}
         self._resources = contextlib.ExitStack()
         self._stages = stages = self._resources.enter_context(contextlib.closing(Stages(backend)))
         stages.probe = dataclasses.replace(stages.probe, status=stages.live().send(stages.probe.request).status)
@@ -69,6 +75,23 @@ class Switch:
             self._router = Router(combination, self._stages.select(combination))
         except CopyFailed as error:
             raise CopyFailed(f"the tests cannot run {self.describe(combination)}: {error}") from None
+
+    def note_test(self, name: str, combination: Combination, *, is_judged: bool) -> None:
+        """Call this after a test, while its combination is selected."""
+        self._judged[name] = self._judged.get(name, False) or is_judged
+        if self.requests:
+            self._reached[combination] = self._stages.was_reached(combination)
+
+    def missing_evidence(self) -> list[RunFinding]:
+        """Return why the tests so far prove nothing about the release, even if they have passed."""
+        if not self._judged:
+            return []
+        release = self._stages.backend.release_audit()
+        if self._stages.stage < Stage.UPDATED:  # the user has deselected the combinations that start all services
+            services = tuple(structs.replace(each, is_healthy=None) for each in release.services)
+            release = structs.replace(release, services=services)
+        exercised = Exercised(reached=self._reached, tests=len(self._judged), tests_judged=sum(self._judged.values()))
+        return missing_evidence(release, exercised)
 
     def close(self) -> None:
         self._resources.close()

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from pytest_swarm.skew.core.evidence import Age, Evidence
 from pytest_swarm.skew.replay.messages import Request, Response
-from pytest_swarm.skew.replay.steps import route_of
+from pytest_swarm.skew.replay.steps import has_password, route_of
 from swarm_loadgen import patterns
 from swarm_loadgen.masking import Mask, printable
 
@@ -58,10 +58,12 @@ class Served:
         location = self.response.header("location") if self.response.status // 100 == 3 else ""
         return Result(self.response.status, patterns.LOGIN in patterns.classify_location(location))
 
+    def name(self, mask: Mask) -> str:
+        return f"{self.request.method} {printable(route_of(self.request, mask))[:_MAX_ROUTE_LENGTH]}"
+
     def describe(self, mask: Mask) -> str:
         """Return a line such as "old GET /reviews/* 404"."""
-        route = printable(route_of(self.request, mask))[:_MAX_ROUTE_LENGTH]
-        return f"{self.age} {self.request.method} {route} {self.result}"
+        return f"{self.age} {self.name(mask)} {self.result}"
 
 
 class Usual:
@@ -139,6 +141,7 @@ class Usual:
             is_unknown_address=failed.result.status in UNKNOWN_ADDRESS
             and (failed.age, self._shape_of(failed)) not in self._served,
             is_signed_out=failed.result.leads_to_login or failed.result.status in _SIGNED_OUT,
+            is_login=has_password(failed.request),
         )
 
 

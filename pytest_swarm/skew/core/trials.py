@@ -12,7 +12,7 @@ from pytest_swarm.audits.combinations import Combination, Outcome
 from pytest_swarm.skew.core.backend import Backend
 from pytest_swarm.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms
 from pytest_swarm.skew.core.logged_errors import log_delay, logged_during, logged_errors
-from pytest_swarm.skew.core.router import Router
+from pytest_swarm.skew.core.router import BeforeDeletion, Router
 from pytest_swarm.skew.core.stages import Pair
 from pytest_swarm.skew.core.traffic import Served, Usual
 from pytest_swarm.skew.replay.junit_results import Case
@@ -52,9 +52,10 @@ class Trials:
         self._timeout = min(MAX_SECONDS, _SPARE_SECONDS + _SLOWDOWN * first.seconds)
         self._served: list[Served] = []
         self.durations = [first.seconds]
+        self.before_deletion: dict[Combination, BeforeDeletion] = {}
 
     def run(self, combination: Combination, pair: Pair, *, with_logs: bool = False) -> Trial:
-        router, started = Router(combination, pair), time.time()
+        router, started = Router(combination, pair, self.before_deletion.get(combination)), time.time()
         with serving(router.choose, self._backend.origin, self._headers, router.observe) as base_url:
             suite = run_suite(
                 self._sources.command, base_url, self._timeout, folder=self._sources.old_folder, is_quiet=True

@@ -287,9 +287,9 @@ def _lacks(response: Response) -> bool:
     return response.status in _UNKNOWN or response.status >= HTTPStatus.INTERNAL_SERVER_ERROR
 
 
-def in_time(items: Iterable[T]) -> Iterator[T]:
-    """Yield the items until the time for one pass is up."""
-    deadline = time.monotonic() + MAX_PASS_SECONDS
+def in_time(items: Iterable[T], seconds: float = MAX_PASS_SECONDS) -> Iterator[T]:
+    """Yield the items until the time is up."""
+    deadline = time.monotonic() + seconds
     return itertools.takewhile(lambda _: time.monotonic() < deadline, items)
 
 

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
+from pytest_swarm.audits.release import ReleaseAudit
 from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.service import Service
@@ -19,6 +20,7 @@ from pytest_swarm.skew.core.backend import UNNAMED, Copy, CopyFailed
 from pytest_swarm.skew.core.plan import Layout
 from pytest_swarm.skew.replay.versions import LogLine, Version, public_origin, upstream_at
 from pytest_swarm.skew.swarm.copies import RequestPath, SwarmCopy, find_request_path
+from pytest_swarm.skew.swarm.worker_copies import new_workers
 
 _MAX_LOG_LINES = 20_000
 _LOG_READ_SECONDS = 10.0
@@ -34,6 +36,7 @@ class SwarmBackend:
         self._entrance = entrance
         self._workload = workload
         self._copies: list[SwarmCopy] = []
+        self._new_workers: dict[str, str] = {}
         self._is_updated = False
         self._path = self._find_path()
         self.origin = public_origin(workload, workload.port or entrance.published_ports[0])
@@ -58,6 +61,27 @@ class SwarmBackend:
         copy.start()
         return copy
 
+    def was_reached(self) -> bool:
+        """Only copies have counters. They redirect the connections that would reach the stack's own tasks.
+
+        Without a copy that has served, the load's own guards check the route.
+        """
+        return (
+            any(seen) if (seen := [each.is_reached for each in self._copies if each.is_reached is not None]) else True
+        )
+
+    @contextlib.contextmanager
+    def overlapping_workers(self) -> Iterator[None]:
+        if not self.layout.is_disposable:
+            raise CopyFailed("no copies are started on an existing swarm")
+        changes = {name: self._release.changes[name] for name in self.layout.overlapping_workers}
+        with new_workers(self._release.swarm, changes) as self._new_workers:
+            yield
+        self._new_workers = {}
+
+    def release_audit(self) -> ReleaseAudit:
+        return self._release.audit()
+
     def migrate(self) -> None:
         self._steps.migrate()
 
@@ -79,6 +103,7 @@ class SwarmBackend:
             for name, each in release.services.items()
             if self.layout.is_disposable or name in changed or name == release.main
         ]
+        sources += [(key, name, True) for name, key in self._new_workers.items()]
         for copy in self._copies:
             sources += [
                 (key, names[own], copy.is_new if names[own] in changed else None) for own, key in copy.ids.items()
@@ -89,6 +114,9 @@ class SwarmBackend:
 
     def counting_table_use(self) -> contextlib.AbstractContextManager[None]:
         return self._steps.counting_table_use()
+
+    def watching_migration(self) -> contextlib.AbstractContextManager[None]:
+        return self._steps.watching_migration()
 
     def _read_log(self, since: float, service_id: str, name: str, is_new: bool | None) -> list[LogLine]:
         swarm = self._release.swarm
@@ -117,11 +145,13 @@ class SwarmBackend:
         copied = [] if isinstance(self._path, str) else self._path.services
         others = {name: each.service for name, each in release.changes.items() if name != release.main}
         others = {name: each for name, each in others.items() if each is not self._entrance}
+        workers = [name for name, each in others.items() if each not in copied]
         return Layout(
             *(images if images[0] != images[1] else UNNAMED),
             has_migration=bool(release.migrations),
             back_ends=tuple(name for name, each in others.items() if each in copied),
-            workers=(*(name for name, each in others.items() if each not in copied), *release.added),
+            workers=(*workers, *release.added),
+            overlapping_workers=tuple(name for name in workers if _has_overlap(release.changes[name].new_spec)),
             has_overlap=change is not None and _has_overlap(change.new_spec),
             is_disposable=isinstance(release.swarm, Cluster),
         )
@@ -129,4 +159,4 @@ class SwarmBackend:
 
 def _has_overlap(spec: Spec) -> bool:
     replicas = (spec["Mode"].get("Replicated") or {}).get("Replicas", 1)
-    return bool(replicas > 1 or update_policy(spec).order == "start-first")
+    return bool(replicas > 1 or (replicas and update_policy(spec).order == "start-first"))

@@ -109,6 +109,11 @@ def find_request_path(
     return RequestPath(cluster, services, specs, changed, workload)
 
 
+def node_of(service: Service) -> str:
+    """Return the ID of a node that has the service's volumes. Raises StopIteration if no task was ever placed."""
+    return str(next(each["NodeID"] for each in sorted(service.tasks(), key=is_running)[::-1] if each.get("NodeID")))
+
+
 class SwarmCopy:
     """Starts a copy of the request path with the old or the new specifications. The caller closes it."""
 
@@ -118,6 +123,8 @@ class SwarmCopy:
         self._specs = {**path.old_specs, **(path.new_specs if is_new else {})}
         self._port = _FIRST_PORT + secrets.randbelow(_PORTS)
         self.is_new = is_new
+        self.is_reached: bool | None = None
+        """The last result of `was_reached`, which outlasts the copy."""
         self.ids: dict[str, str] = {}
         """The IDs of the copies, by the name of their service."""
         self._containers: dict[str, _Container] = {}
@@ -129,11 +136,9 @@ class SwarmCopy:
         target = entrance.deployment.publish[self._path.workload.port or entrance.published_ports[0]]
         try:
             for service in self._path.services:
-                tasks = sorted(service.tasks(), key=is_running)
                 ports = {self._port: target} if service is entrance else {}
-                node_id = next(each["NodeID"] for each in reversed(tasks) if each.get("NodeID"))
                 spec = copy_specs.copy_spec(
-                    self._specs[service.name], f"copy{self._port}", node_id, STACK_LABELS, ports
+                    self._specs[service.name], f"copy{self._port}", node_of(service), STACK_LABELS, ports
                 )
                 self.ids[service.name] = cluster.create_service(spec)
         except api_errors(StopIteration, DeadlineExceeded) as error:
@@ -163,6 +168,10 @@ class SwarmCopy:
                 container.node.run_command(container.in_network("nft", copy_specs.nft_script(others)))
 
     def was_reached(self) -> bool:
+        self.is_reached = self.is_reached or self._has_connections()
+        return self.is_reached
+
+    def _has_connections(self) -> bool:
         entrance = self._path.services[0].name
         if entrance in self._path.new_specs:
             return True

@@ -35,6 +35,9 @@ def function_server(respond: Callable[[Received], Reply]) -> Iterator[int]:
                 self.end_headers()
                 self.wfile.write(body.encode())
 
+        def do_DELETE(self) -> None:
+            self.do_GET()
+
         def do_POST(self) -> None:
             self.do_GET()
 

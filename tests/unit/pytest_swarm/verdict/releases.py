@@ -138,6 +138,7 @@ def problem(cause: str, *routes: str, version: str = "old", line: str = "", comb
         version=version,
         routes=routes,
         errors=tuple(errors),
+        outlasts_rollback=cause == "new-data",
     )
 
 

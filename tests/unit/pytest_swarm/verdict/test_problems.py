@@ -70,7 +70,7 @@ def test_one_dropped_column_is_one_problem() -> None:
         f"   log      old web: {MISSING}",
         "   fix      Stop using the column in this release, and drop it in the next.",
         "",
-        "120 of 350 lost. Replayed in 11 combinations: 3 routes, 1 write, not logged in.",
+        "120 of 350 lost. Replayed in 12 combinations: 3 routes, 1 write, not logged in.",
         "on this project's orchestrator: migration 5.0 s, update 5.0 s, rollback 5.0 s",
         "the release changes web and worker",
         "Report: swarm-report/report.html",
@@ -194,7 +194,7 @@ def test_a_pass_takes_five_lines_and_names_its_limits() -> None:
 
     assert printed(run) == [
         "PASSED  shop:1 -> shop:2    rollout: partly tested    rollback: safe    (1 warning above)",
-        "0 of 350 lost in 2 updates. Replayed in 11 combinations: 3 routes, no writes, not logged in.",
+        "0 of 350 lost in 2 updates. Replayed in 12 combinations: 3 routes, no writes, not logged in.",
         "note: this result does not apply to Docker's swarm mode: test that with --engine=docker",
         "note: flaky, so a failure that did not recur was ignored: test_cart",
         "Report: swarm-report/report.html (4 more notes)",

@@ -1,7 +1,16 @@
+from collections.abc import Callable, Iterator
+
 import pytest
 
 from pytest_swarm.skew.core import logged_errors
 from pytest_swarm.skew.replay import proxy
+from tests.unit.pytest_swarm.skew.core.notebook import checking
+
+
+@pytest.fixture
+def check(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable]:
+    with checking(monkeypatch) as run:
+        yield run
 
 
 @pytest.fixture(autouse=True)

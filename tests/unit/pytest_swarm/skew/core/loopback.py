@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from pytest_swarm.audits.collection import Audits
+from pytest_swarm.audits.release import ReleaseAudit
 from pytest_swarm.load.settings import LoadSettings, parse_settings
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.skew.core.backend import CopyFailed
@@ -39,7 +40,8 @@ class Loopback:
     """`start_task(version, with_back_ends)` starts a server. `steps` are those of the release so far."""
 
     origin = "https://shop.example"
-    counting_table_use = contextlib.nullcontext
+    release_audit = ReleaseAudit
+    watching_migration = counting_table_use = contextlib.nullcontext
 
     def __init__(
         self, layout: Layout, start_task: Callable, log: list[LogLine], on_step: Callable[[str], None]
@@ -57,6 +59,15 @@ class Loopback:
             return Copy(self._start_task(1 + is_new, with_back_ends))
         except CopyFailed as error:
             return Copy(error)
+
+    def was_reached(self) -> bool:
+        return True
+
+    @contextlib.contextmanager
+    def overlapping_workers(self) -> Iterator[None]:
+        self._step("start workers", None)
+        yield
+        self._step("stop workers", None)
 
     def migrate(self) -> None:
         self._step("migrate", None)

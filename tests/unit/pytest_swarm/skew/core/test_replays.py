@@ -30,7 +30,9 @@ from tests.unit.pytest_swarm.skew.replay.shop import NOT_NULL, PASSWORD, Databas
 from tests.unit.pytest_swarm.verdicts import audited, conclusion_of, evidence
 
 Check = Callable[..., tuple[Audits, LoadSettings, Database]]
-WITHOUT_OTHER_SERVICES = [each for each in OF_A_RELEASE if each not in ("new-web", "updated", "old-web")]
+WITHOUT_OTHER_SERVICES = [
+    each for each in OF_A_RELEASE if each not in ("new-web", "both-workers", "updated", "old-web")
+]
 
 
 @pytest.fixture

@@ -1,16 +1,12 @@
-"""A small suite judges a notebook application with a worker and a back end, whose releases have one fault each."""
+"""The team's tests judge the releases of the notebook application."""
 
 from __future__ import annotations
 
-import contextlib
-import dataclasses
 import functools
-import http.client
 import itertools
 import json
 import random
-import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 import msgspec
 import pytest
@@ -19,157 +15,24 @@ from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.combinations import Combination, Outcome
 from pytest_swarm.audits.skew import Method
-from pytest_swarm.runtime.progress import Progress
-from pytest_swarm.skew.core import trials
-from pytest_swarm.skew.core.control import record
 from pytest_swarm.skew.core.evidence import Evidence, Kind, Symptom
-from pytest_swarm.skew.core.plan import Choices, Layout
-from pytest_swarm.skew.core.stages import Stages
 from pytest_swarm.skew.core.tally import Tally
-from pytest_swarm.skew.replay import recording
-from pytest_swarm.skew.replay.explorer import Scope
 from pytest_swarm.skew.replay.junit_results import Case
-from pytest_swarm.skew.replay.recording import NothingRecorded, Sources
-from pytest_swarm.skew.replay.suite import SuiteRun
-from pytest_swarm.skew.replay.transport import Upstream
-from pytest_swarm.skew.replay.versions import LogLine, Version
+from pytest_swarm.skew.replay.recording import NothingRecorded
 from pytest_swarm.verdict.problems import problems_of
 from pytest_swarm.verdict.scope import untested_by_tests
-from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
-from tests.unit.pytest_swarm.skew.core.loopback import WORKLOAD, Loopback, check_release
+from tests.unit.pytest_swarm.skew.core import notebook
+from tests.unit.pytest_swarm.skew.core.notebook import (
+    ALL_SERVICES,
+    TOKEN,
+    home_is_requested,
+    note_is_saved,
+    notes_of,
+    send,
+)
 from tests.unit.pytest_swarm.verdicts import audited, conclusion_of, evidence
 
-TOKEN = "otter-swims-far-1234"
-JSON = {"Content-Type": "application/json"}
-
-
-@dataclasses.dataclass
-class Stack:
-    fault: str
-    notes: list[dict] = dataclasses.field(default_factory=list)
-    log: list[LogLine] = dataclasses.field(default_factory=list)
-    services: int = 1
-    """The version of the stack's own worker and back end."""
-    is_migrated: bool = False
-    has_new_started: bool = False
-
-    def on_step(self, name: str) -> None:
-        self.is_migrated, self.services = True, 2 if name == "update" else 1
-
-
-class Task:
-    def __init__(self, stack: Stack, version: int, has_back_end: bool) -> None:
-        self.stack, self.version, self.has_back_end = stack, version, has_back_end
-        self.is_early, self.own = not stack.is_migrated, set()
-        stack.has_new_started |= version == 2
-
-    def __call__(self, request: Received) -> Reply:
-        stack, is_old = self.stack, self.version == 1
-        broken = {
-            "dropped column": stack.is_migrated and is_old and request.method == "POST",
-            "prepared statement": stack.is_migrated and self.is_early and request.path != "/",
-            "new enum value": stack.has_new_started and is_old and request.path.startswith("/notes/"),
-            "one error": stack.is_migrated
-            and request.path == "/"
-            and not any("Lookup" in each.text for each in stack.log),
-            "unasserted error": stack.is_migrated and is_old and request.path == "/",
-        }
-        if broken.get(stack.fault):
-            self.log("web", self.version, f"LookupError: {stack.fault} for {TOKEN}")
-            return 500, JSON, "{}"
-        return self.create() if request.method == "POST" else self.read(request.path)
-
-    def log(self, service: str, version: int | None, line: str) -> None:
-        self.stack.log.append(LogLine(time.time(), line, str, service, version and version == 2))
-
-    def create(self) -> Reply:
-        stack, fault = self.stack, self.stack.fault
-        back_end = self.version if self.has_back_end else stack.services
-        is_lost = (fault == "job signature" and stack.services != self.version) or (
-            fault == "service contract" and back_end != self.version
-        )
-        if fault == "silent job" and stack.services < self.version:
-            self.log("worker", stack.services, f"TypeError: mail() takes 1 argument, job {len(stack.notes)}")
-        if fault == "kept worker" and self.version == 2:
-            self.log("mailer", None, "KeyError: 'locale'")
-        if fault == "silent sql" and stack.is_migrated and self.version == 1:
-            self.log("db", None, '2026-01-01 [7] ERROR:  column "legacy" does not exist at character 8')
-        if fault == "noisy new" and self.version == 2:
-            self.log("web", 2, "ImportError: no optional accelerator")
-        self.log("web", self.version, f"ConnectionError: no mail server for note {len(stack.notes)}")
-        if fault == "quota" and len(stack.notes) >= 13:
-            return 400, JSON, "{}"
-        self.own.add(len(stack.notes))
-        stack.notes.append({"by": self.version, "ok": not is_lost and (fault, self.version) != ("wrong value", 2)})
-        folder = "/-/pages" if (fault, self.version) == ("moved page", 2) else "/notes"
-        return 201, {"Location": f"{folder}/{len(stack.notes) - 1}"}, ""
-
-    def read(self, path: str) -> Reply:
-        fault = self.stack.fault
-        if path == "/":
-            return 200, JSON, "{}"
-        if path.endswith("/preview"):
-            return 404, JSON, "{}"
-        number = int(path.rpartition("/")[2])
-        if (path.startswith("/-/") and self.version == 1) or (fault == "local state" and number not in self.own):
-            return 404, JSON, "{}"
-        note = self.stack.notes[number]
-        if fault == "sessions" and note["by"] > self.version:
-            return 401, JSON, "{}"
-        if fault == "both formats" and note["by"] != self.version:
-            return 500, JSON, "{}"
-        is_missed = fault == "missed rows" and note["by"] < self.version
-        return 200, JSON, json.dumps({"ok": note["ok"] and not is_missed})
-
-
-def send(base_url: str, method: str, path: str) -> tuple[str, bytes]:
-    with contextlib.closing(http.client.HTTPConnection(base_url.removeprefix("http://"), timeout=10)) as connection:
-        connection.request(method, path, headers={"Authorization": f"Bearer {TOKEN}"})
-        response = connection.getresponse()
-        return response.getheader("Location", ""), response.read()
-
-
-def note_is_saved(base_url: str) -> bool:
-    location = send(base_url, "POST", "/notes")[0]
-    return bool(location) and json.loads(send(base_url, "GET", location)[1]).get("ok", False)
-
-
-def home_is_requested(base_url: str) -> bool:
-    return bool(send(base_url, "GET", "/"))
-
-
-@pytest.fixture
-def check(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., Audits]]:
-    def run(fault: str, *tests: Callable, layout: dict | None = None, **choices: object) -> Audits:
-        def run_suite(command: str, base_url: str, *_: object, **__: object) -> SuiteRun:
-            cases = []
-            for test in tests or (note_is_saved, home_is_requested):
-                started, result = time.time(), test(base_url)
-                outcome = {True: Outcome.PASSED, False: Outcome.FAILED, None: Outcome.SKIPPED}[result]
-                cases.append(Case(test.__name__, outcome, f"assert False, {TOKEN}\nmore", started, time.time()))
-            return SuiteRun(cases, 0, 1.0)
-
-        def start(version: int, has_back_end: bool) -> Version:
-            port = servers.enter_context(function_server(Task(stack, version, has_back_end)))
-            return Version(f"notes:{version}", Upstream("127.0.0.1", port))
-
-        for module in (recording, trials):
-            monkeypatch.setattr(module, "run_suite", run_suite)
-        stack, given = Stack(fault), {"has_migration": True, "is_disposable": True, **(layout or {})}
-        run.backend = Loopback(Layout("notes:1", "notes:2", **given), start, stack.log, stack.on_step)
-        stages = Stages(run.backend)
-        visit = record(stages, Sources("tests", paths=("/",), scope=Scope(allow_writes=True)), WORKLOAD, Progress(None))
-        return check_release(stages, visit, Choices(**{"rollback": True, **choices}))[0]
-
-    with contextlib.ExitStack() as servers:
-        yield run
-
-
-def notes_of(audits: Audits) -> tuple[str, ...]:
-    return conclusion_of(audited(audits)).notes
-
-
-ALL_SERVICES = {"workers": ("worker",), "back_ends": ("api",)}
+OVERLAPPING = {"workers": ("worker",), "overlapping_workers": ("worker",)}
 
 
 def test_a_safe_release_runs_the_tests_once_in_each_combination(check: Callable[..., Audits]) -> None:
@@ -192,9 +55,9 @@ def test_a_safe_release_runs_the_tests_once_in_each_combination(check: Callable[
         ("prepared statement", "migration", "prepared statements", "old"),
         ("new enum value", "new-data", "cannot read the format", "new-writes"),
         ("sessions", "new-data", "rejects sessions", "new-writes"),
-        ("missed rows", "old-data", "old version still stores", "old-writes"),
+        ("missed rows", "old-data", "old version still stores", "new"),
         ("moved page", "address", "address", "new-writes"),
-        ("wrong value", "new-version", "unexpected responses", "new"),
+        ("wrong value", "new-version", "do not expect", "new"),
         ("job signature", "services", "job", "new"),
         ("service contract", "services", "call", "new-web"),
     ],
@@ -213,9 +76,18 @@ def test_versions_that_cannot_read_each_other_have_two_problems(check: Callable[
     problems = check("both formats").skew.problems
 
     assert [(each.cause, each.combinations[0]) for each in problems] == [
+        ("old-data", "new"),
         ("new-data", "new-writes"),
-        ("old-data", "old-writes"),
     ]
+
+
+def test_workers_that_overlap_run_together(check: Callable[..., Audits]) -> None:
+    audits = check("duplicate work", layout=OVERLAPPING)
+
+    (problem,) = problems_of(audited(audits))
+    assert (problem.code, evidence(problem, "service"), problem.affects) == ("workers", ["worker"], ("rollout",))
+    assert check.backend.steps[-4:] == ["start workers", "stop workers", "update", "rollback"]
+    assert not check("duplicate work", layout={"workers": ("worker",)}).skew.problems
 
 
 def test_the_last_requests_show_which_version_served_them(check: Callable[..., Audits]) -> None:
@@ -234,7 +106,7 @@ def test_a_format_that_the_old_version_cannot_read_names_the_write(check: Callab
 def test_estimated_times_show_only_requests_that_failed(
     check: Callable[..., Audits], monkeypatch: pytest.MonkeyPatch, fault: str, is_shown: bool
 ) -> None:
-    monkeypatch.setitem(globals(), "Case", functools.partial(Case, is_estimated=True))
+    monkeypatch.setattr(notebook, "Case", functools.partial(Case, is_estimated=True))
     (problem,) = problems_of(audited(check(fault)))
 
     assert bool(evidence(problem, "requests")) is is_shown
@@ -352,7 +224,14 @@ def test_a_run_in_which_most_tests_do_not_count_is_unproven(check: Callable[...,
     def fails_last(base_url: str) -> bool:
         return note_is_saved(base_url) and next(runs) != 5
 
-    assert [each.code for each in check("", fails_last).skew.doubts()] == ["tests-not-judged"]
+    assert [each.code for each in check("", fails_last).doubts()] == ["tests-not-judged"]
+
+
+@pytest.mark.parametrize("result", [False, None])
+def test_a_replay_does_not_make_up_for_tests_that_never_pass(check: Callable[..., Audits], result: bool | None) -> None:
+    audits = check("wrong value", lambda base_url: home_is_requested(base_url) and result)
+
+    assert (audits.skew.methods, [each.code for each in audits.doubts()]) == ((Method.REPLAY,), ["tests-not-judged"])
 
 
 def test_data_that_mixed_versions_may_have_damaged_is_not_taken_for_a_quota(check: Callable[..., Audits]) -> None:
