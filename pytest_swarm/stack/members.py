@@ -35,6 +35,11 @@ def member_of(body: Mapping[str, Any], is_one_shot: bool, depends_on: Iterable[s
     )
 
 
+def has_overlap(body: Mapping[str, Any]) -> bool:
+    """Whether old and new tasks of a service run at once during its update."""
+    return lookup(body, "deploy.update_config.order") == "start-first" or int(lookup(body, "deploy.replicas") or 1) > 1
+
+
 def running_member(service: ApiObject, tasks: Sequence[ApiObject], planned: Member | None = None) -> Member:
     """Describe a deployed service. Only its compose file knows its dependencies."""
     spec = service["Spec"]

@@ -107,7 +107,7 @@ def left_behind(members: Mapping[str, Member], images: Mapping[str, str], change
     ]
 
     def is_behind(member: Member, other: Member, new_image: str) -> bool:
-        lags = member.is_one_shot and _are_related(member, other) and _tag_of(member.image) != _tag_of(new_image)
+        lags = member.is_one_shot and are_related(member, other) and _tag_of(member.image) != _tag_of(new_image)
         return lags or _tag_of(member.image) == _tag_of(other.image)
 
     unchanged = [name for name in members if name not in changed]
@@ -119,7 +119,8 @@ def have_one_build(first: Member, second: Member) -> bool:
     return first.build is not None and first.build == second.build
 
 
-def _are_related(first: Member, second: Member) -> bool:
+def are_related(first: Member, second: Member) -> bool:
+    """Whether both run a version of one application."""
     return repository_of(first.image) == repository_of(second.image) or have_one_build(first, second)
 
 
@@ -145,7 +146,21 @@ def prerequisites(name: str, members: Mapping[str, Member], main: str) -> set[st
 
     The application, which is whatever shares the repository or build of `main`, needs the migration first.
     """
-    return {each for each in dependencies_of([name], members) if not _are_related(members[each], members[main])}
+    return {each for each in dependencies_of([name], members) if not are_related(members[each], members[main])}
+
+
+def needed_early(
+    added: Collection[str], changed: Collection[str], members: Mapping[str, Member], main: str
+) -> set[str]:
+    """Return the added services that must run before the new version of the `changed` ones can.
+
+    An application may use a cache without declaring it, whereas its own new worker can wait for the update.
+    """
+    independent = {name for name in added if dependencies_of([name], members).isdisjoint(changed)}
+    foreign = {
+        name for name in independent if not (are_related(members[name], members[main]) or members[name].publishes)
+    }
+    return (foreign | dependencies_of([*changed, *foreign], members)).intersection(added)
 
 
 def in_dependency_order(names: Collection[str], members: Mapping[str, Member]) -> list[str]:

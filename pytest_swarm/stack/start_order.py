@@ -40,6 +40,11 @@ def start_order(depends_on: Mapping[str, Dependencies], services: Collection[str
     yield from sorted(each for each in waits if each.until_ready)
 
 
+def awaited_until_healthy(depends_on: Mapping[str, Dependencies]) -> set[str]:
+    """Return the services whose healthcheck decides when another one starts."""
+    return {name for each in depends_on.values() for name, how in each.items() if how["condition"] == "service_healthy"}
+
+
 def is_optional(service: str, depends_on: Mapping[str, Dependencies]) -> bool:
     """Whether other services depend on this one, and all of them with `required: false`."""
     return {each[service].get("required", True) for each in depends_on.values() if service in each} == {False}

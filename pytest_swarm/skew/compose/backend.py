@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -12,13 +12,14 @@ from pytest_swarm.analysis.exceptions import SEARCHED_LINES, excerpt
 from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.analysis.phases import MIGRATION, Operation
 from pytest_swarm.audits.collection import Audits
-from pytest_swarm.audits.release import KeptService, MigrationRun, ReleaseAudit, ReleasedService
+from pytest_swarm.audits.release import KeptService, MigrationRun, ReleaseAudit, ReleasedService, SkippedMigration
 from pytest_swarm.audits.services import ServiceFailure, ServicesAudit
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.database.schemas import Schemas
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.observers.container_access import Container
 from pytest_swarm.runtime.waiting import DeadlineExceeded
+from pytest_swarm.skew.compose.arrivals import Arrivals
 from pytest_swarm.skew.compose.containers import Task, Template
 from pytest_swarm.skew.compose.copies import ComposeCopy, Site
 from pytest_swarm.skew.compose.release import Migration, Release
@@ -41,6 +42,9 @@ class ComposeBackend:
         self._threads = ThreadPoolExecutor(_THREADS, "compose")
         self._offset = stack.engine.clock_offset()
         self._copies: list[ComposeCopy] = []
+        self._overlapping: list[Task] = []
+        self._arrivals = Arrivals(stack, [stack.live[each] for each in release.path])
+        self._completed: set[str] = set()
         self._due: Mapping[str, Template | None] = {}
         self._failures: dict[Task, ServiceFailure] = {}
         self._failed_before: dict[Task, int] = {}
@@ -62,9 +66,15 @@ class ComposeBackend:
         try:
             self._replace()
             tasks = [stack.live[each] for each in path]
-            return self._site.ready(name, tasks, Probe.of_origin(self.origin), stack.timeout)
+            version = self._site.ready(name, tasks, Probe.of_origin(self.origin), stack.timeout)
         except (CopyFailed, OperationFailed, DeadlineExceeded) as error:
             raise OperationFailed(f"{name} does not start {self._when}: {error}") from None
+        self._arrivals = Arrivals(stack, tasks)
+        return version
+
+    def was_reached(self) -> bool:
+        """Whether requests have arrived at the live containers of a changed service; True if none accepts any."""
+        return self._arrivals.has_any(self._stack.live.values())
 
     def start(self, *, is_new: bool, with_back_ends: bool) -> Copy:
         project, release = self._stack.project, self._release
@@ -84,6 +94,27 @@ class ComposeBackend:
             with self.during_migration():
                 for each in self._release.migrations:
                     self._migrate(each)
+        self._start_new(self._release.early)
+
+    @contextlib.contextmanager
+    def overlapping_workers(self) -> Iterator[None]:
+        """Run a new container of each overlapping worker beside the old one. Raises CopyFailed."""
+        stack = self._stack
+        try:
+            try:
+                for template in (stack.project.new[name] for name in self.layout.overlapping_workers):
+                    self._overlapping.append(template.launch(volumes=stack.volumes[template], links={}))
+                for task in self._overlapping:
+                    stack.wait_until_working(task)
+            except OperationFailed as error:
+                raise CopyFailed(str(error)) from None
+            for task in self._overlapping:
+                if task.exit_code() is not None:
+                    raise CopyFailed(task.explain_exit(self.confidential), has_exited=True)
+            yield
+        finally:
+            tasks, self._overlapping = self._overlapping, []
+            list(self._threads.map(lambda task: task.remove(gracefully=True), tasks))
 
     def update(self) -> None:
         self._note_failures()
@@ -91,6 +122,10 @@ class ComposeBackend:
         current = {name for name in live if live[name].template.is_new}
         self._due = {name: project.new[name] for name in self._release.lasting if name not in current}
         self._when = "after the update"
+        started = [each for each in self._due.values() if each and not self._stack.is_idle(each)]
+        # No later combination may start these.
+        if any(self._stack.health.of(each) is False or each.service not in live for each in started):
+            self.live(self.layout.new)
 
     def rollback(self) -> None:
         self._note_failures()
@@ -98,7 +133,8 @@ class ComposeBackend:
         self._when = "after the rollback"
 
     def logs(self, since: float) -> Sequence[LogLine]:
-        tasks = [*self._stack.live.values(), *(task for copy in self._copies for task in copy.tasks)]
+        copies = (task for copy in self._copies for task in copy.tasks)
+        tasks = [*self._stack.live.values(), *self._overlapping, *copies]
         with ThreadPoolExecutor(_THREADS, "logs") as threads:
             logs = threads.map(lambda task: task.log(since, self.confidential, self._offset), tasks)
             return [line for log in logs for line in log]
@@ -106,18 +142,34 @@ class ComposeBackend:
     def counting_table_use(self) -> contextlib.AbstractContextManager[None]:
         return self._schemas.counting_table_use()
 
+    def release_audit(self) -> ReleaseAudit:
+        """Return what the release changes, and what has been observed of it so far."""
+        stack, release = self._stack, self._release
+        images = {name: template.image for name, template in stack.project.old.items()}
+
+        def released(name: str) -> ReleasedService:
+            new = stack.project.new[name]
+            is_healthy = None if stack.is_idle(new) or name in self._completed else stack.health.of(new)
+            return ReleasedService(name, images.get(name), new.image, is_healthy=is_healthy)
+
+        late = sorted(self._completed.intersection(release.lasting, release.application).difference(release.early))
+        undeclared = (SkippedMigration(name, "has exited, but is not declared as a one-shot service") for name in late)
+        return ReleaseAudit(
+            services=tuple(map(released, release.lasting)),
+            migrations=tuple(self._runs),
+            kept=tuple(KeptService(name, images[name], name in release.one_shots) for name in release.kept),
+            skipped_migrations=() if release.migrations else (*release.skipped, *undeclared),
+        )
+
     def audits(self) -> Audits:
         """Return what the release changes, the services that crashed, and the changes of the schemas."""
         project, release = self._stack.project, self._release
         self._schemas_read.result()
         if self._failed_before:
             self._note_failures()
-        images = {name: template.image for name, template in project.old.items()}
-        changed = tuple(ReleasedService(name, images.get(name), project.new[name].image) for name in release.lasting)
-        kept = tuple(KeptService(name, images[name], name in release.one_shots) for name in release.kept)
         watched = tuple(name for name in project.members if name not in release.one_shots)
         return Audits(
-            release=ReleaseAudit(services=changed, migrations=tuple(self._runs), kept=kept),
+            release=self.release_audit(),
             services=ServicesAudit(watched=watched, failures=tuple(self._failures.values())),
             schema=self._schemas.compare(),
         )
@@ -140,11 +192,17 @@ class ComposeBackend:
         stack.start({each: one for each, one in due.items() if one}, stack.project.after.depends_on)
         stack.start(proxies, {})
 
+    def _start_new(self, names: Sequence[str]) -> None:
+        stack = self._stack
+        waiting = [name for name in names if not (name in stack.live and stack.live[name].template.is_new)]
+        stack.start({name: stack.project.new[name] for name in waiting}, stack.project.after.depends_on)
+        if not set(waiting).isdisjoint(self._release.path):
+            self._arrivals = Arrivals(stack, [stack.live[each] for each in self._release.path])
+
     def _migrate(self, migration: Migration) -> None:
         stack, template = self._stack, migration.template
-        waiting = [name for name in migration.needs if not (name in stack.live and stack.live[name].template.is_new)]
-        stack.start({name: stack.project.new[name] for name in waiting}, stack.project.after.depends_on)
-        started, task = time.time(), template.launch(command=migration.command)
+        self._start_new(migration.needs)
+        started, task = time.time(), template.launch(volumes=stack.volumes[template], command=migration.command)
         try:
             failure = f"exit code {code}" if (code := task.wait_until_exited(MIGRATION_SECONDS)) else ""
         except DeadlineExceeded:
@@ -166,6 +224,8 @@ class ComposeBackend:
 
     def _note_failures(self) -> None:
         for name, task in self._stack.live.items():
+            if task.exit_code() == 0:
+                self._completed.add(name)
             count = task.failures() - self._failed_before.get(task, 0)
             if count and task not in self._failures:
                 line = task.explain_exit(self.confidential)

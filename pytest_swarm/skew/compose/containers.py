@@ -6,6 +6,7 @@ import contextlib
 import dataclasses
 import functools
 import itertools
+import time
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
@@ -14,7 +15,7 @@ from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.log_files import LogSource
 from pytest_swarm.host.engine_client import engine_errors
-from pytest_swarm.observers.container_access import Container
+from pytest_swarm.observers.container_access import Container, read_errors
 from pytest_swarm.observers.task_output import read_lines
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.signals import defer_interrupts
@@ -24,11 +25,14 @@ from pytest_swarm.skew.compose.files import File, archive_of
 from pytest_swarm.skew.replay.versions import LogLine
 
 POLL_SECONDS = 0.1
+NANOSECONDS = 10**9
 MAX_RESTARTS = 8
 """With the engine's backoff, a service has half a minute to find its dependencies."""
 _MAX_LOG_LINES = 20_000
 _LOG_READ_SECONDS = 10.0
 _HEALTHCHECK_SECONDS = 30.0
+"""The engine's default for both the interval and the timeout."""
+_MAX_OUTPUT_CHARACTERS = 300
 _numbers = itertools.count(1)
 
 
@@ -48,6 +52,23 @@ class Template:
     def details(self) -> Mapping[str, Any]:
         return dict(self.engine.client.api.inspect_container(self.container))
 
+    @property
+    def healthcheck(self) -> Mapping[str, Any]:
+        return self.details["Config"].get("Healthcheck") or {}
+
+    @property
+    def health_command(self) -> list[str]:
+        """Empty if there is no healthcheck."""
+        kind, *words = self.healthcheck.get("Test") or ["NONE"]
+        shell = self.details["Config"].get("Shell") or ["/bin/sh", "-c"]
+        return {"CMD": words, "CMD-SHELL": [*shell, *words]}.get(kind, [])
+
+    @property
+    def health_interval(self) -> float:
+        """In seconds, and at most the default."""
+        seconds: float = self.healthcheck.get("Interval", 0) / NANOSECONDS
+        return min(seconds or _HEALTHCHECK_SECONDS, _HEALTHCHECK_SECONDS)
+
     def new_name(self) -> str:
         return self.engine.owner.name_of(f"{self.service[:30]}-task{next(_numbers)}")
 
@@ -55,7 +76,9 @@ class Template:
         self,
         name: str = "",
         *,
+        volumes: Mapping[str, str],
         is_live: bool = False,
+        is_monitored: bool = False,
         links: Mapping[str, str] | None = None,
         command: Sequence[str] = (),
     ) -> Task:
@@ -63,17 +86,21 @@ class Template:
 
         Only a live one has the service's names, and is restarted. `links` map names to the containers that it finds
         under them instead of the live ones. `command` replaces the service's, as in `docker compose run`.
+        `volumes` name the anonymous volumes, by path. The engine runs the healthcheck only if it `is_monitored`.
         """
         api, config, name = self.engine.client.api, dict(self.details["Config"]), name or self.new_name()
         config |= {"Cmd": list(command)} if command else {}
-        # The check runs healthchecks itself: the engine would first wait for their interval.
         # The command stays behind NONE, because it may name the database's user.
-        disabled = {"Test": ["NONE", *((config.get("Healthcheck") or {}).get("Test") or ())]}
-        config |= {"Healthcheck": disabled, "Labels": self.engine.labels, "Image": self.details["Image"]}
-        config["Hostname"] = "" if self.container.startswith(config["Hostname"]) else config["Hostname"]
+        disabled = {"Test": ["NONE", *(self.healthcheck.get("Test") or ())]}
+        enabled = {**self.healthcheck, "Interval": round(self.health_interval * NANOSECONDS)}
+        config["Healthcheck"] = enabled if is_monitored else disabled
+        config |= {"Labels": self.engine.labels, "Image": self.details["Image"]}
+        if not is_live or self.container.startswith(config["Hostname"]):  # the engine's DNS resolves host names too
+            config["Hostname"] = ""
         policy = {"Name": "on-failure", "MaximumRetryCount": MAX_RESTARTS} if is_live else {"Name": "no"}
         first, *others = self.details["NetworkSettings"]["Networks"]
         host = {**self.details["HostConfig"], "RestartPolicy": policy, "NetworkMode": first}
+        host["Mounts"] = self._mounts(volumes)
         aliases, linked = list(self.aliases if is_live else ()), [(to, alias) for alias, to in (links or {}).items()]
         endpoints = api.create_networking_config({first: api.create_endpoint_config(aliases, linked)})
         try:
@@ -86,11 +113,19 @@ class Template:
             api.start(name)
         except engine_errors() as error:
             raise OperationFailed(f"{self.service} ({self.image}) cannot be started: {one_line(error)}") from None
-        task = Task(self, name, tuple(command))
+        task = Task(self, name, tuple(command), is_monitored)
         role = "" if is_live else "migration" if links is None else "copy"
         label = f"{self.service}.{name.rpartition('-')[2]}"
         self.engine.started[name] = LogSource(self.service, label, f"containers/{name}", task.spec, role)
         return task
+
+    def _mounts(self, volumes: Mapping[str, str]) -> list[dict[str, Any]]:
+        mounts = {each["Target"].rstrip("/"): each for each in self.details["HostConfig"].get("Mounts") or ()}
+        for path, name in volumes.items():
+            mount = mounts.get(path, {"Type": "volume", "Target": path})
+            options = {**(mount.get("VolumeOptions") or {}), "Labels": self.engine.labels}
+            mounts[path] = {**mount, "Source": name, "VolumeOptions": options}
+        return list(mounts.values())
 
 
 @dataclasses.dataclass(frozen=True, eq=False)
@@ -100,6 +135,8 @@ class Task:
     template: Template
     name: str
     command: Sequence[str] = dataclasses.field(default=(), repr=False)
+    is_monitored: bool = False
+    started: float = dataclasses.field(default_factory=time.monotonic)
 
     @property
     def spec(self) -> Mapping[str, Any]:
@@ -116,8 +153,11 @@ class Task:
     @property
     def address(self) -> str:
         """Empty while the container does not run."""
-        networks = self.container.details["NetworkSettings"]["Networks"].values()
-        return str(next(iter(networks))["IPAddress"])
+        return self.addresses[0]
+
+    @property
+    def addresses(self) -> list[str]:
+        return [each["IPAddress"] for each in self.container.details["NetworkSettings"]["Networks"].values()]
 
     def exit_code(self) -> int | None:
         """Return None while the container runs, or is being restarted."""
@@ -152,18 +192,22 @@ class Task:
             has_exited, what=f"{self.template.service} to exit", timeout=timeout, interval=POLL_SECONDS / 2
         )
 
-    def wait_until_healthy(self, timeout: float) -> None:
-        """Wait until the healthcheck, if any, passes, or the container has exited. Raises DeadlineExceeded."""
-        kind, *words = (self.template.details["Config"].get("Healthcheck") or {}).get("Test") or ["NONE"]
-        command = ["/bin/sh", "-c", *words] if kind == "CMD-SHELL" else words
-
-        def is_healthy() -> Done[None] | NotYet:
-            with contextlib.suppress(*engine_errors()):  # the container is restarting, or has exited
-                if kind == "NONE" or self.container.run(command, seconds=_HEALTHCHECK_SECONDS).status == 0:
-                    return Done(None)
-            return NotYet("its healthcheck fails") if self.exit_code() is None else Done(None)
-
-        wait_until(is_healthy, what=f"{self.template.service} to be healthy", timeout=timeout, interval=POLL_SECONDS)
+    def health_failure(self, confidential: Collection[str]) -> str:
+        """Return why the container is not healthy now, or "" if it is."""
+        if self.is_monitored:
+            health = self.container.details["State"].get("Health") or {}
+            is_healthy = health.get("Status") == "healthy"
+            output = health["Log"][-1]["Output"] if health.get("Log") else "it has not run yet"
+        else:  # the engine would first wait for the interval, and cannot change that of a running container
+            try:
+                status, text, errors = self.container.run(self.template.health_command, seconds=_HEALTHCHECK_SECONDS)
+                is_healthy, output = status == 0, f"{text}\n{errors}".strip() or f"exit code {status}"
+            except read_errors() as error:  # the container is restarting, or the command hangs
+                is_healthy, output = False, one_line(error)
+        if is_healthy:
+            return ""
+        shown = one_line(OutputFilter(self.spec, confidential)(output))[-_MAX_OUTPUT_CHARACTERS:]
+        return f"its healthcheck fails: {shown or 'no output'}"
 
     def remove(self, *, gracefully: bool = False) -> None:
         """Archive the log, and remove the container. One that remains is removed with the project."""

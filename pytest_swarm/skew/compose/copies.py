@@ -12,6 +12,7 @@ from pytest_swarm.host.engine_client import engine_errors
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from pytest_swarm.skew.compose.arrivals import Arrivals
 from pytest_swarm.skew.compose.containers import POLL_SECONDS, Task, Template
 from pytest_swarm.skew.compose.stack import Stack
 from pytest_swarm.skew.core.backend import CopyFailed
@@ -46,11 +47,12 @@ class Site:
             is_behind_proxy = len(tasks) > 1 and status != probe.status and status in _GATEWAY_ERRORS
             return NotYet("it does not respond") if not status or is_behind_proxy else Done(version)
 
-        errors: tuple[type[Exception], ...] = (DeadlineExceeded, *engine_errors())
+        errors: tuple[type[Exception], ...] = (DeadlineExceeded, OperationFailed, *engine_errors())
         try:
             version = wait_until(responds, what=f"the start of {name}", timeout=timeout, interval=POLL_SECONDS / 2)
-            for task in tasks[1:]:
-                task.wait_until_healthy(timeout)
+            # If an old entrance responds, the tests show better than its healthcheck what the release has broken.
+            for task in reversed(tasks if tasks[0].template.is_new else tasks[1:]):
+                self.stack.health.wait(task)
             wait_until_serving(version, probe, require_running)
         except errors as error:
             raise CopyFailed(one_line(error)) from None
@@ -64,7 +66,8 @@ class ComposeCopy:
         self._site = site
         self._name = name
         self._threads = threads
-        self._launching = threads.submit(_launch, templates)
+        self._launching = threads.submit(_launch, site.stack, templates)
+        self._arrivals: Arrivals | None = None
         self.tasks: list[Task] = []
         """Empty until the copy is needed."""
 
@@ -73,11 +76,12 @@ class ComposeCopy:
             self.tasks = self._launching.result()
         except OperationFailed as error:
             raise CopyFailed(str(error)) from None
-        return self._site.ready(self._name, self.tasks, probe, timeout)
+        version = self._site.ready(self._name, self.tasks, probe, timeout)
+        self._arrivals = self._arrivals or Arrivals(self._site.stack, self.tasks)
+        return version
 
     def was_reached(self) -> bool:
-        """Services have no fixed addresses, so a proxy can find its upstreams only by the names that are linked."""
-        return True
+        return self._arrivals is not None and self._arrivals.has_any(self.tasks)
 
     def close(self) -> None:
         self.tasks = []
@@ -86,8 +90,10 @@ class ComposeCopy:
                 self._threads.submit(task.remove)
 
 
-def _launch(templates: Sequence[Template]) -> list[Task]:
+def _launch(stack: Stack, templates: Sequence[Template]) -> list[Task]:
     """Start the containers of a request path, the entrance last: a proxy may resolve its upstreams as it starts."""
     named = [(each, each.new_name()) for each in templates]
     links = {alias: name for each, name in named for alias in each.aliases}
-    return [each.launch(name, links=links) for each, name in reversed(named)][::-1]
+    # The copy of an unchanged service is only another replica, which has anonymous volumes of its own.
+    volumes = {each: {} if each.is_new is None else stack.volumes[each] for each in templates}
+    return [each.launch(name, volumes=volumes[each], links=links) for each, name in reversed(named)][::-1]

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.host.folders import staging_folder
 from pytest_swarm.load.proxy_route import NO_ROUTE
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.saved_logs import notes_on_logs
@@ -21,6 +22,7 @@ from pytest_swarm.skew.compose.release import Entrance, entrances_of, plan_relea
 from pytest_swarm.skew.compose.stack import Stack
 from pytest_swarm.skew.core.backend import START_SECONDS
 from pytest_swarm.skew.replay.versions import Probe, Version, public_origin, upstream_at
+from pytest_swarm.stack.dormant import with_dormant_migration
 from pytest_swarm.stack.release_plan import ReleaseRequest
 from pytest_swarm.stack.stack import NotStarted, starting
 
@@ -45,9 +47,10 @@ def deployed(
     """Raises BadStack, and NotStarted if the old version does not serve."""
     with contextlib.ExitStack() as resources:
         resources.enter_context(owning(engine, progress))
-        with progress.durations.of("creating the stack"):
-            project = create_project(engine, config.files, config.release, progress)
-        notes(*project.notes)
+        with progress.durations.of("creating the stack"), staging_folder(engine.owner) as folder:
+            files, request, dormant = with_dormant_migration(config.files, config.release, folder, progress)
+            project = create_project(engine, files, request, progress)
+        notes(*dormant.notes, *sorted({project.before.hint, project.after.hint} - {""}), *project.notes)
         entrances = entrances_of(project, config.release, config.through, config.workload)
         stack = Stack(project, config.start_timeout or START_SECONDS)
         resources.callback(stack.tunnel.close)
@@ -60,10 +63,12 @@ def deployed(
             if config.results is not None:
                 notes(*notes_on_logs(config.results, stack.save_logs(config.results)))
             raise
+        notes(*stack.notes, *(f"before the release, waited for {each}" for each in stack.health.excused.values()))
         if len(entrances) > 1 or not (entrance.service in project.new or config.through):
             notes(f"requests go to port {entrance.published} of {entrance.service}: change that with --through")
         with progress.durations.of("planning the release"):
-            backend = ComposeBackend(stack, plan_release(stack, config.release, entrance), config.workload)
+            release = plan_release(stack, request, entrance, dormant.skipped)
+            backend = ComposeBackend(stack, release, config.workload)
         yield resources.enter_context(contextlib.closing(backend))
 
 

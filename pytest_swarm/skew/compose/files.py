@@ -48,6 +48,7 @@ class Files:
     def of_service(self, name: str, body: Mapping[str, Any], merged: Merged) -> tuple[list[Body], list[File]]:
         """Return a service's volumes and files. Raises BadStack."""
         volumes, files = [], [*_payloads("secrets", body, merged), *_payloads("configs", body, merged)]
+        targets = [*(each.path for each in files), *(each["target"] for each in body.get("volumes") or ())]
         for entry in body.get("volumes") or ():
             if entry["type"] != "bind":
                 volumes.append(entry)
@@ -61,7 +62,9 @@ class Files:
                 if mount.is_file:  # a volume is a folder
                     files.append(File(target, link=f"{SHARED_FOLDER}/{volume}/{mount.path.name}"))
                 target = f"{SHARED_FOLDER}/{volume}" if mount.is_file else target
-                volumes.append(_volume(volume, target))  # never read-only, because a file may be mounted inside
+                # The engine can create neither a file nor a mount point in a read-only volume.
+                is_parent = any(each.startswith(f"{target.rstrip('/')}/") for each in targets if each != target)
+                volumes.append(_volume(volume, target) | ({} if is_writable or is_parent else {"read_only": True}))
         return volumes, files
 
     def source_at(self, volumes: Iterable[Body], target: str) -> Path | None:

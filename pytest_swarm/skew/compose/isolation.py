@@ -14,6 +14,8 @@ _DROPPED = word_set(
     "models network_mode ports post_start pre_stop profiles pull_policy restart scale secrets volumes"
 )
 """The check supplies these itself, or they would collide with the user's project."""
+_CLOSED_NETWORK = {"internal": True, "driver_opts": {"com.docker.network.bridge.inhibit_ipv4": "true"}}
+"""If its bridge has an address, even an internal network reaches the host there, and before Docker 25 at any other."""
 OVERRIDE = "change or leave out the service in a second Compose file, or use `swarm-rollout check`"
 
 
@@ -38,7 +40,9 @@ def aliases_of(name: str, services: Mapping[str, Body]) -> tuple[str, ...]:
     declared = (alias for how in (body.get("networks") or {}).values() for alias in (how or {}).get("aliases") or ())
     links = (link.partition(":") for other in services.values() for link in other.get("links") or ())
     linked = (alias for service, _, alias in links if service == name)
-    return tuple(dict.fromkeys(filter(None, [name, f"tasks.{name}", body.get("container_name"), *declared, *linked])))
+    own = name, f"tasks.{name}", body.get("container_name"), body.get("hostname")
+    # A swarm expands templates in a host name.
+    return tuple(dict.fromkeys(each for each in (*own, *declared, *linked) if each and "{{" not in each))
 
 
 def isolated(
@@ -72,7 +76,7 @@ def project(services: Mapping[str, Body], labels: Mapping[str, str]) -> Body:
     volumes = {each["source"] for each in mounts if each["type"] == "volume" and each.get("source")}
     return {
         "services": dict(services),
-        "networks": {name: {"internal": True, "labels": dict(labels)} for name in sorted(networks)},
+        "networks": {name: {**_CLOSED_NETWORK, "labels": dict(labels)} for name in sorted(networks)},
         "volumes": {name: {"labels": dict(labels)} for name in sorted(volumes)},
     }
 

@@ -4,29 +4,42 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import time
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
+from pytest_swarm.audits.release import SkippedMigration
+from pytest_swarm.database.servers import server_processes
 from pytest_swarm.database.sqlite_files import find_files
 from pytest_swarm.load.port_discovery import find_entrance
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.observers.container_access import read_errors
+from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.skew.compose.containers import Template
 from pytest_swarm.skew.compose.project import Project
+from pytest_swarm.skew.compose.request_path import between, called_from, keeps_data
+from pytest_swarm.skew.compose.sockets import Sockets
 from pytest_swarm.skew.compose.stack import Stack
 from pytest_swarm.skew.core.backend import UNNAMED
 from pytest_swarm.skew.core.plan import Layout
+from pytest_swarm.stack.members import has_overlap
+from pytest_swarm.stack.migrations import appears_to_migrate, is_migration
 from pytest_swarm.stack.release_plan import (
     Member,
     ReleaseRequest,
+    are_related,
     dependencies_of,
     in_dependency_order,
     left_behind,
     main_service,
+    needed_early,
     prerequisites,
 )
-from pytest_swarm.stack.translation import BadStack, lookup
+from pytest_swarm.stack.translation import BadStack
+
+_EXIT_SECONDS = 10.0
+_MIGRATION_EXIT_SECONDS = 60.0
 
 
 @dataclasses.dataclass(frozen=True)
@@ -58,6 +71,11 @@ class Release:
     one_shots: frozenset[str]
     kept: Sequence[str]
     """The services that keep an image which the release replaces elsewhere."""
+    early: Sequence[str]
+    """The added services that start before any container of the new version."""
+    application: frozenset[str]
+    """The services that share the web service's repository."""
+    skipped: Sequence[SkippedMigration]
 
 
 def entrances_of(project: Project, request: ReleaseRequest, through: str, workload: LoadSettings) -> list[Entrance]:
@@ -86,7 +104,9 @@ def _ports(body: Mapping[str, Any]) -> list[dict[str, int]]:
     return [{"target": each["target"], "published": each.get("published") or each["target"]} for each in tcp]
 
 
-def plan_release(stack: Stack, request: ReleaseRequest, entrance: Entrance) -> Release:
+def plan_release(
+    stack: Stack, request: ReleaseRequest, entrance: Entrance, skipped: Sequence[SkippedMigration]
+) -> Release:
     """Call this when the old version serves. Raises BadStack."""
     project = stack.project
     for name, folders in project.separate.items():
@@ -95,32 +115,73 @@ def plan_release(stack: Stack, request: ReleaseRequest, entrance: Entrance) -> R
             found = find_files(stack.live[name].container, list(folders))
         if found:
             raise BadStack(f"each version has its own copy of the database {found[0]} of {name}: move it to a volume")
-    exited = {name for name, task in stack.live.items() if task.exit_code() == 0}
-    members = {
-        name: dataclasses.replace(each, is_one_shot=each.is_one_shot or name in exited)
-        for name, each in project.members.items()
-    }
+    with ThreadPoolExecutor(thread_name_prefix="sockets") as threads:
+        sockets = dict(zip(stack.live, threads.map(stack.sockets_of, stack.live.values()), strict=True))
+    members = _members(stack, sockets)
     running = {name: members[name] for name in project.old}
     main = main_service(request, running, project.new, entrance.service if len(project.new) > 1 else "")
     lasting = [name for name in project.new if not members[name].is_one_shot]
-    path = _path(stack, members, entrance.service, main)
+    path = _path(stack, members, sockets, entrance.service, main)
     migrations = _migrations(project, members, request, main, lasting)
-    others = [name for name in lasting if name not in (main, entrance.service) and members[name].replicas != 0]
+    started = [name for name in lasting if not stack.is_idle(project.new[name])]
+    added = {name for name in started if name not in stack.live}
+    current = members | {
+        name: dataclasses.replace(members[name], image=each.image) for name, each in project.new.items()
+    }
+    early = sorted(needed_early(added, set(started) - added, current, main))
+    application = frozenset(name for name in current if are_related(current[name], current[main]))
+    others = [name for name in started if name not in (main, entrance.service, *early)]
+    bodies = project.after.configuration["services"]
+    overlapping = [
+        name
+        for name in started
+        if name not in (*path, *added) and has_overlap(bodies[name])
+        if not _is_database(stack, name, may_be_store=bool(sockets[name].ports) and name not in application)
+    ]
     images = project.old[main].image, project.new.get(main, project.old[main]).image
-    is_start_first = (
-        lookup(project.after.configuration["services"].get(main), "deploy.update_config.order") == "start-first"
-    )
     layout = Layout(
         *(images if images[0] != images[1] else UNNAMED),
         has_migration=bool(migrations),
         back_ends=tuple(name for name in others if name in path),
         workers=tuple(name for name in others if name not in path),
-        has_overlap=is_start_first or (members[main].replicas or 1) > 1,
+        overlapping_workers=tuple(overlapping),
+        has_overlap=has_overlap(bodies.get(main, {})) or (members[main].replicas or 1) > 1,
         is_disposable=True,
     )
     kept = left_behind(running, {name: each.image for name, each in project.new.items()}, project.new)
     one_shots = frozenset(name for name in members if members[name].is_one_shot)
-    return Release(layout, entrance, path, migrations, lasting, one_shots, kept)
+    return Release(layout, entrance, path, migrations, lasting, one_shots, kept, early, application, skipped)
+
+
+def _members(stack: Stack, sockets: Mapping[str, Sockets]) -> dict[str, Member]:
+    """Return the services with the new version's dependencies, and with the undeclared one-shot services marked."""
+    project, members = stack.project, {}
+    for name, member in project.members.items():
+        body, task = project.after.model["services"].get(name, {}), stack.live.get(name)
+        if task is None:
+            exits = name in project.new and not stack.is_idle(project.new[name]) and is_migration(name, body)
+        else:
+            if name in project.new and not sockets[name].ports:
+                seconds = _MIGRATION_EXIT_SECONDS if appears_to_migrate(name, body) else _EXIT_SECONDS * member.may_exit
+                with contextlib.suppress(DeadlineExceeded):
+                    task.wait_until_exited(task.started + seconds - time.monotonic())
+            exits = task.exit_code() == 0
+        depends_on = tuple(project.after.depends_on.get(name, member.depends_on))
+        members[name] = dataclasses.replace(member, is_one_shot=member.is_one_shot or exits, depends_on=depends_on)
+    return members
+
+
+def _keeps_data(project: Project, name: str) -> bool:
+    mounted = [each["Destination"] for each in project.old[name].details["Mounts"] if each["Type"] == "volume"]
+    return keeps_data(project.before.model["services"][name], mounted)
+
+
+def _is_database(stack: Stack, name: str, *, may_be_store: bool) -> bool:
+    """Two servers on one volume would corrupt it."""
+    with contextlib.suppress(*read_errors()):  # the service may have exited
+        if server_processes(stack.live[name].container):
+            return True
+    return may_be_store and any(each["RW"] for each in stack.project.old[name].details["Mounts"])
 
 
 def _migrations(
@@ -137,22 +198,32 @@ def _migrations(
     return migrations
 
 
-def _path(stack: Stack, members: Mapping[str, Member], entrance: str, main: str) -> list[str]:
+def _path(
+    stack: Stack, members: Mapping[str, Member], sockets: Mapping[str, Sockets], entrance: str, main: str
+) -> list[str]:
     project = stack.project
     if entrance not in stack.live:
         raise BadStack(f"{entrance} has 0 replicas: choose another service with --through")
 
+    addresses = {name: task.addresses for name, task in stack.live.items()}
+
+    def has_called(client: str, server: str) -> bool:
+        is_seen = sockets[client].servers & {*addresses[server]} or sockets[server].clients & {*addresses[client]}
+        return bool(is_seen) or server in members[client].depends_on
+
+    calls = {client: [server for server in sockets if has_called(client, server)] for client in sockets}
+    proxies, order = between(entrance, project.new, calls), [*called_from(entrance, calls), *sockets]
+
     def is_on_path(name: str) -> bool:
         if name == main:
-            return bool(stack.ports_of(name))
-        mounts = project.old[name].details["Mounts"]
-        # Behind an unchanged proxy, there may be further stateless ones.
-        is_between = entrance not in project.new and not any(each["RW"] for each in mounts)
-        return (name in project.new or is_between) and stack.serves_http(name)
+            return bool(sockets[name].ports)
+        # Behind an unchanged proxy, there may be stateless ones that no request has passed yet.
+        is_between = name in proxies or (entrance not in project.new and not _keeps_data(project, name))
+        return (name in project.new or is_between) and stack.serves_http(name, sockets[name].ports)
 
     names = [name for name in stack.live if name != entrance and not members[name].is_one_shot]
     with ThreadPoolExecutor(thread_name_prefix="ports") as threads:
         found = [name for name, is_on in zip(names, threads.map(is_on_path, names), strict=True) if is_on]
     # The last ones start first, and a proxy needs its upstreams.
-    path = [entrance, *sorted(found, key=lambda name: name in project.new)]
+    path = [entrance, *sorted(found, key=lambda name: (name in project.new, order.index(name)))]
     return path if any(name in project.new for name in path) else []

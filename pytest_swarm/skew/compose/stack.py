@@ -10,18 +10,23 @@ from pathlib import Path
 
 from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.cluster.conditions import OperationFailed
-from pytest_swarm.host.engine_client import engine_errors
 from pytest_swarm.host.short_lived import output_of
 from pytest_swarm.measure.saved_logs import write_logs
-from pytest_swarm.observers.listening_ports import listening_ports
+from pytest_swarm.observers.container_access import read_errors
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.skew.compose.containers import Task, Template
+from pytest_swarm.skew.compose.health import Health
 from pytest_swarm.skew.compose.project import Project
+from pytest_swarm.skew.compose.sockets import TABLES, Sockets, parse_sockets
 from pytest_swarm.skew.compose.tunnel import Tunnel
+from pytest_swarm.skew.compose.volumes import kept_volumes
 from pytest_swarm.stack.release import MIGRATION_SECONDS
-from pytest_swarm.stack.start_order import Wait, is_optional, start_order
-from pytest_swarm.stack.translation import Dependencies
+from pytest_swarm.stack.start_order import Wait, awaited_until_healthy, is_optional, start_order
+from pytest_swarm.stack.translation import Dependencies, lookup
 
 _PROBE_SECONDS = 2.0
+_CONNECT_SECONDS = 15.0
+_SETTLE_SECONDS = 1.0
 _MAX_PROBED_PORTS = 4
 _THREADS = 6
 
@@ -35,6 +40,9 @@ class Stack:
         self.engine = next(iter(project.old.values())).engine
         self.tunnel = Tunnel(self.engine.client.api, project.relay)
         self.live: dict[str, Task] = {}
+        self.health = Health(timeout, project.confidential)
+        self.volumes, self.notes = kept_volumes(project)
+        self._initialised: set[str] = set()
 
     def up(self) -> None:
         """Start the old version in the order of its dependencies. Raises OperationFailed and DeadlineExceeded."""
@@ -46,14 +54,40 @@ class Stack:
     def start(self, templates: Mapping[str, Template], depends_on: Mapping[str, Dependencies]) -> None:
         """Start these services, after stopping the containers that they have. Raises as `up` does."""
         self.stop(templates)
-        names = [name for name in templates if self.project.members[name].replicas != 0]
+        names = [name for name in templates if not self.is_idle(templates[name])]
+        # While it initialises its data, a server may pass a healthcheck that comes sooner than the engine's.
+        monitored = awaited_until_healthy(depends_on) - self._initialised
+
+        def launch(name: str) -> Task:
+            template = templates[name]
+            return template.launch(volumes=self.volumes[template], is_live=True, is_monitored=name in monitored)
+
         for step in start_order(depends_on, names):
             if isinstance(step, Wait):
                 self._wait(step, depends_on)
                 continue
             with ThreadPoolExecutor(_THREADS, "start") as threads:
-                tasks = threads.map(lambda name: templates[name].launch(is_live=True), step)
-                self.live.update(zip(step, tasks, strict=True))
+                self.live.update(zip(step, threads.map(launch, step), strict=True))
+        self._initialised.update(names)
+
+    def wait_until_working(self, task: Task) -> None:
+        """Wait for a worker's healthcheck, or else a while for its first connection. Raises OperationFailed."""
+        if task.template.health_command:
+            self.health.wait(task)
+            return
+        is_client = bool(self.sockets_of(self.live[task.template.service]).servers)
+
+        def has_connected() -> Done[None] | NotYet:
+            is_over = task.exit_code() is not None or (is_client and self.sockets_of(task).servers)
+            return Done(None) if is_over else NotYet("it has no connection")
+
+        with contextlib.suppress(DeadlineExceeded):
+            wait_until(has_connected, what="the worker", timeout=_CONNECT_SECONDS if is_client else _SETTLE_SECONDS)
+
+    def is_idle(self, template: Template) -> bool:
+        """Whether this version of a service has 0 replicas."""
+        merged = self.project.after if template.is_new else self.project.before
+        return bool(lookup(merged.configuration["services"][template.service], "deploy.replicas") == 0)
 
     def stop(self, names: Collection[str], *, gracefully: bool = True) -> None:
         with ThreadPoolExecutor(_THREADS, "stop") as threads:
@@ -66,14 +100,16 @@ class Stack:
         engine.log_archive.read(engine.client.api, list(engine.started.values()))
         return write_logs(engine.log_archive, results, self.project.confidential)
 
-    def ports_of(self, name: str) -> list[int]:
-        """Return the ports on which a service listens."""
-        client, relay = self.engine.client, self.engine.client.api.inspect_container(self.project.relay)["Image"]
-        command = ["sh", "-c", "cat /proc/net/tcp /proc/net/tcp6; exit 0"]
-        options = {"network_mode": f"container:{self.live[name].name}", "labels": self.engine.labels}
-        with contextlib.suppress(*engine_errors()):  # the service has exited
-            return sorted(listening_ports(output_of(client, relay, command, **options).decode()))
-        return []
+    def sockets_of(self, task: Task) -> Sockets:
+        """Return nothing for a container that has exited."""
+        with contextlib.suppress(*read_errors()):
+            if "Tcp:" not in (tables := task.container.run(["cat", *TABLES]).text):  # the image has no `cat`
+                client = self.engine.client
+                relay = client.api.inspect_container(self.project.relay)["Image"]
+                options = {"network_mode": f"container:{task.name}", "labels": self.engine.labels}
+                tables = output_of(client, relay, ["sh", "-c", f"cat {' '.join(TABLES)}; exit 0"], **options).decode()
+            return parse_sockets(tables)
+        return Sockets()
 
     def speaks_http(self, name: str, port: int) -> bool:
         # Redis takes a Host header for an attack. Without one, a web server still responds.
@@ -83,8 +119,8 @@ class Stack:
             return connection.recv(5) == b"HTTP/"
         return False
 
-    def serves_http(self, name: str) -> bool:
-        return any(self.speaks_http(name, port) for port in self.ports_of(name)[:_MAX_PROBED_PORTS])
+    def serves_http(self, name: str, ports: Collection[int]) -> bool:
+        return any(self.speaks_http(name, port) for port in sorted(ports)[:_MAX_PROBED_PORTS])
 
     def _wait(self, wait: Wait, depends_on: Mapping[str, Dependencies]) -> None:
         task = self.live[wait.service]
@@ -92,8 +128,11 @@ class Stack:
             return
         if self.project.members[wait.service].is_one_shot:
             task.wait_until_exited(max(self.timeout, MIGRATION_SECONDS))
+        elif self._initialised:
+            self.health.wait(task)
         else:
-            task.wait_until_healthy(self.timeout)
+            is_required = task.is_monitored and not is_optional(wait.service, depends_on)
+            self.health.wait_before_release(task, is_required=is_required)
         if task.exit_code() and not is_optional(wait.service, depends_on):
             reason = task.explain_exit(self.project.confidential)
             raise OperationFailed(f"{wait.service} ({task.template.image}) has exited: {reason}")

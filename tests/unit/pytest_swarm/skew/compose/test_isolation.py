@@ -45,6 +45,7 @@ def test_the_project_has_only_its_own_names_and_publishes_nothing() -> None:
     declared = {
         "image": "shop:1",
         "container_name": "shop",
+        "hostname": "store",
         "ports": [{"published": "80", "target": 80}],
         "labels": {"traefik.enable": "true"},
         "logging": {"driver": "syslog"},
@@ -57,6 +58,7 @@ def test_the_project_has_only_its_own_names_and_publishes_nothing() -> None:
         "services": {
             "web": {
                 "image": "shop:1",
+                "hostname": "store",
                 "extra_hosts": ["mail=10.0.0.1"],
                 "labels": LABELS,
                 "logging": {"driver": "json-file"},
@@ -65,11 +67,17 @@ def test_the_project_has_only_its_own_names_and_publishes_nothing() -> None:
                 "volumes": volumes,
             }
         },
-        "networks": {"edge": {"internal": True, "labels": LABELS}},
+        "networks": {
+            "edge": {
+                "internal": True,
+                "driver_opts": {"com.docker.network.bridge.inhibit_ipv4": "true"},
+                "labels": LABELS,
+            }
+        },
         "volumes": {"pgdata": {"labels": LABELS}},
     }
     services = {"web": declared, "edge": {"links": ["web:upstream"]}}
-    assert isolation.aliases_of("web", services) == ("web", "tasks.web", "shop", "app", "upstream")
+    assert isolation.aliases_of("web", services) == ("web", "tasks.web", "shop", "store", "app", "upstream")
 
 
 @pytest.mark.parametrize("path", ["/var/run/docker.sock", "/run/user/1000/docker.sock", "/var/run", "/"])

@@ -1,0 +1,61 @@
+"""Enables a migration that `docker compose up` would not start, by a further Compose file for each version."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from pytest_swarm.stack.compose_files import _Compose, find_file, resolve
+from pytest_swarm.stack.compose_program import compose_command
+from pytest_swarm.stack.migrations import DormantPlan, plan_dormant
+from pytest_swarm.stack.release_plan import ReleaseRequest
+from pytest_swarm.stack.translation import Body
+
+_AS_JOB = "profiles: !reset [], scale: !reset null, deploy: {mode: replicated-job, replicas: 1}"
+
+
+class _Declared(NamedTuple):
+    services: dict[str, Body]
+    active: frozenset[str]
+    notes: Sequence[str]
+
+
+def with_dormant_migration(
+    files: Sequence[Path], request: ReleaseRequest, folder: Path, progress: Callable[[str], None]
+) -> tuple[Sequence[Path], ReleaseRequest, DormantPlan]:
+    """Return the old version's files and the request, with any further files in `folder`. Raises BadStack."""
+    old = _read(files, progress)
+    new = _read(request.to, progress) if request.to else old
+    plan = plan_dormant(old.services, new.services, new.active, request)
+
+    def enabling(version: _Declared, file: Path) -> list[Path]:
+        if plan.run not in version.services:
+            return []
+        image = version.services[plan.run].get("image")
+        settings = _AS_JOB + f", image: {json.dumps(image)}" * bool(image)
+        file.write_text(f"services: {{{json.dumps(plan.run)}: {{{settings}}}}}\n", "utf-8")
+        return [file]
+
+    if request.to:
+        request = dataclasses.replace(request, to=(*request.to, *enabling(new, folder / "new.yml")))
+    notes = tuple(dict.fromkeys([*old.notes, *new.notes, *plan.notes]))
+    return [*files, *enabling(old, folder / "old.yml")], request, dataclasses.replace(plan, notes=notes)
+
+
+def _read(paths: Sequence[Path], progress: Callable[[str], None]) -> _Declared:
+    command, files = compose_command(progress), [find_file(each) for each in paths]
+    active = resolve(files, progress).model.get("services") or {}  # its errors are masked
+    compose = _Compose(command, files)
+    compose.read()
+    declared = compose.read_all_profiles()
+    services = {**(declared.get("jobs") or {}), **(declared.get("services") or {}), **active}
+    if files[1:] and (inactive := services.keys() - active.keys()):
+        # A later file, such as that of --from, may replace a shared image only in the active services.
+        first = _Compose(command, files[:1]).read_all_profiles().get("services") or {}
+        images = {first[name].get("image"): body.get("image") for name, body in active.items() if name in first}
+        for body in (services[name] for name in inactive if services[name].get("image")):
+            body["image"] = images.get(body["image"]) or body["image"]
+    return _Declared(services, frozenset(active), compose.notes)
