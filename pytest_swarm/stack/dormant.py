@@ -20,7 +20,6 @@ _AS_JOB = "profiles: !reset [], scale: !reset null, deploy: {mode: replicated-jo
 class _Declared(NamedTuple):
     services: dict[str, Body]
     active: frozenset[str]
-    notes: Sequence[str]
 
 
 def with_dormant_migration(
@@ -41,16 +40,13 @@ def with_dormant_migration(
 
     if request.to:
         request = dataclasses.replace(request, to=(*request.to, *enabling(new, folder / "new.yml")))
-    notes = tuple(dict.fromkeys([*old.notes, *new.notes, *plan.notes]))
-    return [*files, *enabling(old, folder / "old.yml")], request, dataclasses.replace(plan, notes=notes)
+    return [*files, *enabling(old, folder / "old.yml")], request, plan
 
 
 def _read(paths: Sequence[Path], progress: Callable[[str], None]) -> _Declared:
     command, files = compose_command(progress), [find_file(each) for each in paths]
     active = resolve(files, progress).model.get("services") or {}  # its errors are masked
-    compose = _Compose(command, files)
-    compose.read()
-    declared = compose.read_all_profiles()
+    declared = _Compose(command, files).read_all_profiles()
     services = {**(declared.get("jobs") or {}), **(declared.get("services") or {}), **active}
     if files[1:] and (inactive := services.keys() - active.keys()):
         # A later file, such as that of --from, may replace a shared image only in the active services.
@@ -58,4 +54,4 @@ def _read(paths: Sequence[Path], progress: Callable[[str], None]) -> _Declared:
         images = {first[name].get("image"): body.get("image") for name, body in active.items() if name in first}
         for body in (services[name] for name in inactive if services[name].get("image")):
             body["image"] = images.get(body["image"]) or body["image"]
-    return _Declared(services, frozenset(active), compose.notes)
+    return _Declared(services, frozenset(active))

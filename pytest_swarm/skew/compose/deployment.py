@@ -50,7 +50,7 @@ def deployed(
         with progress.durations.of("creating the stack"), staging_folder(engine.owner) as folder:
             files, request, dormant = with_dormant_migration(config.files, config.release, folder, progress)
             project = create_project(engine, files, request, progress)
-        notes(*dormant.notes, *sorted({project.before.hint, project.after.hint} - {""}), *project.notes)
+        notes(*dormant.notes, *project.notes)
         entrances = entrances_of(project, config.release, config.through, config.workload)
         stack = Stack(project, config.start_timeout or START_SECONDS)
         resources.callback(stack.tunnel.close)
