@@ -68,7 +68,9 @@ def deploy(request: pytest.FixtureRequest, tmp_path: Path, swarm_host: docker.Do
 
 
 @pytest.fixture
-def compose(tmp_path: Path) -> Iterator[Callable[..., subprocess.CompletedProcess[str]]]:
+def compose(
+    tmp_path: Path, swarm_host: docker.DockerClient
+) -> Iterator[Callable[..., subprocess.CompletedProcess[str]]]:
     program = [*compose_command(print), "--project-name", Owner.current().name]
 
     def run(version: str, *arguments: str) -> subprocess.CompletedProcess[str]:
@@ -76,7 +78,11 @@ def compose(tmp_path: Path) -> Iterator[Callable[..., subprocess.CompletedProces
         return subprocess.run(command, capture_output=True, text=True, timeout=SECONDS, check=False)
 
     yield run
-    run("2", "down", "--volumes", "--timeout=0")
+    # Compose leaves an anonymous volume that a container has inherited.
+    containers = [swarm_host.api.inspect_container(each) for each in run("2", "ps", "--all", "--quiet").stdout.split()]
+    run("2", "down", "--timeout=0")
+    for name in {mount["Name"] for each in containers for mount in each["Mounts"] if mount["Type"] == "volume"}:
+        swarm_host.api.remove_volume(name, force=True)
 
 
 def test_the_new_version_finds_what_it_finds_with_compose(deploy: Deploy, compose: Callable, tmp_path: Path) -> None:
