@@ -13,10 +13,11 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from pytest_swarm.host.ownership import PREFIX, Owner
+from pytest_swarm.host.ownership import PREFIX, Owner, OwnerState, owner_state
 from pytest_swarm.host.writable import add_path_to_disk_full
 
 _OWNER_FILE = "owner"
+_SCRATCH_FILE = "scratch"
 _CACHE = "pytest-swarm-rollout"
 
 
@@ -59,6 +60,18 @@ def staging_folder(owner: Owner, parent: Path | None = None) -> Iterator[Path]:
             yield folder
     finally:
         shutil.rmtree(folder)
+
+
+@contextlib.contextmanager
+def scratch_folder() -> Iterator[Path]:
+    """Yield a temporary folder for the user's files, and remove those of killed runs, which may hold secrets."""
+    for owner, folder in list(owned_folders()):
+        # Other folders of a dead process may belong to a cluster that it has kept.
+        if (folder / _SCRATCH_FILE).exists() and owner_state(owner) is OwnerState.DEAD:
+            shutil.rmtree(folder, ignore_errors=True)  # another run may be removing it too
+    with staging_folder(Owner.current()) as folder:
+        (folder / _SCRATCH_FILE).touch()
+        yield folder
 
 
 def owned_folders() -> Iterator[tuple[Owner, Path]]:

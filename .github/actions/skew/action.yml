@@ -12,7 +12,7 @@ inputs:
     description: Compose files, one per line
     default: compose.yml
   run:
-    description: Shell command that runs your end-to-end tests against $BASE_URL
+    description: Shell command that runs your end-to-end tests against $BASE_URL; several lines run with `bash -e`
     default: ""
   from:
     description: Commit or ref of the old version (default the pull request's base, or the commit before a push)

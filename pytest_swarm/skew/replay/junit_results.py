@@ -5,14 +5,17 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import math
+import re
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from urllib.parse import urlsplit
 from xml.etree import ElementTree
 
 from pytest_swarm.audits.combinations import Outcome
 from pytest_swarm.runtime.case_times import PROPERTY
 
 _SLACK_SECONDS = 0.3
+_PRECEDENCE = (Outcome.SKIPPED, Outcome.PASSED, Outcome.FAILED)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -45,6 +48,17 @@ def cases_in(document: bytes, written: float) -> list[Case]:
         name += f" ({seen[name]})" * (seen[name] > 1)
         cases.append(Case(name, outcome if failure is None else Outcome.FAILED, message, *times))
     return cases
+
+
+def combined(cases: Iterable[Case], base_url: str) -> list[Case]:
+    """Merge the reports of one command: a test fails if it fails in any. Names lose the port, which varies by run."""
+    port = re.compile(rf"(:|%3A|(?<=127.0.0.1).){urlsplit(base_url).port}(?!\d)", re.IGNORECASE)
+    found: dict[str, Case] = {}
+    for case in cases:
+        name = port.sub(r"\1PORT", case.name).replace(port.sub(r"\1PORT", base_url), "$BASE_URL")
+        if name not in found or _PRECEDENCE.index(case.outcome) > _PRECEDENCE.index(found[name].outcome):
+            found[name] = dataclasses.replace(case, name=name)
+    return list(found.values())
 
 
 def _times(elements: list[ElementTree.Element], written: float) -> Iterator[tuple[float, float, bool]]:
