@@ -14,7 +14,7 @@ from pytest_swarm.options import Options
 from pytest_swarm.report.junit import figures_in, properties_of, write_junit, write_junit_error
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
-from pytest_swarm.session.reports import write_reports
+from pytest_swarm.session.reports import remove_reports, write_reports
 from pytest_swarm.session.session import Session, has_regressed, load_baseline
 from pytest_swarm.verdict.conclusion import verdict_of
 from pytest_swarm.verdict.model import Conclusion, Evidence, Problem, Word
@@ -56,6 +56,8 @@ class Reporter:
         load_baseline(self.session)
         if junit is not None and (problem := write_problem(junit.parent)):
             raise UsageError(f"--junitxml is {str(junit)!r}: {problem}")
+        if self.session.report_dir is not None:
+            remove_reports(self.session.report_dir)
 
     def configure(self, scenario: str, name: str = "load1") -> MeasureConfig:
         self._results = results_directory(self._report_dir, scenario, name)
@@ -84,7 +86,9 @@ class Reporter:
         self.session.any_failed = True
         title, *log = message.strip().splitlines() or ["the command ended without a result"]
         problem = Problem(code=word, title=title, evidence=tuple(Evidence("log", each) for each in log if each.strip()))
-        self.console.result(brief(Conclusion(result=word, subject=subject), [problem], logs=_logs_in(self._results)))
+        lines = brief(Conclusion(result=word, subject=subject), [problem], logs=_logs_in(self._results))
+        self.session.early_verdict = [each.text for each in lines]
+        self.console.result(lines)
         return status
 
     def _print_verdict(self, result: Result) -> None:

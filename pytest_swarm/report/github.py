@@ -44,6 +44,11 @@ def step_summary(runs: Sequence[RunSummary], comparison: Comparison | None, base
     return "\n".join(lines) + "\n"
 
 
+def early_summary(lines: Iterable[str]) -> str:
+    """Return the verdict of a command that ended before it had a run."""
+    return "\n".join(["<pre>", *map(_escaped, lines), "</pre>", "", ""])
+
+
 def append_summary(path: Path, text: str) -> None:
     """Append text to the step summary, truncated so that the file stays within GitHub's limit."""
     room = SUMMARY_BYTES_MAX - (path.stat().st_size if path.exists() else 0)

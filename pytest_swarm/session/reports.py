@@ -7,7 +7,7 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from pytest_swarm.report.github import append_summary, error_commands, step_summary
+from pytest_swarm.report.github import append_summary, early_summary, error_commands, step_summary
 from pytest_swarm.report.model import Outcome, Overview
 from pytest_swarm.report.summary import write_summary
 from pytest_swarm.report.terminal import (
@@ -31,7 +31,7 @@ def write_reports(
     A report that cannot be written does not stop the others: an ExceptionGroup is raised at the end.
     """
     outcome = joined([outcome_of(session), *session.outcomes_of_workers])
-    if outcome.is_empty and not (session.comparison or session.options.save):
+    if outcome.is_empty and not (session.comparison or session.options.save or session.early_verdict):
         return
     summary, baseline = outcome.summary, session.options.compare or ""
     docker_version = docker_versions(summary.runs)
@@ -53,6 +53,8 @@ def write_reports(
         file = os.environ.get("GITHUB_STEP_SUMMARY")
         if file and (summary.runs or session.comparison is not None):
             append_summary(Path(file), step_summary(summary.runs, session.comparison, baseline, note))
+        elif file and session.early_verdict:
+            append_summary(Path(file), early_summary(session.early_verdict))
     if os.environ.get("GITHUB_ACTIONS") == "true":
         yield from error_commands(outcome.annotations)
     if session.options.save is not None:
@@ -61,6 +63,13 @@ def write_reports(
     yield from outcome.hints
     if errors:
         raise ExceptionGroup("reports could not be written", errors)
+
+
+def remove_reports(directory: Path) -> None:
+    """Remove an earlier run's verdict, which would pass for that of a run that ends without one."""
+    for name in ("report.html", "summary.json"):
+        with contextlib.suppress(OSError):  # writing the new file reports the problem
+            (directory / name).unlink()
 
 
 @contextlib.contextmanager
@@ -72,6 +81,8 @@ def _collecting(errors: list[OSError]) -> Iterator[None]:
 
 
 def _write_files(outcome: Outcome, directory: Path, overview: Overview | None) -> Iterator[Path]:
+    if not outcome.summary.runs:
+        remove_reports(directory)
     yield write_summary(directory, outcome.summary)
     if outcome.summary.runs:
         # Jinja is imported only if there is a page to write.

@@ -45,6 +45,7 @@ class Session:
     any_failed: bool = False  # whether a test or a run has failed so far; decides `--keep on-failure`
     has_failed: bool = False
     """Whether the exit status is not 0; set before the reports are written."""
+    early_verdict: list[str] = dataclasses.field(default_factory=list)  # of a command that ended without a run
     lacks_reports: bool = False  # whether writing a report failed
     another_test_follows: bool = False
     """True only during the teardown of a test that is not the last."""

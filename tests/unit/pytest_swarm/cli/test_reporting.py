@@ -79,3 +79,16 @@ def test_an_early_exit_replaces_the_file_of_an_earlier_run(options: list[str], m
     (error,) = messages("error")
     assert message in error
     assert not Path("other").exists()
+
+
+def test_an_early_end_leaves_no_earlier_verdict(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("GITHUB_STEP_SUMMARY", str(tmp_path / "step"))
+    earlier = [tmp_path / "report.html", tmp_path / "summary.json"]
+    for file in earlier:
+        file.write_text("PASSED")
+    early = Reporter("skew", Options(report_dir=tmp_path), Console(Progress(None)))
+
+    early.write(early.unproven("the tests sent no request"))
+
+    assert not any(map(Path.exists, earlier))
+    assert "UNPROVEN" in (tmp_path / "step").read_text()
