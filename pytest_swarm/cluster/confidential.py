@@ -14,6 +14,9 @@ _URL_PASSWORD = re.compile(r"://[^\s/@:]*:([^\s/@]+)@")
 _MIN_WORDS = 2
 _NESTED_SHELLS = 2
 _SETTING = re.compile(r"[=:]\s*(.+)")
+_ASSIGNMENT = re.compile(
+    r"""^[ \t]*(?:export[ \t]+)?([\w.-]+)[ \t]*[=:][ \t]*(?:"((?:\\[\s\S]|[^"\\])*)"|'([^']*)'|(.*))""", re.MULTILINE
+)
 
 
 def secret_values(variables: Iterable[tuple[str, str]]) -> Iterator[str]:
@@ -29,6 +32,15 @@ def values_in_file(content: bytes) -> Iterator[str]:
     yield from request_values({}, content, "")
     for line in content.decode(errors="replace").splitlines():
         yield from (line, *_URL_PASSWORD.findall(line), *(each.strip("\"', ") for each in _SETTING.findall(line)))
+
+
+def values_in_dotenv(text: str) -> Iterator[str]:
+    """Yield the values of an env file in each form that a parser may give them: their comments and escapes differ."""
+    for name, double, single, bare in _ASSIGNMENT.findall(text):
+        unescaped = re.sub(r"\\(.)", lambda found: "\n" if found[1] == "n" else found[1], double)
+        forms = dict.fromkeys([double, unescaped, single, bare.strip(), re.split(r"\s#", bare)[0].strip()])
+        for value in filter(None, () if name.startswith("COMPOSE_") else forms):
+            yield from (*value.splitlines(), *secret_values([(name, value)]))
 
 
 def _words(argument: str) -> list[str]:

@@ -19,12 +19,15 @@ from typing import Any
 from pytest_swarm.cluster.confidential import secret_values
 from pytest_swarm.stack.compose_program import compose_command
 from pytest_swarm.stack.env_errors import env_file_error
+from pytest_swarm.stack.env_files import readable_values, values_of
 from pytest_swarm.stack.hooks import with_one_shots
 from pytest_swarm.stack.translation import BadStack, Body, Dependencies, awaited_services, note, translate
 from swarm_loadgen.masking import Mask, printable
 
 __all__ = ["BadStack", "Merged", "find_file", "resolve"]
 
+HINT_KEY = "x-swarm-rollout-hint"
+"""In a file that `--from` generates: text for `Merged.hint`."""
 _TIMEOUT = 60
 _MAX_BYTES = 4_000_000
 # A swarm accepts some files that Compose finds inconsistent, such as one with a dependency on an undefined service.
@@ -75,8 +78,11 @@ def find_file(path: Path) -> Path:
     raise BadStack(f"there is no file {path}: {folder.resolve()} has {available or 'no .yml file'}")
 
 
-def resolve(files: Sequence[Path], progress: Callable[[str], None]) -> Merged:
-    """Merge the files as `docker compose` does, with this process's environment and `.env`. Raises BadStack."""
+def resolve(files: Sequence[Path], progress: Callable[[str], None], *, needs_dotenv: bool = False) -> Merged:
+    """Merge the files as `docker compose` does, with this process's environment and `.env`. Raises BadStack.
+
+    An invalid `.env` is an error only with `needs_dotenv`, because `docker stack deploy` does not read it.
+    """
     for file in files:
         if (size := file.stat().st_size) > _MAX_BYTES:
             raise BadStack(f"{file} has {size:,} bytes: expected a compose file of at most {_MAX_BYTES:,}")
@@ -84,7 +90,7 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None]) -> Merged:
     referenced = {name for file in files for name in _VARIABLE.findall(_read_text(file).replace("$$", ""))}
     from_shell = list(secret_values((name, os.environ.get(name, "")) for name in sorted(referenced)))
     try:
-        model, warnings = compose.read()
+        model, warnings = compose.read(needs_dotenv=needs_dotenv)
     except BadStack as error:
         # Compose quotes a rejected value after substitution. Values that are part of a path stay, to keep it readable.
         paths, hidden = " ".join(map(str, files)), list(from_shell)
@@ -104,8 +110,11 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None]) -> Merged:
         notes.append("a value in .env or an env_file has a $, which docker compose expands: 'quote' it to keep it")
     unset = [name for name in unset if name in referenced]
     hint = f"{', '.join(unset)} {'is' if len(unset) == 1 else 'are'} not set" if unset else ""
+    hint = "; ".join(filter(None, [hint, model.get(HINT_KEY)]))
     configuration, ignored = translate(model, {**os.environ, **values})
-    confidential = (*from_shell, *values.values(), *_confidential_environment(model, declared))
+    # A prebuilt image may contain the project's `.env` too.
+    in_files = dict.fromkeys([*values_of(files[0].parent / ".env"), *readable_values(model)])
+    confidential = (*from_shell, *values.values(), *_confidential_environment(model, declared), *in_files)
     depends_on = {name: body.get("depends_on") or {} for name, body in (model.get("services") or {}).items()}
     all_notes = tuple(filter(None, [*notes, hint, *hook_notes, *ignored]))
     awaited, folder = awaited_services(model), files[0].parent
@@ -130,12 +139,12 @@ class _Compose:
         self.dotenv_file = os.environ.get("COMPOSE_ENV_FILES") or str(files[0].parent / ".env")
         self.notes: list[str] = []
 
-    def read(self) -> tuple[Body, str]:
+    def read(self, *, needs_dotenv: bool) -> tuple[Body, str]:
         """Return the merged model and Compose's warnings."""
         try:
             return self._run(self._files, *_CONFIG)
         except BadStack as error:
-            if "COMPOSE_ENV_FILES" in os.environ or self.dotenv_file not in str(error):
+            if needs_dotenv or "COMPOSE_ENV_FILES" in os.environ or self.dotenv_file not in str(error):
                 raise
             # The `.env` may belong to another tool. If it is a service's env_file, the retry fails too.
             self._command += ["--env-file", os.devnull]

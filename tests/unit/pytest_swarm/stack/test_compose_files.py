@@ -103,6 +103,8 @@ def test_unrelated_settings_are_ignored_unless_a_service_needs_them(
     assert note.startswith("ignored: ")
     assert problem in note
     with pytest.raises(BadStack, match=problem):
+        resolve(list(tmp_path.glob("*.y*ml")), print, needs_dotenv=True)
+    with pytest.raises(BadStack, match=problem):
         merged(tmp_path, "services: {web: {image: w, env_file: .env}}")
 
 
@@ -342,3 +344,14 @@ def test_the_values_that_messages_must_mask(tmp_path: Path, monkeypatch: pytest.
     )
 
     assert set(found.confidential) == {"heron", "otter", "wombat", "lynx"}
+
+
+def test_values_that_only_the_application_reads_are_confidential(tmp_path: Path) -> None:
+    (tmp_path / "app").mkdir()
+    (tmp_path / ".env").write_text("export MAIL=teapot7 # of Ann\nKEY='first\nsecond'\n")
+    (tmp_path / "app/.env.local").write_text('URL="smtp://ann:kettle8@mail"')
+    (tmp_path / "app/.env.example").write_text("NAME=orders")
+
+    found = merged(tmp_path, "services: {web: {image: w, volumes: ['./app:/app']}}").confidential
+
+    assert {"teapot7", "second", "kettle8", "orders"}.difference(found) == {"orders"}
