@@ -1,13 +1,12 @@
 """Exports a project at a git ref, and as it is in the working tree, to temporary folders. The repository is only read.
 
-Neither export has the ignored data of the developer's own stack, so they differ only by what the release changes.
+Neither export has the ignored data or build output of the developer's own stack, so they differ only by the release.
 """
 
 from __future__ import annotations
 
 import contextlib
 import dataclasses
-import itertools
 import json
 import os
 import shutil
@@ -16,23 +15,19 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pytest_swarm.host.folders import staging_folder
-from pytest_swarm.host.ownership import Owner
+from pytest_swarm.host.folders import scratch_folder
 from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.runtime.program import run_program
+from pytest_swarm.stack import ignored_files
 from pytest_swarm.stack.builds import built_images
-from pytest_swarm.stack.compose_files import Merged, find_file, resolve
+from pytest_swarm.stack.compose_files import HINT_KEY, Merged, find_file, resolve
 from pytest_swarm.stack.hooks import owner_of
-from pytest_swarm.stack.mounts import DATA_SUFFIXES
 from pytest_swarm.stack.translation import BadStack
 
 if TYPE_CHECKING:
     import docker
 
 _GIT_SECONDS = 300
-_MAX_SETTINGS_BYTES, _MAX_SETTINGS_FILES = 1_000_000, 100
-_ENVIRONMENTS = (".venv", "venv", "node_modules")
-"""Ignored folders that the tests of any version need."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -42,6 +37,8 @@ class Checkout:
     root: Path
     working_tree: Path
     ignored: Sequence[str]
+    left_out: Sequence[str] = ()
+    """The ignored paths that it lacks because they contain code."""
 
     def path_of(self, path: Path) -> Path:
         """Return the counterpart of a path. One outside the repository is its own."""
@@ -54,26 +51,38 @@ class Checkout:
 
     def link_environments(self) -> None:
         """Call this after the builds, whose contexts must not have the links."""
-        for name in self.ignored:
-            source, target = self.working_tree / name, self.root / name
-            if source.name in _ENVIRONMENTS and target.parent.is_dir() and not os.path.lexists(target):
-                # A package manager that empties the folder then removes only links.
-                target.mkdir()
-                for each in source.iterdir():
-                    (target / each.name).symlink_to(each)
+        ignored_files.link_environments(self.working_tree, self.ignored, self.root)
 
     def with_own_paths(self, merged: Merged) -> dict[str, dict[str, object]]:
         """Return the settings that replace paths in the working tree, as `${PWD}` gives them, by service."""
         changes: dict[str, dict[str, object]] = {}
         for name, body in merged.model["services"].items():
             binds = [each for each in body.get("volumes") or () if each["type"] == "bind"]
-            moved = [each | {"source": str(self.path_of(Path(each["source"])))} for each in binds]
+            moved = [each | {"source": self._own(each["source"])} for each in binds]
             if owner_of(name) == name and moved != binds:
                 changes.setdefault(name, {})["volumes"] = moved
-            context = Path((body.get("build") or {}).get("context") or "/")
-            if owner_of(name) == name and self.path_of(context) != context:
-                changes.setdefault(name, {})["build"] = {"context": str(self.path_of(context))}
+            build = body.get("build") or {}
+            paths: dict[str, object] = {**self._moved({key: build.get(key) for key in ("context", "dockerfile")})}
+            if contexts := self._moved(build.get("additional_contexts") or {}):
+                paths["additional_contexts"] = contexts
+            if owner_of(name) == name and paths:
+                changes.setdefault(name, {})["build"] = paths
         return changes
+
+    def with_own_configs(self, merged: Merged) -> dict[str, dict[str, str]]:
+        """As `with_own_paths`, for the files of configs, which may be scripts."""
+        files = {name: (body or {}).get("file") for name, body in (merged.model.get("configs") or {}).items()}
+        return {name: {"file": file} for name, file in self._moved(files).items()}
+
+    def _moved(self, paths: Mapping[str, str | None]) -> dict[str, str]:
+        return {key: self._own(path) for key, path in paths.items() if path and self._own(path) != path}
+
+    def _own(self, path: str) -> str:
+        """As `path_of`, but a link may lead back into the working tree too. Other values, such as URLs, stay."""
+        if not os.path.isabs(path):
+            return path
+        real = Path(os.path.realpath(own := self.path_of(Path(path))))
+        return str(self.path_of(real) if real.is_relative_to(self.working_tree) else own)
 
 
 @contextlib.contextmanager
@@ -85,21 +94,20 @@ def checked_out(ref: str, folder: Path) -> Iterator[tuple[Checkout, Checkout]]:
     except BadStack:
         is_shallow = _git(top, "rev-parse", "--is-shallow-repository").strip() == "true"
         raise BadStack(missing_ref_message(ref, is_shallow=is_shallow)) from None
-    ignored = _files(top, "--others", "--ignored", "--directory")
-    with staging_folder(Owner.current()) as parent:
+    ignored = ignored_files.outermost(_files(top, "--others", "--ignored", "--directory"))
+    with scratch_folder() as parent:
         # Compose names the project after the folder.
         old, new = (parent / version / (top.name or "project") for version in ("old", "new"))
         for root in (old, new):
             root.mkdir(parents=True)
         _export(top, commit, old, parent / "index")
         _copy_working_tree(top, new)
+        left_out = ignored_files.copy_settings(top, ignored, old, new)
         for root in (old, new):
-            for name in ignored:
-                _copy_settings(top / name, root / name)
             with contextlib.suppress(OSError):  # for paths such as ../shared
                 for sibling in (each for each in top.parent.iterdir() if each != top):
                     (root.parent / sibling.name).symlink_to(sibling)
-        yield Checkout(old, top, ignored), Checkout(new, top, ignored)
+        yield Checkout(old, top, ignored, left_out), Checkout(new, top, ignored, left_out)
 
 
 @contextlib.contextmanager
@@ -115,13 +123,18 @@ def versions_from(
     def built(checkout: Checkout) -> list[Path]:
         own, folder = checkout.compose_files(files), checkout.root.parents[1]
         merged, prefix = resolve(own, progress), checkout.root.parent.name
-        if changes := checkout.with_own_paths(merged):
-            own.append(_write_override(folder / f"{prefix}-paths.yml", changes))
+        model = {
+            "services": checkout.with_own_paths(merged),
+            "configs": checkout.with_own_configs(merged),
+            HINT_KEY: ignored_files.left_out_hint(checkout.left_out),
+        }
+        if any(model.values()):
+            own.append(_write_override(folder / f"{prefix}-paths.yml", model))
             merged = resolve(own, progress)
         images = built_images(merged, merged.configuration["services"], client, environment, progress)
         # The steps of pre_start are no services of the file, and inherit the image.
         changes = {name: {"image": images[name], "build": None} for name in images if owner_of(name) == name}
-        return [*own, _write_override(folder / f"{prefix}-images.yml", changes)]
+        return [*own, _write_override(folder / f"{prefix}-images.yml", {"services": changes})]
 
     files = [find_file(each) for each in paths]
     with checked_out(ref, files[0].parent) as (old, new):
@@ -133,8 +146,8 @@ def versions_from(
         yield old, old_files, new_files
 
 
-def _write_override(path: Path, services: Mapping[str, object]) -> Path:
-    text = json.dumps({"services": services}, ensure_ascii=False).replace("$", "$$")
+def _write_override(path: Path, model: Mapping[str, object]) -> Path:
+    text = json.dumps(model, ensure_ascii=False).replace("$", "$$")
     path.write_text(text.replace('"build": null', '"build": !reset null'), encoding="utf-8")
     return path
 
@@ -167,20 +180,6 @@ def _copy_working_tree(repository: Path, root: Path) -> None:
         elif source.is_symlink() or source.is_file():  # a tracked file may have been deleted
             target.parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(source, target, follow_symlinks=False)
-
-
-def _copy_settings(source: Path, target: Path) -> None:
-    """Copy a small ignored file or folder, such as `.env` or `certs`. A database may already have the new schema."""
-    if os.path.lexists(target) or source.name in _ENVIRONMENTS or "cache" in source.name:
-        return
-    with contextlib.suppress(OSError):
-        files = list(itertools.islice(source.rglob("*"), _MAX_SETTINGS_FILES + 1)) if source.is_dir() else [source]
-        is_small = (
-            len(files) <= _MAX_SETTINGS_FILES and sum(each.stat().st_size for each in files) <= _MAX_SETTINGS_BYTES
-        )
-        if files and is_small and not any(each.suffix.lower() in DATA_SUFFIXES for each in files):
-            target.parent.mkdir(parents=True, exist_ok=True)
-            (shutil.copytree if source.is_dir() else shutil.copy)(source, target)
 
 
 def _files(repository: Path, *options: str) -> list[str]:

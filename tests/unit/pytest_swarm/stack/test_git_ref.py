@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import subprocess
+import sys
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -86,3 +88,49 @@ def test_a_shallow_clone_gets_the_command_that_fetches_the_ref(repository: Path,
 def test_an_unknown_ref_is_named(repository: Path, ref: str, message: str) -> None:
     with pytest.raises(BadStack, match=message), checked_out(ref, repository):
         pass
+
+
+def write(folder: Path, files: dict[str, str]) -> None:
+    for name, text in files.items():
+        (folder / name).parent.mkdir(parents=True, exist_ok=True)
+        (folder / name).write_text(text)
+
+
+def test_ignored_code_is_left_out_and_named_but_settings_are_copied(repository: Path) -> None:
+    settings = ["local_settings.py", "certs/key.pem", "certs/renew.sh", "config/database.php", "_version.py"]
+    code = {"dist/app.js": "", "dist/config.js": "", "api_pb2.py": "", "server": "\x7fELF", "htmlcov/index.html": ""}
+    write(repository, {".git/info/exclude": "*", **code, **dict.fromkeys(settings, "")})
+
+    with checked_out("main", repository) as versions:
+        for each in versions:
+            assert [name for name in (*settings, *code) if (each.root / name).exists()] == settings
+            assert each.left_out == ["api_pb2.py", "dist", "server"]
+
+
+def test_links_do_not_lead_back_to_the_code_of_the_working_tree(repository: Path) -> None:
+    write(repository, {"client/index.js": "old", ".venv/.gitignore": "*", ".venv/lib/a.py": ""})
+    (repository / "current").symlink_to(repository / "client")
+    git(repository, "add", ".")
+    git(repository, "commit", "-qm", "Add the client")
+    write(repository, {"client/index.js": "new", "node_modules/@shop/other/index.js": ""})
+    (repository / "node_modules/@shop/client").symlink_to("../../client")
+
+    with checked_out("main", repository) as (old, _):
+        old.link_environments()
+        assert (old.root / "node_modules/@shop/client/index.js").read_text() == "old"
+        assert (old.root / ".venv/lib/a.py").exists()
+        model = {"services": {"web": {"build": {"context": str(old.root / "current")}}}}
+        assert old.with_own_paths(Merged({}, model=model)) == {"web": {"build": {"context": str(old.root / "client")}}}
+
+
+def test_only_the_exports_of_a_killed_run_are_removed(
+    repository: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
+    killed = "import os, pytest_swarm.stack.git_ref as g\nwith g.checked_out('main', '.'): os._exit(0)"
+    subprocess.run([sys.executable, "-c", killed], cwd=repository, check=True, timeout=60)
+    (left,) = tmp_path.glob("swarm-*")
+
+    with checked_out("main", repository) as (running, _), checked_out("main", repository):
+        assert (left.exists(), running.root.exists()) == (False, True)

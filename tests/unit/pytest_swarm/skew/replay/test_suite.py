@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import json
 import shlex
 import sys
 import time
+import venv
 from pathlib import Path
 
 import pytest
@@ -12,6 +14,7 @@ import pytest
 from pytest_swarm.audits.combinations import Outcome
 from pytest_swarm.skew.replay.junit_results import cases_in
 from pytest_swarm.skew.replay.suite import WHOLE, run_suite
+from tests.unit.pytest_swarm.stack.test_git_ref import write
 
 URL = "http://127.0.0.1:1"
 TESTS = """
@@ -51,6 +54,9 @@ def test_pytest_reports_each_test(options: str, tmp_path: Path, monkeypatch: pyt
 @pytest.mark.parametrize(
     ("command", "cases"),
     [
+        ("false\ntrue", [(WHOLE, "failed", "exit status 1")]),
+        ("false; true\n", [(WHOLE, "passed", "")]),
+        ("echo \"<testcase name='a[$BASE_URL/b]'/>\" >$JUNIT_XML", [("a[$BASE_URL/b]", "passed", "")]),
         ("true", [(WHOLE, "passed", "")]),
         ("echo 'KeyError: id'; exit 3", [(WHOLE, "failed", "exit status 3: KeyError: id")]),
         ("echo broken >$JUNIT_XML", [(WHOLE, "passed", "")]),
@@ -75,3 +81,53 @@ def test_a_name_that_repeats_is_numbered_and_times_are_estimated_from_the_end() 
 
     assert (first.name, second.name, second.outcome) == ("a.spec.ts::buys", "a.spec.ts::buys (2)", Outcome.FAILED)
     assert (first.started < 98, first.finished) == (True, 100.0)
+
+
+def test_a_later_runner_does_not_hide_the_results_of_an_earlier_one(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "test_shop.py").write_text(TESTS)
+    runner = f"{shlex.quote(sys.executable)} -m pytest --disable-plugin-autoload"
+
+    run = run_suite(f"{runner} -k total; {runner} -k url", URL, is_quiet=True)
+
+    assert [each.outcome for each in run.cases] == [Outcome.FAILED, Outcome.PASSED]
+
+
+EDITABLE_FINDER = """
+import sys, importlib.util
+MAPPING = {"client": "TREE/client"}
+def find_spec(name, *_):
+    return importlib.util.spec_from_file_location(name, MAPPING[name] + ".py") if name in MAPPING else None
+sys.meta_path.append(sys.modules[__name__])
+"""
+
+
+@pytest.mark.parametrize(
+    "installed",
+    [
+        {"shop.pth": "TREE"},
+        {"shop.pth": "import __editable___shop_finder", "__editable___shop_finder.py": EDITABLE_FINDER},
+        {
+            "client.py": "1 / 0",
+            "shop.dist-info/RECORD": "client.py,,",
+            "shop.dist-info/direct_url.json": json.dumps({"url": "file://TREE"}),
+        },
+    ],
+    ids=["path", "finder", "copy"],
+)
+def test_the_old_tests_import_the_old_code(
+    installed: dict[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    tree, export = tmp_path / "shop", tmp_path / "old/shop"
+    write(tree, {"client.py": "1 / 0", "e2e/run.py": ""})
+    write(export, {"client.py": "", "e2e/run.py": "import client, library"})
+    venv.create(tree / ".venv", symlinks=True)
+    (packages,) = tree.glob(".venv/lib/*/site-packages")
+    write(packages, {"library.py": "", **{name: text.replace("TREE", str(tree)) for name, text in installed.items()}})
+    monkeypatch.chdir(tree / "e2e")
+
+    (case,) = run_suite(f"{tree}/.venv/bin/python run.py", URL, folder=export / "e2e", is_quiet=True).cases
+
+    assert (case.outcome, case.message) == (Outcome.PASSED, "")
