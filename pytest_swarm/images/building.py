@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 BUILD_SECONDS = 900
 _KIND = "service-image"
+IMAGE_LABELS = {LABEL: _KIND}
 _UNAVAILABLE = (
     (r"buildx component is missing", "Docker's buildx plugin is missing: install it (docker-buildx)"),
     (r"buildkit not supported by daemon", "the Docker Engine does not support it: upgrade the engine"),
@@ -42,6 +43,7 @@ class Build:
     dockerfile: str = "Dockerfile"
     args: Mapping[str, str] = dataclasses.field(default_factory=dict)
     target: str = ""
+    platform: str = ""
 
     @property
     def file(self) -> Path:
@@ -87,6 +89,7 @@ def _with_buildkit(build: Build, variables: Mapping[str, str]) -> str:
         options = ["--label", f"{LABEL}={_KIND}", "--iidfile", str(id_file), "--file", str(build.file.absolute())]
         options += [word for key, value in build.args.items() for word in ("--build-arg", f"{key}={value}")]
         options += ["--target", build.target] if build.target else []
+        options += ["--platform", build.platform] if build.platform else []
         command = ["docker", "build", "--progress=plain", *options, str(build.folder.absolute())]
         try:
             result = run_program(command, BUILD_SECONDS, environment)
@@ -123,7 +126,8 @@ def _with_legacy_builder(build: Build, host: docker.DockerClient, cause: str) ->
             dockerfile=build.dockerfile,
             buildargs=dict(build.args),
             target=build.target or None,
-            labels={LABEL: _KIND},
+            platform=build.platform or None,
+            labels=IMAGE_LABELS,
             rm=True,
             forcerm=True,
             timeout=BUILD_SECONDS,

@@ -5,16 +5,20 @@ from __future__ import annotations
 import functools
 import hashlib
 import importlib.metadata
+import json
+import os
 import platform
 import re
 import shutil
 import subprocess
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
+from pytest_swarm.images.building import BUILD_SECONDS
 from pytest_swarm.images.packages import DownloadError, cached_package
+from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.runtime.program import run_program
-from pytest_swarm.stack.translation import BadStack
+from pytest_swarm.stack.translation import BadStack, Body
 
 OLDEST = (2, 38, 1)  # the oldest tested version; 2.33 lacks `config --no-env-resolution`
 RELEASE = "5.6.1"
@@ -48,6 +52,22 @@ def compose_command(progress: Callable[[str], None]) -> list[str]:
             f"remove {program.parents[1]} to download it again, or {remedy}"
         )
     return [str(program)]
+
+
+def run_on_model(
+    model: Body, arguments: Sequence[str], environment: Mapping[str, str], progress: Callable[[str], None]
+) -> str:
+    """Let Compose pull or build the images of a resolved model. Return why it failed, or ""."""
+    options = ["--env-file", os.devnull, "--project-name", "swarm-rollout", "--file", "-", "--progress", "plain"]
+    # Any builder but the engine's default would not see local images.
+    kept = {name: value for name, value in environment.items() if not name.startswith(("COMPOSE_", "BUILDX_BUILDER"))}
+    command = [*compose_command(progress), *options, *arguments]
+    text = json.dumps(model, ensure_ascii=False).replace("$", "$$").encode()
+    try:
+        result = subprocess.run(command, input=text, env=kept, capture_output=True, timeout=BUILD_SECONDS, check=False)
+    except subprocess.TimeoutExpired:
+        return f"docker compose {arguments[0]} did not end within {BUILD_SECONDS} s"
+    return failure_line(result.stderr) if result.returncode else ""
 
 
 @functools.cache

@@ -9,8 +9,9 @@ import time
 from collections.abc import Mapping, MutableMapping
 from typing import Any, cast
 
-from pytest_swarm.audits.release import KeptService
+from pytest_swarm.audits.release import KeptService, SameCode
 from pytest_swarm.cluster.conditions import AT_REST, has_run_once, is_running, parse_timestamp
+from pytest_swarm.cluster.leftovers import STACK_LABELS
 from pytest_swarm.cluster.one_shot import remove_service, with_command
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import Spec, pinned_image_of, with_image
@@ -34,6 +35,7 @@ from pytest_swarm.stack.release_plan import (
     prerequisites,
     repository_of,
 )
+from pytest_swarm.stack.same_code import ServiceVersion, same_code
 from pytest_swarm.stack.translation import BadStack, lookup
 
 __tracebackhide__ = is_expected
@@ -88,7 +90,21 @@ def prepare(
     if request.migrate or any(spec != old.get(name) for name, spec in new.items()):
         # A service that already runs its new image would make the whole release look like no change.
         changes = {name: each for name, each in changes.items() if each.old_spec != each.new_spec}
-    return Release(swarm, services, main, changes, added, migrations, kept)
+    same = _same_code(swarm, old, new) if plan and swarm.nodes else ()
+    return Release(swarm, services, main, changes, added, migrations, kept, same)
+
+
+def _same_code(swarm: Swarm, old: Mapping[str, Spec], new: Mapping[str, Spec]) -> tuple[SameCode, ...]:
+    """Every node of a local cluster has the images of both versions."""
+
+    def version(spec: Spec) -> ServiceVersion:
+        mounts = {
+            each["Target"]: each.get("Source") for each in lookup(spec, "TaskTemplate.ContainerSpec.Mounts") or ()
+        }
+        return ServiceVersion(pinned_image_of(spec), with_image(spec, "image"), mounts)
+
+    changes = {name: (version(old[name]), version(spec)) for name, spec in new.items() if name in old}
+    return same_code(swarm.api, STACK_LABELS, changes, keeps_anonymous_volumes=False)
 
 
 def _let_one_shots_exit(

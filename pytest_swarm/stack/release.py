@@ -8,7 +8,7 @@ import time
 from collections.abc import Collection, Mapping, MutableMapping, Sequence
 
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.audits.release import KeptService, MigrationRun, ReleaseAudit, ReleasedService
+from pytest_swarm.audits.release import KeptService, MigrationRun, ReleaseAudit, ReleasedService, SameCode
 from pytest_swarm.cluster.conditions import OperationFailed, has_run_once, is_live
 from pytest_swarm.cluster.one_shot import run_once
 from pytest_swarm.cluster.rollout import Step, recorded, roll_out
@@ -19,6 +19,7 @@ from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.cluster.swarm_logs import Logged, keep_log
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.stack.drafts import replaces_tasks
+from pytest_swarm.stack.translation import lookup
 
 __tracebackhide__ = is_expected
 MIGRATION_SECONDS = 900.0
@@ -75,10 +76,13 @@ class Release:
     """What runs to completion before the update, in order."""
     kept: Sequence[KeptService] = ()
     """The services that keep an image which the release replaces elsewhere."""
+    same_code: tuple[SameCode, ...] = ()
+    """The services whose new image does not change the code that runs; unknown on an existing swarm."""
 
     def __post_init__(self) -> None:
         self._runs: list[MigrationRun] = []
         self._created: list[str] = []
+        self._converged: set[str] = set()
         self._exited: set[str] = set()
         self._old_tasks: dict[str, frozenset[str]] = {}  # of the services whose update has begun
 
@@ -131,15 +135,30 @@ class Release:
                 pinned_image_of(each.new_spec),
                 name in self._exited,
                 is_idle=_is_idle(each.old_spec) and _is_idle(each.new_spec),
+                is_healthy=self._is_healthy(name, each.new_spec),
             )
             for name, each in self.changes.items()
         ]
         added = [
-            ReleasedService(name, None, pinned_image_of(spec), name in self._exited, is_idle=_is_idle(spec))
+            ReleasedService(
+                name,
+                None,
+                pinned_image_of(spec),
+                name in self._exited,
+                is_idle=_is_idle(spec),
+                is_healthy=self._is_healthy(name, spec),
+            )
             for name, spec in self.added.items()
         ]
         kept = [KeptService(each.name, each.image, each.is_one_shot or each.name in self._exited) for each in self.kept]
-        return ReleaseAudit(services=(*changed, *added), migrations=tuple(self._runs), kept=tuple(kept))
+        return ReleaseAudit(
+            services=(*changed, *added), migrations=tuple(self._runs), kept=tuple(kept), same_code=self.same_code
+        )
+
+    def _is_healthy(self, name: str, spec: Spec) -> bool | None:
+        """A task runs only once it is healthy. Never False, because an unhealthy one fails the update itself."""
+        test = lookup(spec, "TaskTemplate.ContainerSpec.Healthcheck.Test") or ["NONE"]
+        return (name in self._converged and test != ["NONE"] and not _is_idle(spec)) or None
 
     def _update(self, names: Collection[str], hold: float = 0.0, timeout: float | None = None) -> Operation | None:
         changes = {name: self.changes[name] for name in names if name in self.changes}
@@ -154,6 +173,7 @@ class Release:
             self._create(added)
             roll_out(steps, hold, timeout)
             self._wait_for(added, timeout)
+        self._converged.update(names)
         return operations[0]
 
     def _migrate(self, migration: Migration, timeout: float) -> Operation:

@@ -7,21 +7,20 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from pytest_swarm.audits.release import SameCode
 from pytest_swarm.cluster.confidential import values_in_file
-from pytest_swarm.host.engine_client import engine_errors
-from pytest_swarm.images.services import has_image
-from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.skew.compose import isolation
 from pytest_swarm.skew.compose.containers import Template
 from pytest_swarm.skew.compose.engine import Engine
 from pytest_swarm.skew.compose.files import File, Files
+from pytest_swarm.skew.compose.images import Images
 from pytest_swarm.skew.compose.relay_image import relay_image
-from pytest_swarm.stack.builds import built_images
 from pytest_swarm.stack.compose_files import Merged, find_file, resolve
 from pytest_swarm.stack.members import member_of
 from pytest_swarm.stack.plan import is_one_shot
 from pytest_swarm.stack.release_plan import Member, ReleaseRequest, new_images
+from pytest_swarm.stack.same_code import ServiceVersion, same_code
 from pytest_swarm.stack.translation import BadStack, Body, note
 
 RELAY = "swarm-rollout-relay"
@@ -44,6 +43,7 @@ class Project:
     notes: Sequence[str] = ()
     separate: Mapping[str, Sequence[str]] = dataclasses.field(default_factory=dict)
     """The writable folders of which each version has its own copy, by service."""
+    same_code: tuple[SameCode, ...] = ()
 
 
 @dataclasses.dataclass(frozen=True)
@@ -55,22 +55,24 @@ class _Service:
 
 def create_project(engine: Engine, paths: Sequence[Path], request: ReleaseRequest, progress: Progress) -> Project:
     """Raises BadStack before anything is created, unless Docker Compose itself fails."""
-    before = resolve([find_file(each) for each in paths], progress)
-    after = resolve([find_file(each) for each in request.to], progress) if request.to else before
+    before = resolve([find_file(each) for each in paths], progress, needs_dotenv=True)
+    after = resolve([find_file(each) for each in request.to], progress, needs_dotenv=True) if request.to else before
     for name, body in (each for merged in (before, after) for each in _declared(merged).items()):
         isolation.require_isolation(name, body)
-    old_images = _images(engine, before, progress, has_other_version=after is not before)
-    images = old_images if after is before else _images(engine, after, progress, has_other_version=True)
+    source = Images(engine, progress)
+    old_images = source.of_version(before, after, request)
+    images = old_images if after is before else source.of_version(after, before, request)
     members = {**_members(after, images), **_members(before, old_images)}
     images = images | new_images(request, _members(after, images))
-    _pull_missing(engine, [*old_images.values(), *images.values()], before.hint or after.hint, progress)
+    source.require(before, old_images)
+    source.require(after, images)
     files = Files(before.folder)
     old, new = (dict(_services(*each, files, engine)) for each in ((before, old_images), (after, images)))
     removed = note(
         "the new file lacks {}, which keeps running, as after `docker compose up`", [*old.keys() - new.keys()]
     )
     new = {name: each for name, each in new.items() if each != old.get(name)}
-    covered = [line for name in new if name in old for line in _covered_code(name, old[name], new[name], files, engine)]
+    changes = {name: (_version(old[name]), _version(each)) for name, each in new.items() if name in old}
     if not new and not request.migrate:
         raise BadStack("the release changes no service: name another image, Compose file or git ref")
     bodies = {name: each.body for name, each in old.items()} | {name + _NEW: each.body for name, each in new.items()}
@@ -94,6 +96,7 @@ def create_project(engine: Engine, paths: Sequence[Path], request: ReleaseReques
         after=after,
         relay=containers[RELAY],
         separate=files.separate,
+        same_code=same_code(engine.client.api, engine.labels, changes, keeps_anonymous_volumes=True),
         confidential={value for merged in (before, after) for value in _confidential(merged)},
         notes=[
             *dict.fromkeys(
@@ -102,7 +105,8 @@ def create_project(engine: Engine, paths: Sequence[Path], request: ReleaseReques
                     *isolation.differences(after.model),
                     *files.notes,
                     *removed,
-                    *covered,
+                    *source.notes,
+                    *filter(None, [before.hint, after.hint]),
                 ]
             )
         ],
@@ -113,23 +117,6 @@ def _declared(merged: Merged) -> Mapping[str, Body]:
     if not (services := merged.model.get("services")):
         raise BadStack("the Compose file has no services")
     return dict(services)
-
-
-def _images(engine: Engine, merged: Merged, progress: Progress, *, has_other_version: bool) -> dict[str, str]:
-    """With two Compose files, a local image cannot be told from the other version's, so each is built."""
-    names = {name: body.get("image") or f"{merged.project}-{name}" for name, body in _declared(merged).items()}
-    wanted = [name for name in names if has_other_version or not has_image(engine.client, names[name])]
-    return names | built_images(merged, wanted, engine.client, engine.environment, progress)
-
-
-def _pull_missing(engine: Engine, images: Sequence[str], hint: str, progress: Progress) -> None:
-    for image in (each for each in dict.fromkeys(images) if not has_image(engine.client, each)):
-        progress(f"pulling {image}")
-        try:
-            engine.client.images.pull(image)
-        except engine_errors() as error:
-            problem = f"the engine lacks the image {image}, and cannot pull it: build or load it ({one_line(error)})"
-            raise BadStack("; ".join(filter(None, [problem, hint]))) from None
 
 
 def _members(merged: Merged, images: Mapping[str, str]) -> dict[str, Member]:
@@ -154,19 +141,10 @@ def _services(
         yield name, _Service(isolated, own, isolation.aliases_of(name, declared))
 
 
-def _covered_code(name: str, old: _Service, new: _Service, files: Files, engine: Engine) -> Iterator[str]:
-    """Yield a note if a mount may hide the code of both images. Raises BadStack if it certainly does."""
-    if old.body["image"] == new.body["image"]:
-        return
-    folder = new.body.get("working_dir") or engine.client.api.inspect_image(new.body["image"])["Config"].get(
-        "WorkingDir"
-    )
-    source = files.source_at(new.body["volumes"], folder) if folder else None
-    if source is not None and source == files.source_at(old.body["volumes"], folder):
-        if any(source.glob("*compose*.y*ml")) or (source / "Dockerfile").exists():
-            problem = f"service {name} mounts {source} over {folder}, so both images would run the same code"
-            raise BadStack(f"{problem}: remove the mount in a second Compose file, or use --from")
-        yield f"{name} mounts {source} over {folder}: if that is its code, both versions run the same"
+def _version(service: _Service) -> ServiceVersion:
+    mounts = {each["target"]: each.get("source") for each in service.body["volumes"]}
+    settings = dataclasses.replace(service, body={**service.body, "image": ""})
+    return ServiceVersion(service.body["image"], settings, mounts | {each.path: each for each in service.files})
 
 
 def _confidential(merged: Merged) -> Iterator[str]:
