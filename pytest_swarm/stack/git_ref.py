@@ -10,6 +10,7 @@ import dataclasses
 import json
 import os
 import shutil
+import stat
 import subprocess
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -179,7 +180,9 @@ def _copy_working_tree(repository: Path, root: Path) -> None:
             _copy_working_tree(source, target)
         elif source.is_symlink() or source.is_file():  # a tracked file may have been deleted
             target.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(source, target, follow_symlinks=False)
+            if not source.is_symlink():  # other permissions than git's would make an unchanged image differ
+                target.touch(0o777 if source.stat().st_mode & stat.S_IXUSR else 0o666)
+            shutil.copyfile(source, target, follow_symlinks=False)
 
 
 def _files(repository: Path, *options: str) -> list[str]:

@@ -134,3 +134,10 @@ def test_only_the_exports_of_a_killed_run_are_removed(
 
     with checked_out("main", repository) as (running, _), checked_out("main", repository):
         assert (left.exists(), running.root.exists()) == (False, True)
+
+
+def test_permissions_that_git_does_not_record_are_no_change(repository: Path) -> None:
+    (repository / "compose.yml").chmod(0o440)
+
+    with checked_out("main", repository) as versions:
+        assert len({(each.root / "compose.yml").stat().st_mode for each in versions}) == 1
