@@ -56,6 +56,8 @@ def _of_streams(unit: Unit, read: Callable[[WebSockets], float]) -> _Metric:
     return _Metric(unit, lambda run: read(run.streams) if run.streams else None, "no response was an event stream")
 
 
+LOCK_KEY, LOCK_SECONDS = "migration_lock", 10.0
+"""The longest wait of a request for a migration's lock, and its implied limit."""
 AUDIT_KEYS = {
     "routes_failed": "no visit was replayed",
     "assets_missing": "no visit was replayed",
@@ -63,6 +65,7 @@ AUDIT_KEYS = {
     "errors_logged": "no version combination was tested",
     "services_failed": "the services of a stack were not watched",
     "schema_changes": "no database schema was compared",
+    LOCK_KEY: "no database was watched during a migration",
     **{f"writes_{fate}": "no write was read back" for fate in ("lost", "late", "duplicated")},
     **{f"dns_{each}": "no DNS watch ended during the load" for each in ("wrong", "stale", "incomplete", "gaps")},
     "failover": "no leader failover was timed during the load",
@@ -85,13 +88,13 @@ _METRICS: Mapping[str, _Metric] = {
     "streams_cut": _of_streams("count", lambda streams: len(streams.cuts)),
     "stream_gap": _of_streams("seconds", lambda streams: streams.longest_gap),
     **{
-        key: _Metric("seconds" if key == "failover" else "count", lambda _: None, missing)
+        key: _Metric("seconds" if key in ("failover", LOCK_KEY) else "count", lambda _: None, missing)
         for key, missing in AUDIT_KEYS.items()
     },
 }
 _IMPLIED = dict.fromkeys(
     ("routes_failed", "tests_failed", "errors_logged", "assets_missing", "services_failed", "writes_lost"), 0
-)
+) | {LOCK_KEY: LOCK_SECONDS}
 """Limits that every budget includes, unless it is empty or names the key. They apply only if the run exceeds them."""
 
 

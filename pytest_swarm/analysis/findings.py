@@ -103,7 +103,7 @@ class Code(FindingKind):
     )
     STALLED_DURING_MIGRATION = (
         _CAVEAT,
-        "{route} took {seconds:.1f} s instead of the usual {usual} while the migration ran{others}: check whether it "
+        "{route} took {seconds:.1f} s instead of the usual {usual} while {event}{others}: check whether it "
         "locks a table (the budget key `slowest` fails such a run)",
     )
 

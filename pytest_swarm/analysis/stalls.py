@@ -1,13 +1,14 @@
-"""Finds requests that succeeded, but waited for a migration. Pure.
+"""Finds requests that waited for a migration. Pure.
 
 One request is enough evidence: a recorded load sends each write only about every ten seconds.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from statistics import median
 
+from pytest_swarm.analysis.budget import LOCK_KEY, LOCK_SECONDS
 from pytest_swarm.analysis.changes import Endpoint
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.ledger import Ledger, nearest_rank
@@ -19,10 +20,12 @@ _STALL_SECONDS = 2.0
 """A busy machine causes shorter delays as it starts the migration's container."""
 
 
-def migration_stalls(ledger: Ledger) -> Iterator[RunFinding]:
-    """Yield one finding that names the longest stall, if any request stalled."""
+def migration_stalls(
+    ledger: Ledger, audited: Mapping[str, float] | None = None, event: str = "the migration ran"
+) -> Iterator[RunFinding]:
+    """Yield one finding that names the longest stall, unless the `audited` metrics make a problem of it."""
     migrations = [*{each for phase in ledger.phases for each in phase.operations if is_named(each, MIGRATION)}]
-    if not migrations:
+    if not migrations or (audited or {}).get(LOCK_KEY, 0) > LOCK_SECONDS:
         return
     began = min(each.started for each in migrations)
     records = [each.record for each in ledger.entries if each.request_class == ANSWERED and each.record.timed]
@@ -44,10 +47,27 @@ def migration_stalls(ledger: Ledger) -> Iterator[RunFinding]:
         (seconds, name, typical), more = max(stalls), len(stalls) - 1
         yield Code.STALLED_DURING_MIGRATION(
             route=name,
+            event=event,
             seconds=seconds,
             usual=f"{typical:.1f} s" if typical >= 1 else f"{max(1000 * typical, 1):.0f} ms",
             others=f", and {more} more route{'s' * (more > 1)} stalled" if more else "",
         )
+
+
+def delays_between(ledger: Ledger, started: float, finished: float) -> dict[str, float]:
+    """Return the longest time that a request of each route spent in a period, beyond the route's usual latency."""
+    period = [Operation(MIGRATION, started, finished)]
+    records = [each.record for each in ledger.entries if each.record.timed]
+    routes: dict[str, list[ClientRecord]] = {}
+    for each in records:
+        routes.setdefault(f"{each.method} {each.path}", []).append(each)
+    delays = {}
+    for route, own in routes.items():
+        longest = max(own, key=lambda each: _overlap(each, period))
+        if inside := _overlap(longest, period):
+            usual = median([each.seconds for each in own if not _overlap(each, period)] or [0.0])
+            delays[route] = min(inside, longest.seconds - usual - _own_pauses(longest, records))
+    return delays
 
 
 def _overlap(record: ClientRecord, migrations: Sequence[Operation]) -> float:

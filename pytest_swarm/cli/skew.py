@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 
 from pytest_swarm.analysis.stalls import migration_stalls
+from pytest_swarm.audits.collection import Audits
 from pytest_swarm.cli.check_config import CheckConfig
 from pytest_swarm.cli.from_ref import with_versions
 from pytest_swarm.cli.reporting import FAILED, Reporter, exit_status
@@ -59,14 +60,18 @@ def _check(backend: ComposeBackend, config: CheckConfig, reporter: Reporter, mea
     except (OperationFailed, DeadlineExceeded) as error:
         failure = str(error)
     audits, ledger = check.audits(), load.ledger(backend.operations)
+    of_stack, latencies = backend.audits(), load.latencies()
+    if of_stack.schema:
+        of_stack = of_stack.merged(Audits(schema=of_stack.schema.with_requests(latencies)))
+    event = "the migration ran" if backend.operations else "the new version started"
     observed = Observation(
         config.workload,
         ledger,
         backend.operations,
         expected=None,
-        findings=list(migration_stalls(ledger)),
+        findings=list(migration_stalls(latencies, of_stack.metrics(), event)),
         causes=causes_of(ledger, audits.replay.causes() if audits.replay else {}),
         address=backend.origin,
-        audits=backend.audits(),
+        audits=of_stack,
     )
     return evaluate(observed, measure, ChangeOutcome(failure, audits=audits))

@@ -1,4 +1,4 @@
-"""The changes of a database schema that can break the old version. Pure."""
+"""The changes of a database schema that can break the old version, and what its migration did. Pure."""
 
 from __future__ import annotations
 
@@ -8,7 +8,10 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, Struct, field, structs
 
+from pytest_swarm.analysis.budget import LOCK_KEY
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
+from pytest_swarm.analysis.ledger import Ledger
+from pytest_swarm.analysis.stalls import delays_between
 from pytest_swarm.audits.base import Audit
 
 Kind = Literal[
@@ -23,6 +26,10 @@ Kind = Literal[
     "constraint-added",
 ]
 
+MAX_ROWS = 100_000
+"""Where the count of a table stops."""
+_TABLES_SHOWN = 5
+_MIN_BLOCKED_SECONDS = 1.0
 _MESSAGES: Mapping[Kind, str] = {
     "table-dropped": "table {table} was dropped",
     "table-renamed": "table {table} was renamed to {detail}",
@@ -51,6 +58,8 @@ _MENTIONS_COLUMN = re.compile(r"\b(?:column|field)\b", re.IGNORECASE)
 
 class SchemaFinding(FindingKind):
     SCHEMA_NOT_COMPARED = Severity.NOTE, "the schema of {service} was not compared: {reason}"
+    MIGRATION_NOT_WATCHED = Severity.NOTE, "the migration was not fully checked in {service}: {reason}"
+    ROWS_VANISHED = Severity.CAVEAT, "rows vanished during the migration: {tables}"
 
 
 class TableUse(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -94,20 +103,89 @@ class SchemaChange(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid
         return f"{self}; {self.use}" if self.use and not self.is_in_exception else str(self)
 
 
+class VanishedRows(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A table that had fewer rows after the migration than just before it."""
+
+    service: str
+    database: str
+    table: str
+    before: Annotated[int, Meta(description=f"The count stops at {MAX_ROWS}.")]
+    after: int
+
+    def __str__(self) -> str:
+        before = f"{'at least ' * (self.before >= MAX_ROWS)}{self.before} row{'s' * (self.before > 1)}"
+        return f"{self.table} went from {before} to {self.after}"
+
+
+class LockWait(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """A period of the migration in which statements waited for its lock, according to the database."""
+
+    service: str
+    started: Annotated[float, Meta(description="In seconds since the epoch.")]
+    finished: float
+    table: Annotated[str, Meta(description="Or the path of the SQLite file; absent if unknown.")] = ""
+    statement: Annotated[str, Meta(description="What the blocking session ran, without its values.")] = ""
+    behind: Annotated[str, Meta(description="The statement for which that session was itself waiting.")] = ""
+
+
+class BlockedRoute(Struct, frozen=True, forbid_unknown_fields=True):
+    """The longest wait of a route's requests that a lock in the database confirms."""
+
+    route: str
+    seconds: float
+    lock: LockWait
+
+    def __str__(self) -> str:
+        return f"{self.route} waited {self.seconds:.1f} s for a lock on {self.lock.table or self.lock.service}"
+
+
 class SchemaAudit(Audit, frozen=True, kw_only=True):
-    """The changes of a database schema that can break the old version."""
+    """The changes of a database schema that can break the old version, and what its migration did."""
 
     compared: Annotated[tuple[str, ...], Meta(description="The services whose schemas were compared.")] = ()
     changes: Annotated[tuple[SchemaChange, ...], Meta(description="Those in an exception come first.")] = ()
     not_compared: Annotated[dict[str, str], Meta(description="Why a service's schema could not be read.")] = field(
         default_factory=dict
     )
+    vanished_rows: tuple[VanishedRows, ...] = ()
+    locks: Annotated[tuple[LockWait, ...] | None, Meta(description="Null if no migration was watched.")] = None
+    blocked: Annotated[tuple[BlockedRoute, ...], Meta(description="The longest wait comes first.")] = ()
+    not_watched: Annotated[dict[str, str], Meta(description="Why a service's rows or locks are unknown.")] = field(
+        default_factory=dict
+    )
 
     def metrics(self) -> Mapping[str, float]:
-        return {"schema_changes": len(self.changes)} if self.compared else {}
+        metrics: dict[str, float] = {"schema_changes": len(self.changes)} if self.compared else {}
+        if self.locks is not None:
+            metrics[LOCK_KEY] = max((each.seconds for each in self.blocked), default=0.0)
+        return metrics
 
     def findings(self) -> Sequence[RunFinding]:
-        return [SchemaFinding.SCHEMA_NOT_COMPARED(service=name, reason=why) for name, why in self.not_compared.items()]
+        return [
+            *(SchemaFinding.SCHEMA_NOT_COMPARED(service=name, reason=why) for name, why in self.not_compared.items()),
+            *(SchemaFinding.MIGRATION_NOT_WATCHED(service=name, reason=why) for name, why in self.not_watched.items()),
+            *self.row_findings(),
+        ]
+
+    def row_findings(self) -> list[RunFinding]:
+        """Return one warning for all vanished rows, the emptiest table first."""
+        tables = [str(each) for each in sorted(self.vanished_rows, key=lambda each: each.after / each.before)]
+        if rest := tables[_TABLES_SHOWN:]:
+            tables[_TABLES_SHOWN:] = [f"and {len(rest)} more"]
+        return [SchemaFinding.ROWS_VANISHED(tables=", ".join(tables))] if tables else []
+
+    def with_requests(self, ledger: Ledger) -> SchemaAudit:
+        """Find the blocked routes. Neither a slow request nor a lock counts without the other."""
+        found = [
+            BlockedRoute(route, round(seconds, 3), lock)
+            for lock in self.locks or ()
+            for route, seconds in delays_between(ledger, lock.started, lock.finished).items()
+            if seconds >= _MIN_BLOCKED_SECONDS
+        ]
+        longest: dict[str, BlockedRoute] = {}
+        for each in sorted(found, key=lambda each: -each.seconds):
+            longest.setdefault(each.route, each)
+        return structs.replace(self, blocked=tuple(longest.values()))
 
     def explaining(self, lines: Iterable[str]) -> SchemaAudit:
         """Mark the changes that these exceptions name, and put them first."""

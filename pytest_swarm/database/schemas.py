@@ -17,8 +17,10 @@ from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.service_spec import image_of
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.database import sqlite_files
-from pytest_swarm.database.audit import SchemaAudit, SchemaChange, TableUse
+from pytest_swarm.database.audit import SchemaAudit, SchemaChange, TableUse, VanishedRows
 from pytest_swarm.database.comparison import Snapshot, breaking_changes
+from pytest_swarm.database.migration_watch import QUERY_SECONDS, MigrationWatch
+from pytest_swarm.database.probes import Probe, ServerProbe, SqliteProbe
 from pytest_swarm.database.servers import Server, log_in, server_processes
 from pytest_swarm.database.table_use import UseCounter
 from pytest_swarm.load.launcher import has_local_network
@@ -50,9 +52,13 @@ class Schemas:
         self._servers: dict[str, Server] = {}
         self._problems: dict[str, str] = {}
         self._period: _Period | None = None
+        self._watches: dict[str, MigrationWatch] = {}
+        self._vanished: list[VanishedRows] = []
+        self._unwatched: dict[str, str] = {}
 
     def read_before(self) -> None:
         self._before, self._servers, self._problems, self._period = {}, {}, {}, None
+        self._watches, self._vanished, self._unwatched = {}, [], {}
         try:
             self._problems = self._expected()
             containers = self._containers()
@@ -73,6 +79,24 @@ class Schemas:
         self._servers = {name: server for name, (server, _) in read.items() if server}
         expected = {name: why for name, why in self._problems.items() if name not in read}
         self._problems = expected | problems | unsearched | unread
+
+    @contextlib.contextmanager
+    def watching_migration(self) -> Iterator[None]:
+        """Count the rows around the block, and sample the locks during it. A later use replaces the result."""
+        probes, problems = self._probes(self._before)
+        watches = self._watches = {name: MigrationWatch(name, each) for name, each in probes.items()}
+        _gather({name: each.await_long_query for name, each in watches.items()}, QUERY_SECONDS + _COUNT_SECONDS)
+        counted, uncounted = _gather({name: each.count_before for name, each in watches.items()})
+        self._vanished, self._unwatched = [], problems | uncounted
+        try:
+            with contextlib.ExitStack() as sampling:
+                for each in watches.values():
+                    sampling.enter_context(each.sampling_locks())
+                yield
+        except Exception:  # a failed migration may have deleted rows too, but an interruption must not wait
+            self._count_after(counted)
+            raise
+        self._count_after(counted)
 
     @contextlib.contextmanager
     def counting_table_use(self) -> Iterator[None]:
@@ -104,9 +128,39 @@ class Schemas:
         if period := self._period:
             _gather({key: each.settle for key, each in period.counters.items()}, _COUNT_SECONDS)
             changes = [structs.replace(each, use=self._use_of(each, period)) for each in changes]
+        gaps = {name: list(each.gaps) for name, each in self._watches.items() if each.gaps}
+        for name, why in self._unwatched.items():
+            gaps.setdefault(name, []).append(f"its rows were not counted: {why}")
         return SchemaAudit(
-            compared=tuple(sorted(after)), changes=tuple(changes), not_compared=self._problems | problems
+            compared=tuple(sorted(after)),
+            changes=tuple(changes),
+            not_compared=self._problems | problems,
+            vanished_rows=tuple(self._vanished),
+            locks=tuple(one for each in self._watches.values() for one in each.locks) if self._watches else None,
+            not_watched={name: "; ".join(each) for name, each in gaps.items() if name in after},
         )
+
+    def _probes(self, services: Collection[str]) -> tuple[dict[str, Probe], dict[str, str]]:
+        try:
+            containers = self._containers() if services else {}
+        except read_errors() as error:
+            return {}, dict.fromkeys(services, one_line(error))
+
+        def probe(name: str) -> Probe:
+            if name not in self._servers:
+                return SqliteProbe(containers[name], self._before[name])
+            server = dataclasses.replace(self._servers[name], container=containers[name])
+            return ServerProbe(server, self._before[name], set(self._confidential))
+
+        probes = {name: probe(name) for name in sorted(services) if name in containers}
+        return probes, {name: "it was not running" for name in services if name not in probes}
+
+    def _count_after(self, services: Collection[str]) -> None:
+        probes, problems = self._probes(services)
+        jobs = {name: functools.partial(self._watches[name].count_after, each) for name, each in probes.items()}
+        found, uncounted = _gather(jobs)
+        self._vanished = [each for name in sorted(found) for each in found[name]]
+        self._unwatched |= problems | uncounted
 
     def _expected(self) -> dict[str, str]:
         """Return the services that should have a database, each with the note that it gets if none is found."""

@@ -58,8 +58,8 @@ class Server:
                 raise Unreadable(next((line for line in lines if "error" in line.lower()), lines[0]))
         raise Unreadable(f"the output of {self.client} was incomplete")
 
-    def explain(self, error: Exception, confidential: Collection[str]) -> str:
-        """Return an error's message without secrets."""
+    def explain(self, error: Exception | str, confidential: Collection[str]) -> str:
+        """Return an error's message, or a statement, without secrets."""
         config = self.container.details["Config"]
         words = [*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ())]
         container = {"Image": config.get("Image"), "Env": config.get("Env"), "Args": words}

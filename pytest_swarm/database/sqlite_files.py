@@ -8,8 +8,9 @@ import shutil
 import sqlite3
 import tempfile
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path, PurePosixPath
+from typing import TypeVar
 
 from pytest_swarm.database.comparison import Table
 from pytest_swarm.database.sqlite_catalog import tables_in
@@ -29,6 +30,7 @@ _LIKELY_NAME = re.compile(r"sqlite|db\d?$|database", re.IGNORECASE)
 _FIRST_BYTES = re.compile(rf"==> (.*) <==\n{_MAGIC}")
 _PATH = re.compile(r"/[\w.@+-][\w./@+-]*")
 _SPECIAL_MODES = 0xFFF << 19  # the engine's flags for folders, links, sockets and devices
+_Value = TypeVar("_Value")
 
 
 def data_mounts(container: Container) -> dict[str, str]:
@@ -98,10 +100,11 @@ def _scan(container: Container, path: str, found: set[str]) -> bool:
 
 def read_files(container: Container, paths: Iterable[str]) -> dict[str, dict[str, Table]]:
     """Return the tables of each file. Raises Unreadable."""
-    return {path: _read_file(container, path) for path in paths}
+    return {path: read_copy(container, path, tables_in) for path in paths}
 
 
-def _read_file(container: Container, path: str) -> dict[str, Table]:
+def read_copy(container: Container, path: str, read: Callable[[sqlite3.Connection], _Value]) -> _Value:
+    """Apply `read` to a copy of the file. Raises Unreadable."""
     problem = ""
     for _ in range(_COPY_ATTEMPTS):
         with tempfile.TemporaryDirectory(prefix="swarm-sqlite-") as folder:
@@ -114,7 +117,7 @@ def _read_file(container: Container, path: str) -> dict[str, Table]:
                 continue
             try:
                 with contextlib.closing(sqlite3.connect(Path(folder, "copy"))) as connection:
-                    return tables_in(connection)
+                    return read(connection)
             except sqlite3.Error as error:
                 problem = str(error)
     raise Unreadable(f"{path} could not be read: {problem}")

@@ -52,12 +52,20 @@ class ReleaseSteps:
             yield
             self.settle()
 
+    def watching_migration(self) -> contextlib.AbstractContextManager[None]:
+        schemas = self.target.stack.schemas if self.target else None
+        return schemas.watching_migration() if schemas else contextlib.nullcontext()
+
     def take_all(self, *, rollback: bool) -> None:
-        self.migrate()
         if self.release.migrations:
+            with self.watching_migration():
+                self.migrate()
             with self.counting_table_use():
                 pass  # only the load uses the old version
-        self.update()
+            self.update()
+        else:
+            with self.watching_migration():  # the new version may migrate as it starts
+                self.update()
         if rollback:
             self.rollback()
 

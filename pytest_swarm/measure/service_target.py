@@ -252,7 +252,7 @@ class ServiceTarget:
         # The wait for the first response is latency, not downtime, unless a fault was already active.
         untouched_until = min([self._warmed_up, *(each.started for each in operations)])
         ledger = dataclasses.replace(ledger, untouched_until=untouched_until)
-        findings = [*route_findings(ledger, operations, route), *migration_stalls(ledger), *self._lowered]
+        findings = [*route_findings(ledger, operations, route), *self._lowered]
         if ledger.lost == ledger.sent > 0:
             reason = diagnose([each.record for each in ledger.entries], has_locustfile=workload.locustfile is not None)
             findings.insert(0, Code.ALL_FAILED(reason=reason))
@@ -270,6 +270,7 @@ class ServiceTarget:
         info = ServiceInfo(engine, deployment.image, deployment.replicas, self.policy, version, title)
         causes = self._causes(ledger, route, replay)
         audits = self.stack.audits(ledger, self._warmed_up, operations, self._logs)
+        findings += migration_stalls(ledger, audits.metrics())
         audits = audits.merged(Audits(orchestration=orchestration_of(self.swarm).since(self._earlier_orchestration)))
         return Observation(workload, ledger, operations, expected, findings, causes=causes, service=info, audits=audits)
 

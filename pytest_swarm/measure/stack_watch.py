@@ -72,7 +72,7 @@ class StackWatch:
         if schema is not None and services is not None:
             lines = [*(each.line for each in exceptions), *(each.line for each in services.failures)]
             schema = schema.explaining(lines)
-        return Audits(services=services, schema=schema)
+        return Audits(services=services, schema=schema.with_requests(ledger) if schema else None)
 
     def keep_streamed(self, collector: LogCollector) -> None:
         """Archive the streamed logs: they are all that is left of a deleted task, or one on a failed node."""

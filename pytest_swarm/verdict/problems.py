@@ -5,7 +5,7 @@ from __future__ import annotations
 import textwrap
 from collections.abc import Iterator, Sequence
 
-from pytest_swarm.analysis.budget import unit_of
+from pytest_swarm.analysis.budget import LOCK_KEY, unit_of
 from pytest_swarm.analysis.findings import Code, Severity
 from pytest_swarm.database.audit import SchemaChange, changes_named_in
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
@@ -13,6 +13,7 @@ from pytest_swarm.verdict import deploy
 from pytest_swarm.verdict.clients import cut_lines
 from pytest_swarm.verdict.drafts import Draft, Logged, Rank, merge
 from pytest_swarm.verdict.loss_problems import describe_losses, loss_drafts
+from pytest_swarm.verdict.migration_problems import explain_by_rows, with_lock
 from pytest_swarm.verdict.model import Evidence, Problem, Step
 from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.schema_problems import explain_by_schema
@@ -27,7 +28,9 @@ _OF_LOSSES = {"ratio", "seconds_with_loss", *(each.replace("-", "_") for each in
 """The budget keys that count lost requests in another way than `lost`."""
 _ORDER = {
     "fails": 0,
+    "waits": 0,
     "lost": 1,
+    "rows": 1,
     "version": 2,
     "when": 2,
     "down": 3,
@@ -76,10 +79,11 @@ def _symptoms(run: Measured, versions: Versions) -> list[Draft]:
 
 
 def _drafts(run: Measured, versions: Versions, dialect: Dialect) -> list[Draft]:
-    drafts = _symptoms(run, versions)
+    drafts = with_lock(run, _symptoms(run, versions))
     has_migration = bool(run.audits.release and run.audits.release.migrations)
     for draft in drafts:
         explain_by_schema(draft, _changes(run), has_migration=has_migration)
+        explain_by_rows(draft, run)
         if draft.losses and not any(each.label == "fails" for each in draft.evidence):
             describe_losses(draft, run)
     drafts = [*drafts, *_doubts(run, dialect), *_limits(run, drafts, dialect)]
@@ -98,9 +102,10 @@ def _doubts(run: Measured, dialect: Dialect) -> Iterator[Draft]:
 
 
 def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterator[Draft]:
-    """A limit of zero that a problem breaks says nothing new."""
+    """A limit of zero that a problem breaks says nothing new, and the problem of a lock states its own limit."""
     stated = {key for each in drafts for key in each.keys} | ({"lost"} if run.ledger.lost else set())
-    if not (broken := [each for each in run.broken if each.allowed or each.key not in stated]):
+    broken = [each for each in run.broken if each.key not in stated or (each.allowed and each.key != LOCK_KEY)]
+    if not broken:
         return
     keys = {each.key for each in broken}
     draft = Draft(Rank.LIMIT, OVER_BUDGET, f"The run exceeds its budget for {listed(each.key for each in broken)}")

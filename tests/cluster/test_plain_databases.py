@@ -7,12 +7,13 @@ import os
 import sqlite3
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from pytest_swarm.database.audit import SchemaAudit, TableUse
+from pytest_swarm.database.audit import MAX_ROWS, SchemaAudit, TableUse
 from pytest_swarm.database.schemas import Schemas
 from pytest_swarm.host.ownership import Owner
 from pytest_swarm.observers.container_access import Container
@@ -166,3 +167,75 @@ def test_a_large_volume_is_not_downloaded(start: Start, tmp_path: Path) -> None:
     audit = without_tools.compare()
     assert audit is not None
     assert audit.not_compared["store"].startswith("/data is too large to search")
+
+
+def watched(schemas: Schemas) -> SchemaAudit:
+    audit = schemas.compare()
+    assert audit is not None
+    assert audit.not_watched == {}
+    return audit
+
+
+@pytest.mark.parametrize("database", [POSTGRES, MARIADB], ids=["postgresql", "mariadb"])
+def test_vanished_rows_are_counted_up_to_a_bound(start: Start, tmp_path: Path, database: Database) -> None:
+    container, run_sql = serve(start, tmp_path, database, DATABASE_URL=database.url)
+    big, numbers = ('"a\'s B"', "generate_series(1, {})") if database is POSTGRES else ("`a's B`", "seq_1_to_{}")
+    run_sql(f"CREATE TABLE {big} AS SELECT * FROM {numbers.format(MAX_ROWS + 5)}; CREATE VIEW v AS SELECT * FROM {big}")
+    schemas = Schemas(lambda: [container], ())
+    schemas.read_before()
+
+    with schemas.watching_migration():
+        run_sql(f"TRUNCATE {big}; ALTER TABLE t_gone RENAME TO t_new; DELETE FROM t_reads")
+
+    found = [(each.table, each.before, each.after) for each in watched(schemas).vanished_rows]
+    assert found == [("a's B", MAX_ROWS, 0), ("t_reads", 1, 0)]
+
+
+@pytest.mark.parametrize(
+    ("database", "root"), [(POSTGRES, "admin"), (MARIADB, "admin"), (MARIADB, "")], ids=["postgresql", "root", "user"]
+)
+def test_only_locks_that_block_the_application_count(
+    start: Start, tmp_path: Path, database: Database, root: str
+) -> None:
+    container, run_sql = serve(start, tmp_path, database, MARIADB_ROOT_PASSWORD=root, DATABASE_URL=database.url)
+    sleep = "pg_sleep" if database is POSTGRES else "sleep"
+    schemas = Schemas(lambda: [container], ())
+    schemas.read_before()
+
+    def locks_of(*statements: str) -> list[tuple[str, str, str]]:
+        with schemas.watching_migration(), ThreadPoolExecutor() as threads:
+            runs = []
+            for each in statements:
+                runs.append(threads.submit(run_sql, each))
+                time.sleep(1.5)
+        assert not any(each.exception() for each in runs)
+        return [(each.table, each.statement, each.behind) for each in watched(schemas).locks or ()]
+
+    report, change = f"SELECT {sleep}(8) FROM t_reads", "ALTER TABLE t_reads ADD a char(9) DEFAULT 'private'"
+    assert locks_of(report, change, "SELECT * FROM t_reads") == [
+        ("t_reads", "ALTER TABLE t_reads ADD a char(?) DEFAULT ?", f"SELECT {sleep}(?) FROM t_reads")
+    ]
+    assert locks_of(report, "ALTER TABLE t_reads DROP a", "SELECT * FROM t_writes") == []
+    backfill = f"BEGIN; UPDATE t_writes SET old = 2; SELECT {sleep}(8); COMMIT"
+    found = locks_of(backfill, "UPDATE t_writes SET id = 3", "UPDATE t_writes SET id = 4")
+    assert [(table, sleep in statement) for table, statement, _ in found] == [("t_writes", True)] * bool(root)
+
+
+@pytest.mark.parametrize("journal", ["DELETE", "WAL"])
+def test_the_lock_and_the_rows_of_a_sqlite_file(start: Start, tmp_path: Path, journal: str) -> None:
+    container = start("web", POSTGRES, ["/bin/sleep", "300"], volumes=[f"{tmp_path}:/data"])
+    schemas = Schemas(lambda: [container], ())
+    with contextlib.closing(sqlite3.connect(tmp_path / "db")) as connection:
+        connection.executescript(f"PRAGMA journal_mode = {journal}; {TABLES} {ROWS}")
+        schemas.read_before()
+        with schemas.watching_migration():
+            time.sleep(3)
+        assert watched(schemas).locks == ()
+
+        with schemas.watching_migration(), connection:
+            connection.execute("DELETE FROM t_reads")
+            time.sleep(5)
+        audit = watched(schemas)
+
+    assert [each.table for each in audit.locks or ()] == ["/data/db"]
+    assert list(map(str, audit.vanished_rows)) == ["t_reads went from 1 row to 0"]

@@ -14,7 +14,7 @@ from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.causes import Finding
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger, balance
-from pytest_swarm.analysis.phases import Operation, split_into_phases
+from pytest_swarm.analysis.phases import MIGRATION, Operation, split_into_phases
 from pytest_swarm.load.routes import RouteSettings
 from pytest_swarm.skew.replay.markers import new_marker
 from pytest_swarm.skew.replay.messages import Request
@@ -38,6 +38,7 @@ class MigrationLoad:
         self._old = old
         self._records: list[ClientRecord] = []
         self._numbers = itertools.count(1)
+        self._periods: list[Operation] = []
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
@@ -52,18 +53,22 @@ class MigrationLoad:
                 self._records.append(self._send(routes[position]))
                 pause = _INTERVAL_SECONDS
 
+        started = time.time()
         with ThreadPoolExecutor(len(routes) or 1, "migration-load") as threads:
             try:
                 threads.map(repeat, range(len(routes)))
                 yield
             finally:
                 has_ended.set()
+                self._periods = [Operation(MIGRATION, started, time.time())]
 
     def ledger(self, operations: Sequence[Operation]) -> Ledger:
-        now = time.time()
-        started = min((each.scheduled for each in self._records), default=now)
-        phases = split_into_phases(started, now, operations if self._records else ())
-        return balance(self._records, (), phases, len(self._records), strict_versions=False)
+        """Return the requests that count if they are lost. Without a migration step, the combinations judge errors."""
+        return _ledger(self._records if operations else (), operations)
+
+    def latencies(self) -> Ledger:
+        """Return all requests, also those around a new version that migrates as it starts."""
+        return _ledger(self._records, self._periods)
 
     def _send(self, route: RouteSettings) -> ClientRecord:
         marker = new_marker()
@@ -89,6 +94,13 @@ class MigrationLoad:
             finished_monotonic=response.finished,
             status=response.status or None,
         )
+
+
+def _ledger(records: Sequence[ClientRecord], operations: Sequence[Operation]) -> Ledger:
+    now = time.time()
+    started = min((each.scheduled for each in records), default=now)
+    phases = split_into_phases(started, now, operations if records else ())
+    return balance(records, (), phases, len(records), strict_versions=False)
 
 
 def causes_of(ledger: Ledger, known: dict[tuple[str, str, int | None], Cause]) -> tuple[Finding, ...]:

@@ -1,0 +1,46 @@
+"""What the database shows of a migration: the requests that it blocked, and the rows that vanished. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from pytest_swarm.analysis.advice import Cause
+from pytest_swarm.analysis.budget import LOCK_KEY, LOCK_SECONDS
+from pytest_swarm.verdict.drafts import Draft, Rank
+from pytest_swarm.verdict.model import Step
+from pytest_swarm.verdict.outcome import Measured
+
+_OF_LOST_DATA = ("migration", "data-lost")
+_QUEUE_FIX = (
+    "Set a short lock_timeout (MySQL: lock_wait_timeout) in the migration and retry, so that requests do not queue "
+    "behind it."
+)
+_HOLD_FIX = (
+    "Shorten the transaction that locks a table or its rows: update rows in batches and commit each, build indexes "
+    "concurrently, and set a lock_timeout and retry."
+)
+
+
+def with_lock(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
+    """Add the problem of a lock that lasted too long. It explains the requests that failed during the migration."""
+    blocked = run.audits.schema.blocked if run.audits.schema else None
+    limit = next((each.allowed for each in run.verdicts if each.key == LOCK_KEY), LOCK_SECONDS)
+    if not (routes := [each for each in blocked or () if each.seconds > min(limit, LOCK_SECONDS)]):
+        return list(drafts)
+    lock, title = routes[0].lock, f"The migration blocks requests for {routes[0].seconds:.1f} s"
+    draft = Draft(Rank.RELEASE, "migration-lock", title, _QUEUE_FIX if lock.behind else _HOLD_FIX)
+    draft.steps, draft.keys = {Step.ROLLOUT}, {LOCK_KEY}
+    draft.add("waits", *(f"{each} while the migration ran" for each in routes))
+    draft.add("lock", lock.statement and f"{lock.service}: {lock.statement}")
+    draft.add("behind", lock.behind)
+    draft.add("limit", f"the budget key {LOCK_KEY} allows {limit:g} s")
+    effects = [each for each in drafts if each.code == Cause.DURING_MIGRATION.code]
+    for each in effects:
+        draft.absorb(each)
+    return [*(each for each in drafts if each not in effects), draft]
+
+
+def explain_by_rows(draft: Draft, run: Measured) -> None:
+    """The conclusion omits a warning that a problem has as its evidence."""
+    if draft.code in _OF_LOST_DATA and run.audits.schema:
+        draft.add("rows", *map(str, run.audits.schema.row_findings()))
