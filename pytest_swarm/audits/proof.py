@@ -24,10 +24,6 @@ class Missing(FindingKind):
         "the service {service} mounts {mount} over the new image's code, so both versions ran the same: remove the "
         "mount in a second Compose file",
     )
-    CODE_BORROWED = (
-        _UNPROVEN,
-        "the old version may have run the working tree's code from {path}: build that inside the image",
-    )
     NOT_REACHED = (
         _UNPROVEN,
         "no request reached a service that the release changes in {combinations}: send requests that the proxy "
@@ -67,7 +63,6 @@ def missing_evidence(release: ReleaseAudit, exercised: Exercised) -> list[RunFin
 
 def _same_code(release: ReleaseAudit) -> Iterator[RunFinding]:
     yield from (Missing.CODE_HIDDEN(service=each.service, mount=each.mount) for each in release.same_code if each.mount)
-    yield from (Missing.CODE_BORROWED(path=each) for each in release.borrowed)
     same = {each.service for each in release.same_code if not each.mount}
     changed = {*(each.name for each in release.services), *(each.service for each in release.migrations)}
     if same and changed <= same:

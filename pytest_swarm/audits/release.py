@@ -100,9 +100,6 @@ class ReleaseAudit(Audit, frozen=True, kw_only=True):
     migrations: Annotated[tuple[MigrationRun, ...], Meta(description="In the order in which they ran.")] = ()
     kept: tuple[KeptService, ...] = ()
     same_code: tuple[SameCode, ...] = ()
-    borrowed: Annotated[
-        tuple[str, ...], Meta(description="Paths of the working tree whose code the old version may run.")
-    ] = ()
     skipped_migrations: tuple[SkippedMigration, ...] = ()
 
     def findings(self) -> Sequence[RunFinding]:

@@ -145,7 +145,7 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
         findings = [Code.CUT_SHORT(reason=change.cut_short), *minor]
     elif findings == minor and all(each.is_kept for each in verdicts):
         doubts = [each for each in denials if each not in minor]
-        doubts += audits.doubts()
+        doubts += [] if change.failure else audits.doubts()  # a failed step ends the run early
         findings += doubts[:1] or observed.findings_if_passing
     return Result(
         config=config,

@@ -57,6 +57,8 @@ class Merged:
     folder: Path = Path()  # of the first file, where relative paths begin
     model: Mapping[str, Any] = dataclasses.field(default_factory=dict, repr=False)
     """The merged files in Compose's own format."""
+    all_services: Mapping[str, Body] = dataclasses.field(default_factory=dict, repr=False)
+    """The services and jobs of all profiles, in the same format."""
 
 
 def find_file(path: Path) -> Path:
@@ -98,7 +100,9 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None], *, needs_dot
             hidden += compose.dotenv_values({}, referenced).values()
         mask = Mask.of(" ".join(each.split()) for each in hidden if each not in paths)
         raise BadStack(printable(mask(str(error)))) from None
-    (model, hook_notes), (declared, _) = with_one_shots(model), with_one_shots(compose.read_all_profiles())
+    whole = compose.read_all_profiles()
+    (model, hook_notes), (declared, _) = with_one_shots(model), with_one_shots(whole)
+    services = _services_and_jobs(whole) | (model.get("services") or {})
     inactive = [name for name in declared.get("services") or () if name not in (model.get("services") or ())]
     notes = compose.notes + note("skipped, because COMPOSE_PROFILES does not include their profiles: {}", inactive)
     values = compose.dotenv_values(declared, referenced)
@@ -118,7 +122,18 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None], *, needs_dot
     depends_on = {name: body.get("depends_on") or {} for name, body in (model.get("services") or {}).items()}
     all_notes = tuple(filter(None, [*notes, hint, *hook_notes, *ignored]))
     awaited, folder = awaited_services(model), files[0].parent
-    return Merged(configuration, str(model["name"]), all_notes, hint, confidential, depends_on, awaited, folder, model)
+    return Merged(
+        configuration, str(model["name"]), all_notes, hint, confidential, depends_on, awaited, folder, model, services
+    )
+
+
+def declared_services(file: Path, progress: Callable[[str], None]) -> dict[str, Body]:
+    """Return the services and jobs of all profiles; none if the file is invalid by itself."""
+    return _services_and_jobs(_Compose(compose_command(progress), [file]).read_all_profiles())
+
+
+def _services_and_jobs(model: Body) -> dict[str, Body]:
+    return {**(model.get("jobs") or {}), **(model.get("services") or {})}
 
 
 def _confidential_environment(model: Body, declared: Body) -> Iterator[str]:

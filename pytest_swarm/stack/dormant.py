@@ -8,8 +8,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from pytest_swarm.stack.compose_files import _Compose, find_file, resolve
-from pytest_swarm.stack.compose_program import compose_command
+from pytest_swarm.stack.compose_files import declared_services, find_file, resolve
 from pytest_swarm.stack.migrations import DormantPlan, plan_dormant
 from pytest_swarm.stack.release_plan import ReleaseRequest
 from pytest_swarm.stack.translation import Body
@@ -44,13 +43,11 @@ def with_dormant_migration(
 
 
 def _read(paths: Sequence[Path], progress: Callable[[str], None]) -> _Declared:
-    command, files = compose_command(progress), [find_file(each) for each in paths]
-    active = resolve(files, progress).model.get("services") or {}  # its errors are masked
-    declared = _Compose(command, files).read_all_profiles()
-    services = {**(declared.get("jobs") or {}), **(declared.get("services") or {}), **active}
+    merged = resolve(files := [find_file(each) for each in paths], progress)
+    active, services = merged.model.get("services") or {}, dict(merged.all_services)
     if files[1:] and (inactive := services.keys() - active.keys()):
         # A later file, such as that of --from, may replace a shared image only in the active services.
-        first = _Compose(command, files[:1]).read_all_profiles().get("services") or {}
+        first = declared_services(files[0], progress)
         images = {first[name].get("image"): body.get("image") for name, body in active.items() if name in first}
         for body in (services[name] for name in inactive if services[name].get("image")):
             body["image"] = images.get(body["image"]) or body["image"]

@@ -61,7 +61,12 @@ def why_dormant(name: str, body: Body, active: Collection[str]) -> str:
 
 
 def plan_dormant(
-    old: Mapping[str, Body], new: Mapping[str, Body], active: Collection[str], request: ReleaseRequest
+    old: Mapping[str, Body],
+    new: Mapping[str, Body],
+    active: Collection[str],
+    request: ReleaseRequest,
+    *,
+    can_run: bool = True,
 ) -> DormantPlan:
     """`old` and `new` have the services of all profiles, and `active` names the new ones of the active profiles.
 
@@ -83,7 +88,7 @@ def plan_dormant(
     found = [
         name for name, body in new.items() if appears_to_migrate(name, body) and (is_updated(body) or body.get("build"))
     ]
-    is_needed = not request.migrate and all(name in reasons for name in found)
+    is_needed = can_run and not request.migrate and all(name in reasons for name in found)
     certain = [name for name in found if is_migration(name, new[name]) and is_updated(new[name])]
     run = certain[0] if is_needed and len(certain) == 1 and reasons[certain[0]] != _JOB else ""
     notes = [f"{run} {reasons.pop(run)}, but runs as the migration: --migrate replaces it"] if run else []

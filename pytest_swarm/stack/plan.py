@@ -59,6 +59,8 @@ class StackPlan:
     """The services that the file declares to run to completion."""
     updated: Collection[str] = ()
     folder: Path = Path()
+    all_services: Mapping[str, Any] = dataclasses.field(default_factory=dict, repr=False)
+    """As the files declare them, including those of inactive profiles."""
 
 
 def plan_stack(
@@ -125,6 +127,7 @@ def plan_stack(
         frozenset(service for service, body in services.items() if is_one_shot(body, service in merged.awaited)),
         updated,
         merged.folder,
+        merged.all_services,
     )
 
 

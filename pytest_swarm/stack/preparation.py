@@ -9,7 +9,7 @@ import time
 from collections.abc import Mapping, MutableMapping
 from typing import Any, cast
 
-from pytest_swarm.audits.release import KeptService, SameCode
+from pytest_swarm.audits.release import KeptService, SameCode, SkippedMigration
 from pytest_swarm.cluster.conditions import AT_REST, has_run_once, is_running, parse_timestamp
 from pytest_swarm.cluster.leftovers import STACK_LABELS
 from pytest_swarm.cluster.one_shot import remove_service, with_command
@@ -20,6 +20,7 @@ from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.stack.drafts import draft_body, from_draft
 from pytest_swarm.stack.members import planned_members, running_member
+from pytest_swarm.stack.migrations import plan_dormant
 from pytest_swarm.stack.plan import StackPlan
 from pytest_swarm.stack.provisioning import StackCluster, provide, run_stack_deploy
 from pytest_swarm.stack.release import Migration, Release, ServiceChange
@@ -91,7 +92,13 @@ def prepare(
         # A service that already runs its new image would make the whole release look like no change.
         changes = {name: each for name, each in changes.items() if each.old_spec != each.new_spec}
     same = _same_code(swarm, old, new) if plan and swarm.nodes else ()
-    return Release(swarm, services, main, changes, added, migrations, kept, same)
+    skipped = _skipped_migrations(plan, next_plan or plan, request) if plan and not migrations else ()
+    return Release(swarm, services, main, changes, added, migrations, kept, same, skipped)
+
+
+def _skipped_migrations(old: StackPlan, new: StackPlan, request: ReleaseRequest) -> tuple[SkippedMigration, ...]:
+    active = new.configuration["services"]
+    return plan_dormant(old.all_services, new.all_services, active, request, can_run=False).skipped
 
 
 def _same_code(swarm: Swarm, old: Mapping[str, Spec], new: Mapping[str, Spec]) -> tuple[SameCode, ...]:
@@ -104,7 +111,7 @@ def _same_code(swarm: Swarm, old: Mapping[str, Spec], new: Mapping[str, Spec]) -
         return ServiceVersion(pinned_image_of(spec), with_image(spec, "image"), mounts)
 
     changes = {name: (version(old[name]), version(spec)) for name, spec in new.items() if name in old}
-    return same_code(swarm.api, STACK_LABELS, changes, keeps_anonymous_volumes=False)
+    return same_code(swarm.api, STACK_LABELS, changes)
 
 
 def _let_one_shots_exit(

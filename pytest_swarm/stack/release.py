@@ -8,7 +8,14 @@ import time
 from collections.abc import Collection, Mapping, MutableMapping, Sequence
 
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.audits.release import KeptService, MigrationRun, ReleaseAudit, ReleasedService, SameCode
+from pytest_swarm.audits.release import (
+    KeptService,
+    MigrationRun,
+    ReleaseAudit,
+    ReleasedService,
+    SameCode,
+    SkippedMigration,
+)
 from pytest_swarm.cluster.conditions import OperationFailed, has_run_once, is_live
 from pytest_swarm.cluster.one_shot import run_once
 from pytest_swarm.cluster.rollout import Step, recorded, roll_out
@@ -78,6 +85,8 @@ class Release:
     """The services that keep an image which the release replaces elsewhere."""
     same_code: tuple[SameCode, ...] = ()
     """The services whose new image does not change the code that runs; unknown on an existing swarm."""
+    skipped_migrations: tuple[SkippedMigration, ...] = ()
+    """The services that appear to be the migration, but have an inactive profile or 0 replicas."""
 
     def __post_init__(self) -> None:
         self._runs: list[MigrationRun] = []
@@ -152,7 +161,11 @@ class Release:
         ]
         kept = [KeptService(each.name, each.image, each.is_one_shot or each.name in self._exited) for each in self.kept]
         return ReleaseAudit(
-            services=(*changed, *added), migrations=tuple(self._runs), kept=tuple(kept), same_code=self.same_code
+            services=(*changed, *added),
+            migrations=tuple(self._runs),
+            kept=tuple(kept),
+            same_code=self.same_code,
+            skipped_migrations=self.skipped_migrations,
         )
 
     def _is_healthy(self, name: str, spec: Spec) -> bool | None:

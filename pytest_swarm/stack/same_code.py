@@ -18,7 +18,6 @@ if TYPE_CHECKING:
 
 _JAVASCRIPT_RUNTIME = re.compile(r"(?<![a-z])(node|nodejs|npm|npx|pnpm|yarn|bun|deno|pm2)(?![a-z])", re.IGNORECASE)
 _CHUNK_BYTES = 1 << 20
-_ANONYMOUS = "an anonymous volume"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -42,8 +41,6 @@ def same_code(
     api: docker.APIClient,
     labels: Mapping[str, str],
     changes: Mapping[str, tuple[ServiceVersion, ServiceVersion]],
-    *,
-    keeps_anonymous_volumes: bool,
 ) -> tuple[SameCode, ...]:
     """Return the services whose versions are equal, and the shared mounts that hide changed code."""
     found = []
@@ -55,7 +52,7 @@ def same_code(
         configs = [each.get("Config") or {} for each in images]
         before, after = (
             {
-                PurePosixPath(target): source or (_ANONYMOUS if keeps_anonymous_volumes else None)
+                PurePosixPath(target): source
                 for target, source in {**dict.fromkeys(config.get("Volumes") or ()), **version.mounts}.items()
             }
             for version, config in zip((old, new), configs, strict=True)

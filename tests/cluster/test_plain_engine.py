@@ -208,5 +208,5 @@ def test_the_example_runs_a_test_against_each_combination(shop: Path) -> None:
     lines = [line.split() for line in result.stdout.splitlines() if "test_shop.py::test_order[" in line]
     failed = {words[1].partition("[")[2].rstrip("]") for words in lines if words[0] != "PASSED"}
     assert failed == {"old", "old-writes", "alternating-old", "old-restarted", "rolled-back"}, result.stdout
-    assert "5 failed, 4 passed, 3 skipped" in result.stdout
+    assert "5 failed, 4 passed, 4 skipped" in result.stdout
     assert "old POST /orders 500" in result.stdout

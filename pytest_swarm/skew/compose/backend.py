@@ -88,12 +88,9 @@ class ComposeBackend:
         return copy
 
     def migrate(self) -> None:
-        self._schemas_read.result()
         self._failed_before = {task: task.failures() for task in self._stack.live.values()}
-        if self._release.migrations:
-            with self.during_migration():
-                for each in self._release.migrations:
-                    self._migrate(each)
+        for each in self._release.migrations:
+            self._migrate(each)
         self._start_new(self._release.early)
 
     @contextlib.contextmanager
@@ -142,6 +139,12 @@ class ComposeBackend:
     def counting_table_use(self) -> contextlib.AbstractContextManager[None]:
         return self._schemas.counting_table_use()
 
+    @contextlib.contextmanager
+    def watching_migration(self) -> Iterator[None]:
+        self._schemas_read.result()
+        with self._schemas.watching_migration(), self.during_migration():
+            yield
+
     def release_audit(self) -> ReleaseAudit:
         """Return what the release changes, and what has been observed of it so far."""
         stack, release = self._stack, self._release
@@ -158,6 +161,7 @@ class ComposeBackend:
             services=tuple(map(released, release.lasting)),
             migrations=tuple(self._runs),
             kept=tuple(KeptService(name, images[name], name in release.one_shots) for name in release.kept),
+            same_code=stack.project.same_code,
             skipped_migrations=() if release.migrations else (*release.skipped, *undeclared),
         )
 

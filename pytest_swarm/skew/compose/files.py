@@ -67,14 +67,6 @@ class Files:
                 volumes.append(_volume(volume, target) | ({} if is_writable or is_parent else {"read_only": True}))
         return volumes, files
 
-    def source_at(self, volumes: Iterable[Body], target: str) -> Path | None:
-        """Return the folder of this machine that a service has at `target`."""
-        names = {each.get("source") for each in volumes if each["target"].rstrip("/") == target.rstrip("/")}
-        return next(
-            (path for path, (name, mount) in self._volumes.items() if name in names and mount.origin is Origin.COPY),
-            None,
-        )
-
     def volumes(self) -> list[Body]:
         """Return the mounts of the container that fills the volumes."""
         return [_volume(name, f"{SHARED_FOLDER}/{name}") for name, _ in self._volumes.values()]

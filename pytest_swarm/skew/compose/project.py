@@ -96,7 +96,7 @@ def create_project(engine: Engine, paths: Sequence[Path], request: ReleaseReques
         after=after,
         relay=containers[RELAY],
         separate=files.separate,
-        same_code=same_code(engine.client.api, engine.labels, changes, keeps_anonymous_volumes=True),
+        same_code=same_code(engine.client.api, engine.labels, changes),
         confidential={value for merged in (before, after) for value in _confidential(merged)},
         notes=[
             *dict.fromkeys(

@@ -66,9 +66,8 @@ class SwarmBackend:
 
         Without a copy that has served, the load's own guards check the route.
         """
-        return (
-            any(seen) if (seen := [each.is_reached for each in self._copies if each.is_reached is not None]) else True
-        )
+        seen = [each.is_reached for each in self._copies if each.is_reached is not None]
+        return any(seen) or not seen
 
     @contextlib.contextmanager
     def overlapping_workers(self) -> Iterator[None]:
