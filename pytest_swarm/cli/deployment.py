@@ -16,7 +16,7 @@ from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.preflight import usable_node_image
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.host.engine_client import connect_host, docker_host_warning
+from pytest_swarm.host.engine_client import connect_host, docker_host_warning, host_route_warning
 from pytest_swarm.images.services import find_images
 from pytest_swarm.load.port_discovery import discover_port, find_entrance
 from pytest_swarm.load.settings import LoadSettings
@@ -77,7 +77,7 @@ def on_new_cluster(config: CheckConfig, reporter: Reporter) -> Iterator[Deployme
         )
         # Everything that may be missing is reported before a cluster boots.
         images = find_images(image_sources(host, plans.needs), host, progress)
-        notes(*plans.notes)
+        notes(*plans.notes, host_route_warning(host.version()["ApiVersion"]))
 
         resources.enter_context(noting_kept_clusters(session))
         booting = session_cluster(session, engine.name, host, node_image, images, reuse=options.reuse)

@@ -46,11 +46,16 @@ ORDINARY = {
     "health": ("unchecked", "healthcheck"),
     "suite": ("script", "two-lines"),
 }
-OBSTACLES = (
-    *(("mount", "source"), ("mount", "code-volume"), ("migration", "profile"), ("migration", "no-replicas")),
-    *(("suite", "errors"), ("suite", "skips"), ("suite", "silent")),
-)
-"""Each may keep the check from testing the release."""
+OBSTACLES = {
+    ("mount", "source"): "mounts /app/src over",
+    ("mount", "code-volume"): "mounts /app over",
+    ("migration", "profile"): "",
+    ("migration", "no-replicas"): "",
+    ("suite", "errors"): "0 of 1 tests were judged",
+    ("suite", "skips"): "0 of 1 tests were judged",
+    ("suite", "silent"): "sent no request",
+}
+"""Each with the reason why the release is unproven; empty if the check overcomes it."""
 
 
 class SetUp(NamedTuple):
@@ -66,14 +71,14 @@ class SetUp(NamedTuple):
         """Odd seeds have one obstacle, so that no other one hides it."""
         chance = random.Random(seed)
         chosen = {name: chance.choice(values) for name, values in ORDINARY.items()}
-        chosen.update([OBSTACLES[seed // 2 % len(OBSTACLES)]] * (seed % 2))
+        chosen.update([[*OBSTACLES][seed // 2 % len(OBSTACLES)]] * (seed % 2))
         if chosen["volume"] == "anonymous" and chosen["migration"] != "startup":  # no other service could reach it
             chosen |= {"volume": "named"} if seed % 2 else {"migration": "startup"}
         return cls(**chosen)
 
     @property
-    def has_obstacle(self) -> bool:
-        return not set(self._asdict().items()).isdisjoint(OBSTACLES)
+    def why_unproven(self) -> str:
+        return "".join(OBSTACLES.get(each, "") for each in self._asdict().items())
 
     def services(self, repository: str) -> dict[str, dict]:
         data = {"named": "data:/data", "bind": "./data:/data", "anonymous": "/data"}[self.volume]
@@ -147,7 +152,9 @@ def test_only_the_safe_release_is_called_safe(set_up: SetUp, repository: str, tm
     with ThreadPoolExecutor() as threads:
         (breaking, alarm), (safe, output) = threads.map(skew, (BREAKING, SAFE))
 
-    excused = [UNPROVEN] * set_up.has_obstacle
     assert ": safe" not in alarm
-    assert (breaking == FAILED and "no such column: note" in alarm) or breaking in excused, alarm
-    assert (safe == PASSED and "rollout: safe" in output) or safe in excused, output
+    if reason := set_up.why_unproven:
+        assert (breaking, safe, reason in alarm, reason in output) == (UNPROVEN, UNPROVEN, True, True), alarm + output
+    else:
+        assert (breaking, "no such column: note" in alarm) == (FAILED, True), alarm
+        assert (safe, output.count(": safe")) == (PASSED, 2), output

@@ -17,8 +17,9 @@ def migrate():
 
 
 def fetch(host, path):
+    """The image lacks the codec for host names, so they are passed as bytes."""
     try:
-        with socket.create_connection((host, 8080), 10) as upstream, upstream.makefile() as response:
+        with socket.create_connection((host.encode(), 8080), 10) as upstream, upstream.makefile() as response:
             upstream.sendall(f"GET {path} HTTP/1.0\r\n\r\n".encode())
             return int(response.read().split()[1])
     except (OSError, IndexError):

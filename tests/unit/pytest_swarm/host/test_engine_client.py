@@ -21,7 +21,7 @@ from testcontainers.core.labels import LABEL_SESSION_ID, create_labels
 
 from pytest_swarm.compat import removed
 from pytest_swarm.host import engine_client
-from pytest_swarm.host.engine_client import DockerUnavailable, connect_host
+from pytest_swarm.host.engine_client import DockerUnavailable, connect_host, host_route_warning
 
 
 class Engine:
@@ -230,3 +230,7 @@ def test_a_swarm_in_docker_host_gets_a_warning(
     note = engine_client.docker_host_warning(client)
 
     assert note.endswith(f"to test that swarm, add --swarm-host={address}") if is_noted else not note
+
+
+def test_only_engines_whose_internal_networks_reach_the_host_get_a_warning() -> None:
+    assert [bool(host_route_warning(each)) for each in ("1.41", "1.43", "1.44", "1.100")] == [True, True, False, False]
