@@ -31,7 +31,8 @@ class Missing(FindingKind):
     )
     TESTS_NOT_JUDGED = (
         _UNPROVEN,
-        "only {count} of {total} tests were judged: let the rest pass repeatedly on the old version, or deselect them",
+        "only {count} of {total} tests were judged: the others are skipped, or do not pass repeatedly on the old "
+        "version; fix or deselect them",
     )
     HEALTH_UNKNOWN = (
         _UNPROVEN,
@@ -59,6 +60,14 @@ def missing_evidence(release: ReleaseAudit, exercised: Exercised) -> list[RunFin
         missing.append(Missing.TESTS_NOT_JUDGED(count=exercised.tests_judged, total=exercised.tests))
     unhealthy = (each for each in release.services if each.is_healthy is False and not each.is_idle)
     return missing + [Missing.HEALTH_UNKNOWN(service=each.name) for each in unhealthy]
+
+
+def untested_services(release: ReleaseAudit) -> Iterator[str]:
+    """Yield a warning for each service that lacks evidence, in a release that has it for another."""
+    for same in (each for each in release.same_code if not each.mount):
+        yield f"both versions of {same.service} have the same image content and settings"
+    for name in (each.name for each in release.services if each.was_reached is False):
+        yield f"the new version of {name} received no request: add a test that reaches it"
 
 
 def _same_code(release: ReleaseAudit) -> Iterator[RunFinding]:

@@ -51,6 +51,9 @@ class ReleasedService(Struct, frozen=True, forbid_unknown_fields=True):
     is_healthy: Annotated[
         bool | None, Meta(description="Whether the new version has passed its healthcheck; null if it has none.")
     ] = None
+    was_reached: Annotated[
+        bool | None, Meta(description="Whether the new version received a request; null if that was not observed.")
+    ] = None
 
     def __str__(self) -> str:
         if self.old_image is None:

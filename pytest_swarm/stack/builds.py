@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from pytest_swarm.cluster.confidential import values_in_file
 from pytest_swarm.host.engine_address import engine_environment
 from pytest_swarm.host.ownership import Owner
 from pytest_swarm.images.building import IMAGE_LABELS, BuildFailed, build_image
@@ -20,7 +21,7 @@ from pytest_swarm.stack.compose_files import Merged
 from pytest_swarm.stack.compose_program import run_on_model
 from pytest_swarm.stack.plan import build_of
 from pytest_swarm.stack.translation import BadStack, Body
-from swarm_loadgen.masking import Mask
+from swarm_loadgen.masking import Mask, redact_text
 
 if TYPE_CHECKING:
     import docker
@@ -87,7 +88,7 @@ def _built(
         if "environment" in secret:  # its value may come from `.env`
             variables[secret["environment"]] = merged.configuration["secrets"][key].get("content", "")
     if problem := run_on_model({"services": {"image": service}, "secrets": secrets}, ["build"], variables, progress):
-        problem = Mask.of(merged.confidential).clean(problem)
+        problem = redact_text(Mask.of([*_secret_values(merged), *merged.confidential]).clean(problem))
         raise BuildFailed(f"building {name} failed: {problem}; correct that, or build it yourself and use --image")
     try:
         image = client.images.get(draft)
@@ -96,6 +97,13 @@ def _built(
         yield image
     finally:
         client.api.remove_image(draft, noprune=True)
+
+
+def _secret_values(merged: Merged) -> Iterator[str]:
+    for secret in (merged.configuration.get("secrets") or {}).values():
+        yield from values_in_file(str(secret.get("content", "")).encode())
+        with contextlib.suppress(KeyError, OSError):
+            yield from values_in_file(Path(secret["file"]).read_bytes())
 
 
 def _needs_buildkit(settings: Body) -> str:

@@ -51,6 +51,8 @@ def is_build_output(path: PurePath, head: bytes) -> bool:
     """Whether a file that git ignores may have been made from the working tree's code."""
     if _is_setting(path) or _words(path.stem) == {"version"}:  # packages do not start without their _version.py
         return False
+    if path.suffix == ".sh" or path.parts[0] == "config":  # builds produce neither, and settings lie beside them
+        return False
     is_code = path.suffix.lower() in _CODE | _JAVASCRIPT | _OTHER_OUTPUT or ".tar" in path.suffixes
     return is_code or head.startswith(_PROGRAM_HEADS)
 

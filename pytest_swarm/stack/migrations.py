@@ -33,18 +33,28 @@ class DormantPlan:
     run: str = ""
     """The service to run as a one-shot service, if any."""
     skipped: tuple[SkippedMigration, ...] = ()
-    """These count only if no other migration runs."""
+    """Empty if another migration runs."""
     notes: tuple[str, ...] = ()
 
 
 def appears_to_migrate(name: str, body: Body) -> bool:
     """Whether its name or its last command says so. In `migrate && serve`, the service is a server."""
-    parts = (body.get(key) or () for key in ("entrypoint", "command"))
-    script = " ".join(part if isinstance(part, str) else " ".join(part) for part in parts)
-    last = re.split(r"&&|[;\n]", script.strip("; \n"))[-1].lower()
+    last = _commands(body)[-1]
     if body.get("ports") or _IDLE.match(last) or _OTHER_PURPOSE.search(f"{name} {last}"):
         return False
     return bool(_NAME.fullmatch(name.lower()) or _COMMAND.search(re.sub(r" -\S+", "", last)))
+
+
+def may_migrate(name: str, body: Body) -> bool:
+    """Whether its name or any of its commands says so, whatever else it does."""
+    has_command = any(_COMMAND.search(re.sub(r" -\S+", "", each)) for each in _commands(body) if "test" not in each)
+    return bool(_NAME.fullmatch(name.lower()) or has_command) and not _OTHER_PURPOSE.search(name)
+
+
+def _commands(body: Body) -> list[str]:
+    parts = (body.get(key) or () for key in ("entrypoint", "command"))
+    script = " ".join(part if isinstance(part, str) else " ".join(part) for part in parts)
+    return re.split(r"&&|[;\n]", script.strip("; \n").lower())
 
 
 def is_migration(name: str, body: Body) -> bool:
@@ -85,13 +95,11 @@ def plan_dormant(
     def is_updated(body: Body) -> bool:
         return repository_of(body.get("image") or "") in repositories or bool(request.to and body.get("build"))
 
-    found = [
-        name for name, body in new.items() if appears_to_migrate(name, body) and (is_updated(body) or body.get("build"))
-    ]
-    is_needed = can_run and not request.migrate and all(name in reasons for name in found)
+    found = [name for name, body in new.items() if may_migrate(name, body) and (is_updated(body) or body.get("build"))]
+    is_needed = not request.migrate and all(name in reasons for name in found)
     certain = [name for name in found if is_migration(name, new[name]) and is_updated(new[name])]
-    run = certain[0] if is_needed and len(certain) == 1 and reasons[certain[0]] != _JOB else ""
+    run = certain[0] if can_run and is_needed and len(certain) == 1 and reasons[certain[0]] != _JOB else ""
     notes = [f"{run} {reasons.pop(run)}, but runs as the migration: --migrate replaces it"] if run else []
     notes += note("these services do not run: {}", [f"{name} {why}" for name, why in reasons.items()])
-    skipped = tuple(SkippedMigration(name, reasons[name]) for name in found if name in reasons)
+    skipped = tuple(SkippedMigration(name, reasons[name]) for name in found if is_needed and not run)
     return DormantPlan(run, skipped, tuple(notes))

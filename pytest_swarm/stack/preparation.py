@@ -92,7 +92,7 @@ def prepare(
         # A service that already runs its new image would make the whole release look like no change.
         changes = {name: each for name, each in changes.items() if each.old_spec != each.new_spec}
     same = _same_code(swarm, old, new) if plan and swarm.nodes else ()
-    skipped = _skipped_migrations(plan, next_plan or plan, request) if plan and not migrations else ()
+    skipped = _skipped_migrations(plan, next_plan or plan, request) if plan else ()
     return Release(swarm, services, main, changes, added, migrations, kept, same, skipped)
 
 

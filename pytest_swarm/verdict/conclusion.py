@@ -11,6 +11,7 @@ from pytest_swarm.analysis.findings import Code, FindingKind, Severity
 from pytest_swarm.analysis.phases import ROLLBACK, is_named
 from pytest_swarm.analysis.resolution import resolution_line
 from pytest_swarm.audits.combinations import Combination
+from pytest_swarm.audits.proof import untested_services
 from pytest_swarm.audits.release import ReleaseCode
 from pytest_swarm.audits.replay import ReplayCode
 from pytest_swarm.audits.services import ServicesFinding
@@ -154,6 +155,8 @@ def _warnings(run: Measured, dialect: Dialect) -> Iterator[str]:
     )
     if run.status is Status.OVER_BUDGET:
         yield from (each.message.render(dialect) for each in run.audits.missing_evidence())
+    if run.status is Status.PASSED and run.audits.skew and run.audits.release:
+        yield from untested_services(run.audits.release)
     changes = unexplained_changes(run)
     for change in changes[:_CHANGES_SHOWN]:
         is_ambiguous = len({(each.service, each.database) for each in changes}) > 1

@@ -190,7 +190,7 @@ def test_an_undeclared_one_shot_runs_first_or_is_reported(
     backend.update()
 
     audit = backend.audits().release
-    assert (len(audit.migrations), len(audit.skipped_migrations)) == (has_run, not has_run)
+    assert (len(audit.migrations), len(audit.findings())) == (has_run, not has_run)
 
 
 def test_a_migration_cannot_reach_a_server_on_the_host(deploy: Deploy, swarm_host: docker.DockerClient) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Sequence
 
 from pytest_swarm.skew.compose.containers import Task
 from pytest_swarm.skew.compose.sockets import was_called
@@ -14,16 +14,21 @@ class Arrivals:
 
     def __init__(self, stack: Stack, path: Sequence[Task]) -> None:
         self._stack = stack
-        changed = [task for task in path if task.template.is_new is not None]
-        # Workers and migrations receive no requests.
-        self._has_any = not changed or path[0] in changed
-        self._before = {} if self._has_any else {task: stack.sockets_of(task) for task in changed}
+        self._changed = [task for task in path if task.template.is_new is not None]
+        self._waiting = {task: stack.sockets_of(task) for task in self._changed if task is not path[0]}
 
-    def has_any(self, callers: Iterable[Task]) -> bool:
-        """Whether one of the unchanged `callers` has passed on a request so far."""
-        if not self._has_any:
-            addresses = {each for task in callers if task.template.is_new is None for each in task.addresses}
-            self._has_any = any(
-                was_called(before, self._stack.sockets_of(task), addresses) for task, before in self._before.items()
-            )
-        return self._has_any
+    def has_any(self, callers: Collection[Task]) -> bool:
+        """Whether a changed service has received a request so far. The stack notes which ones have."""
+        # A call between changed services counts only once a request has arrived at the caller.
+        while called := [task for task in self._waiting if self._was_called(task, callers)]:
+            self._waiting = {task: before for task, before in self._waiting.items() if task not in called}
+        reached = self._stack.reached
+        for task in self._changed:
+            reached[task.template] = reached.get(task.template, False) or task not in self._waiting
+        # Workers and migrations receive no requests.
+        return not self._changed or len(self._waiting) < len(self._changed)
+
+    def _was_called(self, task: Task, callers: Collection[Task]) -> bool:
+        passing = (each for each in callers if each.template.is_new is None or each in self._changed)
+        addresses = {address for each in passing if each not in self._waiting for address in each.addresses}
+        return was_called(self._waiting[task], self._stack.sockets_of(task), addresses)

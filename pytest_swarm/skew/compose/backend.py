@@ -12,7 +12,7 @@ from pytest_swarm.analysis.exceptions import SEARCHED_LINES, excerpt
 from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.analysis.phases import MIGRATION, Operation
 from pytest_swarm.audits.collection import Audits
-from pytest_swarm.audits.release import KeptService, MigrationRun, ReleaseAudit, ReleasedService, SkippedMigration
+from pytest_swarm.audits.release import KeptService, MigrationRun, ReleaseAudit, ReleasedService
 from pytest_swarm.audits.services import ServiceFailure, ServicesAudit
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.database.schemas import Schemas
@@ -149,20 +149,26 @@ class ComposeBackend:
         """Return what the release changes, and what has been observed of it so far."""
         stack, release = self._stack, self._release
         images = {name: template.image for name, template in stack.project.old.items()}
+        late = set() if release.migrations else (self._completed & release.application).difference(release.early)
 
         def released(name: str) -> ReleasedService:
             new = stack.project.new[name]
             is_healthy = None if stack.is_idle(new) or name in self._completed else stack.health.of(new)
-            return ReleasedService(name, images.get(name), new.image, is_healthy=is_healthy)
+            return ReleasedService(
+                name,
+                images.get(name),
+                new.image,
+                name in late,
+                is_healthy=is_healthy,
+                was_reached=stack.reached.get(new),
+            )
 
-        late = sorted(self._completed.intersection(release.lasting, release.application).difference(release.early))
-        undeclared = (SkippedMigration(name, "has exited, but is not declared as a one-shot service") for name in late)
         return ReleaseAudit(
             services=tuple(map(released, release.lasting)),
             migrations=tuple(self._runs),
             kept=tuple(KeptService(name, images[name], name in release.one_shots) for name in release.kept),
             same_code=stack.project.same_code,
-            skipped_migrations=() if release.migrations else (*release.skipped, *undeclared),
+            skipped_migrations=tuple(release.skipped),
         )
 
     def audits(self) -> Audits:

@@ -40,6 +40,8 @@ class Stack:
         self.engine = next(iter(project.old.values())).engine
         self.tunnel = Tunnel(self.engine.client.api, project.relay)
         self.live: dict[str, Task] = {}
+        self.reached: dict[Template, bool] = {}
+        """Whether any container of a changed service's version has received a request."""
         self.health = Health(timeout, project.confidential)
         self.volumes, self.notes = kept_volumes(project)
         self._initialised: set[str] = set()

@@ -16,7 +16,7 @@ from swarm_loadgen.masking import Mask
 MAX_READS = 60
 _PER_ROUTE = 3
 _MAX_READ_SECONDS = 2.0
-_SHORTEST_LIFETIME_SECONDS = 60.0
+_USUAL_LIFETIME_SECONDS = 60.0
 
 
 @dataclasses.dataclass(frozen=True, eq=False, repr=False)
@@ -62,7 +62,10 @@ def sample(reads: Iterable[Read]) -> list[Read]:
     return [each for rank in itertools.zip_longest(*ranked) for each in rank if each]
 
 
-def may_have_expired(read: Read, rejected: float, stable: Sequence[Read]) -> bool:
-    """Whether time explains a rejection at a Unix time: no read of that route has been seen to last as long."""
+def may_have_expired(read: Read, rejected: float, stable: Sequence[Read], *, is_short_lived: bool = False) -> bool:
+    """Whether time explains a rejection at a Unix time: no read of that route has been seen to last as long.
+
+    A route `is_short_lived` if one of its reads had already stopped working before the release.
+    """
     lifetimes = (each.response.started - each.first_sent for each in stable if each.name == read.name)
-    return rejected - read.first_sent > max([_SHORTEST_LIFETIME_SECONDS, *lifetimes])
+    return rejected - read.first_sent > max([0.0 if is_short_lived else _USUAL_LIFETIME_SECONDS, *lifetimes])

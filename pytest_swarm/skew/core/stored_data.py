@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import itertools
 import time
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from pytest_swarm.audits.combinations import Combination
@@ -59,6 +59,7 @@ class StoredData:
         self._local: set[str] = set()
         self._broken: set[Read] = set()
         """The reads that have failed since the migration."""
+        self._short_lived: set[str] = set()
         self._expired: set[str] = set()
         self._transient: list[_Failure] = []
         self._sent: list[Request] = []
@@ -73,14 +74,14 @@ class StoredData:
 
     def compare_tasks(self, reads: Iterable[Read], first: Version, second: Version) -> None:
         """State in a task's memory is lost in any update, so it is not expected of another task."""
-        stable = _stable_on(first, reads)
+        stable, _ = _stable_on(first, reads)
         self._local = {each.name for each in in_time(stable) if not each.repeated(second.send)}
         self._shared = {each.name for each in stable} - self._local
 
     def remember(self, reads: Sequence[Read], old: Version) -> None:
         """Call this just before the migration."""
         self._sent += [each.request for each in reads]
-        self._stable = _stable_on(old, reads)
+        self._stable, self._short_lived = _stable_on(old, reads)
 
     def read_old(self, combination: Combination, pair: Pair) -> Symptoms:
         """Repeat the remembered reads. Call this before the combination's tests."""
@@ -125,7 +126,8 @@ class StoredData:
     def _since_migration(self, read: Read, pair: Pair) -> _Failure | None:
         if (failure := self._failure(read, Age.OLD, pair)) is None:
             return None
-        if failure.is_rejection and may_have_expired(read, failure.response.started, self._stable):
+        rejected, is_short_lived = failure.response.started, read.name in self._short_lived
+        if failure.is_rejection and may_have_expired(read, rejected, self._stable, is_short_lived=is_short_lived):
             self._expired.add(read.name)
             return None
         self._broken.add(read)
@@ -177,8 +179,19 @@ class StoredData:
         return Mask.of([*self._backend.confidential, *secrets])
 
 
-def _stable_on(version: Version, reads: Iterable[Read]) -> list[Read]:
-    """Two passes also reveal a read that another one invalidates, such as that of a single-use link."""
-    first = filter(None, (each.repeated(version.send) for each in in_time(sample(reads), _CHOOSING_SECONDS)))
-    chosen = list(itertools.islice(first, MAX_READS))
-    return list(filter(None, (each.repeated(version.send) for each in in_time(chosen))))
+def _stable_on(version: Version, reads: Iterable[Read]) -> tuple[list[Read], set[str]]:
+    """Return the reads that still succeed, and the routes of the others.
+
+    Two passes also reveal a read that another one invalidates, such as that of a single-use link.
+    """
+    ended: set[str] = set()
+
+    def repeat(candidates: Iterable[Read]) -> Iterator[Read]:
+        for each in candidates:
+            if current := each.repeated(version.send):
+                yield current
+            else:
+                ended.add(each.name)
+
+    chosen = list(itertools.islice(repeat(in_time(sample(reads), _CHOOSING_SECONDS)), MAX_READS))
+    return list(repeat(in_time(chosen))), ended

@@ -20,7 +20,9 @@ from pytest_swarm.skew.core.backend import UNNAMED, Copy, CopyFailed
 from pytest_swarm.skew.core.plan import Layout
 from pytest_swarm.skew.replay.versions import LogLine, Version, public_origin, upstream_at
 from pytest_swarm.skew.swarm.copies import RequestPath, SwarmCopy, find_request_path
+from pytest_swarm.skew.swarm.copy_specs import has_writable_volume
 from pytest_swarm.skew.swarm.worker_copies import new_workers
+from pytest_swarm.stack.release_plan import repository_of
 
 _MAX_LOG_LINES = 20_000
 _LOG_READ_SECONDS = 10.0
@@ -150,10 +152,18 @@ class SwarmBackend:
             has_migration=bool(release.migrations),
             back_ends=tuple(name for name, each in others.items() if each in copied),
             workers=(*workers, *release.added),
-            overlapping_workers=tuple(name for name in workers if _has_overlap(release.changes[name].new_spec)),
+            overlapping_workers=tuple(
+                name for name in workers if _runs_twice(release.changes[name].new_spec, images[1])
+            ),
             has_overlap=change is not None and _has_overlap(change.new_spec),
             is_disposable=isinstance(release.swarm, Cluster),
         )
+
+
+def _runs_twice(worker: Spec, application: str) -> bool:
+    """Another image with a volume may be a database, which a second server would corrupt."""
+    is_application = repository_of(image_of(worker)) == repository_of(application)
+    return _has_overlap(worker) and (is_application or not has_writable_volume(worker))
 
 
 def _has_overlap(spec: Spec) -> bool:

@@ -34,3 +34,13 @@ def test_missing_evidence_makes_both_steps_unproven(release, exercised, codes):
     assert [each.code for each in audits.doubts()] == codes
     assert all(": " in str(each) for each in audits.doubts())
     assert set(conclusion_of(audited(audits)).safety.values()) == {"unproven" if codes else "safe"}
+
+
+def test_a_pass_names_the_services_that_it_has_not_tested():
+    services = (WEB, ReleasedService("api", "api:1", "api:2", was_reached=False))
+    skew = SkewAudit(old="shop:1", new="shop:2", methods=(), combinations=OF_A_RELEASE)
+    audits = Audits(release=ReleaseAudit(services=services, same_code=(SameCode("web"),)), skew=skew)
+
+    same, unreached = conclusion_of(audited(audits)).warnings
+
+    assert ("web have the same image" in same, "api received no request" in unreached) == (True, True)

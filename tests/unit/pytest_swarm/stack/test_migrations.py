@@ -40,6 +40,9 @@ def test_a_migration_is_recognised_by_its_name_or_last_command(name: str, comman
         ({"migrate": TOOL}, "migrate", []),
         ({"migrate": {"image": "app:1", "deploy": {"replicas": 0}}}, "migrate", []),
         ({"manage": TOOL | {"command": ["migrate"]}}, "", ["manage"]),
+        ({"migrate": TOOL | {"command": "rails db:create db:migrate"}}, "", ["migrate"]),
+        ({"release": TOOL | {"command": "./manage.py migrate && ./manage.py collectstatic"}}, "", ["release"]),
+        ({"tests": TOOL | {"command": "./manage.py migrate && pytest"}}, "", []),
         ({"migrate": TOOL, "legacy-migrate": TOOL}, "", ["migrate", "legacy-migrate"]),
         ({"migrate": {"build": {"context": "."}, "scale": 0}}, "", ["migrate"]),
         ({"migrate": TOOL | {"image": "flyway"}, "tests": TOOL, "shell": TOOL}, "", []),
@@ -54,6 +57,13 @@ def test_a_dormant_migration_runs_or_is_reported(others: dict, run: str, skipped
     assert (plan.run, [each.service for each in plan.skipped]) == (run, skipped)
     assert all(name in " ".join(plan.notes) for name in others)
     assert not plan_dormant(services, services, active, ReleaseRequest(("app:2",), migrate=("true",))).run
+
+
+@pytest.mark.parametrize(("command", "count"), [("collectstatic", 1), ("migrate && serve", 0)])
+def test_only_a_service_that_migrates_replaces_a_dormant_migration(command: str, count: int) -> None:
+    services = {"setup": {"image": "app:1", "command": command}, "migrate": TOOL}
+
+    assert len(plan_dormant(services, services, ["setup"], ReleaseRequest(("app:2",)), can_run=False).skipped) == count
 
 
 def test_an_enabled_migration_follows_the_image_that_it_shares(tmp_path: Path) -> None:

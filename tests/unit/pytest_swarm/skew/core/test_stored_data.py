@@ -69,3 +69,9 @@ def test_a_session_may_have_expired_unless_an_older_one_lasted_longer() -> None:
 
     assert [may_have_expired(each, 1010, stable) for each in (oldest, newest)] == [True, False]
     assert may_have_expired(newest, 1300, stable)
+
+
+def test_a_young_read_may_have_expired_only_if_others_of_its_route_have() -> None:
+    young = read("/downloads/1", 990)
+
+    assert [may_have_expired(young, 1010, [young], is_short_lived=each) for each in (True, False)] == [True, False]
