@@ -173,7 +173,8 @@ Optuna Dashboard's script failed behind the recording proxy, a fault that is now
 
 The false alarm of `check` in Wagtail 6.3.8 comes from two errors that the old version shows too, with some generated
 data only: adding a collection violates a unique constraint, and the editor failed once under load. In I Hate Money
-7.0.1, both commands miss that the old version cannot verify the new password hashes, so they call the rollout safe.
+7.0.1, both commands miss that the old version cannot verify the new password hashes, so they call the rollout safe:
+the explorer creates a project, but never logs in with that project's password.
 
 On the overloaded machine, several safe releases got a warning that requests stalled during the migration.
 
