@@ -80,6 +80,7 @@ class Usual:
         """The routes that are GraphQL queries."""
         self._served: set[tuple[Age, _Shape]] = set()
         self._shapes: set[_Shape] = set()
+        self._most_errors: Counter[tuple[str, Result]] = Counter()
         for run in runs:
             self.add_control(run)
 
@@ -87,6 +88,7 @@ class Usual:
         for each in run:
             self.results.setdefault(self.name_of(each), set()).add(each.result)
             self.queries |= {self.name_of(each)} if each.request.graphql()[0] == "query" else set()
+        self._most_errors |= self._errors_in(run)
         self._shapes.update(map(self._shape_of, run))
         self.note_served(run)
 
@@ -109,6 +111,14 @@ class Usual:
     def is_unusual(self, served: Served) -> bool:
         return not served.result.is_good and served.result not in self.results.get(self.name_of(served), ())
 
+    def suspects_in(self, run: Sequence[Served]) -> Callable[[Served], bool]:
+        """Return a test for the errors that this run has more often than the control, where tests may provoke them."""
+        surplus = self._errors_in(run) - self._most_errors
+        return lambda served: (self.name_of(served), served.result) in surplus
+
+    def _errors_in(self, run: Sequence[Served]) -> Counter[tuple[str, Result]]:
+        return Counter((self.name_of(each), each.result) for each in run if not each.result.is_good)
+
     def has_failed(self, served: Served) -> bool:
         """Whether a response is a failure even if no test asserts on it.
 
@@ -120,9 +130,10 @@ class Usual:
         is_rejected = not result.is_good and result.status != HTTPStatus.TOO_MANY_REQUESTS
         return is_rejected and self._shape_of(served) in self._shapes and all(each.is_good for each in usual)
 
-    def evidence(self, served: Sequence[Served], mask: Mask, quote: Callable[[Served], str], skip: int = 0) -> Evidence:
-        """Explain a failure by the requests up to the first unusual error after `skip`, or else by the last ones."""
-        index = next((index for index in range(skip, len(served)) if self.is_unusual(served[index])), None)
+    def evidence(
+        self, served: Sequence[Served], mask: Mask, quote: Callable[[Served], str], index: int | None
+    ) -> Evidence:
+        """Explain a failure by the requests up to the error at `index`, or else by the last ones."""
         last = served[: None if index is None else index + 1][-_SHOWN_REQUESTS:]
         requests = tuple(each.describe(mask) for each in last)
         if index is None:

@@ -86,19 +86,23 @@ class Trials:
         found: dict[Symptom, Evidence] = {}
         if not any(each.name in expected or each.name == WHOLE for each in failed):  # a failure may end the run
             failed += [Case(each, Outcome.FAILED, "it was skipped or did not run") for each in missing]
+        is_suspect = usual.suspects_in(trial.served)
         for case in failed:
             own = [each for each in trial.served if case.started <= each.response.started <= case.finished]
-            if case.is_estimated and not any(map(usual.is_unusual, own)):
+            error = next(
+                (at for test in (usual.is_unusual, is_suspect) for at, each in enumerate(own) if test(each)), None
+            )
+            if case.is_estimated and error is None:
                 own = []  # ordinary requests of another test would mislead
             message = shortened(
                 printable(case.message).strip().partition("\n")[0], lambda text: redact_text(masks()[1](text))
             )
             found[Symptom(Kind.TEST, case.name)] = dataclasses.replace(
-                usual.evidence(own, masks()[0], quote), message=message
+                usual.evidence(own, masks()[0], quote, error), message=message
             )
         for index, each in enumerate(trial.served):
             if usual.has_failed(each) and (symptom := Symptom(Kind.ROUTE, usual.name_of(each))) not in found:
-                found[symptom] = usual.evidence(trial.served, masks()[0], quote, skip=index)
+                found[symptom] = usual.evidence(trial.served, masks()[0], quote, index)
         usual.note_served(trial.served)
         return {**found, **logged_errors(trial.logs, lambda text: masks()[1](text))}
 

@@ -8,6 +8,7 @@ import os
 import signal
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import docker
@@ -96,6 +97,7 @@ def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Manager
     monkeypatch.delenv("GITHUB_STEP_SUMMARY", raising=False)
     monkeypatch.setattr(probe, "probe", lambda ports, **_: dict.fromkeys(ports, ("http", 200)))
     monkeypatch.setattr(ServiceTarget, "start", lambda *_: None)
+    monkeypatch.setattr(ServiceTarget, "stack", SimpleNamespace(schemas=None), raising=False)
     monkeypatch.setattr(ServiceTarget, "abort", lambda *_: None)
     monkeypatch.setattr(ServiceTarget, "finish", finish)
     monkeypatch.setattr(release_change, "AFTER_SECONDS", 0)

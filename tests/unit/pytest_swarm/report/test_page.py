@@ -94,7 +94,7 @@ def test_the_problems_come_before_the_matrix_and_the_chart(tmp_path: Path) -> No
 
     page = words_of(tmp_path, run)
 
-    order = [*(each.heading for each in problems_of(run)), "50 routes in 11 combinations", "Requests"]
+    order = [*(each.heading for each in problems_of(run)), "50 routes in 12 combinations", "Requests"]
     assert [each for each in page.text if each in order] == order
     (link,) = [attributes["href"] for tag, attributes in page.tags if tag == "a"]
     assert (tmp_path / unquote(link)).samefile(logs / "web.log")

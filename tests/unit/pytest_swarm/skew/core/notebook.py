@@ -106,6 +106,8 @@ class Task:
         fault = self.stack.fault
         if path == "/":
             return 200, JSON, "{}"
+        if path.endswith("/999"):
+            return 401, JSON, "{}"
         if path.endswith("/preview"):
             return 404, JSON, "{}"
         number = int(path.rpartition("/")[2])

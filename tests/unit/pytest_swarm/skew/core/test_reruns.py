@@ -90,6 +90,15 @@ def test_workers_that_overlap_run_together(check: Callable[..., Audits]) -> None
     assert not check("duplicate work", layout={"workers": ("worker",)}).skew.problems
 
 
+def test_a_rejection_names_its_version_although_another_test_provokes_the_same(check: Callable[..., Audits]) -> None:
+    def is_refused(base_url: str) -> bool:
+        return bool(send(base_url, "GET", "/notes/999"))
+
+    (problem,) = check("sessions", note_is_saved, is_refused).skew.problems
+
+    assert problem.message.startswith("the old version rejects sessions")
+
+
 def test_the_last_requests_show_which_version_served_them(check: Callable[..., Audits]) -> None:
     (problem,) = problems_of(audited(check("moved page")))
 
