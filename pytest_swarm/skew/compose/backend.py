@@ -25,6 +25,7 @@ from pytest_swarm.skew.compose.copies import ComposeCopy, Site
 from pytest_swarm.skew.compose.release import Migration, Release
 from pytest_swarm.skew.compose.stack import Stack
 from pytest_swarm.skew.core.backend import Copy, CopyFailed
+from pytest_swarm.skew.replay.suite import Suite, SuiteRun, run_suite
 from pytest_swarm.skew.replay.versions import LogLine, Probe, Version, public_origin
 from pytest_swarm.stack.release import MIGRATION_SECONDS, MigrationFailed
 
@@ -71,6 +72,9 @@ class ComposeBackend:
             raise OperationFailed(f"{name} does not start {self._when}: {error}") from None
         self._arrivals = Arrivals(stack, tasks)
         return version
+
+    def run_tests(self, suite: Suite, base_url: str) -> SuiteRun:
+        return run_suite(suite, base_url)
 
     def was_reached(self) -> bool:
         """Whether requests have arrived at the live containers of a changed service; True if none accepts any."""

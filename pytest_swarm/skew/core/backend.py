@@ -12,6 +12,7 @@ from pytest_swarm.load.host_target import HostTarget
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.skew.core.plan import Layout
+from pytest_swarm.skew.replay.suite import Suite, SuiteRun, run_suite
 from pytest_swarm.skew.replay.versions import LogLine, Probe, Version, public_origin, upstream_at
 
 START_SECONDS = 120.0
@@ -61,6 +62,9 @@ class Backend(Protocol):
     def start(self, *, is_new: bool, with_back_ends: bool) -> Copy:
         """Start a copy of the web service and the proxies before it, without waiting. Raises CopyFailed."""
 
+    def run_tests(self, suite: Suite, base_url: str) -> SuiteRun:
+        """Run the team's tests. The version router listens at `base_url`."""
+
     def was_reached(self) -> bool:
         """As `Copy.was_reached`, for the stack's own tasks."""
 
@@ -107,6 +111,9 @@ class UrlBackend:
 
     def start(self, *, is_new: bool, with_back_ends: bool) -> Copy:
         raise CopyFailed("no copy can be started at a URL")
+
+    def run_tests(self, suite: Suite, base_url: str) -> SuiteRun:
+        return run_suite(suite, base_url)
 
     def was_reached(self) -> bool:
         """The URL is the only service that is known."""

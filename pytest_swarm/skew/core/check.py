@@ -25,7 +25,7 @@ from pytest_swarm.skew.core.traffic import Served
 from pytest_swarm.skew.replay import asset_check
 from pytest_swarm.skew.replay.messages import Request
 from pytest_swarm.skew.replay.proxy import serving
-from pytest_swarm.skew.replay.suite import run_suite
+from pytest_swarm.skew.replay.suite import Suite
 
 _STARTED_AFTER = {
     Combination.OLD: (Combination.NEW, Combination.NEW_WEB),
@@ -170,7 +170,7 @@ class Check:
         headers = tuple(self._control.workload.headers.items())
         router = Router(Combination.NEW, pair, self._before_deletion(Age.NEW, pair))
         with serving(router.choose, self._stages.backend.origin, headers, router.observe) as base_url:
-            run = run_suite(command, base_url, is_quiet=True)
+            run = self._stages.backend.run_tests(Suite(command, is_new=True, is_quiet=True), base_url)
         self._coverage.new_tests = run
 
     def _is_late(self) -> bool:

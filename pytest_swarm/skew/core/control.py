@@ -88,7 +88,7 @@ def record(stages: Stages, sources: Sources, workload: LoadSettings, progress: P
     recorder, started = Recorder(sources.scope), time.monotonic()
     progress("recording a visit to the old version")
     with progress.durations.of("recording"), recording(stages, workload, recorder) as base_url:
-        tests = visit(sources, base_url, recorder, progress)
+        tests = visit(sources, base_url, recorder, progress, stages.backend.run_tests)
     return Visit(recorder, time.monotonic() - started, sources, tests)
 
 

@@ -20,7 +20,7 @@ from pytest_swarm.skew.replay.messages import Headers, Request, Response
 from pytest_swarm.skew.replay.proxy import serving
 from pytest_swarm.skew.replay.recording import Sources
 from pytest_swarm.skew.replay.steps import secrets_of
-from pytest_swarm.skew.replay.suite import MAX_SECONDS, WHOLE, SuiteRun, run_suite
+from pytest_swarm.skew.replay.suite import MAX_SECONDS, WHOLE, Suite, SuiteRun
 from pytest_swarm.skew.replay.versions import LogLine
 from swarm_loadgen.masking import Mask, printable, redact_text, request_values
 
@@ -57,8 +57,8 @@ class Trials:
     def run(self, combination: Combination, pair: Pair, *, with_logs: bool = False) -> Trial:
         router, started = Router(combination, pair, self.before_deletion.get(combination)), time.time()
         with serving(router.choose, self._backend.origin, self._headers, router.observe) as base_url:
-            suite = run_suite(
-                self._sources.command, base_url, self._timeout, folder=self._sources.old_folder, is_quiet=True
+            suite = self._backend.run_tests(
+                Suite(self._sources.command, self._sources.old_folder, timeout=self._timeout, is_quiet=True), base_url
             )
         self.durations.append(suite.seconds)
         included = (each for each in router.served if not self._sources.scope.excludes(each.request.target))

@@ -29,6 +29,8 @@ class Case:
     finished: float = math.inf
     is_estimated: bool = False
     """Whether the times may enclose the requests of a neighbouring test instead."""
+    place: str = ""
+    """Where in its code the test failed. Two runs that fail at the same statement have the same place."""
 
 
 def cases_in(document: bytes, written: float) -> list[Case]:

@@ -23,7 +23,7 @@ from pytest_swarm.skew.replay.explorer.model import Skip
 from pytest_swarm.skew.replay.explorer.routes import is_same_origin, target_of
 from pytest_swarm.skew.replay.messages import MAX_BODY_BYTES, Request, Response
 from pytest_swarm.skew.replay.steps import Exchange, is_asset, is_code, secrets_of
-from pytest_swarm.skew.replay.suite import MAX_SECONDS, SuiteRun, run_suite
+from pytest_swarm.skew.replay.suite import MAX_SECONDS, RunSuite, Suite, SuiteRun, run_suite
 from pytest_swarm.skew.replay.transport import Upstream, send
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.placeholders import location_without_secrets
@@ -103,7 +103,9 @@ class Recorder:
             self.limits[f"only the first {MAX_ASSETS} scripts and stylesheets were recorded"] = None
 
 
-def visit(sources: Sources, base_url: str, recorder: Recorder, progress: Progress) -> SuiteRun | None:
+def visit(
+    sources: Sources, base_url: str, recorder: Recorder, progress: Progress, run_tests: RunSuite = run_suite
+) -> SuiteRun | None:
     """Let each source send its requests to the proxy, and return the results of the tests. Raises NothingRecorded."""
     recorder.scope, recorder.is_explicit = sources.scope, True
     for path in sources.paths:
@@ -112,7 +114,7 @@ def visit(sources: Sources, base_url: str, recorder: Recorder, progress: Progres
     run = None
     if sources.command:
         progress.clear()
-        run = _run_tests(sources, base_url, recorder)
+        run = _run_tests(sources, base_url, recorder, run_tests)
     if sources.explore_seconds:
         _explore(sources, base_url, recorder, progress.update)
     return run
@@ -136,8 +138,8 @@ def _get(base_url: str, path: str, recorder: Recorder) -> None:
     recorder.limits[f"the redirect from {location_without_secrets(path)} was not followed to its end"] = None
 
 
-def _run_tests(sources: Sources, base_url: str, recorder: Recorder) -> SuiteRun:
-    before, run = len(recorder.exchanges), run_suite(sources.command, base_url, folder=sources.old_folder)
+def _run_tests(sources: Sources, base_url: str, recorder: Recorder, run_tests: RunSuite) -> SuiteRun:
+    before, run = len(recorder.exchanges), run_tests(Suite(sources.command, sources.old_folder), base_url)
     if len(recorder.exchanges) == before:
         template = "the command of {name.tests} sent no request, and exited with {status}: make it use $BASE_URL"
         raise NothingRecorded(Message(template, status=run.status))

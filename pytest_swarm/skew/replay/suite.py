@@ -9,7 +9,7 @@ import re
 import shlex
 import shutil
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from pytest_swarm.analysis.exceptions import errors_in
@@ -36,22 +36,37 @@ _REPORT_VARIABLES = ("JUNIT_XML", "PLAYWRIGHT_JUNIT_OUTPUT_FILE", "PLAYWRIGHT_JU
 
 
 @dataclasses.dataclass(frozen=True)
+class Suite:
+    """The tests of one version."""
+
+    command: str = dataclasses.field(repr=False)
+    folder: Path | None = None
+    is_new: bool = False
+    only: Sequence[Case] | None = None
+    """The tests to run, from an earlier run of this suite that `can_select`. The runner may add others."""
+    timeout: float = MAX_SECONDS
+    is_quiet: bool = False
+
+
+@dataclasses.dataclass(frozen=True)
 class SuiteRun:
     """`status` is None if the command was ended at its time limit. Without JUnit XML, `cases` has only WHOLE."""
 
     cases: list[Case]
     status: int | None
     seconds: float
+    can_select: bool = False
 
 
-def run_suite(
-    command: str, base_url: str, timeout: float = MAX_SECONDS, *, folder: Path | None = None, is_quiet: bool = False
-) -> SuiteRun:
+RunSuite = Callable[[Suite, str], SuiteRun]
+
+
+def run_suite(suite: Suite, base_url: str) -> SuiteRun:
     """Run a shell command. Its output goes to standard error, since standard output is reserved for the verdict."""
     with scratch_folder() as own:
         report, output, started = Path(own, "junit.xml"), Path(own, "output"), time.time()
-        folder = folder or Path.cwd()
-        redirection = f"exec >{shlex.quote(str(output))} 2>&1" if is_quiet else "exec >&2"
+        command, timeout, folder = suite.command, suite.timeout, suite.folder or Path.cwd()
+        redirection = f"exec >{shlex.quote(str(output))} 2>&1" if suite.is_quiet else "exec >&2"
         variables = [*_variables(command, base_url, report, folder), *_export_variables(folder, own)]
         reports = _Reports([report, *map(folder.joinpath, _OWN_REPORT.findall(command))])
         script = f"{redirection}; cd {shlex.quote(str(folder))} || exit\n{command}"

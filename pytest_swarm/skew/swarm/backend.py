@@ -18,6 +18,7 @@ from pytest_swarm.observers.task_output import read_lines
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.skew.core.backend import UNNAMED, Copy, CopyFailed
 from pytest_swarm.skew.core.plan import Layout
+from pytest_swarm.skew.replay.suite import Suite, SuiteRun, run_suite
 from pytest_swarm.skew.replay.versions import LogLine, Version, public_origin, upstream_at
 from pytest_swarm.skew.swarm.copies import RequestPath, SwarmCopy, find_request_path
 from pytest_swarm.skew.swarm.copy_specs import has_writable_volume
@@ -62,6 +63,9 @@ class SwarmBackend:
         self._copies.append(copy)
         copy.start()
         return copy
+
+    def run_tests(self, suite: Suite, base_url: str) -> SuiteRun:
+        return run_suite(suite, base_url)
 
     def was_reached(self) -> bool:
         """Only copies have counters. They redirect the connections that would reach the stack's own tasks.

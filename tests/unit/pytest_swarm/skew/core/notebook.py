@@ -14,11 +14,9 @@ import pytest
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.combinations import Outcome
 from pytest_swarm.runtime.progress import Progress
-from pytest_swarm.skew.core import trials
 from pytest_swarm.skew.core.control import record
 from pytest_swarm.skew.core.plan import Choices, Layout
 from pytest_swarm.skew.core.stages import Stages
-from pytest_swarm.skew.replay import recording
 from pytest_swarm.skew.replay.explorer import Scope
 from pytest_swarm.skew.replay.junit_results import Case
 from pytest_swarm.skew.replay.recording import Sources
@@ -159,10 +157,9 @@ def checking(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., Audits]]
             port = servers.enter_context(function_server(Task(stack, version, has_back_end)))
             return Version(f"notes:{version}", Upstream("127.0.0.1", port))
 
-        for module in (recording, trials):
-            monkeypatch.setattr(module, "run_suite", run_suite)
         stack, given = Stack(fault), {"has_migration": True, "is_disposable": True, **(layout or {})}
         run.backend = Loopback(Layout("notes:1", "notes:2", **given), start, stack.log, stack.on_step)
+        run.backend.run_tests = run_suite
         stages = Stages(run.backend)
         visit = record(stages, Sources("tests", paths=("/",), scope=Scope(allow_writes=True)), WORKLOAD, Progress(None))
         return check_release(stages, visit, Choices(**{"rollback": True, **choices}))[0]

@@ -13,7 +13,7 @@ import pytest
 
 from pytest_swarm.audits.combinations import Outcome
 from pytest_swarm.skew.replay.junit_results import cases_in
-from pytest_swarm.skew.replay.suite import WHOLE, run_suite
+from pytest_swarm.skew.replay.suite import WHOLE, Suite, run_suite
 from tests.unit.pytest_swarm.stack.test_git_ref import write
 
 URL = "http://127.0.0.1:1"
@@ -39,7 +39,7 @@ def test_pytest_reports_each_test(options: str, tmp_path: Path, monkeypatch: pyt
     (tmp_path / "test_shop.py").write_text(TESTS)
     command = f"{shlex.quote(sys.executable)} -m pytest --disable-plugin-autoload {options}"
 
-    run = run_suite(command, URL, is_quiet=True)
+    run = run_suite(Suite(command, is_quiet=True), URL)
 
     assert [(each.name, each.outcome) for each in run.cases] == [
         ("test_shop::test_url", Outcome.PASSED),
@@ -65,13 +65,15 @@ def test_pytest_reports_each_test(options: str, tmp_path: Path, monkeypatch: pyt
     ],
 )
 def test_the_exit_status_counts_where_no_report_explains_it(command: str, cases: list[tuple[str, str, str]]) -> None:
-    assert [(each.name, each.outcome, each.message) for each in run_suite(command, URL, is_quiet=True).cases] == cases
+    assert [
+        (each.name, each.outcome, each.message) for each in run_suite(Suite(command, is_quiet=True), URL).cases
+    ] == cases
 
 
 def test_a_command_that_hangs_is_ended() -> None:
     started = time.monotonic()
 
-    (case,) = run_suite("sleep 100", URL, 0.6, is_quiet=True).cases
+    (case,) = run_suite(Suite("sleep 100", timeout=0.6, is_quiet=True), URL).cases
 
     assert (case.message, time.monotonic() - started < 50) == ("it did not end within 1 s", True)
 
@@ -90,7 +92,7 @@ def test_a_later_runner_does_not_hide_the_results_of_an_earlier_one(
     (tmp_path / "test_shop.py").write_text(TESTS)
     runner = f"{shlex.quote(sys.executable)} -m pytest --disable-plugin-autoload"
 
-    run = run_suite(f"{runner} -k total; {runner} -k url", URL, is_quiet=True)
+    run = run_suite(Suite(f"{runner} -k total; {runner} -k url", is_quiet=True), URL)
 
     assert [each.outcome for each in run.cases] == [Outcome.FAILED, Outcome.PASSED]
 
@@ -128,6 +130,6 @@ def test_the_old_tests_import_the_old_code(
     write(packages, {"library.py": "", **{name: text.replace("TREE", str(tree)) for name, text in installed.items()}})
     monkeypatch.chdir(tree / "e2e")
 
-    (case,) = run_suite(f"{tree}/.venv/bin/python run.py", URL, folder=export / "e2e", is_quiet=True).cases
+    (case,) = run_suite(Suite(f"{tree}/.venv/bin/python run.py", folder=export / "e2e", is_quiet=True), URL).cases
 
     assert (case.outcome, case.message) == (Outcome.PASSED, "")
