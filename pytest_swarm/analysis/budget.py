@@ -164,6 +164,11 @@ class Budget:
             for key, limit in limits.items()
         ]
 
+    def allows(self, audited: Mapping[str, float], covered: Container[str]) -> bool:
+        """Whether the metrics of some audits are within their limits, as `judge` will find them."""
+        limits = {key: limit for key, limit in _IMPLIED.items() if key not in covered} | dict(self.limits)
+        return not self.limits or all(value <= limits.get(key, value) for key, value in audited.items())
+
     def __str__(self) -> str:
         return ", ".join(f"{key}={format_figure(limit, _metric(key).unit)}" for key, limit in self.limits.items())
 

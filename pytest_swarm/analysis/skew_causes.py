@@ -17,6 +17,7 @@ class _Fault(NamedTuple):
     """The version that fails, if it is only one."""
 
 
+_ACCEPT_OLD_REQUESTS = "accept the old form of the request too, until open pages and released clients no longer send it"
 _SHARE_SESSIONS = "sign sessions with a key that all tasks read from a secret, or keep them in a shared store"
 
 
@@ -122,8 +123,18 @@ class SkewCause(_Fault, enum.Enum):
     )
     CHANGED_REQUEST = (
         "the new version rejects a request that the old version accepts",
-        "accept the old form of the request too, until open pages and released clients no longer send it",
+        _ACCEPT_OLD_REQUESTS,
         "new",
+    )
+    CRASHING_REQUEST = (
+        "the new version crashes on a request that the old version accepts",
+        _ACCEPT_OLD_REQUESTS,
+        "new",
+    )
+    NEW_REQUEST = (
+        "the old version fails on a request that the new version's clients send",
+        "release a version that accepts the new request first, and let pages and clients send it one release later",
+        "old",
     )
     CHANGED_RESPONSE = (
         "the new version returns a response that the old version's clients do not expect",

@@ -20,6 +20,7 @@ class Combination(enum.StrEnum):
     ALTERNATING_OLD = "alternating-old"
     ALTERNATING_NEW = "alternating-new"
     OLD_RESTARTED = "old-restarted"
+    NEW_TESTS = "new-tests"
     BOTH_WORKERS = "both-workers"
     UPDATED = "updated"
     OLD_WEB = "old-web"
@@ -54,14 +55,17 @@ _DETAILS = {
     Combination.ALTERNATING_OLD: ("old new", "with requests that alternate between {old} and {new}"),
     Combination.ALTERNATING_NEW: ("new old", "with requests that alternate between {new} and {old}"),
     Combination.OLD_RESTARTED: ("old old", "on a task of {old} that starts after {new}"),
+    Combination.NEW_TESTS: ("old old", "on {old} with the tests of {new}"),
     Combination.BOTH_WORKERS: ("old old", "on {old} with old and new workers together"),
     Combination.UPDATED: ("new new", "on {new} after the update of all services"),
     Combination.OLD_WEB: ("old old", "on {old} with the new workers and back ends"),
     Combination.ROLLED_BACK: ("old old", "on {old} after the rollback"),
 }
 
-OF_A_RELEASE: tuple[Combination, ...] = tuple(each for each in Combination if each is not Combination.SECOND_TASK)
-"""In the order in which they run. The second task belongs to the control, and is reported only if it fails."""
+OF_A_RELEASE: tuple[Combination, ...] = tuple(
+    each for each in Combination if each not in (Combination.SECOND_TASK, Combination.NEW_TESTS)
+)
+"""In the order in which they run. The other two cannot be chosen, and are reported only if they fail."""
 
 
 class Outcome(enum.StrEnum):

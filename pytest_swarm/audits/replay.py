@@ -57,6 +57,11 @@ class ReplayCode(FindingKind):
         Severity.NOTE,
         "{count} of the new version's own tests failed on it, so its new features may not have written their data",
     )
+    CHANGES_NOT_JUDGED = (
+        Severity.CAVEAT,
+        "{count} changed tests or their requests, such as {example}, do not repeat, so they were not judged on the "
+        "other version",
+    )
     WRITES_NOT_REPLAYED = Severity.NOTE, "{count} recorded writes were not replayed: {use.allow_writes} allows that"
     RECORDING_LIMITED = Severity.NOTE, "{limit}"
 

@@ -14,6 +14,7 @@ from pytest_swarm.audits.combinations import Combination, Outcome
 from pytest_swarm.audits.proof import Exercised
 
 NOT_IN_RELEASE = "the release has no such services, or the recording no write"
+_ERRORS_SHOWN = 3
 
 CauseCode = Literal[
     "second-task",
@@ -26,6 +27,7 @@ CauseCode = Literal[
     "new-version",
     "data-lost",
     "workers",
+    "new-requests",
 ]
 
 
@@ -38,8 +40,14 @@ class SkewCode(FindingKind):
     TEST_STOPPED_PASSING = (
         Severity.UNPROVEN,
         "{test} has stopped passing on both versions, because of the release or of its own earlier runs: let it pass "
-        "20 times in a row on one database, or pass --skew-method replay",
+        "ten times in a row on one database, or pass --skew-method replay",
     )
+    REJECTED_BY_OLD = (
+        Severity.CAVEAT,
+        "new clients must wait for the end of the rollout: for the new tests, {request} on the old version",
+    )
+    ERROR_RECOVERED = Severity.CAVEAT, "no request, test or job failed, but {error}"
+    NOT_CONFIRMED = Severity.CAVEAT, "failures were not compared with a fresh old version: {reason}"
 
 
 class _Part(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -55,6 +63,9 @@ class TestResult(_Part, frozen=True, kw_only=True):
     not_judged: Annotated[str, Meta(description="Why it does not count, in some or all combinations.")] = ""
     is_flaky: Annotated[bool, Meta(description="Whether a failure of it did not recur.")] = False
     is_unproven: Annotated[bool, Meta(description="Whether the release may be why it stopped passing.")] = False
+    is_outdated: Annotated[
+        bool, Meta(description="Whether it fails on the new version, whose own tests change or remove it.")
+    ] = False
 
     @property
     def has_failed(self) -> bool:
@@ -126,13 +137,31 @@ class SkewAudit(Audit, frozen=True, kw_only=True):
     ] = ()
     exercised: Exercised = Exercised()
     old_reads: OldReads | None = None
+    recovered_errors: Annotated[
+        tuple[LoggedError, ...], Meta(description="Those in a database's log with which nothing failed.")
+    ] = ()
+    rejected_by_old: Annotated[
+        tuple[str, ...], Meta(description="The requests of new and changed tests that an old route rejects.")
+    ] = ()
+    unconfirmed: Annotated[str, Meta(description="Why no fresh old version could confirm the failures.")] = ""
+    is_subset: Annotated[bool, Meta(description="Whether `tests` are only those that cover a slow suite's routes.")] = (
+        False
+    )
     test_runs: int = 0
+    tests_executed: Annotated[int, Meta(description="The sum over all runs, some of which select tests.")] = 0
     test_seconds: Annotated[float, Meta(description="How long all runs of the test command took.")] = 0.0
     seconds: Annotated[float, Meta(description="How long the check took, without the steps of the release.")] = 0.0
 
     def metrics(self) -> Mapping[str, float]:
         errors = {"errors_logged": sum(len(each.errors) for each in self.problems)}
         return errors | ({"tests_failed": sum(each.has_failed for each in self.tests)} if self.tests else {})
+
+    def findings(self) -> list[RunFinding]:
+        return [
+            *(SkewCode.REJECTED_BY_OLD(request=each) for each in self.rejected_by_old),
+            *(SkewCode.ERROR_RECOVERED(error=str(each)) for each in self.recovered_errors[:_ERRORS_SHOWN]),
+            *(SkewCode.NOT_CONFIRMED(reason=each) for each in [self.unconfirmed] if each),
+        ]
 
     def covered(self) -> set[str]:
         """Return the keys whose failures another key counts: a failed route also fails its test, and logs an error."""

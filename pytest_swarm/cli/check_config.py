@@ -51,6 +51,7 @@ class CheckConfig:
     """The git ref of the old version; `files` are then those of the new one."""
     given_rate: float | None = None
     start_timeout: float | None = None
+    exits_first: bool = False
 
     def require_replicas(self, service: str, replicas: int | None) -> None:
         """Raise BadStack if `hold` cannot work. `replicas` is None for a global service."""
@@ -109,6 +110,7 @@ def skew_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
         workload=workload,
         files=tuple(args.files),
         through=args.through,
+        exits_first=args.exitfirst,
         dialect=args.dialect,
         sources=sources,
         choices=choices_from(args, is_disposable=True),

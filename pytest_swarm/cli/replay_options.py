@@ -51,7 +51,7 @@ def add_replay_options(
     if can_rerun:
         text = "rerun the tests of --run, or replay their requests (default: rerun those that repeat in time)"
         add("--skew-method", choices=("rerun", "replay"), help=text)
-        text = "time for all reruns; slower tests are replayed (default: 20m)"
+        text = "time for all reruns; a slower suite is reduced to a subset, or replayed (default: 20m)"
         add("--rerun-time", type=duration, metavar="TIME", help=text)
         add("--combinations", metavar="NAME,...", help="version combinations to test, such as old,new (default: all)")
 

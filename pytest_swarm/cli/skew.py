@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
+import functools
 
 from pytest_swarm.analysis.stalls import migration_stalls
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.cli.check_config import CheckConfig
+from pytest_swarm.cli.first_problem import FirstProblem
 from pytest_swarm.cli.from_ref import with_versions
 from pytest_swarm.cli.reporting import FAILED, Reporter, exit_status
 from pytest_swarm.cluster.conditions import OperationFailed
@@ -15,10 +18,11 @@ from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.skew.compose.backend import ComposeBackend
 from pytest_swarm.skew.compose.deployment import ComposeConfig, deployed
-from pytest_swarm.skew.compose.engine import connected
+from pytest_swarm.skew.compose.engine import Engine, connected
+from pytest_swarm.skew.compose.fresh_stack import fresh_stack
 from pytest_swarm.skew.compose.migration_load import MigrationLoad, causes_of
-from pytest_swarm.skew.core.check import Check
-from pytest_swarm.skew.core.control import establish, record
+from pytest_swarm.skew.core.check import Check, StartOver
+from pytest_swarm.skew.core.control import Resources, establish, record
 from pytest_swarm.skew.core.stages import Stages
 from pytest_swarm.skew.replay.recording import NothingRecorded
 from pytest_swarm.stack.stack import NotStarted
@@ -26,7 +30,7 @@ from pytest_swarm.stack.stack import NotStarted
 
 def skew(config: CheckConfig, reporter: Reporter) -> int:
     """Check the release, report, and return the exit status."""
-    console, progress = reporter.console, reporter.session.progress
+    progress = reporter.session.progress
     # The verdict comes before the teardown.
     with connected() as engine, contextlib.ExitStack() as resources:
         config = resources.enter_context(with_versions(config, engine.client, engine.environment, progress))
@@ -34,27 +38,52 @@ def skew(config: CheckConfig, reporter: Reporter) -> int:
         compose = ComposeConfig(
             config.files, config.release, config.workload, config.through, config.start_timeout, measure.results
         )
+        attempt = functools.partial(_attempt, engine, compose, config, reporter, measure)
+        stacks, known = resources.enter_context(contextlib.ExitStack()), Resources()
         try:
-            backend = resources.enter_context(deployed(engine, compose, progress, console.notes))
             try:
-                result = _check(backend, config, reporter, measure)
-            finally:
-                console.notes(*map(str, backend.save_logs(measure.results)))
+                result = attempt(stacks, known)
+            except StartOver as found:
+                progress(f"starting again, to replay the requests of tests that pass only once: {len(found.tests)}")
+                stacks.close()
+                result = attempt(stacks, dataclasses.replace(known, not_repeating=found.tests))
         except (NotStarted, NothingRecorded) as error:
             return reporter.write(reporter.unproven(message_of(error, config.dialect)))
         return reporter.write(reporter.record(result, exit_status(result, if_invalid=FAILED)))
 
 
-def _check(backend: ComposeBackend, config: CheckConfig, reporter: Reporter, measure: MeasureConfig) -> Result:
+def _attempt(
+    engine: Engine,
+    compose: ComposeConfig,
+    config: CheckConfig,
+    reporter: Reporter,
+    measure: MeasureConfig,
+    stacks: contextlib.ExitStack,
+    known: Resources,
+) -> Result:
+    """`stacks` removes what this starts."""
+    console, progress = reporter.console, reporter.session.progress
+    backend = stacks.enter_context(deployed(engine.for_another_stack(), compose, progress, console.notes))
+    known = dataclasses.replace(known, fresh=lambda: stacks.enter_context(fresh_stack(engine, compose, progress)))
+    try:
+        return _check(backend, config, reporter, measure, known)
+    finally:
+        console.notes(*map(str, backend.save_logs(measure.results)))
+
+
+def _check(
+    backend: ComposeBackend, config: CheckConfig, reporter: Reporter, measure: MeasureConfig, known: Resources
+) -> Result:
     assert config.sources is not None
     progress, stages, failure = reporter.session.progress, Stages(backend), ""
     visit = record(stages, config.sources, config.workload, progress)
-    control = establish(stages, visit, config.workload, None, config.choices, progress)
+    control = establish(stages, visit, config.workload, None, config.choices, progress, known)
     check, load = (
         Check(stages, control, config.choices, progress),
         MigrationLoad(stages.live(), control.workload.routes),
     )
     backend.during_migration = load.running
+    check.on_failure = FirstProblem(reporter.console, measure.budget, config.exits_first)
     try:
         check.run()
     except (OperationFailed, DeadlineExceeded) as error:

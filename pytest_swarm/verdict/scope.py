@@ -26,7 +26,11 @@ def tested(run: Measured) -> str:
     coverage = _coverage(len(replay.routes), writes, replay.is_logged_in)
     where = counted(len(replay.combinations), "combination" if run.measures_update else "version combination")
     if skew and Method.RERUN in skew.methods:
-        return f"Reran {counted(len(skew.tests), 'test')} in {where}: {coverage}."
+        tests = (
+            f"{len(skew.tests)} of {skew.exercised.tests} tests" if skew.is_subset else counted(len(skew.tests), "test")
+        )
+        outdated = listed(each.name for each in skew.tests if each.is_outdated)
+        return f"Reran {tests} in {where}: {coverage}." + (outdated and f" Outdated: {outdated}.")
     return f"Replayed in {where}: {coverage}."
 
 
@@ -56,6 +60,8 @@ def _of_load(run: Measured) -> tuple[int, int, bool | None]:
 
 
 def untested_by_tests(skew: SkewAudit) -> Iterator[str]:
+    if skew.is_subset:
+        yield "to fit --rerun-time, only a subset of the tests that covers their routes was rerun"
     if flaky := [each.name for each in skew.tests if each.is_flaky]:
         yield f"flaky, so a failure that did not recur was ignored: {listed(flaky)}"
     unjudged = {each.name: each.not_judged for each in skew.tests if each.not_judged and not each.is_flaky}

@@ -48,6 +48,9 @@ class Engine:
     def labels(self) -> dict[str, str]:
         return {**self.owner.labels, PROJECT_LABEL: ""}
 
+    def for_another_stack(self) -> Engine:
+        return Engine(self.client, self.environment)
+
     def clock_offset(self) -> float:
         """Return how far the engine's clock is ahead, if that is more than the request can explain."""
         sent, engine, received = time.time(), parse_timestamp(self.client.info()["SystemTime"]), time.time()

@@ -3,29 +3,28 @@
 from __future__ import annotations
 
 import contextlib
-import statistics
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from pytest_swarm.audits.collection import Audits
-from pytest_swarm.audits.combinations import OF_A_RELEASE, Combination
+from pytest_swarm.audits.combinations import OF_A_RELEASE, Combination, Outcome
 from pytest_swarm.audits.skew import NOT_IN_RELEASE
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.skew.core.backend import CopyFailed
+from pytest_swarm.skew.core.clients import Clients
 from pytest_swarm.skew.core.control import Control
 from pytest_swarm.skew.core.evidence import Age
+from pytest_swarm.skew.core.intent import Intent
 from pytest_swarm.skew.core.logged_errors import logged_errors
 from pytest_swarm.skew.core.plan import Choices, Stage, needs_copy, stage_of
 from pytest_swarm.skew.core.results import Coverage, audits_of
-from pytest_swarm.skew.core.router import BeforeDeletion, Router
+from pytest_swarm.skew.core.router import BeforeDeletion
 from pytest_swarm.skew.core.stable_reads import Read
 from pytest_swarm.skew.core.stages import Pair, Stages
 from pytest_swarm.skew.core.tally import ALONE_TIMES, TOGETHER_TIMES
 from pytest_swarm.skew.core.traffic import Served
 from pytest_swarm.skew.replay import asset_check
 from pytest_swarm.skew.replay.messages import Request
-from pytest_swarm.skew.replay.proxy import serving
-from pytest_swarm.skew.replay.suite import Suite
 
 _STARTED_AFTER = {
     Combination.OLD: (Combination.NEW, Combination.NEW_WEB),
@@ -36,10 +35,20 @@ _STARTED_AFTER = {
 _WRITERS = {Combination.NEW_WRITES: Age.NEW, Combination.OLD_WRITES: Age.OLD}
 
 
+class StartOver(Exception):
+    """Some tests pass only once. A replay of their requests needs a stack on which the release has not begun."""
+
+    def __init__(self, tests: frozenset[str]) -> None:
+        self.tests = tests
+
+
 class Check:
     """`run` takes all steps of the release. `audits` returns the results so far, also after a step has failed."""
 
     def __init__(self, stages: Stages, control: Control, choices: Choices, progress: Progress) -> None:
+        self.on_failure: Callable[[Audits], bool] = lambda _: False
+        """Gets the results after each combination of a failing release, and returns whether to stop."""
+        self._is_stopped = False
         self._stages = stages
         self._control = control
         self._choices = choices
@@ -47,21 +56,31 @@ class Check:
         self._coverage = Coverage(alone=stages.alone)
 
     def run(self) -> None:
-        """Raises OperationFailed and DeadlineExceeded."""
+        """Raises OperationFailed and DeadlineExceeded, and StartOver if it has a fresh stack."""
         stages, control, started = self._stages, self._control, time.time()
         control.tally.all_new = Combination.UPDATED if self._is_due(Combination.UPDATED) else Combination.NEW
-        if control.reruns:
+        # A fresh stack would lack what a load or a replay has written.
+        if control.reruns and (control.replays or not control.reruns.reference.fresh):
             self._progress("running the tests on the old version, just before the release")
-            control.reruns.repeat_control(stages.live())
+            control.reruns.reference.repeat(stages.live())
         if stages.backend.layout.is_disposable:
             control.tally.excused |= logged_errors(stages.backend.logs(started - control.seconds)).keys()
         self._coverage.seconds += time.time() - started
         stages.advance(Stage.MIGRATED, self._remember_reads)
         for combination in OF_A_RELEASE:
             self._visit(combination)
+            if combination is Combination.OLD:
+                self._require_repeatable_tests()
+            if combination is Combination.OLD_RESTARTED and control.intent and not self._is_stopped:
+                self._test_clients(control.intent)
+            if self._has_failed():
+                self._is_stopped = self._is_stopped or self.on_failure(self.audits())
+            if self._is_stopped:
+                continue
             for later in filter(self._is_due, () if self._coverage.alone else _STARTED_AFTER.get(combination, ())):
                 stages.start_early(later)
-        stages.advance(Stage.ROLLED_BACK if self._choices.rollback else Stage.UPDATED)
+        if not self._is_stopped:
+            stages.advance(Stage.ROLLED_BACK if self._choices.rollback else Stage.UPDATED)
         stages.close()
 
     def run_once(self, *, is_rolled_back: bool) -> None:
@@ -71,6 +90,15 @@ class Check:
 
     def audits(self) -> Audits:
         return audits_of(self._control, self._coverage, self._stages.backend.layout)
+
+    def _has_failed(self) -> bool:
+        return bool(self._control.tally.has_failed or self._coverage.missing_assets or self._coverage.restart_failure)
+
+    def _require_repeatable_tests(self) -> None:
+        control, reference = self._control, self._control.reference
+        can_replay = not control.has_tried_replay and self._choices.method is None and not self._has_failed()
+        if can_replay and reference and reference.fresh and reference.not_repeating:
+            raise StartOver(frozenset(reference.not_repeating))
 
     def _remember_reads(self) -> None:
         if stored := self._control.stored:
@@ -93,6 +121,9 @@ class Check:
             elif name in self._choices.combinations != OF_A_RELEASE:
                 coverage.untested[name] = NOT_IN_RELEASE
             return
+        if self._is_stopped:
+            coverage.untested[name] = "-x ended the check at its first problem"
+            return
         self._stages.advance(stage_of(combination))
         started = time.monotonic()
         if pair := self._select(combination):
@@ -100,7 +131,8 @@ class Check:
             is_old_alone = combination is Combination.OLD
             with self._stages.backend.counting_table_use() if is_old_alone else contextlib.nullcontext():
                 self._judge(name, pair)
-            coverage.reached[name] = self._stages.was_reached(combination)
+            if not (self._control.reruns and self._control.reruns.repeats_restart(name)):
+                coverage.reached[name] = self._stages.was_reached(combination)
         coverage.seconds += time.monotonic() - started
 
     def _select(self, combination: Combination) -> Pair | None:
@@ -120,22 +152,27 @@ class Check:
         return None
 
     def _judge(self, name: Combination, pair: Pair) -> None:
-        control, layout = self._control, self._stages.backend.layout
+        control = self._control
         action = "running the tests" if control.reruns else "replaying the recording"
         step = f"{action} {name.describe('old', 'new')}"
-        left = sum(map(self._is_due, OF_A_RELEASE[OF_A_RELEASE.index(name) :]))
-        seconds = left * statistics.median(control.reruns.trials.durations) if control.reruns else 0
-        self._progress(step + f" (about {seconds:.0f} s of tests are left)" * bool(seconds))
+        due = [*filter(self._is_due, OF_A_RELEASE)]
+        self._progress(f"{step} ({due.index(name) + 1} of {len(due)})" if control.reruns else step)
         with self._progress.durations.of(step):
+            if name is Combination.NEW:
+                self._learn_intent(pair)
             self._run_methods(name, pair)
             if name is Combination.NEW:
                 old = None if pair.old is pair.new else pair.old.send
                 missing = asset_check.missing(control.assets, pair.new.send, old, control.mask)
                 self._coverage.missing_assets = list(dict.fromkeys(missing))
         self._coverage.ran.append(name)
-        sources = control.visit.sources
-        if name is Combination.NEW and sources.command and sources.old_folder and layout.is_disposable:
-            self._run_new_tests(sources.command, pair)
+
+    def _with_restarted_task(self, pair: Pair) -> Pair:
+        """The two alternations send each request to the old version once, which spares a run in `old-restarted`."""
+        if self._is_due(Combination.OLD_RESTARTED):
+            with contextlib.suppress(CopyFailed):  # that combination reports it
+                return self._stages.select(Combination.OLD_RESTARTED)._replace(new=pair.new)
+        return pair
 
     def _run_methods(self, name: Combination, pair: Pair) -> None:
         control, stored, writer = self._control, self._control.stored, _WRITERS.get(name)
@@ -143,11 +180,12 @@ class Check:
         if writer and control.reruns:
             control.reruns.trials.before_deletion[name] = self._before_deletion(writer, pair)
         for method in control.methods:
-            method.run(name, pair, TOGETHER_TIMES if self._is_late() else ALONE_TIMES)
+            own = self._with_restarted_task(pair) if method is control.reruns and name.alternates else pair
+            method.run(name, own, TOGETHER_TIMES if self._is_late() else ALONE_TIMES)
         if writer and stored:
             found = stored.hidden_by_deletion(writer)
-        # These come last: if a route fails on fresh data, too, the age of the data is not the cause.
-        control.tally.add(name, {each: found[each] for each in found if each not in control.tally.excused})
+        excused = control.tally.excused | (control.replays.corrected_routes if control.replays else set())
+        control.tally.add(name, {each: found[each] for each in found if each not in excused})
 
     def _before_deletion(self, writer: Age, pair: Pair) -> BeforeDeletion:
         control = self._control
@@ -164,15 +202,29 @@ class Check:
 
         return read
 
-    def _run_new_tests(self, command: str, pair: Pair) -> None:
-        """New features write data that the old version must survive. These tests have no control, so none is judged."""
-        self._progress("running the new version's own tests on it")
-        headers = tuple(self._control.workload.headers.items())
-        router = Router(Combination.NEW, pair, self._before_deletion(Age.NEW, pair))
-        with serving(router.choose, self._stages.backend.origin, headers, router.observe) as base_url:
-            run = self._stages.backend.run_tests(Suite(command, is_new=True, is_quiet=True), base_url)
-        self._coverage.new_tests = run
+    def _learn_intent(self, pair: Pair) -> None:
+        intent, reference, replays = self._control.intent, self._control.reference, self._control.replays
+        if intent:
+            intent.trials.before_deletion[Combination.NEW] = self._before_deletion(Age.NEW, pair)
+            intent.run_on_new(pair)
+        if reference and replays and (failing := reference.recorded.having(Outcome.FAILED)):
+            fixed = failing & reference.trials.run(Combination.NEW, pair, failing).having(Outcome.PASSED)
+            replays.of_fixed_tests = {each.request for name in fixed for each in reference.recorded.requests[name]}
+            self._coverage.fixed_tests = len(fixed)
+
+    def _test_clients(self, intent: Intent) -> None:
+        control, coverage, started = self._control, self._coverage, time.monotonic()
+        assert control.reference is not None
+        has_changes = Combination.NEW in coverage.ran and (intent.outdated or intent.changed())
+        if not has_changes or coverage.alone:
+            return
+        self._progress(step := "sending the requests of changed tests to the other version")
+        coverage.clients = Clients(intent, control.reference, control.tally, self._stages.select(Combination.NEW))
+        with self._progress.durations.of(step):
+            coverage.clients.replay_outdated()
+            coverage.clients.run_new_tests()
+        coverage.seconds += time.monotonic() - started
 
     def _is_late(self) -> bool:
         reruns = self._control.reruns
-        return reruns is not None and sum(reruns.trials.durations) > self._choices.rerun_seconds
+        return reruns is not None and reruns.trials.effort.seconds > self._choices.rerun_seconds

@@ -13,25 +13,31 @@ from pytest_swarm.audits.skew import Method
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.skew.core.backend import CopyFailed
+from pytest_swarm.skew.core.evidence import Age
+from pytest_swarm.skew.core.intent import Intent
 from pytest_swarm.skew.core.logged_errors import logged_errors
+from pytest_swarm.skew.core.method_choice import why_also_replay, why_not_rerun
 from pytest_swarm.skew.core.plan import Choices, plan
+from pytest_swarm.skew.core.reference import FreshStack, Reference
 from pytest_swarm.skew.core.replays import Replays
-from pytest_swarm.skew.core.reruns import CONTROL_RUNS, Reruns
+from pytest_swarm.skew.core.reruns import Reruns
+from pytest_swarm.skew.core.response_fields import fields_in
 from pytest_swarm.skew.core.stages import Pair, Stages
 from pytest_swarm.skew.core.stored_data import StoredData
 from pytest_swarm.skew.core.tally import Tally
-from pytest_swarm.skew.core.trials import Trials, recorded_trial
+from pytest_swarm.skew.core.traffic import Served
+from pytest_swarm.skew.core.trials import Effort, Trial, Trials
 from pytest_swarm.skew.replay import as_load, asset_check
 from pytest_swarm.skew.replay.comparison import Judgement
 from pytest_swarm.skew.replay.control import MAX_STEP_SECONDS
-from pytest_swarm.skew.replay.destructive import is_destructive
+from pytest_swarm.skew.replay.destructive import deleted_path, is_destructive
 from pytest_swarm.skew.replay.matrix import notice
 from pytest_swarm.skew.replay.messages import Request
 from pytest_swarm.skew.replay.proxy import serving
 from pytest_swarm.skew.replay.recording import NothingRecorded, Recorder, Sources, visit
 from pytest_swarm.skew.replay.replayer import Attempt, Replayer, Routing, Send
 from pytest_swarm.skew.replay.steps import MAX_ROUTES, Step, around_writes, is_logged_in, secrets_of, steps_of
-from pytest_swarm.skew.replay.suite import SuiteRun
+from pytest_swarm.skew.replay.suite import Suite, SuiteRun
 from pytest_swarm.skew.replay.versions import Probe, Version
 from swarm_loadgen.masking import Mask
 
@@ -46,6 +52,16 @@ class Visit:
     tests: SuiteRun | None = None
 
 
+@dataclasses.dataclass(frozen=True)
+class Resources:
+    """What a check knows and can do beyond its own stack."""
+
+    fresh: FreshStack | None = None
+    not_repeating: frozenset[str] = frozenset()
+    """The tests that an earlier attempt has found to pass only once."""
+    effort: Effort = dataclasses.field(default_factory=Effort)
+
+
 @dataclasses.dataclass(frozen=True, kw_only=True)
 class Control:
     """What the old version does alone, and the methods that compare each combination with that."""
@@ -55,9 +71,14 @@ class Control:
     """The recording as a load."""
     combinations: Sequence[Combination]
     tally: Tally
+    reference: Reference | None
+    """None without tests, and outside a disposable stack."""
+    intent: Intent | None
+    """None unless the new version has its own tests."""
     reruns: Reruns | None
     replays: Replays | None
     replay_reason: str
+    has_tried_replay: bool
     stored: StoredData | None
     """None outside a disposable stack, where other clients change the data."""
     assets: Sequence[Request]
@@ -86,14 +107,30 @@ def recording(stages: Stages, workload: LoadSettings, recorder: Recorder) -> Ite
 def record(stages: Stages, sources: Sources, workload: LoadSettings, progress: Progress) -> Visit:
     """Record what the sources send. Raises NothingRecorded."""
     recorder, started = Recorder(sources.scope), time.monotonic()
+
+    def run_tests(suite: Suite, base_url: str) -> SuiteRun:
+        """The requests of the other sources belong to no test."""
+        begin, run, end = time.time(), stages.backend.run_tests(suite, base_url), time.time()
+        cases = [
+            dataclasses.replace(each, started=max(each.started, begin), finished=min(each.finished, end))
+            for each in run.cases
+        ]
+        return dataclasses.replace(run, cases=cases)
+
     progress("recording a visit to the old version")
     with progress.durations.of("recording"), recording(stages, workload, recorder) as base_url:
-        tests = visit(sources, base_url, recorder, progress, stages.backend.run_tests)
+        tests = visit(sources, base_url, recorder, progress, run_tests)
     return Visit(recorder, time.monotonic() - started, sources, tests)
 
 
 def establish(
-    stages: Stages, visited: Visit, workload: LoadSettings, rate: float | None, choices: Choices, progress: Progress
+    stages: Stages,
+    visited: Visit,
+    workload: LoadSettings,
+    rate: float | None,
+    choices: Choices,
+    progress: Progress,
+    resources: Resources | None = None,
 ) -> Control:
     """Run the controls. `rate` is that of the load, if the user has chosen it. Raises NothingRecorded."""
     backend, old, tally, started = stages.backend, stages.live(), Tally(), time.time()
@@ -109,14 +146,16 @@ def establish(
     ):
         stages.probe = Probe(read.request, read.response.status)
     combinations = plan(backend.layout, choices, has_writes=any(each.is_write for each in steps))
-    reruns, reason = None, _why_not_rerun(visited, stages, choices, combinations, progress)
-    if visited.tests is not None and reason is None:
-        trials = Trials(visited.sources, backend, tuple(workload.headers.items()), visited.tests, steps[0].public)
-        reruns = Reruns(trials, recorded_trial(visited.tests, visited.recorder.exchanges), old, tally, replayer.mask)
-        reason = _why_also_replay(reruns, choices)
-        reruns = reruns if reruns.counted else None
+    reference = _reference(stages, visited, workload, tally, replayer.mask, resources or Resources())
+    intent = Intent(reference, tally) if reference and visited.sources.old_folder else None
+    reruns, reason = None, "tests are repeated only in a disposable stack" if visited.tests and not reference else ""
+    if reference and choices.method is not Method.REPLAY:
+        reason = why_not_rerun(reference, old, choices, combinations, progress)
+        if not reason:
+            reason = why_also_replay(reference, old, choices)
+            reruns = Reruns(reference, intent, tally, replayer.mask) if reference.counted else None
     replays, is_asked = None, visited.sources.explore_seconds or visited.sources.has_visits
-    if reruns is None or reason or is_asked:
+    if needs_replay := bool(reruns is None or reason or is_asked):
         progress("replaying the recording on the old version")
         try:
             replays = Replays(replayer, stages, tally, can_log_in=visited.recorder.scope.allow_writes)
@@ -132,7 +171,7 @@ def establish(
         if stored and not stages.alone:
             # This comes first, because further runs may end the sessions of the control.
             stored.compare_tasks([each for method in methods for each in method.reads()], old, stages.twin())
-            twin = _compare_tasks(stages, methods, tally)
+            twin = _compare_tasks(stages, reruns, replays, tally)
             assets = asset_check.served(assets, twin.send)
     except CopyFailed as error:
         stages.alone = f"a second task of the old version did not start: {error}"
@@ -149,9 +188,12 @@ def establish(
         workload=as_load.with_routes(workload, routes, rate, replayer.mask.values),
         combinations=combinations,
         tally=tally,
+        reference=reference,
+        intent=intent,
         reruns=reruns,
         replays=replays,
-        replay_reason=(reason or "") if replays else "",
+        replay_reason=reason if replays else "",
+        has_tried_replay=needs_replay,
         stored=stored,
         assets=assets,
         notices=notices,
@@ -186,41 +228,25 @@ def _replayer(recorder: Recorder, stages: Stages) -> tuple[Replayer, list[Notice
     return Replayer(steps, Mask.of(secrets), stages.backend.origin, recorder.scope), notices
 
 
-def _why_not_rerun(
-    visited: Visit, stages: Stages, choices: Choices, combinations: Sequence[Combination], progress: Progress
-) -> str | None:
-    """Return None if the tests are to be rerun, and "" if it is evident why they are not."""
-    if visited.tests is None or choices.method is Method.REPLAY:
-        return ""
-    if not stages.backend.layout.is_disposable:
-        return "tests are repeated only in a disposable stack"
-    runs = CONTROL_RUNS - 1 + sum(each in choices.combinations for each in combinations)
-    seconds = runs * visited.tests.seconds
-    if choices.method is None and seconds > choices.rerun_seconds:
-        return f"{runs} more runs would take {seconds:.0f} s, and --rerun-time allows {choices.rerun_seconds:g} s"
-    progress(f"the tests took {visited.tests.seconds:.0f} s: {runs} more runs will take about {seconds:.0f} s")
-    return None
-
-
-def _why_also_replay(reruns: Reruns, choices: Choices) -> str:
-    """Raises NothingRecorded if no test counts, and the user has ruled out a replay."""
-    if not reruns.counted:
-        if choices.method is Method.RERUN:
-            raise NothingRecorded(
-                "no test passes twice on the old version: make them repeatable, or remove --skew-method"
-            )
-        return "no test passes twice on the old version"
-    count = 0 if choices.method is Method.RERUN else len(reruns.not_repeating)
-    return f"{count} of the tests {'passes' if count == 1 else 'pass'} only once" if count else ""
+def _reference(
+    stages: Stages, visited: Visit, workload: LoadSettings, tally: Tally, mask: Mask, resources: Resources
+) -> Reference | None:
+    if (run := visited.tests) is None or not stages.backend.layout.is_disposable:
+        return None
+    sources, exchanges = visited.sources, visited.recorder.exchanges
+    suite, headers = Suite(sources.command, sources.old_folder, is_quiet=True), tuple(workload.headers.items())
+    trials = Trials(suite, stages.backend, headers, sources.scope, resources.effort, run)
+    trials.effort.add(run)
+    served = [Served(Age.OLD, request, response, fields_in(response.document)) for request, response in exchanges]
+    reference = Reference(trials, Trial({each.name: each for each in run.cases}, served), tally, mask, resources.fresh)
+    reference.note_not_repeating(resources.not_repeating)
+    return reference
 
 
 def _as_recorded(steps: Sequence[Step], reruns: Reruns | None) -> list[Attempt]:
     """Return the recorded requests that a load may send beside the tests: not those to what the tests delete."""
-    served = reruns.control[-1].served if reruns else ()
-    destructive = [each.request for each in served if is_destructive(each.request)]
-    deleted = {
-        each.path if each.method == "DELETE" else each.path.rstrip("/").rpartition("/")[0] for each in destructive
-    }
+    served = reruns.reference.on_own_stack[-1].served if reruns else ()
+    deleted = {deleted_path(each.request) for each in served if is_destructive(each.request)}
     return [
         Attempt(each, each.request, each.response, Judgement(Outcome.PASSED))
         for each in steps
@@ -229,13 +255,12 @@ def _as_recorded(steps: Sequence[Step], reruns: Reruns | None) -> list[Attempt]:
     ]
 
 
-def _compare_tasks(stages: Stages, methods: Sequence[Reruns | Replays], tally: Tally) -> Version:
-    """Run each method across two tasks of the old version, and return the second one. Raises CopyFailed."""
+def _compare_tasks(stages: Stages, reruns: Reruns | None, replays: Replays | None, tally: Tally) -> Version:
+    """Run the methods across two tasks of the old version, and return the second one. Raises CopyFailed."""
     pair = Pair(stages.live(), stages.twin())
-    for method in methods:
-        found = method.compare_tasks(pair)
-        # A rejection may only show that the sessions are in memory, which a sticky proxy handles.
-        errors = {each: one for each, one in found.items() if one.status is not None and not 0 < one.status < 500}
-        if stages.backend.layout.has_overlap:
-            tally.add(Combination.SECOND_TASK, errors)
+    # A proxy may have served the stable reads itself, and then only the tests show whether a copy gets requests.
+    if reruns and not (reruns.reference.fresh and stages.was_reached(Combination.SECOND_TASK)):
+        reruns.reference.compare_tasks(pair)
+    if replays:
+        tally.add_second_task(replays.compare_tasks(pair), has_overlap=stages.backend.layout.has_overlap)
     return pair.new

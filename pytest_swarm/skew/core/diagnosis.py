@@ -26,7 +26,13 @@ CAUSES_BY_CODE: Mapping[CauseCode, Collection[SkewCause]] = {
     "old-data": {SkewCause.OLD_DATA, SkewCause.OLD_SESSIONS, SkewCause.OLD_PASSWORDS},
     "services": {SkewCause.SERVICES},
     "address": {SkewCause.ADDRESS, SkewCause.ASSETS},
-    "new-version": {SkewCause.NEW_VERSION, SkewCause.CHANGED_REQUEST, SkewCause.CHANGED_RESPONSE},
+    "new-requests": {SkewCause.NEW_REQUEST},
+    "new-version": {
+        SkewCause.NEW_VERSION,
+        SkewCause.CHANGED_REQUEST,
+        SkewCause.CRASHING_REQUEST,
+        SkewCause.CHANGED_RESPONSE,
+    },
 }
 _CODES = {cause: code for code, causes in CAUSES_BY_CODE.items() for cause in causes}
 
@@ -44,6 +50,11 @@ def diagnose(
             return SkewCause.SECOND_TASK
         case Combination.OLD:
             return _migration_cause(failing, passing, layout)
+        case Combination.NEW_TESTS:
+            return SkewCause.NEW_REQUEST
+        case _ if first.is_foreign and not first.is_signed_out:
+            of_new = SkewCause.CHANGED_REQUEST if first.is_rejection else SkewCause.CRASHING_REQUEST
+            return of_new if first.age is Age.NEW else SkewCause.NEW_REQUEST
         case Combination.BOTH_WORKERS:
             # The new workers may fail without the old ones, too.
             is_persistent = Combination.OLD_WEB in failing and Combination.ROLLED_BACK not in failing

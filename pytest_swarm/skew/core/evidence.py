@@ -52,6 +52,10 @@ class Evidence:
     is_login: bool = False
     is_of_old_data: bool = False
     """Whether the request has the ids and the session that it had before the release."""
+    is_foreign: bool = False
+    """Whether the request has fields with which only the other version has accepted it."""
+    tests: frozenset[str] = frozenset()
+    """The tests that were running, if that is known."""
     is_sql: bool = False
     is_certain: bool = False
     """Whether chance cannot explain it, so that it counts without recurring."""
@@ -61,7 +65,18 @@ class Evidence:
         """Whether the failure is a response other than a server error."""
         return 0 < (self.status or 0) < 500
 
+    @property
+    def may_be_handled(self) -> bool:
+        """Whether it is an error in the database's log from which the application may have recovered."""
+        return self.is_sql and not self.is_certain
+
 
 Symptoms = Mapping[Symptom, Evidence]
 Failures = Mapping[Symptom, Mapping[Combination, Evidence]]
 """The symptoms that count, with the combinations in which they occurred."""
+
+
+def tests_of(symptoms: Symptoms) -> set[str] | None:
+    """Return the tests that reproduce the symptoms; None if any may. Logged errors accompany the other kinds."""
+    own = [symptoms[each] for each in symptoms if each.kind is not Kind.LOG] or [*symptoms.values()]
+    return {name for each in own for name in each.tests} if all(each.tests for each in own) else None

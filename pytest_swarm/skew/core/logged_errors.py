@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import functools
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -19,10 +20,11 @@ _JOB_SECONDS = 2.0
 _VARYING = re.compile(r"[\w-]*\d[\w-]*|\b(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun)\b|\W+")
 _SCHEMA_MISMATCH = re.compile(
     r"(?:column|relation|table|function)\b.* (?:does not|doesn't) exist|unknown column|no such (?:column|table)"
-    r"|has no column named|cached plan must not change|doesn't have a default value",
+    r"|has no column named|violates not-null constraint|doesn't have a default value",
     re.IGNORECASE,
 )
 """A statement that does not fit the schema. Unlike a deadlock or a duplicate key, that never happens by chance."""
+_STALE_STATEMENT = "cached plan must not change"
 
 Redact = Callable[[str], str]
 
@@ -31,6 +33,20 @@ def log_delay(combination: Combination, layout: Layout) -> float:
     """Return how long after the last request the logs are read."""
     has_jobs = layout.workers and combination in (Combination.NEW, Combination.BOTH_WORKERS, Combination.OLD_WEB)
     return _JOB_SECONDS if has_jobs else LOG_DELAY_SECONDS
+
+
+def shows_wrong_schema(line: str) -> bool:
+    return bool(_SCHEMA_MISMATCH.search(line))
+
+
+def with_effects(found: Symptoms, layout: Layout) -> Symptoms:
+    """A stale statement fails once for each connection, so it need not recur if a request or a job failed with it."""
+    stale = {each: one for each, one in found.items() if each.kind is Kind.LOG and _STALE_STATEMENT in one.exception}
+    has_failed = any(
+        one.service in layout.workers if each in stale else one.status is not None and not one.is_rejection
+        for each, one in found.items()
+    )
+    return {**found, **{each: dataclasses.replace(one, is_certain=has_failed) for each, one in stale.items()}}
 
 
 def logged_errors(lines: Iterable[LogLine], redact: Redact = str) -> Symptoms:
@@ -48,7 +64,7 @@ def logged_errors(lines: Iterable[LogLine], redact: Redact = str) -> Symptoms:
                     age=_age_of(source),
                     service=source.service,
                     is_sql=text.startswith("ERROR:"),
-                    is_certain=bool(_SCHEMA_MISMATCH.search(text)),
+                    is_certain=shows_wrong_schema(text),
                 )
     return found
 

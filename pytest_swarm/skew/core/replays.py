@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import time
 from collections.abc import Iterator, Sequence
 from http import HTTPStatus
@@ -11,7 +12,7 @@ from pytest_swarm.audits.combinations import Combination, Outcome
 from pytest_swarm.audits.replay import Notice, ReplayCode
 from pytest_swarm.skew.core.backend import CopyFailed
 from pytest_swarm.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms
-from pytest_swarm.skew.core.logged_errors import log_delay, logged_during, logged_errors
+from pytest_swarm.skew.core.logged_errors import log_delay, logged_during, logged_errors, with_effects
 from pytest_swarm.skew.core.plan import needs_copy
 from pytest_swarm.skew.core.stable_reads import Read
 from pytest_swarm.skew.core.stages import Pair, Stages
@@ -19,9 +20,10 @@ from pytest_swarm.skew.core.tally import Tally
 from pytest_swarm.skew.core.traffic import UNKNOWN_ADDRESS
 from pytest_swarm.skew.replay.control import establish_control
 from pytest_swarm.skew.replay.matrix import Matrix, control_problem, notice
+from pytest_swarm.skew.replay.messages import Request
 from pytest_swarm.skew.replay.recording import NothingRecorded
 from pytest_swarm.skew.replay.replayer import Attempt, Replayer, Routing, Send, in_time
-from pytest_swarm.skew.replay.steps import around_writes
+from pytest_swarm.skew.replay.steps import Step, around_writes
 from pytest_swarm.skew.replay.versions import LogLine, Version
 
 _NAMES_SHOWN = 3
@@ -36,6 +38,9 @@ class Replays:
             raise NothingRecorded(ReplayCode[problem.code](**problem.params).message)
         self.matrix = Matrix(self.control, replayer.mask)
         self.notices: list[Notice] = []
+        self.of_fixed_tests: set[Request] = set()
+        """The recorded requests of the tests that fail on the old version, and pass on the new one."""
+        self._corrected: set[tuple[Step, int]] = set()
         self._replayer = replayer
         self._stages = stages
         self._tally = tally
@@ -45,6 +50,10 @@ class Replays:
     @property
     def is_limited_on_copies(self) -> bool:
         return self._on_copies != self.control.steps
+
+    @property
+    def corrected_routes(self) -> set[Symptom]:
+        return {Symptom(Kind.ROUTE, " ".join(step.name)) for step, _ in self._corrected}
 
     def reads(self) -> list[Read]:
         """Return the exchanges of the recording and of the control."""
@@ -92,9 +101,14 @@ class Replays:
             attempts += self._read_new_data(pair.old)
         if combination is Combination.NEW:
             self._on_new = attempts
+            fixed = (each for each in attempts if each.step in rejected and each.step.request in self.of_fixed_tests)
+            self._corrected = {(each.step, each.response.status) for each in fixed}
+        attempts = [
+            _as_change(each) if (each.step, each.response.status) in self._corrected else each for each in attempts
+        ]
         self.matrix.add(combination, attempts, {each.send: each.name for each in pair})
 
-        def again() -> Symptoms:
+        def again(_: Symptoms) -> Symptoms:
             since = time.time()
             self._replay(combination, pair)
             return self._symptoms((), combination, pair, since)
@@ -151,4 +165,8 @@ class Replays:
                     is_certain=True,
                 )
             last_write = each if each.step.is_write else last_write
-        return found
+        return with_effects(found, self._stages.backend.layout)
+
+
+def _as_change(attempt: Attempt) -> Attempt:
+    return dataclasses.replace(attempt, judgement=attempt.judgement.adding(Outcome.CHANGED, ""))

@@ -2,205 +2,214 @@
 
 from __future__ import annotations
 
-import dataclasses
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from http import HTTPStatus
 
 from pytest_swarm.audits.combinations import Combination, Outcome
 from pytest_swarm.audits.skew import TestResult
-from pytest_swarm.skew.core.evidence import Evidence, Kind, Symptom, Symptoms
-from pytest_swarm.skew.core.plan import needs_copy
+from pytest_swarm.skew.core import selection
+from pytest_swarm.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms, tests_of
+from pytest_swarm.skew.core.intent import Intent
+from pytest_swarm.skew.core.logged_errors import with_effects
+from pytest_swarm.skew.core.reference import Reference
 from pytest_swarm.skew.core.stable_reads import Read
 from pytest_swarm.skew.core.stages import Pair
-from pytest_swarm.skew.core.tally import ALONE_TIMES, TOGETHER_TIMES, Tally
-from pytest_swarm.skew.core.traffic import Usual
-from pytest_swarm.skew.core.trials import Trial, Trials
-from pytest_swarm.skew.replay.versions import Version
+from pytest_swarm.skew.core.tally import ALONE_TIMES, Tally
+from pytest_swarm.skew.core.traffic import Served
+from pytest_swarm.skew.core.trials import Selection, Trial
 from swarm_loadgen.masking import Mask, printable
 
-CONTROL_RUNS = 5
-"""The minimum: the recorded one, a second one, two across a second task, and one under load."""
 _BETWEEN_TASKS = "fails between two tasks of the old version, too, so it was not split between versions"
 _ON_SECOND_TASK = "fails on a second task of the old version, so it ran only on the stack's own tasks"
 _STOPPED = "stopped passing on both versions, as when it reaches a quota or the end of a page"
-
-
-@dataclasses.dataclass
-class _Unjudged:
-    """The symptoms that do not count in some combinations, although the old version alone passed."""
-
-    between_tasks: set[Symptom] = dataclasses.field(default_factory=set)
-    on_second_task: set[Symptom] = dataclasses.field(default_factory=set)
-    stopped: set[Symptom] = dataclasses.field(default_factory=set)
-
-    unexplained: set[Symptom] = dataclasses.field(default_factory=set)
-
-    def of(self, combination: Combination) -> set[Symptom]:
-        split = self.between_tasks if combination.is_split else set()
-        return self.stopped | split | (self.on_second_task if needs_copy(combination) else set())
-
-    def reason(self, symptom: Symptom) -> str:
-        reasons = (
-            (self.stopped, _STOPPED),
-            (self.on_second_task, _ON_SECOND_TASK),
-            (self.between_tasks, _BETWEEN_TASKS),
-        )
-        return next((reason for symptoms, reason in reasons if symptom in symptoms), "")
+_JUDGED = (Outcome.PASSED, Outcome.CHANGED)
+_BY_METHOD = {Combination.NEW_WRITES, Combination.OLD_WRITES}
 
 
 class Reruns:
-    """Runs the tests a second time on the `old` version, which shows those that repeat."""
+    """Runs each test where it can show something new, and repeats it only after a failure."""
 
-    def __init__(self, trials: Trials, recorded: Trial, old: Version, tally: Tally, mask: Mask) -> None:
-        self.trials = trials
-        self.control = [recorded, trials.run(Combination.OLD, Pair(old, old))]
-        self.usual = Usual([each.served for each in self.control], mask)
+    def __init__(self, reference: Reference, intent: Intent | None, tally: Tally, mask: Mask) -> None:
+        self.reference = reference
+        self.trials, self.usual = reference.trials, reference.usual
+        self._intent = intent
         self._tally = tally
         self._mask = mask
-        self._unjudged = _Unjudged()
-        self._history: dict[str, list[Outcome]] = {}
-        self._cells: dict[Symptom, dict[Combination, Outcome]] = {}
-        for each in self.control:
-            self._add_control(each)
-        if self.not_repeating:  # a flaky test may pass again, and then needs no replay
-            self.repeat_control(old)
-
-    @property
-    def counted(self) -> list[str]:
-        """The tests that have passed in every run of the control."""
-        return [name for name in self._history if Symptom(Kind.TEST, name) not in self._tally.excused]
-
-    @property
-    def not_repeating(self) -> list[str]:
-        """The tests that have passed only in their first run."""
-        first = self.control[0].outcomes
-        passed = [name for name in first if first[name] is Outcome.PASSED]
-        return [name for name in passed if self._history[name].count(Outcome.PASSED) == 1]
+        self._ran: set[Combination] = set()
+        self._alternated: list[Served] = []
+        """What the restarted task of the old version has served in the alternations."""
+        self._stopped: set[Symptom] = set()
+        self._unexplained: set[Symptom] = set()
+        self._passed: dict[Combination, set[Symptom]] = {}
 
     @property
     def is_limited_on_copies(self) -> bool:
-        return bool(self._unjudged.on_second_task)
+        return bool(self.reference.on_second_task)
+
+    @property
+    def _outdated(self) -> Collection[str]:
+        return self._intent.outdated if self._intent else ()
 
     def reads(self) -> list[Read]:
-        """Return the exchanges of the control."""
-        served = (each for trial in self.control for each in trial.served)
+        """Return the exchanges of the control. A test that fails there may have read what it should not."""
+        failing, trials = self.reference.recorded.having(Outcome.FAILED), self.reference.on_own_stack
+        served = (each for trial in trials for each in trial.served if not trial.senders_of(each) & failing)
         return [Read.of(self.usual.name_of(each), each.request, each.response) for each in served]
 
-    def compare_tasks(self, pair: Pair) -> Symptoms:
-        """Run the tests across two tasks of the old version, and return what fails on the second one alone."""
-        tally, between = Tally(self._tally.excused), self._unjudged.between_tasks
-        for combination in (Combination.NEW_WRITES, Combination.ALTERNATING_OLD):
-            between.update(self._recurring(tally, combination, pair, between, TOGETHER_TIMES, is_control=True)[1])
-        alone = self._recurring(tally, Combination.NEW, pair, set(), is_control=True)[1] if between else {}
-        if alone:  # what now fails on the first task, too, has only stopped repeating
-            stopped = alone.keys() & self._observe(Combination.OLD, pair, with_logs=False)[1].keys()
-            alone = {each: alone[each] for each in alone if each not in stopped}
-            self._tally.excused |= stopped
-        self._unjudged.on_second_task = set(alone)
-        self._tally.excused |= tally.ignored.keys()
-        return alone
-
-    def repeat_control(self, old: Version) -> None:
-        """Add a run to the control, for example under the load, which shares the tests' data and may disturb them."""
-        self.control.append(self.trials.run(Combination.OLD, Pair(old, old)))
-        self.usual.add_control(self.control[-1].served)
-        self._add_control(self.control[-1])
-
     def run(self, combination: Combination, pair: Pair, limit: int = ALONE_TIMES) -> None:
-        """Judge one combination, in at most `limit` runs and those of the references."""
-        unjudged = self._unjudged.of(combination)
-        trial, found = self._recurring(self._tally, combination, pair, unjudged, limit)
-        stopped = self._stopped_repeating(combination, pair, trial, found)
-        self._unjudged.stopped |= stopped
-        # Only a rejection shows a quota. Otherwise, mixed versions may have damaged data that both then read.
-        self._unjudged.unexplained |= {each for each in stopped if found[each].status is None}
-        self._tally.add(combination, {each: found[each] for each in found if each not in stopped})
-        seen = {Symptom(Kind.ROUTE, self.usual.name_of(each)) for each in trial.served}
-        seen |= {Symptom(Kind.TEST, name) for name, outcome in trial.outcomes.items() if outcome is not Outcome.SKIPPED}
-        for each in seen - unjudged - stopped - self._tally.excused:
-            self._cells.setdefault(each, {})[combination] = Outcome.PASSED
+        """Judge one combination. A failure is observed at most `limit` times, apart from the references."""
+        only, passed = self._selection(combination), self._passed.setdefault(combination, set())
+        self._ran.add(combination)
+        if combination is Combination.NEW and self._intent:
+            passed |= self._seen_in(self._intent.on_new)
+        if combination is Combination.OLD_RESTARTED:
+            passed |= self._seen_in(Trial({}, self._alternated))
+        if self.repeats_restart(combination):
+            passed |= self._passed[Combination.OLD_RESTARTED]
+        if only is None or only:
+            trial = self._judge(combination, pair, only, limit)
+            passed |= self._seen_in(trial)
+            self._alternated += (each for each in trial.served if combination.alternates and each.age is Age.OLD)
+        passed -= self._unjudged(combination)
+
+    def repeats_restart(self, combination: Combination) -> bool:
+        """Without other services or a load, a rollback only starts another task of the old version."""
+        is_plain = self.reference.fresh is not None and not self.trials.backend.layout.other_services
+        is_tested = Combination.OLD_RESTARTED in self._ran and not self.is_limited_on_copies
+        return combination is Combination.ROLLED_BACK and is_plain and is_tested
 
     def cells(self, symptom: Symptom, ran: list[Combination]) -> dict[Combination, Outcome]:
-        failed = dict.fromkeys(self._tally.failures.get(symptom, ()), Outcome.FAILED)
-        return {each: self._cells.get(symptom, {}).get(each, Outcome.SKIPPED) for each in ran} | failed
+        cells = {each: Outcome.PASSED if symptom in self._passed.get(each, ()) else Outcome.SKIPPED for each in ran}
+        if self._intent and symptom.kind is Kind.TEST:
+            cells |= {each: Outcome.CHANGED for each in ran if (each, symptom.name) in self._intent.waived}
+        return cells | dict.fromkeys(self._tally.failures.get(symptom, ()), Outcome.FAILED)
 
     def why_not_judged(self, symptom: Symptom) -> str:
-        if symptom.kind is Kind.ROUTE:
-            has_errors = any(each.is_server_error for each in self.usual.results.get(symptom.name, ()))
-            is_excused = has_errors or symptom in self._tally.excused
-            return "fails on the old version, too" if is_excused else self._unjudged.reason(symptom)
-        if symptom not in self._tally.excused:
-            return self._unjudged.reason(symptom)
-        if Outcome.PASSED in (history := self._history[symptom.name]):
-            return "does not pass repeatedly on the old version"
-        return "fails on the old version" if Outcome.FAILED in history else "is skipped on the old version"
+        reference, is_excused = self.reference, symptom in self._tally.excused
+        if symptom.kind is Kind.ROUTE and (is_excused or self.usual.has_errors(symptom.name)):
+            return "fails on the old version, too"
+        if is_excused:
+            reasons = {Outcome.FAILED: "fails", Outcome.SKIPPED: "is skipped"}
+            return f"{reasons.get(reference.history[symptom.name][0], 'does not pass repeatedly')} on the old version"
+        sets = {
+            _STOPPED: self._stopped,
+            _ON_SECOND_TASK: reference.on_second_task,
+            _BETWEEN_TASKS: reference.between_tasks,
+        }
+        return next((reason for reason in sets if symptom in sets[reason]), "")
 
     def tests(self, ran: list[Combination]) -> Iterator[TestResult]:
-        tally = self._tally
-        known = {name: None for trial in self.control for name in trial.outcomes}
-        for name in known | {each.name: None for each in tally.failures if each.kind is Kind.TEST}:
-            symptom, history = Symptom(Kind.TEST, name), self._history[name]
+        tally, subset = self._tally, self.trials.subset
+        known = [each for each in self.reference.recorded.cases if subset is None or each in subset]
+        for name in dict.fromkeys([*known, *(each.name for each in tally.failures if each.kind is Kind.TEST)]):
+            symptom, history = Symptom(Kind.TEST, name), self.reference.history[name]
             cells = self.cells(symptom, ran)
             has_recovered = Outcome.FAILED in history and Outcome.PASSED in history[history.index(Outcome.FAILED) :]
-            on_new = (cells.get(Combination.NEW), cells.get(Combination.UPDATED))
+            is_erratic = symptom in tally.ignored or (
+                symptom in tally.excused and Outcome.PASSED in history[:2] and name not in self.reference.not_repeating
+            )
+            is_judged_on_new = any(cells.get(each) in _JUDGED for each in (Combination.NEW, Combination.UPDATED))
             yield TestResult(
                 name=self.shown(name),
                 cells=cells,
                 not_judged=self.why_not_judged(symptom),
-                is_flaky=has_recovered and symptom in {*tally.excused, *tally.ignored} - tally.failures.keys(),
-                is_unproven=symptom
-                in (self._unjudged.unexplained if Outcome.PASSED in on_new else self._unjudged.stopped),
+                is_flaky=has_recovered and is_erratic and symptom not in tally.failures,
+                is_unproven=symptom in (self._unexplained if is_judged_on_new else self._stopped),
+                is_outdated=name in self._outdated,
             )
 
     def shown(self, name: str) -> str:
         """A parameter in the name of a test may be a secret."""
         return " ".join(printable(self._mask(name)).split())
 
-    def _add_control(self, trial: Trial) -> None:
-        self._remember(trial)
-        for name in self._history:
-            if any(each.outcomes.get(name) is not Outcome.PASSED for each in self.control):
-                self._tally.excused.add(Symptom(Kind.TEST, name))
+    def _selection(self, combination: Combination) -> Selection:
+        reference, failures = self.reference, self._tally.failures
+        requests = {each: reference.recorded.requests[each] for each in reference.counted}
+        chosen: Selection = None
+        if combination is Combination.NEW and self._intent:
+            chosen = self._intent.differing()
+        elif self.repeats_restart(combination):
+            chosen = ()
+        elif combination.alternates and self._ran >= _BY_METHOD:
+            chosen = selection.for_alternation(requests, self.usual)
+        elif combination is Combination.OLD_RESTARTED and self._ran >= _BY_METHOD:
+            # Each request of the others has met the old version on the new one's data. Only the task is new.
+            unsplit = (each.name for each in reference.between_tasks if each.kind is Kind.TEST)
+            chosen = {*selection.for_routes(requests, self.usual, self._alternated), *unsplit, *self._outdated}
+        # The cause of a failure follows from all combinations in which it occurs.
+        first = {each: next(iter(failures[each].values())) for each in failures}
+        failed = tests_of({each: one for each, one in first.items() if not one.is_of_old_data})
+        return None if chosen is None or failed is None else {*chosen, *failed}
 
-    def _remember(self, trial: Trial) -> None:
-        for name, outcome in trial.outcomes.items():
-            self._history.setdefault(name, []).append(outcome)
+    def _judge(self, combination: Combination, pair: Pair, only: Selection, limit: int) -> Trial:
+        tally, was_ordered = self._tally, self.trials.is_ordered
+        trial, first = self._observe(combination, pair, only)
+        if trial.only is not None and (fresh := self._doubtful(combination, first)):
+            trial, first = self._observe(combination, pair, None)
+            if vanished := fresh.keys() - first.keys():
+                self.trials.is_ordered = not vanished.isdisjoint(self._observe(combination, pair, only)[1])
+                tally.ignore(combination, {} if self.trials.is_ordered else {each: fresh[each] for each in vanished})
 
-    def _observe(self, combination: Combination, pair: Pair, *, with_logs: bool) -> tuple[Trial, Symptoms]:
-        trial = self.trials.run(combination, pair, with_logs=with_logs)
-        expected = [name for name in self.counted if name in self.control[0].outcomes]
-        self._remember(trial)
-        return trial, self.trials.symptoms(trial, self.usual, expected)
+        def again(doubtful: Symptoms) -> Symptoms:
+            own, found = self._observe(combination, pair, self._concerned(doubtful))
+            # Once for each symptom, find out whether it needs the data of the other tests.
+            needs_others = own.only is not None and doubtful.keys() - found.keys() - tally.ignored.keys()
+            return self._observe(combination, pair, None)[1] if needs_others else found
 
-    def _recurring(
-        self,
-        tally: Tally,
-        combination: Combination,
-        pair: Pair,
-        unjudged: set[Symptom],
-        limit: int = ALONE_TIMES,
-        *,
-        is_control: bool = False,
-    ) -> tuple[Trial, dict[Symptom, Evidence]]:
-        def observe() -> tuple[Trial, Symptoms]:
-            trial, found = self._observe(combination, pair, with_logs=not (is_control and combination.is_split))
-            return trial, {each: found[each] for each in found if not (is_control and each.kind is Kind.LOG)}
+        found = tally.recurring(combination, first, again, self._unjudged(combination), limit)
+        if doubtful := self._doubtful(combination, found):
+            times = max(1, min(tally.times_for(doubtful), limit) - 2)  # two runs without the release came before
+            for each in self.reference.explained(combination, doubtful, times):
+                del found[each]
+            if self.trials.is_ordered and not was_ordered:
+                return self._judge(combination, pair, None, limit)
+        stopped = self._stopped_repeating(combination, pair, trial, found)
+        self._stopped |= stopped
+        # Only a rejection shows a quota. Otherwise, mixed versions may have damaged data that both then read.
+        self._unexplained |= {each for each in stopped if found[each].status is None}
+        found = {each: found[each] for each in found if each not in stopped}
+        tally.add(combination, tally.without_recovered(combination, found))
+        return trial
 
-        trial, first = observe()
-        return trial, tally.recurring(combination, first, lambda: observe()[1], unjudged, limit)
+    def _concerned(self, symptoms: Symptoms) -> Selection:
+        """Only a fresh stack can show that these tests pass without the others."""
+        return tests_of(symptoms) if self.reference.fresh else None
+
+    def _unjudged(self, combination: Combination) -> set[Symptom]:
+        return self._stopped | self._tally.excused | self.reference.unjudged(combination)
+
+    def _doubtful(self, combination: Combination, found: Symptoms) -> dict[Symptom, Evidence]:
+        unjudged = self._unjudged(combination)
+        return self._tally.doubtful({each: found[each] for each in found if each not in unjudged})
+
+    def _seen_in(self, trial: Trial) -> set[Symptom]:
+        tests = {Symptom(Kind.TEST, each) for each in trial.cases.keys() - trial.having(Outcome.SKIPPED)}
+        return tests | {Symptom(Kind.ROUTE, self.usual.name_of(each)) for each in trial.served}
+
+    def _observe(self, combination: Combination, pair: Pair, only: Selection) -> tuple[Trial, Symptoms]:
+        trial = self.trials.run(combination, pair, only, with_logs=True)
+        if combination is Combination.OLD and trial.only is None:
+            self.usual.learn_variation(trial.served)
+        self.reference.remember(trial)
+        found = self.reference.examine(trial).symptoms(self.reference.counted)
+        if self._intent:
+            found = self._intent.review(combination, pair, trial, found)
+        self.usual.note_served(trial.served)
+        return trial, with_effects(found, self.trials.backend.layout)
 
     def _stopped_repeating(self, combination: Combination, pair: Pair, trial: Trial, found: Symptoms) -> set[Symptom]:
         """Return the new failures that earlier runs explain: each version alone now has them, without an error."""
-        fresh = {each for each in found if each not in self._tally.failures}
+        fresh = {each for each in found if each not in self._tally.failures and each.kind is not Kind.LOG}
         has_error = any(each.result.is_server_error and self.usual.is_unusual(each) for each in trial.served)
-        if has_error or any(each.kind is Kind.LOG for each in found):
+        if has_error or any(each.kind is Kind.LOG and not found[each].may_be_handled for each in found):
             return set()
         limited = {each for each in fresh if found[each].status == HTTPStatus.TOO_MANY_REQUESTS}
-        fresh -= limited
-        if combination is Combination.BOTH_WORKERS:  # both keep running, so only a rejection can show a quota
-            fresh = {each for each in fresh if found[each].status is not None}
+        # Both workers keep running, and an outdated test fails on the new version anyway.
+        unclear = (each for each in fresh if combination is Combination.BOTH_WORKERS or each.name in self._outdated)
+        fresh -= limited | {each for each in unclear if found[each].status is None}
         alone = [each for each in (Combination.NEW, Combination.OLD) if each.choose(*pair) != combination.choose(*pair)]
-        for each in alone:
+        for routing in alone:
             if fresh:
-                fresh &= self._observe(each, pair, with_logs=False)[1].keys()
+                own = self.trials.run(routing, pair, self._concerned({each: found[each] for each in fresh}))
+                fresh &= self.reference.examine(own).symptoms(self.reference.counted).keys()
         return limited | (fresh if alone else set())

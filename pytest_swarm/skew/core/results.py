@@ -22,12 +22,15 @@ from pytest_swarm.audits.replay import (
 )
 from pytest_swarm.audits.skew import Method, SkewAudit, TestResult
 from pytest_swarm.skew.core.backend import CopyFailed
+from pytest_swarm.skew.core.clients import Clients
 from pytest_swarm.skew.core.control import Control
 from pytest_swarm.skew.core.diagnosis import failures_of_test, logged_error, problem_of, problems_of
 from pytest_swarm.skew.core.evidence import Age, Failures, Kind, Symptom
 from pytest_swarm.skew.core.plan import Layout
+from pytest_swarm.skew.core.trials import Effort
 from pytest_swarm.skew.replay.matrix import notice
-from pytest_swarm.skew.replay.suite import SuiteRun
+
+_FIELDS_SHOWN = 5
 
 
 @dataclasses.dataclass
@@ -42,8 +45,9 @@ class Coverage:
     restart_failure: str = ""
     restart_untested: str = ""
     missing_assets: list[MissingAsset] = dataclasses.field(default_factory=list)
-    new_tests: SuiteRun | None = None
-    """The run of the new version's own tests, if it has any."""
+    clients: Clients | None = None
+    fixed_tests: int = 0
+    """How many replayed tests fail on the old version, and pass on the new one."""
     seconds: float = 0.0
 
     def note_failed_copy(self, combination: Combination, error: CopyFailed, layout: Layout) -> None:
@@ -63,8 +67,8 @@ def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
         each._replace(name=reruns.shown(each.name)) if reruns and each.kind is Kind.TEST else each: occurrences
         for each, occurrences in tally.failures.items()
     }
-    has_failed_twin = any(Combination.SECOND_TASK in each for each in failures.values())
-    combinations = [Combination.SECOND_TASK] * has_failed_twin + coverage.ran
+    combinations = [each for each in Combination if any(each in own for own in (coverage.ran, *failures.values()))]
+    effort, clients = reruns.trials.effort if reruns else Effort(), coverage.clients
     rows, excluded = _rows(control, coverage.ran)
     results = tuple(reruns.tests(coverage.ran)) if reruns else ()
     cells = {Symptom(Kind.ROUTE, f"{each.method} {each.route}"): each.cells for each in rows}
@@ -93,10 +97,17 @@ def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
         other_errors=tuple(logged_error(tally.ignored[each]) for each in ignored),
         exercised=_exercised(control, coverage, results),
         old_reads=control.stored.audit() if control.stored else None,
-        test_runs=len(reruns.trials.durations) if reruns else 0,
-        test_seconds=round(sum(reruns.trials.durations) + (coverage.new_tests.seconds if coverage.new_tests else 0), 3)
-        if reruns
-        else 0.0,
+        recovered_errors=tuple(
+            logged_error(one)
+            for each, one in tally.recovered.items()
+            if each not in failures and each not in tally.excused
+        ),
+        rejected_by_old=tuple(map(" ".join, clients.rejected.items())) if clients else (),
+        unconfirmed=control.mask(control.reference.unavailable) if control.reference else "",
+        is_subset=bool(reruns and reruns.trials.subset),
+        test_runs=effort.runs,
+        tests_executed=effort.tests,
+        test_seconds=round(effort.seconds, 3),
         seconds=round(control.visit.seconds + control.seconds + coverage.seconds, 3),
     )
     routes = sorted(_route_failures(failures, layout), key=lambda each: combinations.index(each.combination))
@@ -120,9 +131,15 @@ def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
 
 def _exercised(control: Control, coverage: Coverage, results: Sequence[TestResult]) -> Exercised:
     """A replay judges the tests that passed in the recording: the others may not have sent their requests."""
-    cases = control.visit.tests.cases if control.visit.tests else ()
-    rerun = sum(any(cell is not Outcome.SKIPPED for cell in each.cells.values()) for each in results)
-    replayed = sum(each.outcome is Outcome.PASSED for each in cases) if control.replays else 0
+    subset = control.reruns.trials.subset if control.reruns else None
+    cases = control.visit.tests.cases if control.visit.tests else []
+    left_out = sum(each.outcome is Outcome.PASSED and each.name not in subset for each in cases) if subset else 0
+    # A test that stops repeating after `old` has not met the new version.
+    later = [each for each in coverage.ran if each is not Combination.OLD] or coverage.ran
+    rerun = sum(each.has_failed or any(each.cells[one] is not Outcome.SKIPPED for one in later) for each in results)
+    replayed = sum(each.outcome is Outcome.PASSED for each in cases) + coverage.fixed_tests if control.replays else 0
+    # A subset stands for the other tests that passed, as far as it is judged itself.
+    rerun += left_out * rerun // max(1, len(results))
     return Exercised(reached=coverage.reached, tests=len(cases), tests_judged=min(max(rerun, replayed), len(cases)))
 
 
@@ -157,7 +174,13 @@ def _rows(control: Control, ran: list[Combination]) -> tuple[list[RouteResult], 
             excluded.append(ExcludedRoute(method=method, route=route, reason=reason))
         else:
             is_query = name in control.reruns.usual.queries
-            rows.append(RouteResult(method=method, route=route, cells=cells, skipped=reason, is_query=is_query))
+            lost = control.reruns.usual.lost_fields(name)
+            change = f"no longer returns the field{'s' * (len(lost) > 1)} {', '.join(lost[:_FIELDS_SHOWN])}" * bool(
+                lost
+            )
+            rows.append(
+                RouteResult(method=method, route=route, cells=cells, change=change, skipped=reason, is_query=is_query)
+            )
     return rows, excluded
 
 
@@ -185,8 +208,14 @@ def _notices(control: Control, coverage: Coverage, layout: Layout) -> Iterator[N
         yield notice(ReplayCode.NOT_REPLAYED)
     if coverage.alone and layout.is_disposable:
         yield notice(ReplayCode.NOT_SIDE_BY_SIDE, reason=control.mask(coverage.alone))
-    if (run := coverage.new_tests) is not None and run.status != 0:
-        yield notice(ReplayCode.NEW_TESTS_FAILED, count=sum(each.outcome is Outcome.FAILED for each in run.cases))
+    if control.intent:
+        failed = control.intent.on_new.having(Outcome.FAILED)
+        if count := sum(
+            Symptom(Kind.TEST, each) not in {*control.tally.excused, *control.tally.ignored} for each in failed
+        ):
+            yield notice(ReplayCode.NEW_TESTS_FAILED, count=count)
+    if coverage.clients and (names := coverage.clients.unjudged):
+        yield notice(ReplayCode.CHANGES_NOT_JUDGED, count=len(names), example=control.mask(min(names)))
     if coverage.restart_untested:
         yield notice(ReplayCode.RESTART_UNTESTED, reason=control.mask(coverage.restart_untested))
     yield from control.notices

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 
 from pytest_swarm.audits.combinations import Combination
 from pytest_swarm.skew.core.evidence import Age
+from pytest_swarm.skew.core.response_fields import fields_in
 from pytest_swarm.skew.core.stages import Pair
 from pytest_swarm.skew.core.traffic import Served
 from pytest_swarm.skew.replay.destructive import is_destructive
@@ -59,9 +60,10 @@ class Router:
             return
         if response.media_type == "text/html" and response.status // 100 != 3:
             self._page = self._current.age
-        # The body is kept only so that its values can be masked.
+        # The body is kept for its fields and secrets.
         request = dataclasses.replace(request, body=request.body[:_KEPT_BODY_BYTES])
-        self.served.append(Served(self._current.age, request, dataclasses.replace(response, body=b"")))
+        fields = fields_in(response.document)
+        self.served.append(Served(self._current.age, request, dataclasses.replace(response, body=b""), fields))
 
     @staticmethod
     def _is_asset(request: Request, response: Response) -> bool:

@@ -5,22 +5,24 @@ from __future__ import annotations
 import itertools
 import time
 from collections.abc import Iterable, Iterator, Sequence
+from http import HTTPStatus
 from typing import NamedTuple
 
 from pytest_swarm.audits.combinations import Combination
 from pytest_swarm.audits.skew import OldReads
 from pytest_swarm.skew.core.backend import Backend
 from pytest_swarm.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms
-from pytest_swarm.skew.core.logged_errors import Redact, log_delay, logged_during, logged_errors
+from pytest_swarm.skew.core.logged_errors import Redact, log_delay, logged_during, logged_errors, with_effects
 from pytest_swarm.skew.core.stable_reads import MAX_READS, Read, may_have_expired, sample
 from pytest_swarm.skew.core.stages import Pair
 from pytest_swarm.skew.core.tally import ALONE_TIMES, Tally
 from pytest_swarm.skew.replay.comparison import Judgement
+from pytest_swarm.skew.replay.destructive import deleted_path, is_destructive
 from pytest_swarm.skew.replay.messages import Request, Response
 from pytest_swarm.skew.replay.replayer import in_time
 from pytest_swarm.skew.replay.steps import secrets_of
 from pytest_swarm.skew.replay.versions import LogLine, Version
-from swarm_loadgen.masking import Mask, request_values
+from swarm_loadgen.masking import Mask
 
 _CHOOSING_SECONDS, _CONFIRMING_SECONDS = 10.0, 40.0
 _DELETION_SECONDS = 1.0
@@ -102,11 +104,14 @@ class StoredData:
         # A stale connection fails only once, so these reads may take an error that the tests would have met.
         time.sleep(log_delay(Combination.OLD, self._backend.layout))
         logs = self._backend.logs(started)
-        for symptom, evidence in self._symptoms(self._transient, logs).items():
-            self._tally.ignored.setdefault(symptom, {})[combination] = evidence
-        errors = logged_errors(logs, self._redaction()) if combination is Combination.OLD else {}
-        certain = {each: error for each, error in errors.items() if error.is_certain}
-        return {**self._symptoms(failures.values(), logs, is_of_old_data=True), **certain}
+        transient = self._symptoms(self._transient, logs)
+        self._tally.ignore(combination, transient)
+        found = self._symptoms(failures.values(), logs, is_of_old_data=True)
+        logged = logged_errors(logs, self._redaction()) if combination is Combination.OLD else {}
+        errors = with_effects({**transient, **found, **logged}, self._backend.layout)
+        handled = {each: one for each, one in errors.items() if one.may_be_handled and each not in self._tally.excused}
+        self._tally.without_recovered(combination, handled)
+        return {**found, **{each: one for each, one in errors.items() if one.is_certain}}
 
     def before_deletion(self, deletion: Request, recent: Sequence[Read], writer: Age, pair: Pair) -> None:
         """Let the other version read what `writer` has stored. It may lack a route, so a rejection is no failure."""
@@ -127,7 +132,13 @@ class StoredData:
         if (failure := self._failure(read, Age.OLD, pair)) is None:
             return None
         rejected, is_short_lived = failure.response.started, read.name in self._short_lived
-        if failure.is_rejection and may_have_expired(read, rejected, self._stable, is_short_lived=is_short_lived):
+        # One control rarely shows a longer lifetime. Sessions expire, but rows seldom do.
+        is_row_gone = failure.response.status == HTTPStatus.NOT_FOUND and not is_short_lived
+        if (
+            failure.is_rejection
+            and not is_row_gone
+            and may_have_expired(read, rejected, self._stable, is_short_lived=is_short_lived)
+        ):
             self._expired.add(read.name)
             return None
         self._broken.add(read)
@@ -169,10 +180,7 @@ class StoredData:
 
     def _redaction(self) -> Redact:
         """A mask holds only its first values, so the latest requests come first."""
-        requests = [*(each.request for each in self._stable), *reversed(self._sent)]
-        secrets = self._mask(requests)
-        values = Mask.of(one for each in requests for one in request_values({}, each.body, each.target))
-        return lambda text: values(secrets(text))
+        return self._mask([*(each.request for each in self._stable), *reversed(self._sent)])
 
     def _mask(self, requests: Iterable[Request]) -> Mask:
         secrets = (one for each in requests for one in secrets_of([(each, Response(0))]))
@@ -180,17 +188,18 @@ class StoredData:
 
 
 def _stable_on(version: Version, reads: Iterable[Read]) -> tuple[list[Read], set[str]]:
-    """Return the reads that still succeed, and the routes of the others.
+    """Return the reads that still succeed, and the routes of those that ended without a deletion.
 
     Two passes also reveal a read that another one invalidates, such as that of a single-use link.
     """
-    ended: set[str] = set()
+    reads, ended = list(reads), set[str]()
+    deleted = {deleted_path(each.request) for each in reads if is_destructive(each.request)}
 
     def repeat(candidates: Iterable[Read]) -> Iterator[Read]:
         for each in candidates:
             if current := each.repeated(version.send):
                 yield current
-            else:
+            elif each.request.path.rstrip("/") not in deleted:
                 ended.add(each.name)
 
     chosen = list(itertools.islice(repeat(in_time(sample(reads), _CHOOSING_SECONDS)), MAX_READS))

@@ -27,6 +27,8 @@ class Tally:
     failures: Occurred = dataclasses.field(default_factory=dict)
     ignored: Occurred = dataclasses.field(default_factory=dict)
     """Those that did not recur, and the errors that the new version logs alone."""
+    recovered: Occurred = dataclasses.field(default_factory=dict)
+    """The errors in a database's log with which no request, test or job failed."""
     all_new: Combination = Combination.NEW
     """The combination in which no service is old."""
 
@@ -43,34 +45,59 @@ class Tally:
         self,
         combination: Combination,
         first: Symptoms,
-        again: Callable[[], Symptoms],
+        again: Callable[[Symptoms], Symptoms],
         unjudged: Container[Symptom] = (),
         limit: int = ALONE_TIMES,
     ) -> dict[Symptom, Evidence]:
-        """Return the symptoms of a run that count. `again` repeats the run; there are at most `limit` in all."""
+        """Return the symptoms of a run that count. `again` tries to reproduce some, in up to `limit` runs in all."""
         if combination is self.all_new:
             self._excuse_errors_of_new(combination, first)
         found = {each: first[each] for each in first if each not in self.excused and each not in unjudged}
-        counted = {each: found[each] for each in found if each in self.failures or found[each].is_certain}
-        if has_failure := any(each.kind is not Kind.LOG for each in counted):  # the errors are their evidence
-            counted |= {each: found[each] for each in found if each.kind is Kind.LOG}
-        doubtful = {each: found[each] for each in found if each not in counted}
-        is_together = sum(each.kind is Kind.TEST for each in doubtful) >= TOGETHER_TIMES
-        has_failed = has_failure or self.has_failed or any(each.is_certain for each in counted.values())
-        times = AFTER_FAILURE_TIMES if has_failed else TOGETHER_TIMES if is_together else ALONE_TIMES
-        for _ in range(min(times, limit) - 1):
+        doubtful = self.doubtful(found)
+        counted = {each: found[each] for each in found if each not in doubtful}
+        has_failed = any(each.kind is not Kind.LOG or found[each].is_certain for each in counted)
+        for _ in range(min(AFTER_FAILURE_TIMES if has_failed else self.times_for(doubtful), limit) - 1):
             if not doubtful:
                 break
-            later = again()
-            for each in doubtful.keys() - later.keys():
-                self.ignored.setdefault(each, {})[combination] = doubtful.pop(each)
-            for each in (later.keys() - first.keys()) - self.excused:
-                self.ignored.setdefault(each, {})[combination] = later[each]
-        return counted | doubtful
+            later = again(doubtful)
+            self.ignore(combination, {each: doubtful.pop(each) for each in doubtful.keys() - later.keys()})
+            self.ignore(combination, {each: later[each] for each in later.keys() - first.keys() - self.excused})
+        return self.without_recovered(combination, counted | doubtful)
+
+    def doubtful(self, found: Symptoms) -> dict[Symptom, Evidence]:
+        """Return the symptoms that count only if they are confirmed. The errors beside a failure are its evidence."""
+        settled = {each for each in found if each in self.failures or found[each].is_certain}
+        has_failure = any(each.kind is not Kind.LOG for each in settled)
+        errors = {each for each in found if each.kind is Kind.LOG and (has_failure or found[each].may_be_handled)}
+        return {each: found[each] for each in found if each not in settled and each not in errors}
+
+    def times_for(self, doubtful: Symptoms) -> int:
+        is_together = sum(each.kind is Kind.TEST for each in doubtful) >= TOGETHER_TIMES
+        return AFTER_FAILURE_TIMES if self.has_failed else TOGETHER_TIMES if is_together else ALONE_TIMES
+
+    def without_recovered(self, combination: Combination, found: Symptoms) -> dict[Symptom, Evidence]:
+        """Set the errors in a database's log aside if nothing has failed with them."""
+        if not all(each.may_be_handled for each in found.values()):
+            return dict(found)
+        for symptom, evidence in found.items():
+            self.recovered.setdefault(symptom, {})[combination] = evidence
+        return {}
+
+    def ignore(self, combination: Combination, symptoms: Symptoms) -> None:
+        for symptom, evidence in symptoms.items():
+            self.ignored.setdefault(symptom, {})[combination] = evidence
+
+    def add_second_task(self, found: Symptoms, *, has_overlap: bool) -> None:
+        """A rejection may only show that the sessions are in memory, which a sticky proxy handles."""
+        errors = {each: one for each, one in found.items() if one.status is not None and not one.is_rejection}
+        self.add(Combination.SECOND_TASK, errors if has_overlap else {})
 
     def add(self, combination: Combination, symptoms: Symptoms) -> None:
         for symptom, evidence in symptoms.items():
-            self.failures.setdefault(symptom, {}).setdefault(combination, evidence)
+            own = self.failures.setdefault(symptom, {})
+            # If a route fails on fresh data, too, the age of the data is not the cause.
+            if combination not in own or own[combination].is_of_old_data:
+                own[combination] = evidence
 
     def _excuse_errors_of_new(self, combination: Combination, symptoms: Symptoms) -> None:
         """An error that the new version causes alone is no version skew, unless the old one causes it alone, too."""

@@ -1,120 +1,121 @@
-"""Runs the team's tests once against a combination of versions, and collects everything that failed."""
+"""Runs the tests of one version, or some of them, against a combination of versions."""
 
 from __future__ import annotations
 
 import dataclasses
 import functools
 import time
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Collection, Sequence
 
-from pytest_swarm.analysis.exceptions import shortened
 from pytest_swarm.audits.combinations import Combination, Outcome
 from pytest_swarm.skew.core.backend import Backend
-from pytest_swarm.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms
-from pytest_swarm.skew.core.logged_errors import log_delay, logged_during, logged_errors
+from pytest_swarm.skew.core.logged_errors import log_delay
 from pytest_swarm.skew.core.router import BeforeDeletion, Router
 from pytest_swarm.skew.core.stages import Pair
-from pytest_swarm.skew.core.traffic import Served, Usual
+from pytest_swarm.skew.core.traffic import Served
+from pytest_swarm.skew.replay.explorer import Scope
 from pytest_swarm.skew.replay.junit_results import Case
 from pytest_swarm.skew.replay.messages import Headers, Request, Response
 from pytest_swarm.skew.replay.proxy import serving
-from pytest_swarm.skew.replay.recording import Sources
 from pytest_swarm.skew.replay.steps import secrets_of
 from pytest_swarm.skew.replay.suite import MAX_SECONDS, WHOLE, Suite, SuiteRun
 from pytest_swarm.skew.replay.versions import LogLine
-from swarm_loadgen.masking import Mask, printable, redact_text, request_values
+from swarm_loadgen.masking import Mask
 
 _SPARE_SECONDS, _SLOWDOWN = 120.0, 4
 """A failing test often waits for its whole timeout."""
+
+Selection = Collection[str] | None
+"""The names of some tests, or None for all."""
 
 
 @dataclasses.dataclass(frozen=True, repr=False)
 class Trial:
     """One run of the test command."""
 
-    cases: Sequence[Case]
+    cases: dict[str, Case]
     served: Sequence[Served]
     logs: Sequence[LogLine] = ()
+    only: Selection = None
+
+    def having(self, outcome: Outcome) -> set[str]:
+        return {name for name, case in self.cases.items() if case.outcome is outcome}
 
     @functools.cached_property
-    def outcomes(self) -> dict[str, Outcome]:
-        return {each.name: each.outcome for each in self.cases}
+    def requests(self) -> dict[str, list[Served]]:
+        """The exchanges during each test."""
+        return {
+            name: [each for each in self.served if case.started <= each.response.started <= case.finished]
+            for name, case in self.cases.items()
+        }
+
+    def senders_of(self, served: Served) -> frozenset[str]:
+        sent = served.response.started
+        return frozenset(name for name, case in self.cases.items() if case.started <= sent <= case.finished)
 
 
+@dataclasses.dataclass
+class Effort:
+    """What all runs of the test command have cost."""
+
+    runs: int = 0
+    tests: int = 0
+    seconds: float = 0.0
+
+    def add(self, run: SuiteRun) -> None:
+        self.runs, self.tests, self.seconds = self.runs + 1, self.tests + len(run.cases), self.seconds + run.seconds
+
+
+@dataclasses.dataclass(repr=False)
 class Trials:
-    """`first` is the run that was recorded. `public` are the values in its requests that need no masking."""
+    """Copies for another suite or stack share the effort and the requests."""
 
-    def __init__(self, sources: Sources, backend: Backend, headers: Headers, first: SuiteRun, public: Collection[str]):
-        self._sources = sources
-        self._backend = backend
-        self._headers = headers
-        self._public = public
-        self._timeout = min(MAX_SECONDS, _SPARE_SECONDS + _SLOWDOWN * first.seconds)
-        self._served: list[Served] = []
-        self.durations = [first.seconds]
-        self.before_deletion: dict[Combination, BeforeDeletion] = {}
+    suite: Suite
+    backend: Backend
+    headers: Headers
+    scope: Scope
+    effort: Effort
+    first: SuiteRun | None = None
+    subset: Selection = None
+    """The tests that stand for a suite which is too slow."""
+    is_ordered: bool = False
+    """Whether a test has failed because the others were left out."""
+    before_deletion: dict[Combination, BeforeDeletion] = dataclasses.field(default_factory=dict)
+    sent: list[Request] = dataclasses.field(default_factory=list)
 
-    def run(self, combination: Combination, pair: Pair, *, with_logs: bool = False) -> Trial:
+    @property
+    def can_select(self) -> bool:
+        return self.first is not None and self.first.can_select and not self.is_ordered
+
+    def run(self, combination: Combination, pair: Pair, only: Selection = None, *, with_logs: bool = False) -> Trial:
+        """Run all tests unless the runner can select them."""
+        known = {each.name for each in self.first.cases} - {WHOLE} if self.first else set()
+        only = only if self.can_select and only and set(only) < known else None
         router, started = Router(combination, pair, self.before_deletion.get(combination)), time.time()
-        with serving(router.choose, self._backend.origin, self._headers, router.observe) as base_url:
-            suite = self._backend.run_tests(
-                Suite(self._sources.command, self._sources.old_folder, timeout=self._timeout, is_quiet=True), base_url
-            )
-        self.durations.append(suite.seconds)
-        included = (each for each in router.served if not self._sources.scope.excludes(each.request.target))
+        with serving(router.choose, self.backend.origin, self.headers, router.observe) as base_url:
+            run = self.backend.run_tests(self._suite(only or self.subset), base_url)
+        self.first = self.first or run
+        self.effort.add(run)
+        included = (each for each in router.served if not self.scope.excludes(each.request.target))
         served = sorted(included, key=lambda each: each.response.started)
-        self._served += served
+        self.sent += (each.request for each in served)
         # The proxy's port differs in every run, and means nothing to the user.
-        cases = [dataclasses.replace(each, message=each.message.replace(f"{base_url}/", "/")) for each in suite.cases]
-        if not router.requests:  # a build tool may have returned a cached result
-            cases = [Case(WHOLE, Outcome.FAILED, f"it sent no request, and exited with {suite.status}")]
-        if not with_logs:
-            return Trial(cases, served)
-        last = max((each.response.finished for each in served), default=0.0)
-        time.sleep(max(0.0, last + log_delay(combination, self._backend.layout) - time.time()))
-        return Trial(cases, served, self._backend.logs(started))
+        cases = [dataclasses.replace(each, message=each.message.replace(f"{base_url}/", "/")) for each in run.cases]
+        if not router.requests and only is None:  # a build tool may have returned a cached result
+            cases = [Case(WHOLE, Outcome.FAILED, f"it sent no request, and exited with {run.status}")]
+        if with_logs:
+            last = max((each.response.finished for each in served), default=0.0)
+            time.sleep(max(0.0, last + log_delay(combination, self.backend.layout) - time.time()))
+        return Trial({each.name: each for each in cases}, served, self.backend.logs(started) if with_logs else (), only)
 
-    def symptoms(self, trial: Trial, usual: Usual, expected: Collection[str]) -> Symptoms:
-        """Return what has failed. The `expected` tests must pass: a suite may skip them if the site is down."""
-        masks = functools.cache(self._masks)
+    def mask(self) -> Mask:
+        """A mask holds only its first values, so the latest requests come first."""
+        secrets = (value for each in reversed(self.sent) for value in secrets_of([(each, Response(0))]))
+        return Mask.of([*self.backend.confidential, *secrets])
 
-        def quote(served: Served) -> str:
-            return logged_during(trial.logs, served.response, served.age, masks()[1])
-
-        failed = [each for each in trial.cases if each.outcome is Outcome.FAILED]
-        missing = (each for each in expected if trial.outcomes.get(each) is not Outcome.PASSED)
-        found: dict[Symptom, Evidence] = {}
-        if not any(each.name in expected or each.name == WHOLE for each in failed):  # a failure may end the run
-            failed += [Case(each, Outcome.FAILED, "it was skipped or did not run") for each in missing]
-        is_suspect = usual.suspects_in(trial.served)
-        for case in failed:
-            own = [each for each in trial.served if case.started <= each.response.started <= case.finished]
-            error = next(
-                (at for test in (usual.is_unusual, is_suspect) for at, each in enumerate(own) if test(each)), None
-            )
-            if case.is_estimated and error is None:
-                own = []  # ordinary requests of another test would mislead
-            message = shortened(
-                printable(case.message).strip().partition("\n")[0], lambda text: redact_text(masks()[1](text))
-            )
-            found[Symptom(Kind.TEST, case.name)] = dataclasses.replace(
-                usual.evidence(own, masks()[0], quote, error), message=message
-            )
-        for index, each in enumerate(trial.served):
-            if usual.has_failed(each) and (symptom := Symptom(Kind.ROUTE, usual.name_of(each))) not in found:
-                found[symptom] = usual.evidence(trial.served, masks()[0], quote, index)
-        usual.note_served(trial.served)
-        return {**found, **logged_errors(trial.logs, lambda text: masks()[1](text))}
-
-    def _masks(self) -> tuple[Mask, Callable[[str], str]]:
-        """Return the masks of the secrets, and of all values that were sent. A mask holds only the latest ones."""
-        requests = [each.request for each in reversed(self._served)]
-        secrets = [value for each in requests for value in secrets_of([(each, Response(0))])]
-        values = (value for each in requests for value in request_values({}, each.body, each.target))
-        of_secrets = Mask.of([*self._backend.confidential, *secrets])
-        of_values = Mask.of(each for each in values if each not in self._public)
-        return of_secrets, lambda text: of_values(of_secrets(text))
-
-
-def recorded_trial(first: SuiteRun, exchanges: Sequence[tuple[Request, Response]]) -> Trial:
-    return Trial(first.cases, [Served(Age.OLD, *each) for each in exchanges])
+    def _suite(self, only: Selection) -> Suite:
+        if self.first is None:
+            return self.suite
+        cases = None if only is None else [each for each in self.first.cases if each.name in only]
+        timeout = min(MAX_SECONDS, _SPARE_SECONDS + _SLOWDOWN * self.first.seconds)
+        return dataclasses.replace(self.suite, only=cases, timeout=timeout)

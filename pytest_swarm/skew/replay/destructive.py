@@ -43,3 +43,9 @@ def operation_of(request: Request) -> str:
 
 def is_destructive(request: Request) -> bool:
     return bool(DESTRUCTIVE.search(operation_of(request)))
+
+
+def deleted_path(request: Request) -> str:
+    """Return the path of what a destructive request removes, such as `/notes/7` for `POST /notes/7/delete`."""
+    path = request.path.rstrip("/")
+    return path if request.method == "DELETE" else path.rpartition("/")[0]

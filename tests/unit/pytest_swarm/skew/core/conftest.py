@@ -8,8 +8,8 @@ from tests.unit.pytest_swarm.skew.core.notebook import checking
 
 
 @pytest.fixture
-def check(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable]:
-    with checking(monkeypatch) as run:
+def check() -> Iterator[Callable]:
+    with checking() as run:
         yield run
 
 

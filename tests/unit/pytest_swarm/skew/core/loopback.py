@@ -12,7 +12,7 @@ from pytest_swarm.load.settings import LoadSettings, parse_settings
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.skew.core.backend import CopyFailed
 from pytest_swarm.skew.core.check import Check
-from pytest_swarm.skew.core.control import Visit, establish
+from pytest_swarm.skew.core.control import Resources, Visit, establish
 from pytest_swarm.skew.core.plan import Choices, Layout
 from pytest_swarm.skew.core.stages import Stages
 from pytest_swarm.skew.replay.versions import LogLine, Version
@@ -87,8 +87,11 @@ class Loopback:
         self._live = self._start_task(version, False) if version else self._live
 
 
-def check_release(stages: Stages, visit: Visit, choices: Choices) -> tuple[Audits, LoadSettings]:
-    control = establish(stages, visit, WORKLOAD, None, choices, Progress(None))
+def check_release(
+    stages: Stages, visit: Visit, choices: Choices, resources: Resources | None = None, stops: bool = False
+) -> tuple[Audits, LoadSettings]:
+    control = establish(stages, visit, WORKLOAD, None, choices, Progress(None), resources)
     check = Check(stages, control, choices, Progress(None))
+    check.on_failure = lambda _: stops
     check.run()
     return check.audits(), control.workload

@@ -4,23 +4,24 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import functools
 import http.client
 import json
 import time
-from collections.abc import Callable, Iterator
-
-import pytest
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
 
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.combinations import Outcome
 from pytest_swarm.runtime.progress import Progress
-from pytest_swarm.skew.core.control import record
+from pytest_swarm.skew.core.check import StartOver
+from pytest_swarm.skew.core.control import Resources, record
 from pytest_swarm.skew.core.plan import Choices, Layout
 from pytest_swarm.skew.core.stages import Stages
 from pytest_swarm.skew.replay.explorer import Scope
 from pytest_swarm.skew.replay.junit_results import Case
 from pytest_swarm.skew.replay.recording import Sources
-from pytest_swarm.skew.replay.suite import SuiteRun
+from pytest_swarm.skew.replay.suite import Suite, SuiteRun
 from pytest_swarm.skew.replay.transport import Upstream
 from pytest_swarm.skew.replay.versions import LogLine, Version
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
@@ -90,10 +91,15 @@ class Task:
             self.log("mailer", None, "KeyError: 'locale'")
         if fault == "silent sql" and stack.is_migrated and self.version == 1:
             self.log("db", None, '2026-01-01 [7] ERROR:  column "legacy" does not exist at character 8')
+        if fault.startswith("stale plan") and stack.is_migrated and self.is_early:
+            self.log("db", None, "2026-01-01 [7] ERROR:  cached plan must not change result type")
+            self.is_early = False
+            if fault == "stale plan":
+                return 500, JSON, "{}"
         if fault == "noisy new" and self.version == 2:
             self.log("web", 2, "ImportError: no optional accelerator")
         self.log("web", self.version, f"ConnectionError: no mail server for note {len(stack.notes)}")
-        if fault == "quota" and len(stack.notes) >= 13:
+        if fault == "quota" and len(stack.notes) >= 11:
             return 400, JSON, "{}"
         self.own.add(len(stack.notes))
         stack.notes.append({"by": self.version, "ok": not is_lost and (fault, self.version) != ("wrong value", 2)})
@@ -111,7 +117,7 @@ class Task:
         number = int(path.rpartition("/")[2])
         if (path.startswith("/-/") and self.version == 1) or (fault == "local state" and number not in self.own):
             return 404, JSON, "{}"
-        note, is_old = self.stack.notes[number], number < self.stack.old_notes
+        note, is_old = dict(enumerate(self.stack.notes)).get(number), number < self.stack.old_notes
         if not note or (is_old and fault == "deleted rows"):
             return 404, JSON, "{}"
         if is_old and (fault, self.version) == ("old rows", 2):
@@ -142,27 +148,60 @@ def home_is_requested(base_url: str) -> bool:
     return bool(send(base_url, "GET", "/"))
 
 
+def named(name: str, test: Callable) -> Callable:
+    (copy := functools.partial(test)).__name__ = name
+    return copy
+
+
+def run_test(test: Callable, base_url: str) -> Case:
+    """A test returns whether it has passed, None to skip itself, or the place of its failure."""
+    started, result = time.time(), test(base_url)
+    outcome = {True: Outcome.PASSED, None: Outcome.SKIPPED}.get(result, Outcome.FAILED)
+    return Case(test.__name__, outcome, f"assert False, {TOKEN}\nmore", started, time.time(), place=str(result))
+
+
 @contextlib.contextmanager
-def checking(monkeypatch: pytest.MonkeyPatch) -> Iterator[Callable[..., Audits]]:
-    def run(fault: str, *tests: Callable, layout: dict | None = None, **choices: object) -> Audits:
-        def run_suite(command: str, base_url: str, *_: object, **__: object) -> SuiteRun:
-            cases = []
-            for test in tests or (note_is_saved, home_is_requested):
-                started, result = time.time(), test(base_url)
-                outcome = {True: Outcome.PASSED, False: Outcome.FAILED, None: Outcome.SKIPPED}[result]
-                cases.append(Case(test.__name__, outcome, f"assert False, {TOKEN}\nmore", started, time.time()))
-            return SuiteRun(cases, 0, 1.0)
+def checking() -> Iterator[Callable[..., Audits]]:
+    def run(
+        fault: str,
+        *tests: Callable,
+        new: Sequence[Callable] | None = None,
+        layout: dict | None = None,
+        task: type[Task] = Task,
+        has_fresh: bool = True,
+        can_select: bool = True,
+        stops: bool = False,
+        **choices: object,
+    ) -> Audits:
+        """`new` are the tests of the new version. `run.stacks` counts the stacks that were started."""
 
-        def start(version: int, has_back_end: bool) -> Version:
-            port = servers.enter_context(function_server(Task(stack, version, has_back_end)))
-            return Version(f"notes:{version}", Upstream("127.0.0.1", port))
+        def run_suite(suite: Suite, base_url: str) -> SuiteRun:
+            own = new if suite.is_new else tests or (note_is_saved, home_is_requested)
+            chosen = [each for each in own if not suite.only or each.__name__ in [one.name for one in suite.only]]
+            return SuiteRun([run_test(each, base_url) for each in chosen], 0, len(chosen) / len(own), can_select)
 
-        stack, given = Stack(fault), {"has_migration": True, "is_disposable": True, **(layout or {})}
-        run.backend = Loopback(Layout("notes:1", "notes:2", **given), start, stack.log, stack.on_step)
-        run.backend.run_tests = run_suite
-        stages = Stages(run.backend)
-        visit = record(stages, Sources("tests", paths=("/",), scope=Scope(allow_writes=True)), WORKLOAD, Progress(None))
-        return check_release(stages, visit, Choices(**{"rollback": True, **choices}))[0]
+        def deploy() -> Stages:
+            def start(version: int, has_back_end: bool) -> Version:
+                port = servers.enter_context(function_server(task(stack, version, has_back_end)))
+                return Version(f"notes:{version}", Upstream("127.0.0.1", port))
+
+            stack, given = Stack(fault), {"has_migration": True, "is_disposable": True, **(layout or {})}
+            backend = Loopback(Layout("notes:1", "notes:2", **given), start, stack.log, stack.on_step)
+            backend.run_tests, run.stacks = run_suite, run.stacks + 1
+            return Stages(backend)
+
+        def attempt(not_repeating: frozenset[str]) -> Audits:
+            run.backend = (stages := deploy()).backend
+            sources = Sources("tests", paths=("/",), scope=Scope(allow_writes=True), old_folder=new and Path("old"))
+            visit = record(stages, sources, WORKLOAD, Progress(None))
+            resources = Resources(deploy if has_fresh else None, not_repeating)
+            return check_release(stages, visit, Choices(**{"rollback": True, **choices}), resources, stops)[0]
+
+        run.stacks = 0
+        try:
+            return attempt(frozenset())
+        except StartOver as found:
+            return attempt(found.tests)
 
     with contextlib.ExitStack() as servers:
         yield run

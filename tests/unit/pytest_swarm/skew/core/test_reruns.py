@@ -35,17 +35,17 @@ from tests.unit.pytest_swarm.verdicts import audited, conclusion_of, evidence
 OVERLAPPING = {"workers": ("worker",), "overlapping_workers": ("worker",)}
 
 
-def test_a_safe_release_runs_the_tests_once_in_each_combination(check: Callable[..., Audits]) -> None:
+def test_a_safe_release_passes_in_each_combination(check: Callable[..., Audits]) -> None:
     audits = check("", layout=ALL_SERVICES)
 
     assert "Reran 2 tests in 11 combinations: " in conclusion_of(audited(audits)).totals
     assert not list(untested_by_tests(audits.skew))
-    assert audits.skew.test_runs == 5 + 11
+    assert (audits.skew.test_runs, check.stacks) == (1 + 9, 1)
     assert not problems_of(audited(audits))
     assert not any(audits.metrics().values())
-    assert {(row.route, *set(row.cells.values())) for row in audits.replay.routes} == {
-        (route, Outcome.PASSED) for route in ("/", "/notes", "/notes/*")
-    }
+    assert {
+        (row.route, *{row.cells[each] for each in row.cells if not each.alternates}) for row in audits.replay.routes
+    } == {(route, Outcome.PASSED) for route in ("/", "/notes", "/notes/*")}
 
 
 @pytest.mark.parametrize(
@@ -169,7 +169,7 @@ def test_an_allowed_route_also_allows_its_test_and_its_exception(check: Callable
     assert all(each.is_kept for each in verdicts)
 
 
-@pytest.mark.parametrize("failing_runs", [{2}, {3}, {7, 8, 9, 10}])
+@pytest.mark.parametrize("failing_runs", [{1}, {2}, {3}, {4, 5, 6, 7}])
 def test_a_flaky_test_is_named_and_raises_no_alarm(check: Callable[..., Audits], failing_runs: set[int]) -> None:
     runs = itertools.count(1)
 
@@ -186,7 +186,7 @@ def test_a_flaky_test_is_named_and_raises_no_alarm(check: Callable[..., Audits],
 def test_a_test_that_fails_one_time_in_five_almost_never_counts() -> None:
     chance, symptom, alarms = random.Random(1), Symptom(Kind.TEST, "flaky"), 0
 
-    def run() -> dict:
+    def run(*_: object) -> dict:
         return {symptom: Evidence()} if chance.random() < 0.2 else {}
 
     for _ in range(2000):
@@ -196,8 +196,9 @@ def test_a_test_that_fails_one_time_in_five_almost_never_counts() -> None:
     assert alarms <= 5
 
 
-def test_a_test_that_fails_between_two_old_tasks_is_not_split(check: Callable[..., Audits]) -> None:
-    audits = check("local state")
+@pytest.mark.parametrize("has_fresh", [True, False])
+def test_a_test_that_fails_between_two_old_tasks_is_not_split(check: Callable[..., Audits], has_fresh: bool) -> None:
+    audits = check("local state", has_fresh=has_fresh)
 
     skew = audits.skew
     assert not skew.problems
@@ -207,7 +208,7 @@ def test_a_test_that_fails_between_two_old_tasks_is_not_split(check: Callable[..
 
 
 def test_a_test_that_uses_up_a_quota_is_not_blamed_on_the_release(check: Callable[..., Audits]) -> None:
-    skew = check("quota").skew
+    skew = check("quota", has_fresh=False).skew
 
     assert not skew.problems
     assert not skew.doubts()
@@ -233,7 +234,7 @@ def test_a_run_in_which_most_tests_do_not_count_is_unproven(check: Callable[...,
     def fails_last(base_url: str) -> bool:
         return note_is_saved(base_url) and next(runs) != 5
 
-    assert [each.code for each in check("", fails_last).doubts()] == ["tests-not-judged"]
+    assert [each.code for each in check("", fails_last, has_fresh=False).doubts()] == ["tests-not-judged"]
 
 
 @pytest.mark.parametrize("result", [False, None])
@@ -249,7 +250,7 @@ def test_data_that_mixed_versions_may_have_damaged_is_not_taken_for_a_quota(chec
     def stops(base_url: str) -> bool:
         return note_is_saved(base_url) and next(runs) < 8
 
-    assert [each.code for each in check("", stops).skew.doubts()] == ["test-stopped-passing"]
+    assert [each.code for each in check("", stops, has_fresh=False).skew.doubts()] == ["test-stopped-passing"]
 
 
 def test_a_server_error_that_does_not_recur_is_named(check: Callable[..., Audits]) -> None:
@@ -263,32 +264,34 @@ def test_an_optional_address_that_looks_like_a_known_route_does_not_fail(check: 
     runs = itertools.count(1)
 
     def previews(base_url: str) -> bool:
-        return (next(runs) <= 5 or bool(send(base_url, "GET", "/notes/preview"))) and note_is_saved(base_url)
+        return (next(runs) <= 2 or bool(send(base_url, "GET", "/notes/preview"))) and note_is_saved(base_url)
 
     assert not check("", previews).skew.problems
 
 
 def once() -> Callable[[str], bool]:
-    runs = itertools.count()
-    return lambda base_url: note_is_saved(base_url) and not next(runs)
+    return lambda base_url: (
+        send(base_url, "POST", "/notes")[0] == "/notes/0" and bool(send(base_url, "GET", "/notes/0"))
+    )
 
 
 def test_tests_that_do_not_repeat_are_replayed(check: Callable[..., Audits]) -> None:
-    alone, beside = check("dropped column", once()), check("dropped column", once(), home_is_requested)
+    alone, beside = (check("new enum value", once(), *each) for each in ([], [home_is_requested]))
 
     assert (alone.skew.methods, beside.skew.methods) == ((Method.REPLAY,), (Method.RERUN, Method.REPLAY))
     assert "the tests' requests were replayed, because 1 of the tests passes only once" in notes_of(beside)
     assert alone.metrics()["routes_failed"] == beside.metrics()["routes_failed"] == 1
+    assert [each.code for each in check("", once(), method=Method.RERUN).doubts()] == ["tests-not-judged"]
     with pytest.raises(NothingRecorded, match="no test passes twice"):
-        check("", once(), method=Method.RERUN)
+        check("", once(), method=Method.RERUN, has_fresh=False)
 
 
 def test_slow_tests_are_replayed(check: Callable[..., Audits]) -> None:
-    skew = check("", rerun_seconds=5).skew
+    skew = check("", rerun_seconds=5, can_select=False).skew
 
     assert (skew.methods, skew.replay_reason) == (
         (Method.REPLAY,),
-        "12 more runs would take 12 s, and --rerun-time allows 5 s",
+        "6 more runs would take 6 s, and --rerun-time allows 5 s",
     )
 
 
@@ -299,3 +302,75 @@ def test_combinations_that_are_left_out_are_named(check: Callable[..., Audits]) 
     left_out = "new, old-writes, alternating-old, alternating-new, old-restarted"
     assert f"not tested, because --combinations leaves it out: {left_out}" in notes_of(audits)
     assert check.backend.steps == ["start old", "migrate", "start new", "update"]
+
+
+def long_visit(base_url: str) -> bool:
+    return home_is_requested(base_url) and note_is_saved(base_url) and home_is_requested(base_url)
+
+
+def copies_of(test: Callable, count: int) -> list[Callable]:
+    return [notebook.named(f"{test.__name__}_{each}", test) for each in range(count)]
+
+
+@pytest.mark.parametrize(("can_select", "suites"), [(True, 5.5), (False, 7)])
+def test_a_safe_release_costs_at_most_seven_suites(check: Callable, can_select: bool, suites: float) -> None:
+    tests = copies_of(long_visit, 4)
+
+    skew = check("", *tests, new=tests, can_select=can_select).skew
+
+    assert (skew.problems, skew.tests_executed, len(skew.combinations), check.stacks) == ((), 4 * suites, 8, 1)
+
+
+def test_only_the_failed_test_is_repeated_and_the_check_can_stop_there(check: Callable) -> None:
+    audits = check("dropped column", note_is_saved, *copies_of(home_is_requested, 9), stops=True)
+
+    assert (audits.skew.combinations, check.stacks, "update" in check.backend.steps) == (("old",), 2, False)
+    assert audits.skew.tests_executed == 3 * 10 + 4 + 3
+    assert conclusion_of(audited(audits)).safety["rollback"] == "not tested"
+
+
+@pytest.mark.parametrize(("fault", "causes"), [("", []), ("sessions", ["new-data"])])
+def test_tests_that_need_each_other_are_run_together(check: Callable, fault: str, causes: list[str]) -> None:
+    created = {}
+
+    def creates(base_url: str) -> bool:
+        return bool(created.setdefault(base_url, send(base_url, "POST", "/notes")[0]))
+
+    def reads(base_url: str) -> bool:
+        return home_is_requested(base_url) and b"true" in send(base_url, "GET", created.pop(base_url, "/999"))[1]
+
+    skew = check(fault, creates, reads).skew
+
+    assert ([each.cause for each in skew.problems], skew.tests[1].not_judged) == (causes, "")
+
+
+def test_a_test_that_the_data_of_another_one_breaks_is_not_blamed_on_the_migration(check: Callable) -> None:
+    def starts_empty(base_url: str) -> bool:
+        return send(base_url, "GET", "/notes/0")[1] == b"{}"
+
+    skew = check("", starts_empty, note_is_saved).skew
+
+    assert (skew.problems, skew.tests[0].not_judged) == ((), "does not pass repeatedly on the old version")
+
+
+def test_a_slow_suite_is_reduced_to_tests_that_cover_its_routes(check: Callable) -> None:
+    audits = check("dropped column", *copies_of(home_is_requested, 8), note_is_saved, rerun_seconds=5)
+
+    assert ([each.cause for each in audits.skew.problems], audits.doubts()) == (["migration"], [])
+    assert "Reran 2 of 9 tests" in conclusion_of(audited(audits)).totals
+
+
+def test_a_stale_statement_fails_the_release_only_with_a_request(check: Callable) -> None:
+    failed, recovered = check("stale plan").skew, check("stale plan, retried")
+
+    assert ([each.cause for each in failed.problems], recovered.skew.problems) == (["migration"], ())
+    (warning,) = conclusion_of(audited(recovered)).warnings
+    assert warning.startswith("no request, test or job failed, but db logged: ERROR: cached plan")
+
+
+def test_a_name_that_a_test_makes_up_is_no_part_of_its_route(check: Callable) -> None:
+    names = ("a" * each for each in itertools.count(1))
+
+    audits = check("", lambda base_url: bool(send(base_url, "GET", f"/users/{next(names)}/preview")))
+
+    assert {each.route for each in audits.replay.routes} == {"/", "/users/*/preview"}

@@ -1,0 +1,162 @@
+"""The tests of a pull request state what it intends. An old test that contradicts them is *outdated*."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Collection
+
+from pytest_swarm.audits.combinations import Combination, Outcome
+from pytest_swarm.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms, tests_of
+from pytest_swarm.skew.core.reference import Reference
+from pytest_swarm.skew.core.stages import Pair
+from pytest_swarm.skew.core.symptoms import Examination
+from pytest_swarm.skew.core.tally import Tally
+from pytest_swarm.skew.core.trials import Selection, Trial
+from pytest_swarm.skew.replay.destructive import is_destructive
+from pytest_swarm.skew.replay.junit_results import Case
+from pytest_swarm.skew.replay.suite import WHOLE, Suite
+
+_ALL_OLD = (Combination.OLD, Combination.OLD_RESTARTED, Combination.ROLLED_BACK)
+
+
+class Intent:
+    """A test has an old and a new *form*. Their requests and results show whether they differ; no file is compared."""
+
+    def __init__(self, reference: Reference, tally: Tally) -> None:
+        suite = Suite(reference.trials.suite.command, is_new=True, is_quiet=True)
+        self.trials = dataclasses.replace(reference.trials, suite=suite, first=None, subset=None, before_deletion={})
+        self.on_new = Trial({}, ())
+        """The run of all new forms on the new version."""
+        self.outdated: dict[str, Case] = {}
+        """How each outdated test fails on the new version."""
+        self.waived: set[tuple[Combination, str]] = set()
+        self._reference = reference
+        self._tally = tally
+        self._pair: Pair | None = None
+        self._reviewed: set[tuple[Combination, str]] = set()
+
+    def run_on_new(self, pair: Pair) -> None:
+        """This also lets new features write data that the old version must survive."""
+        self._pair, self.on_new = pair, self.trials.run(Combination.NEW, pair, with_logs=True)
+        self._reference.usual.note_served(self.on_new.served)
+
+    def differing(self) -> Selection:
+        """Return the old tests that must run on the new version, because their new forms do not stand for them."""
+        reference = self._reference
+        found = reference.examine(self.on_new).symptoms(())
+        errors = {each: found[each] for each in found if each.kind is not Kind.TEST and each not in self._tally.excused}
+        if (suspects := tests_of(errors)) is None:
+            return None
+        same = self.on_new.having(Outcome.PASSED) - self._beyond(reference.recorded, self.on_new) - set(suspects)
+        return set(reference.counted) - same
+
+    def changed(self) -> set[str]:
+        """Return the tests that pass on the new version, and are new or send other requests."""
+        recorded, new = self._reference.recorded, self.on_new
+        added = {name for name in new.cases.keys() - recorded.cases.keys() if new.requests[name]}
+        return (added | self._beyond(new, recorded)) & new.having(Outcome.PASSED) - recorded.having(Outcome.FAILED)
+
+    def review(self, combination: Combination, pair: Pair, trial: Trial, found: Symptoms) -> dict[Symptom, Evidence]:
+        """Waive the assertions of outdated tests against the new version. Their requests count instead."""
+        reference, kept = self._reference, dict(found)
+        unjudged = {each.name for each in reference.unjudged(combination)}
+        failing = trial.having(Outcome.FAILED).intersection(reference.counted) - unjudged
+        if combination in _ALL_OLD or not failing:
+            return kept
+        self._find_outdated(combination, pair, failing)
+        examination, outdated = reference.examine(trial), sorted(failing & self.outdated.keys())
+        for name in outdated:
+            del kept[Symptom(Kind.TEST, name)]
+            self.waived |= {(combination, name), (self._tally.all_new, name)}
+            for each in examination.setbacks(name)[:1]:
+                kept.setdefault(Symptom(Kind.ROUTE, reference.usual.name_of(each)), examination.of_request(each))
+        remaining = [each for each in outdated if each in self.on_new.cases and not examination.setbacks(each)]
+        if remaining and combination is not Combination.NEW:
+            kept |= self._other_failures(combination, pair, trial, found, remaining)
+        return kept
+
+    def examine(self, trial: Trial, control: Trial) -> Examination:
+        return Examination(trial, control, self._reference.usual, self.trials.mask)
+
+    def _beyond(self, trial: Trial, other: Trial) -> set[str]:
+        """Return the tests that sent something which the other run did not."""
+        parts_of = self._reference.usual.parts_of
+        known = parts_of(other.served)
+        return {name for name, own in trial.requests.items() if not parts_of(own) <= known}
+
+    def _find_outdated(self, combination: Combination, pair: Pair, failing: set[str]) -> None:
+        names = {each for each in failing - self.outdated.keys() if (combination, each) not in self._reviewed}
+        self._reviewed |= {(combination, each) for each in names}
+        if combination not in (Combination.NEW, Combination.UPDATED):
+            names = {each for each in names if Symptom(Kind.TEST, each) not in self._tally.failures}
+        if not names or (pair.old is pair.new and combination.choose(*Age)[1] is Age.OLD):
+            return
+        if self._pair is None:  # --combinations has left out `new`
+            self.run_on_new(pair)
+        pair = (self._pair or pair) if combination is Combination.NEW_WEB else pair
+        removed, old = self._removed(), self._reference.trials
+        if combination is Combination.NEW:
+            names &= removed | self.on_new.having(Outcome.PASSED)
+        if not names:
+            return
+        alone = old.run(Combination.NEW, pair, names)
+        names &= alone.having(Outcome.FAILED)
+        # Mixed versions may have damaged the data since the new forms passed.
+        if names - removed and combination is not Combination.NEW:
+            names &= removed | self._new_forms(Combination.NEW, pair, names - removed).having(Outcome.PASSED)
+        if names - removed and old.can_select:  # a flaky test may fail twice
+            names &= old.run(Combination.NEW, pair, names).having(Outcome.FAILED)
+        self.outdated |= {each: alone.cases[each] for each in names}
+
+    def _removed(self) -> set[str]:
+        """A test is also missing if its file no longer loads, or if the run ended early."""
+        new, old = self.on_new, self._reference.recorded
+        failed = new.having(Outcome.FAILED) - old.having(Outcome.FAILED)
+        if any(each in (WHOLE, [*new.cases][-1]) or not new.requests[each] for each in failed):
+            return set()
+        return (old.cases.keys() - new.cases.keys()) | new.having(Outcome.SKIPPED)
+
+    def _new_forms(self, routing: Combination, pair: Pair, names: Collection[str]) -> Trial:
+        """A selected test that fails may only need the others."""
+        trial = self.trials.run(routing, pair, names, with_logs=True)
+        if trial.only is None or not (failed := trial.having(Outcome.FAILED)):
+            return trial
+        whole = self.trials.run(routing, pair, with_logs=True)
+        self.trials.is_ordered = bool(failed & whole.having(Outcome.PASSED))
+        return whole
+
+    def _other_failures(
+        self, combination: Combination, pair: Pair, old: Trial, found: Symptoms, names: Collection[str]
+    ) -> Symptoms:
+        """Return the failures behind an intended change, at which the old form has stopped.
+
+        If both forms fail, the one of the version that serves the reads counts, unless it fails at the same place on
+        the other version alone.
+        """
+        new, changed = self.trials.run(combination, pair, names, with_logs=True), self.changed()
+        of_new = self.examine(new, self.on_new).symptoms(())
+        routes = {each: one for each, one in of_new.items() if each.kind is Kind.ROUTE and not one.tests & changed}
+        failing = set() if combination.alternates else new.having(Outcome.FAILED).intersection(names)
+        if combination.choose(*Age)[1] is Age.OLD:
+            own, symptoms, alone = old, found, self.outdated
+        else:
+            own, symptoms, failing = new, of_new, failing - changed
+            has_old = failing and pair.old is not pair.new
+            alone = self.trials.run(Combination.OLD, pair, failing).cases if has_old else {}
+        real = (
+            Symptom(Kind.TEST, name)
+            for name in failing
+            if not _fail_alike(own.cases[name], alone.get(name))
+            if not combination.is_split or _ends_with_read(own, name)
+        )
+        return routes | {each: symptoms[each] for each in real}
+
+
+def _fail_alike(case: Case, other: Case | None) -> bool:
+    return other is not None and other.outcome is Outcome.FAILED and case.place == other.place
+
+
+def _ends_with_read(trial: Trial, test: str) -> bool:
+    """A test may clean up after its failure."""
+    own = [each.request for each in trial.requests[test] if not is_destructive(each.request)]
+    return bool(own) and not own[-1].is_write and not trial.cases[test].is_estimated

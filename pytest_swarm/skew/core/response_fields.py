@@ -1,0 +1,35 @@
+"""Finds the fields of a JSON response that the new version no longer returns. Pure."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Collection, Iterator
+
+_MAX_DEPTH, _MAX_ITEMS, _MAX_FIELDS = 5, 3, 300
+
+Fields = frozenset[tuple[str, ...]]
+
+
+def fields_in(document: object) -> Fields:
+    return frozenset(itertools.islice(_paths(document, (), _MAX_DEPTH), _MAX_FIELDS))
+
+
+def _paths(value: object, path: tuple[str, ...], depth: int) -> Iterator[tuple[str, ...]]:
+    if depth and isinstance(value, list):
+        for each in value[:_MAX_ITEMS]:
+            yield from _paths(each, path, depth - 1)
+    elif depth and isinstance(value, dict):
+        for name, each in value.items():
+            yield (*path, name)
+            yield from _paths(each, (*path, name), depth - 1)
+
+
+def gone(old: Collection[Fields], new: Collection[Fields]) -> list[str]:
+    """Return the fields that an object had in every old response, and has in no new one."""
+    if any(len(each) == _MAX_FIELDS for each in new):
+        return []
+    kept = frozenset().union(*new)
+    parents = {each[:-1] for each in kept}
+    lost = (each for each in frozenset().union(*old) - kept if each[:-1] in parents)
+    usual = (one for one in lost if all(one in each for each in old if any(own[:-1] == one[:-1] for own in each)))
+    return sorted(map(".".join, usual))
