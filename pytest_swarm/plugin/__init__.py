@@ -18,9 +18,9 @@ from pytest_swarm.host.entry_point import UsageError
 from pytest_swarm.options import Options
 from pytest_swarm.plugin import errors, failures, fixtures, locust_plugin, markers, options, workers
 from pytest_swarm.plugin.stash import SESSION_KEY, session_of
-from pytest_swarm.runtime import case_times
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.session import Session, has_regressed, load_baseline
+from pytest_swarm.skew.replay import pytest_hook
 
 _EXITS_WITHOUT_FAILURE = (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED)
 _FIXTURES_NAME = "pytest_swarm.fixtures"
@@ -50,6 +50,7 @@ def pytest_load_initial_conftests(early_config: pytest.Config) -> Generator[None
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    pytest_hook.pytest_configure(config)  # a command of --run that replaces PYTHONPATH hides its entry point
     markers.register(config)
     session = Session(options.resolve(config.getoption, os.environ, config.getini), Progress.on_standard_error())
     config.stash[SESSION_KEY] = session
@@ -156,8 +157,6 @@ def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     errors.shorten(item, call)
-    if os.environ.get(case_times.VARIABLE):
-        item.user_properties += [(case_times.PROPERTY, call.start), (case_times.PROPERTY, call.stop)]
     report = yield
     if report.failed and call.when == "call" and markers.LAST_REQUESTS_KEY in item.stash:
         report.sections.append(("last requests", "\n".join(item.stash[markers.LAST_REQUESTS_KEY]())))

@@ -9,20 +9,22 @@ import re
 import shlex
 import shutil
 import time
-from collections.abc import Callable, Iterator, Sequence
-from pathlib import Path
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from pathlib import Path, PurePath
 
 from pytest_swarm.analysis.exceptions import errors_in
 from pytest_swarm.audits.combinations import Outcome
 from pytest_swarm.host.folders import scratch_folder
 from pytest_swarm.measure.process import GRACE_SECONDS, RunningCommand
-from pytest_swarm.runtime import case_times
-from pytest_swarm.skew.replay import old_imports
-from pytest_swarm.skew.replay.junit_results import Case, cases_in, combined
+from pytest_swarm.skew.replay import old_imports, runner_hooks
+from pytest_swarm.skew.replay.junit_results import Case, combined, reported
+from pytest_swarm.skew.replay.places import place_in
 
 MAX_SECONDS = 900.0
 WHOLE = "the test command"
 """The name of the test that stands for the command's exit status."""
+REPORT, HOOKS, OUTPUT = "junit.xml", "hooks", "output"
+"""The contents of a run's folder."""
 _MAX_REPORT_BYTES = 50 * 1024 * 1024
 _POLL_SECONDS = 0.02  # much less than a runner needs to start
 _OUTPUT_BYTES = 64 * 1024
@@ -64,28 +66,23 @@ RunSuite = Callable[[Suite, str], SuiteRun]
 def run_suite(suite: Suite, base_url: str) -> SuiteRun:
     """Run a shell command. Its output goes to standard error, since standard output is reserved for the verdict."""
     with scratch_folder() as own:
-        report, output, started = Path(own, "junit.xml"), Path(own, "output"), time.time()
-        command, timeout, folder = suite.command, suite.timeout, suite.folder or Path.cwd()
-        redirection = f"exec >{shlex.quote(str(output))} 2>&1" if suite.is_quiet else "exec >&2"
-        variables = [*_variables(command, base_url, report, folder), *_export_variables(folder, own)]
-        reports = _Reports([report, *map(folder.joinpath, _OWN_REPORT.findall(command))])
-        script = f"{redirection}; cd {shlex.quote(str(folder))} || exit\n{command}"
-        running, deadline = RunningCommand(["env", *variables, *_shell(command), script]), time.monotonic() + timeout
+        command, folder = suite.command, suite.folder or Path.cwd()
+        added = _export_variables(folder, own)
+        added |= variables(command, base_url, own, folder, {**os.environ, **added})
+        results = Results(suite, own, [folder / each for each in _OWN_REPORT.findall(command)])
+        script = f"exec >>{shlex.quote(str(own / OUTPUT))} 2>&1; cd {shlex.quote(str(folder))} || exit\n{command}"
+        running = RunningCommand(["env", *map("=".join, added.items()), *_shell(command), script])
+        deadline = time.monotonic() + suite.timeout
         try:
             while not (has_ended := running.wait(_POLL_SECONDS)) and time.monotonic() < deadline:
-                reports.read()
+                results.read()
             status = running.status if has_ended else None
             if status is None:
                 running.interrupt()  # runners then report the tests that have finished
                 running.wait(GRACE_SECONDS)
         finally:
             running.end()
-        seconds = time.time() - started
-        reports.read()
-        cases = combined(reports.cases, base_url)
-        if not cases or (status != 0 and all(each.outcome is not Outcome.FAILED for each in cases)):
-            cases.append(_whole(status, timeout, output))
-    return SuiteRun(cases, status, seconds)
+        return results.finish(status, base_url)
 
 
 def _shell(command: str) -> list[str]:
@@ -93,52 +90,79 @@ def _shell(command: str) -> list[str]:
     return [shutil.which("bash") or "sh", "-ec"] if "\n" in command.strip() else ["sh", "-c"]
 
 
-def _export_variables(folder: Path, scratch: Path) -> list[str]:
+def _export_variables(folder: Path, scratch: Path) -> dict[str, str]:
     """Let an export of the old version use the working tree's environment, but not the code installed there."""
     export, working_tree = folder, Path.cwd()
     if export == working_tree:
-        return []
+        return {}
     while export.parent.name == working_tree.parent.name != "":  # their roots have the same name
         export, working_tree = export.parent, working_tree.parent
     shutil.copy(old_imports.__file__, scratch / "sitecustomize.py")
     paths = os.pathsep.join(filter(None, [str(scratch), str(folder / "src"), os.environ.get("PYTHONPATH")]))
-    roots = [f"{old_imports.WORKING_TREE}={working_tree}", f"{old_imports.EXPORT}={export}"]
-    return ["UV_NO_SYNC=1", f"PYTHONPATH={paths}", *roots]
+    roots = {old_imports.WORKING_TREE: str(working_tree), old_imports.EXPORT: str(export)}
+    return {"UV_NO_SYNC": "1", "PYTHONPATH": paths, **roots}
 
 
-def _variables(command: str, base_url: str, report: Path, folder: Path) -> Iterator[str]:
-    yield from (f"{name}={base_url}" for name in _URL_VARIABLES)
-    yield from (f"{name}={report}" for name in _REPORT_VARIABLES)
-    yield from (f"{name}=127.0.0.1,{os.environ.get(name, '')}".rstrip(",") for name in ("no_proxy", "NO_PROXY"))
-    yield f"{case_times.VARIABLE}=1"
-    configured = " ".join(_pytest_options(folder))
+def variables(command: str, base_url: str, own: PurePath, folder: Path, inherited: Mapping[str, str]) -> dict[str, str]:
+    """Return what to add to the environment of a command that sees its run's folder at `own`."""
+    report, given = own / REPORT, inherited.get("PYTEST_ADDOPTS", "")
+    configured = " ".join([given, *_pytest_options(folder)])
     # Without their plugins, these options would be errors.
     options = [] if "no:junitxml" in configured + command else [f"--junitxml={report}"]
-    if "--base-url" in configured:  # it wins over PYTEST_BASE_URL, and would send the tests to another site
+    if base_url and "--base-url" in configured:  # it wins over PYTEST_BASE_URL, and names another site
         options.append(f"--base-url={base_url}")
-    yield f"PYTEST_ADDOPTS={os.environ.get('PYTEST_ADDOPTS', '')} {shlex.join(options)}"
+    return {
+        **dict.fromkeys(_URL_VARIABLES if base_url else (), base_url),
+        **dict.fromkeys(_REPORT_VARIABLES, str(report)),
+        **{name: f"127.0.0.1,{inherited.get(name, '')}".rstrip(",") for name in ("no_proxy", "NO_PROXY")},
+        **runner_hooks.variables(own / HOOKS, inherited),
+        "PYTEST_ADDOPTS": f"{given} {shlex.join(options)} --maxfail=0",
+    }
 
 
 def _pytest_options(folder: Path) -> Iterator[str]:
-    yield os.environ.get("PYTEST_ADDOPTS", "")
     for name in ("pytest.ini", "pytest.toml", "pyproject.toml", "tox.ini", "setup.cfg"):
         with contextlib.suppress(OSError):
             yield from _ADDOPTS.findall((folder / name).read_text(errors="replace"))
 
 
-class _Reports:
-    """Collects every version of the JUnit files, because each runner of a command overwrites the previous one's."""
+class Results:
+    """Prepares the folder of one run, and collects what the command writes there and to its own reports."""
 
-    def __init__(self, files: list[Path]) -> None:
-        self._seen = {file: _time_and_size(file) for file in files}
-        self.cases: list[Case] = []
+    def __init__(self, suite: Suite, own: Path, reports: Sequence[Path] = ()) -> None:
+        runner_hooks.install(own / HOOKS, suite.only)
+        self._suite, self._own, self._reports = suite, own, [own / REPORT, *reports]
+        self._seen = {file: _time_and_size(file) for file in self._files()}
+        self._documents: list[tuple[float, bytes]] = []
+        self._started, self._shown = time.monotonic(), 0
 
     def read(self) -> None:
-        for file, seen in self._seen.items():
-            written, size = self._seen[file] = _time_and_size(file)
-            if (written, size) != seen and 0 < size <= _MAX_REPORT_BYTES:
+        """Keep every version of the JUnit files, because each runner of a command overwrites the previous one's."""
+        for file in self._files():
+            written, size = state = _time_and_size(file)
+            if state != self._seen.get(file) and 0 < size <= _MAX_REPORT_BYTES:
                 with contextlib.suppress(OSError):
-                    self.cases += cases_in(file.read_bytes(), written)
+                    self._documents.append((written, file.read_bytes()))
+            self._seen[file] = state
+        if not self._suite.is_quiet:
+            with contextlib.suppress(OSError), (self._own / OUTPUT).open("rb") as output:
+                output.seek(self._shown)
+                with open(2, "wb", closefd=False) as stderr:
+                    shutil.copyfileobj(output, stderr)
+                self._shown = output.tell()
+
+    def finish(self, status: int | None, base_url: str) -> SuiteRun:
+        seconds = time.monotonic() - self._started
+        self.read()
+        cases = combined(reported(runner_hooks.records(self._own / HOOKS), self._documents), base_url)
+        if not cases or (status != 0 and all(each.outcome is not Outcome.FAILED for each in cases)):
+            cases.append(_whole(status, self._suite.timeout, self._own / OUTPUT))
+        return SuiteRun(cases, status, seconds, can_select=any(each.selectors for each in cases))
+
+    def _files(self) -> Iterator[Path]:
+        for each in self._reports:
+            with contextlib.suppress(OSError):  # a runner may empty its folder meanwhile
+                yield from each.rglob("*.xml") if each.is_dir() else [each]
 
 
 def _time_and_size(file: Path) -> tuple[float, int]:
@@ -152,9 +176,10 @@ def _time_and_size(file: Path) -> tuple[float, int]:
 def _whole(status: int | None, timeout: float, output: Path) -> Case:
     if status == 0:
         return Case(WHOLE, Outcome.PASSED)
-    line: list[str] = []
+    text = ""
     with contextlib.suppress(OSError), output.open("rb") as file:
         file.seek(max(0, output.stat().st_size - _OUTPUT_BYTES))
-        line = [*errors_in(file.read().decode(errors="replace").splitlines())][-1:]
+        text = file.read().decode(errors="replace")
+    line = [*errors_in(text.splitlines())][-1:]
     how = f"it did not end within {timeout:.0f} s" if status is None else f"exit status {status}"
-    return Case(WHOLE, Outcome.FAILED, ": ".join([how, *line]))
+    return Case(WHOLE, Outcome.FAILED, ": ".join([how, *line]), place=place_in(text))

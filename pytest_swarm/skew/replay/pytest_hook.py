@@ -1,0 +1,102 @@
+"""A plugin for the team's pytest, which selects tests and records their results: see `runner_hooks.py`.
+
+It runs in the tests' own interpreter, which may be older than ours, and may lack this package.
+"""
+
+# No `from __future__ import annotations`, which Python 3.6 lacks.
+import json
+import os
+import traceback
+import uuid
+from typing import Any
+
+import pluggy
+
+FOLDER = "SWARM_ROLLOUT_HOOKS"
+_NAME = "swarm-rollout-results"
+_NO_TESTS = 5
+_hook = pluggy.HookimplMarker("pytest")
+
+
+@_hook(tryfirst=True)
+def pytest_configure(config: Any) -> None:
+    folder = os.environ.get(FOLDER, "")
+    is_started_by_a_test = os.environ.get("PYTEST_CURRENT_TEST")
+    if os.access(folder, os.W_OK) and not is_started_by_a_test and not config.pluginmanager.has_plugin(_NAME):
+        config.pluginmanager.register(_Results(config, folder), _NAME)
+
+
+class _Results:
+    def __init__(self, config: Any, folder: str) -> None:
+        self._config = config
+        self._reports: dict[str, list[Any]] = {}
+        self._file = os.path.join(folder, f"{uuid.uuid4().hex}.jsonl")
+        self._open = open  # a test may patch it
+        with open(os.path.join(folder, "only.json"), encoding="utf-8") as file:
+            self._only = json.load(file)
+        config.option.maxfail = 0  # an outdated test must not hide the later ones
+        if self._only is not None:
+            config.option.cov_fail_under = config.known_args_namespace.cov_fail_under = 0
+
+    @_hook(hookwrapper=True)
+    def pytest_collection_modifyitems(self, items: Any) -> Any:
+        yield
+        if self._only is None:
+            return
+        wanted = set(self._only)
+        # A parameter may differ in every run, as the port does. Its function then runs with all parameters.
+        wanted |= {each.partition("[")[0] for each in wanted - {item.nodeid for item in items}}
+
+        def is_wanted(item: Any) -> bool:
+            return item.nodeid.partition("[")[0] in wanted or any(each.nodeid in wanted for each in item.listchain())
+
+        self._config.hook.pytest_deselected(items=[each for each in items if not is_wanted(each)])
+        items[:] = filter(is_wanted, items)
+
+    @_hook(hookwrapper=True)
+    def pytest_runtest_makereport(self, call: Any) -> Any:
+        """The attributes of a report reach the controller of pytest-xdist."""
+        report = (yield).get_result()
+        report.swarm_times = [call.start, call.stop]
+        frames = traceback.walk_tb(call.excinfo.tb if call.excinfo else None)
+        report.swarm_trace = "\n".join(f'File "{frame.f_code.co_filename}", line {line}' for frame, line in frames)
+
+    def pytest_runtest_logreport(self, report: Any) -> None:
+        self._reports.setdefault(report.nodeid, []).append(report)
+        if report.when not in ("setup", "call"):  # the teardown, or the crash of a worker
+            self._write(self._reports.pop(report.nodeid))
+
+    def pytest_collectreport(self, report: Any) -> None:
+        if not report.passed:
+            self._write([report])
+
+    def pytest_sessionfinish(self, session: Any) -> None:
+        if self._only is not None and session.exitstatus == _NO_TESTS:  # they belong to another pytest of the command
+            session.exitstatus = 0
+
+    def _write(self, reports: Any) -> None:
+        if hasattr(self._config, "workerinput"):
+            return
+        # A subtest may be skipped in a test that passes.
+        has_passed = any(each.passed and each.when == "call" for each in reports)
+        record = {
+            "name": self._junit_name(reports[0].nodeid),
+            "selectors": [reports[0].nodeid],
+            "outcome": "passed" if has_passed else "skipped",
+            "times": [time for each in reports for time in getattr(each, "swarm_times", [])],
+        }
+        failed = next((each for each in reports if each.failed), None)
+        if failed is not None:
+            crash, text = getattr(failed.longrepr, "reprcrash", None), str(failed.longrepr)
+            errors = [line[1:].strip() for line in text.splitlines() if line.startswith("E ")]
+            message = crash.message if crash else "\n".join(errors) or text
+            record.update(outcome="failed", message=message, trace=getattr(failed, "swarm_trace", text))
+        with self._open(self._file, "a", encoding="utf-8") as file:
+            file.write(json.dumps(record) + "\n")
+
+    def _junit_name(self, nodeid: str) -> str:
+        address, bracket, parameters = nodeid.partition("[")
+        file, *inner = address.split("::")
+        module = os.path.splitext(file)[0] if file.endswith(".py") else file
+        *groups, name = getattr(self._config.option, "junitprefix", None) or "", module.replace("/", "."), *inner
+        return "::".join(filter(None, [".".join(filter(None, groups)), name + bracket + parameters]))
