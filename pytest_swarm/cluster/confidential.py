@@ -11,6 +11,8 @@ from typing import Any
 from swarm_loadgen.masking import Mask, is_secret_name, redact_text, request_values, secret_forms
 
 _URL_PASSWORD = re.compile(r"://[^\s/@:]*:([^\s/@]+)@")
+_ORDINARY_VALUE = re.compile(r"[A-Z]?[a-z]{1,12}|[A-Z]{1,12}|\d{1,5}|127\.0\.0\.1|0\.0\.0\.0|(?i:utf-?8)")
+_MAYBE_SECRET = re.compile(r"licen[cs]e|pepper|seed|sign|hmac|crypt|cipher|phrase|code", re.IGNORECASE)
 _MIN_WORDS = 2
 _NESTED_SHELLS = 2
 _SETTING = re.compile(r"[=:]\s*(.+)")
@@ -27,6 +29,13 @@ def secret_values(variables: Iterable[tuple[str, str]]) -> Iterator[str]:
             yield from (*secret_forms(value), *value.splitlines())
 
 
+def private_values(variables: Iterable[tuple[str, str]]) -> Iterator[str]:
+    """Yield the values to mask of an env file. Any may be a secret, except a plain word or port under a plain name."""
+    for name, value in variables:
+        if is_secret_name(name) or _MAYBE_SECRET.search(name) or not _ORDINARY_VALUE.fullmatch(value):
+            yield from (value, *value.splitlines(), *secret_values([(name, value)]))
+
+
 def values_in_file(content: bytes) -> Iterator[str]:
     """Yield the parts of a secret's file that a program may print: its lines, and the values of its settings."""
     yield from request_values({}, content, "")
@@ -40,7 +49,7 @@ def values_in_dotenv(text: str) -> Iterator[str]:
         unescaped = re.sub(r"\\(.)", lambda found: "\n" if found[1] == "n" else found[1], double)
         forms = dict.fromkeys([double, unescaped, single, bare.strip(), re.split(r"\s#", bare)[0].strip()])
         for value in filter(None, () if name.startswith("COMPOSE_") else forms):
-            yield from (*value.splitlines(), *secret_values([(name, value)]))
+            yield from private_values([(name, value)])
 
 
 def _words(argument: str) -> list[str]:

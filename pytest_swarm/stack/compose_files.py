@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from pytest_swarm.cluster.confidential import secret_values
+from pytest_swarm.cluster.confidential import private_values, secret_values
 from pytest_swarm.stack.compose_program import compose_command
 from pytest_swarm.stack.env_errors import env_file_error
 from pytest_swarm.stack.env_files import readable_values, values_of
@@ -118,7 +118,12 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None], *, needs_dot
     configuration, ignored = translate(model, {**os.environ, **values})
     # A prebuilt image may contain the project's `.env` too.
     in_files = dict.fromkeys([*values_of(files[0].parent / ".env"), *readable_values(model)])
-    confidential = (*from_shell, *values.values(), *_confidential_environment(model, declared), *in_files)
+    confidential = (
+        *from_shell,
+        *private_values(values.items()),
+        *_confidential_environment(model, declared),
+        *in_files,
+    )
     depends_on = {name: body.get("depends_on") or {} for name, body in (model.get("services") or {}).items()}
     all_notes = tuple(filter(None, [*notes, hint, *hook_notes, *ignored]))
     awaited, folder = awaited_services(model), files[0].parent
@@ -142,7 +147,7 @@ def _confidential_environment(model: Body, declared: Body) -> Iterator[str]:
         variables = {key: value for key, value in (body.get("environment") or {}).items() if value}
         inline = ((declared.get("services") or {}).get(name) or {}).get("environment") or {}
         yield from secret_values(variables.items())
-        yield from (value for key, value in variables.items() if key not in inline)
+        yield from private_values((key, value) for key, value in variables.items() if key not in inline)
 
 
 class _Compose:

@@ -34,7 +34,7 @@ class Replays:
         self.control = establish_control(replayer, list(replayer.expected), stages.live().send, can_log_in=can_log_in)
         if problem := control_problem(self.control, replayer.mask):
             raise NothingRecorded(ReplayCode[problem.code](**problem.params).message)
-        self.matrix = Matrix(self.control, replayer.mask)
+        self.matrix = Matrix(self.control, replayer.mask, is_disposable=stages.backend.layout.is_disposable)
         self.notices: list[Notice] = []
         self._replayer = replayer
         self._stages = stages

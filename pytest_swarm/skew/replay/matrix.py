@@ -21,14 +21,16 @@ def notice(code: ReplayCode, **params: str | int) -> Notice:
 
 
 class Matrix:
-    def __init__(self, control: Control, mask: Mask) -> None:
+    def __init__(self, control: Control, mask: Mask, *, is_disposable: bool = False) -> None:
+        """What is typed into a real site may be personal data. In a disposable stack, only secrets are masked."""
+        self._is_disposable = is_disposable
         self._control = control
         self._mask = mask
         self._cells: dict[Name, dict[Combination, Outcome]] = {each.name: {} for each in control.steps}
         self._changes: dict[Name, str] = {}
         self._skips: dict[Name, str] = {}
         self._sent: set[str] = set()
-        """The values of all requests so far. What one version wrote may appear in an error of the other."""
+        """What is masked of all requests so far. What one version wrote may appear in an error of the other."""
         self.remember(control.attempts)
         self._signed_out: set[Name] = set()
         self._unproven: set[Name] = set()
@@ -88,11 +90,13 @@ class Matrix:
 
     def remember(self, attempts: Sequence[Attempt]) -> None:
         for request in (one for each in attempts for one in (each.request, each.step.request)):
-            self._sent |= {*secrets_of([(request, Response(0))]), *request_values({}, request.body, request.target)}
+            self._sent |= secrets_of([(request, Response(0))])
+            if not self._is_disposable:
+                self._sent.update(request_values({}, request.body, request.target))
         self.masked = Mask.of(self._sent.difference(*{each.step.public for each in attempts}))
 
     def redact(self, text: str) -> str:
-        """Mask the values of all requests, and the recording's secrets."""
+        """Mask what is remembered of the requests, and the recording's secrets."""
         return self._mask(self.masked(text))
 
 

@@ -13,6 +13,7 @@ from pytest_swarm.skew.replay.client_values import made_up
 from pytest_swarm.skew.replay.fields import fields_of
 from pytest_swarm.skew.replay.issued import Issued, issued_by
 from pytest_swarm.skew.replay.messages import Request, Response
+from pytest_swarm.skew.replay.secret_fields import secret_fields
 from pytest_swarm.skew.replay.selectors import route_operation, route_query
 from pytest_swarm.skew.replay.site_values import site_values
 from swarm_loadgen.masking import Mask, is_secret_name, printable, request_values
@@ -108,9 +109,7 @@ def secrets_of(exchanges: Iterable[Exchange]) -> set[str]:
     found: set[str] = set()
     for request, _ in exchanges:
         headers = {name: value for name, value in request.headers if name.lower() != "referer"}
-        found.update(request_values(headers, None, ""))
-        named = (each for each in fields_of(request) if not each.is_in_path)
-        found.update(each.value for each in named if is_secret_name(each.name))
+        found.update(request_values(headers, None, ""), secret_fields(request))
     return found
 
 

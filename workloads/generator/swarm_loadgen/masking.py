@@ -29,7 +29,7 @@ _MIN_INDEXED = 200  # fewer values are faster to try one by one
 _MAX_BODY_BYTES = 256 * 1024
 _SECRET_NAME = re.compile(
     r"pass|pwd|secret|token|key|credential|auth|private|salt|cookie|dsn|[cx]srf|jwt|nonce|_t?otps?_|_pins?_"
-    r"|(?:session|sess(?:ion)?_?id|_sid)_$"
+    r"|_ps?w_|pswd|_cv[cv]_|(?:session|sess(?:ion)?_?id|_sid)_$"
 )
 """Applies to the lowercase words of a name, each between underscores."""
 _ORDINARY_WORD = re.compile(

@@ -355,3 +355,11 @@ def test_values_that_only_the_application_reads_are_confidential(tmp_path: Path)
     found = merged(tmp_path, "services: {web: {image: w, volumes: ['./app:/app']}}").confidential
 
     assert {"teapot7", "second", "kettle8", "orders"}.difference(found) == {"orders"}
+
+
+def test_ordinary_words_are_confidential_only_under_secret_names(tmp_path: Path) -> None:
+    (tmp_path / ".env").write_text("LEVEL=ERROR\nLOG=info\r\nDB_HOST='localhost'\nDB_PORT=5432\nDB_PW=otter\nA=teapot7")
+
+    _, found = service(tmp_path, "env_file: .env, command: '${LEVEL}'")
+
+    assert set(found.confidential) == {"otter", "teapot7"}
