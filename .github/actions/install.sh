@@ -8,10 +8,11 @@ fi
 # A separate environment leaves the caller's packages alone. uv takes seconds where pip takes a minute.
 python3 -m venv "$RUNNER_TEMP/swarm-rollout"
 export VIRTUAL_ENV="$RUNNER_TEMP/swarm-rollout"
+settings=("$PWD/swarm-rollout.toml" "$PWD/pyproject.toml")
 # The job may hold deploy keys, so install only locked versions and ignore the caller's uv settings.
 cd "$GITHUB_ACTION_PATH/../../.."
 extras=http2
-if grep --quiet --line-regexp -- --explore <<< "$2"; then
+if grep -qE '^\s*--explore\s*$' <<< "$2" || grep -qsE '^\s*explore\s*=\s*true' "${settings[@]}"; then
   extras+=,browser
 fi
 locked=pytest_swarm/images/locked_versions.txt

@@ -9,16 +9,16 @@ description: Runs the base branch and the pull request side by side, and fails i
 
 inputs:
   files:
-    description: Compose files, one per line
-    default: compose.yml
+    description: Compose files, one per line (default those of the settings, or those that Compose finds)
+    default: ""
   run:
-    description: Shell command that runs your end-to-end tests against $BASE_URL; several lines run with `bash -e`
+    description: Shell command that runs your tests (default that of the settings); several lines run with `bash -e`
     default: ""
   from:
-    description: Commit or ref of the old version (default the pull request's base, or the commit before a push)
+    description: Commit or ref of the old version (default the base of the pull request or merge group, or the commit before a push)
     default: ""
   options:
-    description: Additional `swarm-rollout skew` options, one per line, such as --explore
+    description: Additional `swarm-rollout skew` options, one per line, such as --explore or --visit /orders
     default: ""
   report-dir:
     description: Directory for the report
@@ -37,7 +37,7 @@ runs:
       env:
         SKEW_FILES: ${{ inputs.files }}
         SKEW_RUN: ${{ inputs.run }}
-        SKEW_FROM: ${{ inputs.from || github.event.pull_request.base.sha || github.event.before }}
+        SKEW_FROM: ${{ inputs.from || github.event.pull_request.base.sha || github.event.merge_group.base_sha || github.event.before }}
         SKEW_OPTIONS: ${{ inputs.options }}
         SKEW_REPORT_DIR: ${{ inputs.report-dir }}
       run: |
@@ -45,14 +45,44 @@ runs:
           echo "::error::this event has no base commit: name the old version with the input from"
           exit 2
         fi
-        # actions/checkout fetches only one commit.
-        if ! git rev-parse --quiet --verify --end-of-options "$SKEW_FROM^{commit}" > /dev/null; then
-          git fetch --quiet --depth=1 origin --end-of-options "${SKEW_FROM#origin/}"
-          SKEW_FROM=$(git rev-parse FETCH_HEAD)
+        has() { git -C "$1" rev-parse --quiet --verify --end-of-options "$2^{commit}" > /dev/null; }
+        is_shallow() { [ "$(git -C "$1" rev-parse --is-shallow-repository)" = true ]; }
+        fetch() { # FOLDER DEPTH REF...; a complete clone stays complete
+          local depth=
+          if is_shallow "$1"; then depth=--depth=$2; fi
+          git -C "$1" fetch --quiet --no-recurse-submodules $depth origin --end-of-options "${@:3}"
+        }
+        fetch_submodules() { # FOLDER COMMIT
+          local commit path
+          while read -r -d '' _ _ commit path; do
+            if [ -e "$1/$path/.git" ] && { has "$1/$path" "$commit" || fetch "$1/$path" 1 "$commit" < /dev/null; }; then
+              fetch_submodules "$1/$path" "$commit"
+            fi
+          done < <(git -C "$1" ls-tree -rz "$2" | grep -az ^160000)
+        }
+        # actions/checkout fetches only one commit, also of each submodule.
+        if ! has . "$SKEW_FROM"; then
+          fetch . 1 "${SKEW_FROM#origin/}"
+          if ! has . "$SKEW_FROM"; then # the verdict shows this name
+            SKEW_FROM=origin/${SKEW_FROM#origin/}
+            git update-ref "refs/remotes/$SKEW_FROM" "FETCH_HEAD^{commit}"
+          fi
         fi
+        old=$(git rev-parse --verify --end-of-options "$SKEW_FROM^{commit}")
+        for depth in 50 1000 2147483647; do
+          if is_shallow . && ! git merge-base "$old" HEAD > /dev/null; then
+            fetch . $depth "$old" "$(git rev-parse HEAD)" || break # the command says what is missing
+          fi
+        done
+        fetch_submodules . "$(git merge-base "$old" HEAD || echo "$old")"
         arguments=("--from=$SKEW_FROM" "--report-dir=$SKEW_REPORT_DIR" ${SKEW_RUN:+"--run=$SKEW_RUN"})
-        while IFS= read -r line; do
-          if [ -n "$line" ]; then
+        quoted="^'([^']*)'\$|^\"([^\"]*)\"\$"
+        while IFS=$' \t\r' read -r line; do
+          if [[ $line =~ ^(--?[[:alpha:]][[:alnum:]-]*)[[:blank:]]+(.*)$ ]]; then
+            option=${BASH_REMATCH[1]} value=${BASH_REMATCH[2]}
+            if [[ $value =~ $quoted ]]; then value=${BASH_REMATCH[1]}${BASH_REMATCH[2]}; fi
+            arguments+=("$option=$value")
+          elif [ -n "$line" ]; then
             arguments+=("$line")
           fi
         done <<< "$SKEW_OPTIONS"$'\n'"$SKEW_FILES"
