@@ -96,6 +96,29 @@ class SkippedMigration(Struct, frozen=True, forbid_unknown_fields=True):
     reason: Annotated[str, Meta(description="Such as `has 0 replicas`.")]
 
 
+class VersionNames(Struct, frozen=True, forbid_unknown_fields=True):
+    """What the versions of `--from` are called, in place of the generated tags of their images."""
+
+    old: str
+    new: str
+    old_images: tuple[str, ...] = ()
+    new_images: tuple[str, ...] = ()
+    note: Annotated[str, Meta(description="Set if the ref is not known to be an ancestor of the working tree.")] = ""
+
+    @property
+    def pair(self) -> tuple[str, str]:
+        return self.old, self.new
+
+    def apply(self, text: str) -> str:
+        """Replace the generated tags."""
+        for image in (*self.old_images, *self.new_images):
+            text = text.replace(image, self.old if image in self.old_images else self.new)
+        return text
+
+    def __str__(self) -> str:
+        return f"{self.old} -> {self.new}"
+
+
 class ReleaseAudit(Audit, frozen=True, kw_only=True):
     """What a release changed, and how its migrations ended."""
 
@@ -104,13 +127,19 @@ class ReleaseAudit(Audit, frozen=True, kw_only=True):
     kept: tuple[KeptService, ...] = ()
     same_code: tuple[SameCode, ...] = ()
     skipped_migrations: tuple[SkippedMigration, ...] = ()
+    names: VersionNames | None = None
+
+    def named(self, text: object) -> str:
+        return self.names.apply(str(text)) if self.names else str(text)
 
     def findings(self) -> Sequence[RunFinding]:
         # The migration command takes the place of a one-shot service.
         is_migrated = any(each.is_command for each in self.migrations)
         unproven, warning = ReleaseCode.MIGRATION_NOT_RUN, ReleaseCode.OLD_IMAGE_KEPT
         kinds = [unproven if each.is_one_shot and not is_migrated else warning for each in self.kept]
-        kept = [kind(service=each.name, image=each.image) for kind, each in zip(kinds, self.kept, strict=True)]
+        kept = [
+            kind(service=each.name, image=self.named(each.image)) for kind, each in zip(kinds, self.kept, strict=True)
+        ]
         skipped = {each.service: each.reason for each in self.skipped_migrations}
         kept += [ReleaseCode.MIGRATION_SKIPPED(service=name, reason=reason) for name, reason in skipped.items()]
         idle = [each.name for each in self.services if each.is_idle and each.name not in skipped]

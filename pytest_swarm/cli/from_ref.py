@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pytest_swarm.cli.check_config import CheckConfig
+from pytest_swarm.cli.reporting import Reporter
 from pytest_swarm.host.engine_client import connect_host
-from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.stack.git_ref import versions_from
 from pytest_swarm.stack.translation import BadStack
 
@@ -20,27 +20,29 @@ if TYPE_CHECKING:
 
 @contextlib.contextmanager
 def with_versions(
-    config: CheckConfig, client: docker.DockerClient, environment: Mapping[str, str] | None, progress: Progress
+    config: CheckConfig, client: docker.DockerClient, environment: Mapping[str, str] | None, reporter: Reporter
 ) -> Iterator[CheckConfig]:
     """Yield the configuration with the Compose files and the tests of both versions. Raises BadStack."""
     if not config.from_ref:
         yield config
         return
-    with versions_from(config.from_ref, config.files, client, environment, progress) as (checkout, old, new):
+    progress, notes = reporter.session.progress, reporter.console.notes
+    versions = versions_from(config.from_ref, config.files, config.release, client, environment, progress, notes)
+    with versions as (checkout, old, release):
+        reporter.names = release.names
         sources, folder = config.sources, checkout.path_of(Path.cwd() / "-").parent
         if sources is not None and folder != Path.cwd():
             if sources.command and not folder.is_dir():
-                raise BadStack(f"{config.from_ref} lacks the current folder: run the command from one that it has")
+                raise BadStack(f"{checkout.base.name} lacks the current folder: run the command from one that it has")
             sources = dataclasses.replace(sources, old_folder=folder)
-        release = dataclasses.replace(config.release, to=tuple(new))
         yield dataclasses.replace(config, files=tuple(old), release=release, sources=sources)
 
 
 @contextlib.contextmanager
-def with_local_versions(config: CheckConfig, progress: Progress) -> Iterator[CheckConfig]:
+def with_local_versions(config: CheckConfig, reporter: Reporter) -> Iterator[CheckConfig]:
     """As `with_versions`, with builds on the engine that hosts the clusters."""
     with contextlib.ExitStack() as resources:
         if config.from_ref:
             host = resources.enter_context(contextlib.closing(connect_host()))
-            config = resources.enter_context(with_versions(config, host, None, progress))
+            config = resources.enter_context(with_versions(config, host, None, reporter))
         yield config

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from pytest_swarm.audits.release import VersionNames
 from pytest_swarm.cluster.log_archive import LOGS_FOLDER
 from pytest_swarm.host.entry_point import INTERRUPTED, UsageError
 from pytest_swarm.host.error_format import format_error
@@ -11,14 +12,16 @@ from pytest_swarm.host.writable import write_problem
 from pytest_swarm.measure.measurement import results_directory
 from pytest_swarm.measure.result import MeasureConfig, Result, Status
 from pytest_swarm.options import Options
-from pytest_swarm.report.junit import figures_in, properties_of, write_junit, write_junit_error
+from pytest_swarm.report.junit import figures_in, properties_of, write_junit, write_junit_error, write_junit_pass
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.session.reports import remove_reports, write_reports
 from pytest_swarm.session.session import Session, has_regressed, load_baseline
+from pytest_swarm.stack.changes import NothingToRelease
 from pytest_swarm.verdict.conclusion import verdict_of
 from pytest_swarm.verdict.model import Conclusion, Evidence, Problem, Word
 from pytest_swarm.verdict.text import brief, quiet, warnings
+from pytest_swarm.verdict.wording import sentence
 
 PASSED, FAILED, UNPROVEN = 0, 1, 6
 """Exit statuses. UNPROVEN is 6 because pytest uses 0 to 5."""
@@ -49,6 +52,7 @@ class Reporter:
     ) -> None:
         self.session = Session(options, console.progress, dialect)
         self.console = console
+        self.names: VersionNames | None = None
         self._command = command
         self._junit = junit
         self._verdict = ""
@@ -61,7 +65,7 @@ class Reporter:
 
     def configure(self, scenario: str, name: str = "load1") -> MeasureConfig:
         self._results = results_directory(self._report_dir, scenario, name)
-        return MeasureConfig(scenario, self._results, self.session.options.loss_budget, name)
+        return MeasureConfig(scenario, self._results, self.session.options.loss_budget, name, names=self.names)
 
     def record(self, result: Result, status: int) -> int:
         """Add the command's only result, and print its verdict. Return the exit status, which a baseline may change."""
@@ -79,11 +83,22 @@ class Reporter:
         """Print the verdict of a command that ended before the change, and return its exit status."""
         return self._print_early(Word.UNPROVEN, message, UNPROVEN, "nothing was updated")
 
+    def nothing_to_release(self, found: NothingToRelease) -> int:
+        """Print the verdict of a release that changes no service, and return its exit status."""
+        if found.doubt:
+            return self._print_early(Word.UNPROVEN, found.doubt, UNPROVEN, found.subject)
+        passed = Conclusion(result=Word.PASSED, subject=found.subject, totals=sentence(str(found)), notes=found.notes)
+        self.session.early_pass, self.session.early_verdict = passed, [each.text for each in brief(passed, [])]
+        self._verdict = "\n".join(self.session.early_verdict)
+        self.console.result(brief(passed, [], self._page))
+        return PASSED
+
     def invalid(self, message: str) -> int:
         return self._print_early(Word.INVALID, message, FAILED)
 
     def _print_early(self, word: Word, message: str, status: int, subject: str = "") -> int:
         self.session.any_failed = True
+        message = self.names.apply(message) if self.names else message
         title, *log = message.strip().splitlines() or ["the command ended without a result"]
         problem = Problem(code=word, title=title, evidence=tuple(Evidence("log", each) for each in log if each.strip()))
         lines = brief(Conclusion(result=word, subject=subject), [problem], logs=_logs_in(self._results))
@@ -95,11 +110,14 @@ class Reporter:
         conclusion, problems = verdict_of(result, self.session.dialect, has_regressed=self.session.fails_on_baseline)
         for line in warnings(conclusion, problems):
             self.console.alert(line)
-        report = _shown(self._report_dir / "report.html") if self.session.options.report_dir else ""
-        lines = brief(conclusion, problems, report, _logs_in(result.config.results))
+        lines = brief(conclusion, problems, self._page, _logs_in(result.config.results))
         self.console.result(quiet(conclusion) if self.console.is_quiet else lines)
         whole = [*brief(conclusion, problems)[1:], *warnings(conclusion, problems)]
         self._verdict = "\n".join([result.verdict(self.session.dialect), *(each.text for each in whole)])
+
+    @property
+    def _page(self) -> str:
+        return _shown(self._report_dir / "report.html") if self.session.options.report_dir else ""
 
     @property
     def _report_dir(self) -> Path:
@@ -130,7 +148,10 @@ class Reporter:
         return status
 
     def _write_junit(self) -> None:
-        if self._junit is not None and not self.session.runs:
+        if self._junit is not None and self.session.early_pass:
+            if not self.session.has_failed:  # otherwise `fail` has written the error
+                write_junit_pass(self._junit, self._command, self._verdict)
+        elif self._junit is not None and not self.session.runs:
             write_junit_error(self._junit, self._command, "\n".join(self.console.results))
         elif self._junit is not None:
             (result,) = self.session.runs

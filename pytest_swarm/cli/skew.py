@@ -29,7 +29,7 @@ def skew(config: CheckConfig, reporter: Reporter) -> int:
     console, progress = reporter.console, reporter.session.progress
     # The verdict comes before the teardown.
     with connected() as engine, contextlib.ExitStack() as resources:
-        config = resources.enter_context(with_versions(config, engine.client, engine.environment, progress))
+        config = resources.enter_context(with_versions(config, engine.client, engine.environment, reporter))
         measure = reporter.configure(f"{config.files[0].name}::skew")
         compose = ComposeConfig(
             config.files, config.release, config.workload, config.through, config.start_timeout, measure.results

@@ -154,16 +154,19 @@ def _run(args: argparse.Namespace, progress: Progress) -> int:
     from pytest_swarm.cli.from_ref import with_local_versions
     from pytest_swarm.cli.reporting import Reporter
     from pytest_swarm.runtime.console import Console
+    from pytest_swarm.stack.changes import NothingToRelease
     from pytest_swarm.stack.stack import NotStarted
 
     config, options = check_config(args)
     reporter = Reporter("check", options, Console(progress), args.junitxml, config.dialect)
     try:
-        with with_local_versions(config, progress) as config:
+        with with_local_versions(config, reporter) as config:
             deploying = (on_existing_swarm if options.is_existing else on_new_cluster)(config, reporter)
             return (advise if config.runs else check)(deploying, config, reporter)
     except NotStarted as error:
         return reporter.write(reporter.unproven(str(error)))
+    except NothingToRelease as found:
+        return reporter.write(reporter.nothing_to_release(found))
     finally:
         if args.durations:
             reporter.console.result(map(str, progress.durations.steps))
@@ -174,11 +177,14 @@ def _run_skew(args: argparse.Namespace, progress: Progress) -> int:
     from pytest_swarm.cli.reporting import Reporter
     from pytest_swarm.cli.skew import skew
     from pytest_swarm.runtime.console import Console
+    from pytest_swarm.stack.changes import NothingToRelease
 
     config, options = skew_config(args)
     reporter = Reporter("skew", options, Console(progress), args.junitxml, config.dialect)
     try:
         return skew(config, reporter)
+    except NothingToRelease as found:
+        return reporter.write(reporter.nothing_to_release(found))
     finally:
         if args.durations:
             reporter.console.result(map(str, progress.durations.steps))

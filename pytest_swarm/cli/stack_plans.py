@@ -10,8 +10,8 @@ from pytest_swarm.cluster.engines import PublishMode
 from pytest_swarm.stack.compose_files import find_file, resolve
 from pytest_swarm.stack.members import planned_members
 from pytest_swarm.stack.plan import StackPlan, plan_stack, stack_name, with_new_images
-from pytest_swarm.stack.release_plan import ReleaseRequest, main_service, new_images
-from pytest_swarm.stack.translation import BadStack, note
+from pytest_swarm.stack.release_plan import NoChange, ReleaseRequest, main_service, new_images
+from pytest_swarm.stack.translation import note
 
 
 @dataclasses.dataclass(frozen=True)
@@ -48,7 +48,7 @@ def plan_versions(config: CheckConfig, publish_mode: PublishMode, progress: Call
     main = main_service(request, members, changed, config.through.partition(":")[0])
     config.require_replicas(main, members[main].replicas)
     if new and new.configuration == old.configuration and not (changed or request.migrate):
-        raise BadStack(f"--to {request.to[-1]} describes the same stack: change an image or a setting in it")
+        raise NoChange(f"--to {request.to[-1]} describes the same stack: change an image or a setting in it")
     old, new = plan({*changed, main})
     needs, request = with_new_images(_both(old, new), dataclasses.replace(request, service=main), old)
     removed = [each for each in before if each not in after]

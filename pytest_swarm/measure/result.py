@@ -6,6 +6,8 @@ import dataclasses
 from collections.abc import Sequence
 from pathlib import Path
 
+from msgspec import structs
+
 from pytest_swarm.analysis import loss_groups
 from pytest_swarm.analysis.budget import Budget, Verdict
 from pytest_swarm.analysis.causes import Finding
@@ -14,6 +16,7 @@ from pytest_swarm.analysis.guards import Control, Expectations, blind_spots, not
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.audits.collection import Audits
+from pytest_swarm.audits.release import VersionNames
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.verdict.conclusion import verdict_of
@@ -40,6 +43,7 @@ class MeasureConfig:
     budget: Budget = dataclasses.field(default_factory=Budget)
     name: str = "load1"
     location: Location = ("", 0)
+    names: VersionNames | None = None
 
 
 @dataclasses.dataclass(frozen=True)
@@ -135,6 +139,9 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
     denials = list(not_judged(ledger))
     findings += [each for each in denials if each.severity is Severity.CAVEAT]
     audits = observed.audits.merged(change.audits)
+    if config.names and audits.release:
+        audits = structs.replace(audits, release=structs.replace(audits.release, names=config.names))
+        change = dataclasses.replace(change, failure=config.names.apply(change.failure))
     findings += [each for audit in audits.present().values() for each in audit.findings()]
     if audits.release is not None:
         findings = [audits.release.explaining(each) for each in findings]

@@ -3,21 +3,36 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
+
+import pytest
 
 from pytest_swarm.load.settings import parse_settings
 from pytest_swarm.plugin.errors import as_failure
 from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.session import Session
 from pytest_swarm.skew.compose.deployment import ComposeConfig, deployed
 from pytest_swarm.skew.compose.engine import connected
 from pytest_swarm.skew.core.switch import Switch
+from pytest_swarm.stack.changes import NothingToRelease
 from pytest_swarm.stack.git_ref import versions_from
 from pytest_swarm.stack.release_plan import ReleaseRequest, parse_command
 from pytest_swarm.stack.translation import BadStack
 
 __tracebackhide__ = is_expected
+
+
+@contextlib.contextmanager
+def _skipping_if_unchanged(progress: Progress) -> Iterator[None]:
+    try:
+        yield
+    except NothingToRelease as found:
+        if found.doubt:
+            raise
+        progress.clear()
+        raise pytest.skip.Exception(f"{found} ({found.subject})") from None
 
 
 class ComposeSwitch:
@@ -47,11 +62,14 @@ class ComposeSwitch:
                 raise BadStack("serve() needs a new image, or either to= or from_ref=")
             workload = parse_settings({"headers": dict(headers or {}), **({"url": url} if url else {})})
             engine = enter(connected())
-            if from_ref:
-                _, old, new = enter(versions_from(from_ref, old, engine.client, engine.environment, progress))
             release = ReleaseRequest(images, to=tuple(new), migrate=parse_command(migrate))
-            config = ComposeConfig(old, release, workload, through)
-            backend = enter(deployed(engine, config, progress, self._notes))
+            with _skipping_if_unchanged(progress), contextlib.ExitStack() as started:
+                if from_ref:
+                    both = versions_from(from_ref, old, release, engine.client, engine.environment, progress, progress)
+                    _, old, release = started.enter_context(both)
+                config = ComposeConfig(old, release, workload, through)
+                backend = started.enter_context(deployed(engine, config, progress, self._notes))
+                enter(started.pop_all())
             self._switch = enter(contextlib.closing(Switch(backend, tuple(workload.headers.items()))))
         progress.clear()
         return self._switch.base_url

@@ -63,6 +63,14 @@ def write_junit_error(path: Path, command: str, message: str) -> None:
         _write(path, suite)
 
 
+def write_junit_pass(path: Path, command: str, message: str) -> None:
+    """Write the file of a command that has passed without a run."""
+    suite = ElementTree.Element("testsuite", {"name": "swarm-rollout"})
+    test = ElementTree.SubElement(suite, "testcase", {"classname": command, "name": command})
+    ElementTree.SubElement(test, "system-out").text = message
+    _write(path, suite)
+
+
 def _write(path: Path, suite: ElementTree.Element) -> None:
     for attribute, tag in (("tests", "testcase"), ("failures", "failure"), ("errors", "error"), ("skipped", "skipped")):
         suite.set(attribute, str(len(suite.findall(f".//{tag}"))))

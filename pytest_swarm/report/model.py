@@ -344,6 +344,7 @@ class Summary(_Part):
     clusters: Annotated[list[ClusterSummary], about("The last cluster that was booted with each engine.")]
     runs: list[RunSummary]
     failures: Annotated[list[FailureSummary], about("The archives of failed tests' clusters.")]
+    conclusion: Annotated[Conclusion | UnsetType, about("Only if there is nothing to release, and so no run.")] = UNSET
 
 
 class Overview(Struct):

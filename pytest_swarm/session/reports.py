@@ -7,6 +7,8 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
+from msgspec import structs
+
 from pytest_swarm.report.github import append_summary, early_summary, error_commands, step_summary
 from pytest_swarm.report.model import Outcome, Overview
 from pytest_swarm.report.summary import write_summary
@@ -33,6 +35,8 @@ def write_reports(
     outcome = joined([outcome_of(session), *session.outcomes_of_workers])
     if outcome.is_empty and not (session.comparison or session.options.save or session.early_verdict):
         return
+    if session.early_pass:
+        outcome = structs.replace(outcome, summary=structs.replace(outcome.summary, conclusion=session.early_pass))
     summary, baseline = outcome.summary, session.options.compare or ""
     docker_version = docker_versions(summary.runs)
     # Only a note: a comparison across versions shows what an upgrade of Docker changes.
@@ -40,7 +44,7 @@ def write_reports(
     errors: list[OSError] = []
     if has_figures:
         yield from summary_lines(summary)
-    if (summary.clusters or summary.runs) and session.options.report_dir is not None:
+    if (summary.clusters or summary.runs or summary.conclusion) and session.options.report_dir is not None:
         with _collecting(errors):
             paths = _write_files(outcome, session.options.report_dir, overview)
             yield from (f"written: {path}" for path in paths if has_paths)
@@ -84,7 +88,7 @@ def _write_files(outcome: Outcome, directory: Path, overview: Overview | None) -
     if not outcome.summary.runs:
         remove_reports(directory)
     yield write_summary(directory, outcome.summary)
-    if outcome.summary.runs:
+    if outcome.summary.runs or outcome.summary.conclusion:
         # Jinja is imported only if there is a page to write.
         from pytest_swarm.report.page import write_page
 

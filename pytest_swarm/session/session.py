@@ -14,6 +14,7 @@ from pytest_swarm.options import Options
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session import baseline_store
+from pytest_swarm.verdict.model import Conclusion
 
 if TYPE_CHECKING:
     from pytest_swarm.measure.result import Result
@@ -46,6 +47,7 @@ class Session:
     has_failed: bool = False
     """Whether the exit status is not 0; set before the reports are written."""
     early_verdict: list[str] = dataclasses.field(default_factory=list)  # of a command that ended without a run
+    early_pass: Conclusion | None = None  # of a command that had nothing to release
     lacks_reports: bool = False  # whether writing a report failed
     another_test_follows: bool = False
     """True only during the teardown of a test that is not the last."""

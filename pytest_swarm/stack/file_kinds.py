@@ -32,6 +32,12 @@ def is_server_code(path: PurePath, head: bytes, *, runs_javascript: bool) -> boo
     return is_migration or path.suffix.lower() in _CODE or head.startswith(_PROGRAM_HEADS)
 
 
+def is_application_code(path: PurePath, head: bytes) -> bool:
+    """Whether the file is more than the settings, scripts and assets that a prebuilt image is often given."""
+    is_script = path.suffix in ("", ".sh", ".sql") and head != _PROGRAM_HEADS[0]
+    return is_server_code(path, head, runs_javascript=True) and not (is_script or _is_setting(path))
+
+
 def changes_program(changed: Iterable[PurePath], code: Collection[PurePath]) -> bool:
     """Whether a mount's changed files belong to a program: its code, its templates, or the resources beside its code.
 

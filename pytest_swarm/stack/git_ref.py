@@ -9,26 +9,26 @@ import contextlib
 import dataclasses
 import json
 import os
+import shlex
 import shutil
 import stat
-import subprocess
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from pytest_swarm.audits.release import VersionNames
 from pytest_swarm.host.folders import scratch_folder
-from pytest_swarm.runtime.one_line import failure_line
-from pytest_swarm.runtime.program import run_program
 from pytest_swarm.stack import ignored_files
 from pytest_swarm.stack.builds import built_images
+from pytest_swarm.stack.changes import Built, NothingToRelease, changed_services
 from pytest_swarm.stack.compose_files import HINT_KEY, Merged, find_file, resolve
+from pytest_swarm.stack.git import Base, base_of, commit_of, git
 from pytest_swarm.stack.hooks import owner_of
-from pytest_swarm.stack.translation import BadStack
+from pytest_swarm.stack.release_plan import NoChange, ReleaseRequest
+from pytest_swarm.stack.translation import BadStack, note
 
 if TYPE_CHECKING:
     import docker
-
-_GIT_SECONDS = 300
 
 
 @dataclasses.dataclass(frozen=True)
@@ -37,6 +37,7 @@ class Checkout:
 
     root: Path
     working_tree: Path
+    base: Base
     ignored: Sequence[str]
     left_out: Sequence[str] = ()
     """The ignored paths that it lacks because they contain code."""
@@ -89,39 +90,40 @@ class Checkout:
 @contextlib.contextmanager
 def checked_out(ref: str, folder: Path) -> Iterator[tuple[Checkout, Checkout]]:
     """Yield the ref and the working tree. `folder` is in the repository. Raises BadStack."""
-    top = Path(os.path.realpath(_git(folder, "rev-parse", "--show-toplevel").strip()))
-    try:
-        commit = _git(top, "rev-parse", "--verify", "--end-of-options", f"{ref}^{{commit}}").strip()
-    except BadStack:
-        is_shallow = _git(top, "rev-parse", "--is-shallow-repository").strip() == "true"
-        raise BadStack(missing_ref_message(ref, is_shallow=is_shallow)) from None
+    top = Path(os.path.realpath(git(folder, "rev-parse", "--show-toplevel").strip()))
+    base = base_of(ref, top)
     ignored = ignored_files.outermost(_files(top, "--others", "--ignored", "--directory"))
     with scratch_folder() as parent:
         # Compose names the project after the folder.
         old, new = (parent / version / (top.name or "project") for version in ("old", "new"))
         for root in (old, new):
             root.mkdir(parents=True)
-        _export(top, commit, old, parent / "index")
+        _export(top, base.commit, old, parent / "index")
         _copy_working_tree(top, new)
         left_out = ignored_files.copy_settings(top, ignored, old, new)
         for root in (old, new):
             with contextlib.suppress(OSError):  # for paths such as ../shared
                 for sibling in (each for each in top.parent.iterdir() if each != top):
                     (root.parent / sibling.name).symlink_to(sibling)
-        yield Checkout(old, top, ignored, left_out), Checkout(new, top, ignored, left_out)
+        yield Checkout(old, top, base, ignored, left_out), Checkout(new, top, base, ignored, left_out)
 
 
 @contextlib.contextmanager
 def versions_from(
     ref: str,
     paths: Sequence[Path],
+    request: ReleaseRequest,
     client: docker.DockerClient,
     environment: Mapping[str, str] | None,
     progress: Callable[[str], None],
-) -> Iterator[tuple[Checkout, list[Path], list[Path]]]:
-    """Build both versions, and yield the ref's checkout with the old and the new Compose files. Raises BadStack."""
+    notes: Callable[[str], None],
+) -> Iterator[tuple[Checkout, list[Path], ReleaseRequest]]:
+    """Build both versions, and yield the ref's checkout, its Compose files, and the release of the working tree.
 
-    def built(checkout: Checkout) -> list[Path]:
+    Raises BadStack, which is NothingToRelease if no service has changed.
+    """
+
+    def built(checkout: Checkout) -> tuple[list[Path], Built]:
         own, folder = checkout.compose_files(files), checkout.root.parents[1]
         merged, prefix = resolve(own, progress), checkout.root.parent.name
         model = {
@@ -135,16 +137,57 @@ def versions_from(
         images = built_images(merged, merged.configuration["services"], client, environment, progress)
         # The steps of pre_start are no services of the file, and inherit the image.
         changes = {name: {"image": images[name], "build": None} for name in images if owner_of(name) == name}
-        return [*own, _write_override(folder / f"{prefix}-images.yml", {"services": changes})]
+        own.append(_write_override(folder / f"{prefix}-images.yml", {"services": changes}))
+        return own, Built(checkout.root, merged, images)
 
     files = [find_file(each) for each in paths]
     with checked_out(ref, files[0].parent) as (old, new):
         if not old.path_of(files[0]).is_file():
-            raise BadStack(f"{ref} has no {files[0].name}: commit it there, or use --to instead of --from")
-        old_files, new_files = built(old), built(new)
+            raise BadStack(f"{old.base.name} has no {files[0].name}: commit it there, or use --to instead of --from")
+        if old.base.note:
+            notes(old.base.note)
+        (old_files, before), (new_files, after) = built(old), built(new)
+        changed, names = changed_services(before, after), _names(old.base, before, after, request)
+        if not (changed or request.images or request.updates):
+            raise _nothing_to_release(names, new, after, changed)
         for each in (old, new):  # a mount of both must not differ by the links
             each.link_environments()
-        yield old, old_files, new_files
+        try:
+            yield old, old_files, dataclasses.replace(request, to=tuple(new_files), names=names)
+        except NoChange:  # the versions differ only in what the stack leaves out, such as a published port
+            if request.images or request.updates:
+                raise
+            raise _nothing_to_release(names, new, after, changed) from None
+
+
+def _names(base: Base, before: Built, after: Built, request: ReleaseRequest) -> VersionNames:
+    given = ", ".join(dict.fromkeys([*request.images, *request.updates.values()]))
+    old, new = (tuple(sorted(set(each.images.values()))) for each in (before, after))
+    return VersionNames(base.name, "the working tree" + f" with {given}" * bool(given), old, new, base.note)
+
+
+def _nothing_to_release(names: VersionNames, new: Checkout, built: Built, changed: Sequence[str]) -> NothingToRelease:
+    own, doubt = built.with_own_code(), ""
+    if absent := _absent_submodules(new.working_tree, new.base.commit):
+        doubt = f"the submodule {absent[0]} has changed, but is not checked out: run `git submodule update --init`"
+    elif dormant := [name for name in changed if name in built.services and name not in built.active]:
+        doubt = f"only {dormant[0]} has changed, and its profile is inactive: add that to COMPOSE_PROFILES"
+    elif not own:
+        doubt = (
+            "no service builds or mounts the repository's code, so --from cannot tell what has changed: "
+            "add `build:` to the application's service, or name its new image with --image"
+        )
+        doubt = "; ".join(filter(None, [doubt, built.merged.hint]))
+    notes = note("not tested, because they replace no container: the changes to {}", changed)
+    notes += note("not built from the repository, so compared by image name: {}", sorted(built.active.keys() - own))
+    return NothingToRelease(str(names), doubt, [names.note, *notes, built.merged.hint])
+
+
+def _absent_submodules(repository: Path, commit: str) -> list[str]:
+    """Return the changed submodules that both exports lack."""
+    fields = git(repository, "diff-index", "--cached", "-z", "--ignore-submodules=none", commit, "--").split("\0")
+    changed = [name for modes, name in zip(fields[:-1:2], fields[1::2], strict=True) if modes.split()[1] == "160000"]
+    return [name for name in changed if not (repository / name / ".git").exists()]
 
 
 def _write_override(path: Path, model: Mapping[str, object]) -> Path:
@@ -153,24 +196,18 @@ def _write_override(path: Path, model: Mapping[str, object]) -> Path:
     return path
 
 
-def missing_ref_message(ref: str, *, is_shallow: bool) -> str:
-    remote, _, branch = ref.partition("/")
-    if is_shallow and remote == "origin" and branch and not set(branch) & set("~^"):
-        return f"this shallow clone lacks {ref}: run `git fetch --depth=1 origin {branch}:refs/remotes/{ref}`"
-    if is_shallow:
-        return f"this shallow clone lacks {ref}: run `git fetch --unshallow`"
-    return f"git knows no {ref}: correct --from, or fetch it"
-
-
 def _export(repository: Path, commit: str, root: Path, index: Path) -> None:
     """Write a commit's files, with those of its submodules. `git archive` would leave out some."""
     environment = {**os.environ, "GIT_INDEX_FILE": str(index)}
-    _git(repository, "read-tree", commit, environment=environment)
-    _git(repository, "checkout-index", "--all", "--force", f"--prefix={root}/", environment=environment)
-    for entry in _git(repository, "ls-tree", "-rz", commit).split("\0"):
+    git(repository, "read-tree", commit, environment=environment)
+    git(repository, "checkout-index", "--all", "--force", f"--prefix={root}/", environment=environment)
+    for entry in git(repository, "ls-tree", "-rz", commit).split("\0"):
         details, _, name = entry.partition("\t")
         if details.startswith("160000") and (repository / name / ".git").exists():
-            _export(repository / name, details.split()[2], root / name, index)
+            if not commit_of(pinned := details.split()[2], repository / name):
+                fetch = f"git -C {shlex.quote(os.path.relpath(repository / name))} fetch origin {pinned}"
+                raise BadStack(f"the submodule {name} lacks the commit of the old version: run `{fetch}`")
+            _export(repository / name, pinned, root / name, index)
 
 
 def _copy_working_tree(repository: Path, root: Path) -> None:
@@ -186,17 +223,5 @@ def _copy_working_tree(repository: Path, root: Path) -> None:
 
 
 def _files(repository: Path, *options: str) -> list[str]:
-    names = _git(repository, "ls-files", "-z", "--exclude-standard", *options).split("\0")
+    names = git(repository, "ls-files", "-z", "--exclude-standard", *options).split("\0")
     return list(dict.fromkeys(each.rstrip("/") for each in names if each))
-
-
-def _git(folder: Path, *arguments: str, environment: Mapping[str, str] | None = None) -> str:
-    try:
-        result = run_program(["git", "-C", str(folder), *arguments], _GIT_SECONDS, environment)
-    except FileNotFoundError:
-        raise BadStack("--from needs git: install it") from None
-    except subprocess.TimeoutExpired:
-        raise BadStack(f"git {arguments[0]} did not end within {_GIT_SECONDS} s") from None
-    if result.returncode:
-        raise BadStack(f"--from cannot read the repository at {folder}: {failure_line(result.stderr)}")
-    return os.fsdecode(result.stdout)

@@ -93,7 +93,7 @@ def prepare(
         changes = {name: each for name, each in changes.items() if each.old_spec != each.new_spec}
     same = _same_code(swarm, old, new) if plan and swarm.nodes else ()
     skipped = _skipped_migrations(plan, next_plan or plan, request) if plan else ()
-    return Release(swarm, services, main, changes, added, migrations, kept, same, skipped)
+    return Release(swarm, services, main, changes, added, migrations, kept, same, skipped, request.names)
 
 
 def _skipped_migrations(old: StackPlan, new: StackPlan, request: ReleaseRequest) -> tuple[SkippedMigration, ...]:

@@ -15,6 +15,7 @@ from pytest_swarm.audits.release import (
     ReleasedService,
     SameCode,
     SkippedMigration,
+    VersionNames,
 )
 from pytest_swarm.cluster.conditions import OperationFailed, has_run_once, is_live
 from pytest_swarm.cluster.one_shot import run_once
@@ -87,6 +88,7 @@ class Release:
     """The services whose new image does not change the code that runs; unknown on an existing swarm."""
     skipped_migrations: tuple[SkippedMigration, ...] = ()
     """The services that appear to be the migration, but have an inactive profile or 0 replicas."""
+    names: VersionNames | None = None
 
     def __post_init__(self) -> None:
         self._runs: list[MigrationRun] = []

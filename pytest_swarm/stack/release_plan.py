@@ -8,11 +8,16 @@ import shlex
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
+from pytest_swarm.audits.release import VersionNames
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.stack.hooks import owner_of
 from pytest_swarm.stack.translation import BadStack
 
 _SHELL_OPERATORS = frozenset(["&&", "||", ";", "|", ">", ">>", "<"])
+
+
+class NoChange(BadStack):
+    """The release replaces no container."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -29,6 +34,7 @@ class ReleaseRequest:
     """A command to run in the new version of the main service before the update."""
     service: str = ""
     """The main service, if the user has chosen it."""
+    names: VersionNames | None = None
 
 
 @dataclasses.dataclass(frozen=True)

@@ -72,7 +72,7 @@ def conclude(run: Measured, problems: Sequence[Problem], dialect: Dialect) -> Co
         totals=" ".join(filter(None, [_lost(run), scope.tested(run)])),
         facts=texts(_facts(run)),
         warnings=tuple(each for each in texts(_warnings(run, dialect)) if each not in stated),
-        notes=texts(_notes(run, dialect)),
+        notes=texts([*_notes(run, dialect), versions.names.note if versions.names else ""]),
     )
 
 

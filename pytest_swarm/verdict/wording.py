@@ -6,6 +6,7 @@ import dataclasses
 import re
 from collections.abc import Iterable, Sequence
 
+from pytest_swarm.audits.release import VersionNames
 from pytest_swarm.verdict.drafts import Age
 from pytest_swarm.verdict.outcome import Measured
 
@@ -18,27 +19,34 @@ class Versions:
 
     old: tuple[str, ...]
     new: tuple[str, ...]
+    names: VersionNames | None = None
 
     @classmethod
     def of(cls, run: Measured) -> Versions:
         services = run.audits.release.services if run.audits.release else ()
         pairs = [(each.old_image, each.new_image) for each in services if each.old_image not in (None, each.new_image)]
         pairs = pairs or [(each.images[0], each.images[-1]) for each in run.operations if each.images][:1]
-        if not pairs and (audit := run.audits.skew):
+        names = run.audits.release.names if run.audits.release else None
+        if not (pairs or names) and (audit := run.audits.skew):
             pairs = [(audit.old, audit.new)]
-        return cls(*(tuple(dict.fromkeys(pair[index] or "" for pair in pairs)) for index in (0, 1)))
+        old, new = (tuple(dict.fromkeys(pair[index] or "" for pair in pairs)) for index in (0, 1))
+        return cls(old, new, names)
 
-    def age(self, image: str) -> Age:
-        return "" if (image in self.old) == (image in self.new) else "old" if image in self.old else "new"
+    def age(self, version: str) -> Age:
+        """`version` is an image, or the name of a version."""
+        if self.names and version in self.names.pair:
+            return "old" if version == self.names.old else "new"
+        return "" if (version in self.old) == (version in self.new) else "old" if version in self.old else "new"
 
     def shorten(self, text: str) -> str:
-        """Replace the images in one of our own messages."""
-        names = "|".join(map(re.escape, (each for each in (*self.old, *self.new) if self.age(each))))
-        return (
-            re.sub(rf"(?<![\w/.-])({names})(?![\w-]|\.\w)", lambda found: self.age(found[0]), text) if names else text
-        )
+        """Replace the images in one of our own messages. A ref such as `main` stays: evidence may have that word."""
+        if images := [re.escape(each) for each in (*self.old, *self.new) if self.age(each) and set(each) & set(":@ ")]:
+            text = re.sub(rf"(?<![\w/.-])({'|'.join(images)})(?![\w-]|\.\w)", lambda found: self.age(found[0]), text)
+        return self.names.apply(text) if self.names else text
 
     def __str__(self) -> str:
+        if self.names:
+            return str(self.names)
         return f"{', '.join(self.old)} -> {', '.join(self.new)}" if self.old else ""
 
 

@@ -19,7 +19,7 @@ from pytest_swarm.skew.compose.relay_image import relay_image
 from pytest_swarm.stack.compose_files import Merged, find_file, resolve
 from pytest_swarm.stack.members import member_of
 from pytest_swarm.stack.plan import is_one_shot
-from pytest_swarm.stack.release_plan import Member, ReleaseRequest, new_images
+from pytest_swarm.stack.release_plan import Member, NoChange, ReleaseRequest, new_images
 from pytest_swarm.stack.same_code import ServiceVersion, same_code
 from pytest_swarm.stack.translation import BadStack, Body, note
 
@@ -74,7 +74,7 @@ def create_project(engine: Engine, paths: Sequence[Path], request: ReleaseReques
     new = {name: each for name, each in new.items() if each != old.get(name)}
     changes = {name: (_version(old[name]), _version(each)) for name, each in new.items() if name in old}
     if not new and not request.migrate:
-        raise BadStack("the release changes no service: name another image, Compose file or git ref")
+        raise NoChange("the release changes no service: name another image, Compose file or git ref")
     bodies = {name: each.body for name, each in old.items()} | {name + _NEW: each.body for name, each in new.items()}
     networks = sorted({network for body in bodies.values() for network in body["networks"]})
     relay = {"image": relay_image(engine.client, progress), "command": ["sleep", "86400"], "networks": networks}

@@ -140,7 +140,7 @@ def plan_release(
     ]
     images = project.old[main].image, project.new.get(main, project.old[main]).image
     layout = Layout(
-        *(images if images[0] != images[1] else UNNAMED),
+        *(request.names.pair if request.names else images if images[0] != images[1] else UNNAMED),
         has_migration=bool(migrations),
         back_ends=tuple(name for name in others if name in path),
         workers=tuple(name for name in others if name not in path),

@@ -152,7 +152,7 @@ class SwarmBackend:
         others = {name: each for name, each in others.items() if each is not self._entrance}
         workers = [name for name, each in others.items() if each not in copied]
         return Layout(
-            *(images if images[0] != images[1] else UNNAMED),
+            *(release.names.pair if release.names else images if images[0] != images[1] else UNNAMED),
             has_migration=bool(release.migrations),
             back_ends=tuple(name for name, each in others.items() if each in copied),
             workers=(*workers, *release.added),

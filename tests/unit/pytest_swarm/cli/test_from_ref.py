@@ -1,0 +1,157 @@
+"""What `--from` compares, what it calls the versions, and how the action prepares it."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import os
+import subprocess
+from pathlib import Path
+from typing import Any
+from unittest.mock import Mock
+
+import pytest
+import yaml
+
+from pytest_swarm.audits.release import VersionNames
+from pytest_swarm.cli.main import main
+from pytest_swarm.plugin.compose_switch import ComposeSwitch
+from pytest_swarm.stack.changes import NothingToRelease
+from pytest_swarm.stack.git import base_of
+from pytest_swarm.stack.git_ref import checked_out, versions_from
+from pytest_swarm.stack.release_plan import NoChange, ReleaseRequest
+from pytest_swarm.stack.translation import BadStack
+from pytest_swarm.verdict.wording import Versions
+from tests.unit.pytest_swarm.stack.test_git_ref import git, write
+
+ACTION = Path(__file__).parents[4] / ".github/actions/skew/action.yml"
+COMPOSE = """services:
+  web: {image: python, volumes: ['./src:/app'], env_file: web.env, configs: [site]}
+  migrate: {build: db, profiles: [tools]}
+configs: {site: {file: site.conf}}
+"""
+
+
+def commit(folder: Path, files: dict[str, str]) -> str:
+    write(folder, files)
+    if not (folder / ".git").exists():
+        git(folder, "init", "-qb", "main")
+    git(folder, "add", ".")
+    git(folder, "commit", "-qm", "Change")
+    return git(folder, "rev-parse", "HEAD").strip()
+
+
+@pytest.fixture
+def shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    files = dict.fromkeys(["src/app.py", "web.env", "site.conf", "db/1.sql"], "A=1")
+    commit(folder := tmp_path / "shop", {"compose.yml": COMPOSE, **files})
+    monkeypatch.chdir(folder)
+    monkeypatch.setattr("pytest_swarm.cli.from_ref.connect_host", Mock)
+    for module in ("cli.skew", "plugin.compose_switch"):
+        monkeypatch.setattr(f"pytest_swarm.{module}.connected", lambda: contextlib.nullcontext(Mock()))
+    return folder
+
+
+def versions(shop: Path) -> Any:
+    return versions_from("main", [shop / "compose.yml"], ReleaseRequest(), Mock(), None, print, print)
+
+
+@pytest.mark.parametrize("command", ["skew", "check"])
+def test_nothing_to_release_passes_in_every_report(shop: Path, command: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("GITHUB_STEP_SUMMARY", "step.md")
+    write(shop, {"README.md": "new"})
+    options = ["--from=main", "--migrate=up", "--run=false", "--junitxml=junit.xml", "--report-dir=out"]
+
+    assert main([command, "compose.yml", *options]) == 0
+
+    for name in ("step.md", "junit.xml", "out/report.html", "out/summary.json"):
+        assert "Nothing to release" in Path(name).read_text()
+    assert 'failures="0" errors="0"' in Path("junit.xml").read_text()
+    assert json.loads(Path("out/summary.json").read_text())["conclusion"]["subject"] == "main -> the working tree"
+
+
+def test_the_fixture_skips_if_there_is_nothing_to_release(shop: Path) -> None:
+    with contextlib.ExitStack() as cleanup, pytest.raises(pytest.skip.Exception, match="nothing to release"):
+        ComposeSwitch(cleanup, Mock()).serve(shop / "compose.yml", from_ref="main")
+
+
+def test_a_stack_without_the_code_is_unproven(shop: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    commit(shop, {"compose.yml": COMPOSE.replace("./src", "./start.sh"), "start.sh": "#!/bin/sh"})
+    write(shop, {"src/app.py": "new"})
+
+    assert main(["skew", "compose.yml", "--from=main", "--run=false"]) == 6
+    assert "`build:`" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("name", ["src/app.py", "web.env", "site.conf"])
+def test_a_file_that_a_service_reads_is_a_release(shop: Path, name: str) -> None:
+    write(shop, {name: "A=2"})
+
+    with versions(shop) as (_, _, release):
+        assert release.names.pair == ("main", "the working tree")
+
+
+def test_a_changed_migration_that_does_not_run_is_no_pass(shop: Path) -> None:
+    write(shop, {"db/2.sql": ""})
+
+    with pytest.raises(NothingToRelease, match="only migrate has changed"), versions(shop):
+        raise NoChange
+
+
+def test_a_ref_is_not_replaced_in_evidence() -> None:
+    names = VersionNames("main", "the working tree", ("web:a",), ("web:b", "job:c"))
+    named = Versions(("web:a",), ("web:b",), names)
+
+    assert named.shorten("in main: web:b, job:c") == "in main: new, the working tree"
+    assert (named.age("main"), str(named)) == ("old", "main -> the working tree")
+    assert Versions(("main",), ("next",)).shorten("in main") == "in main"
+
+
+def test_a_shallow_clone_knows_only_its_parent_to_be_an_ancestor(shop: Path, tmp_path: Path) -> None:
+    first, second, _ = (commit(shop, {"a": each}) for each in "123")
+    git(tmp_path, "clone", "-q", "--depth=1", shop.as_uri(), "clone")
+    git(clone := tmp_path / "clone", "fetch", "-q", "--depth=1", "origin", first, second)
+
+    assert base_of(second, clone) == (second, second[:10], "")
+    assert "--unshallow" in base_of(first, clone).note
+
+
+def test_the_action_fetches_the_merge_base_and_its_submodules(
+    shop: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("GIT_ALLOW_PROTOCOL", "file")
+    commit(library := tmp_path / "library", {"a": "old"})
+    git(shop, "submodule", "-q", "add", library.as_uri(), "my lib")
+    base = commit(shop, {})
+    commit(shop, {"later": ""})
+    git(shop, "checkout", "-qb", "feature", base)
+    commit(library, {"a": "new"})
+    git(shop / "my lib", "pull", "-q")
+    commit(shop, {})
+    git(tmp_path, "clone", "-q", "--depth=1", shop.as_uri(), "clone")
+    git(clone := tmp_path / "clone", "fetch", "-q", "--depth=1", "origin", f"{base}:refs/heads/main")
+    with pytest.raises(NothingToRelease, match="my lib has changed, but is not checked out"), versions(clone):
+        pass
+    git(clone, "submodule", "-q", "update", "--init", "--depth=1")
+    with pytest.raises(BadStack, match="my lib' fetch origin"), checked_out(base, clone):
+        pass
+    write(tmp_path, {(program := "swarm-rollout/bin/swarm-rollout"): '#!/bin/sh\nprintf "%s\\n" "$@"'})
+    (tmp_path / program).chmod(0o755)
+    given = {"SKEW_FROM": "origin/main", "SKEW_REPORT_DIR": "out", "RUNNER_TEMP": str(tmp_path)}
+    given["SKEW_OPTIONS"] = "--visit /orders\r\n --migrate 'up $(x)'\n--header=A: b\n"
+    script = yaml.safe_load(ACTION.read_text())["runs"]["steps"][1]["run"]
+
+    output = subprocess.check_output(
+        ["bash", "-eo", "pipefail", "-c", script], cwd=clone, env=os.environ | given, text=True, timeout=60
+    )
+
+    assert output.splitlines()[1:] == [
+        "--from=origin/main",
+        "--report-dir=out",
+        "--visit=/orders",
+        "--migrate=up $(x)",
+        "--header=A: b",
+    ]
+    with checked_out("origin/main", clone) as (old, _):
+        assert old.base[:2] == (base, "the merge base with origin/main")
+        assert ((old.root / "my lib/a").read_text(), (old.root / "later").exists()) == ("old", False)
