@@ -5,6 +5,7 @@ from __future__ import annotations
 from msgspec import Struct, structs
 
 from pytest_swarm.analysis.findings import RunFinding
+from pytest_swarm.audits.acceptance import AcceptanceAudit
 from pytest_swarm.audits.base import Audit
 from pytest_swarm.audits.orchestration import OrchestrationAudit
 from pytest_swarm.audits.proof import missing_evidence
@@ -22,6 +23,7 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
     release: ReleaseAudit | None = None
     replay: ReplayAudit | None = None
     skew: SkewAudit | None = None
+    acceptance: AcceptanceAudit | None = None
     services: ServicesAudit | None = None
     writes: WritesAudit | None = None
     schema: SchemaAudit | None = None
@@ -42,7 +44,8 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
 
     def doubts(self) -> list[RunFinding]:
         """Return why a run that would pass is unproven."""
-        return self.missing_evidence() + [each for one in (self.replay, self.skew) if one for each in one.doubts()]
+        audits = (self.replay, self.skew, self.acceptance)
+        return self.missing_evidence() + [each for one in audits if one for each in one.doubts()]
 
     def missing_evidence(self) -> list[RunFinding]:
         return missing_evidence(self.release or ReleaseAudit(), self.skew.exercised) if self.skew else []

@@ -70,6 +70,7 @@ class Outcome(enum.StrEnum):
     SKIPPED = "skipped"
     PASSED = "passed"
     CHANGED = "changed"
+    ACCEPTED = "accepted"
     FAILED = "failed"
 
 

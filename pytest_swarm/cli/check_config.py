@@ -97,6 +97,8 @@ def check_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
 
 def skew_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
     """Return the configuration of `skew`, which sends no load of its own choosing. Raises UsageError."""
+    if not args.files:
+        raise UsageError('name a Compose file, or set files = ["compose.yml"] in ./swarm-rollout.toml')
     release = _release(args)
     try:
         workload = parse_settings({"rate": _DEFAULT_RATE, **request_keywords(args)})

@@ -19,6 +19,8 @@ from pytest_swarm.host.error_format import format_error
 from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.runtime.progress import Progress
 
+_NO_RESULT = "the command ended without a result: see its output"
+
 
 def main(arguments: list[str] | None = None) -> int:
     """Run one command, and return its exit status."""
@@ -28,31 +30,41 @@ def main(arguments: list[str] | None = None) -> int:
         parser.print_help(sys.stderr)
         return USAGE
     # An invalid command line or a kill must not leave the file of an earlier run.
-    _write_junit_error(arguments, "the command ended without a result: see its output")
+    _write_junit_error(_junit_path(arguments), arguments[0], _NO_RESULT)
     args = parser.parse_args(arguments, argparse.Namespace(has_separator="--" in arguments, dialect=KEYWORDS))
     progress = Progress.on_standard_error()
 
     def run() -> int:
         try:
+            if "no_settings" in args:
+                from pytest_swarm.cli.settings import apply_settings  # imported late, to keep --help fast
+
+                apply_settings(args, args.skew_parser, arguments)
+                _write_junit_error(args.junitxml, arguments[0], _NO_RESULT)
             return int(args.run(args, progress))
         except BaseException as error:
             message = format_error(error, dialect=args.dialect)
-            _write_junit_error(arguments, message or f"the command ended with {type(error).__name__}")
+            path = getattr(args, "junitxml", None)
+            _write_junit_error(path, arguments[0], message or f"the command ended with {type(error).__name__}")
             raise
 
     return run_command(run, progress, dialect=args.dialect)
 
 
-def _write_junit_error(arguments: list[str], message: str) -> None:
-    """Write the file that --junitxml names, however invalid the other arguments are."""
+def _junit_path(arguments: list[str]) -> Path | None:
+    """Return the file that --junitxml names, however invalid the other arguments are."""
     parser = argparse.ArgumentParser(add_help=False)
     parser.add_argument("--junitxml", type=Path, nargs="?")
-    path = parser.parse_known_args(arguments)[0].junitxml
+    path: Path | None = parser.parse_known_args(arguments)[0].junitxml
+    return path
+
+
+def _write_junit_error(path: Path | None, command: str, message: str) -> None:
     # A pipe or a device would receive two documents.
     if path and (os.path.isfile(path) or not os.path.exists(path)):
         from pytest_swarm.report.junit import write_junit_error  # imported late, to keep --help fast
 
-        write_junit_error(path, arguments[0], message)
+        write_junit_error(path, command, message)
 
 
 def _version() -> str:
@@ -76,6 +88,10 @@ def _parser() -> argparse.ArgumentParser:
     add_bench_command(commands)
     add_watch_command(commands)
     add_stack_commands(commands)
+    for name, what in (("skew", "settings"), ("check", "accepted problems")):
+        text = f"ignore the {what} in swarm-rollout.toml or pyproject.toml"
+        commands.choices[name].add_argument("--no-settings", action="store_true", help=text)
+        commands.choices[name].set_defaults(accept=(), skew_parser=commands.choices["skew"])
     add_cluster_commands(commands)
     add_clean_command(commands)
     return parser

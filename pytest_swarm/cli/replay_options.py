@@ -77,7 +77,11 @@ def choices_from(args: argparse.Namespace, *, is_disposable: bool) -> Choices:
             raise UsageError("the combination rolled-back needs --rollback: add it")
         chosen = tuple(map(Combination, names))
     return Choices(
-        args.rollback, args.skew_method and Method(args.skew_method), chosen, args.rerun_time or RERUN_SECONDS
+        args.rollback,
+        args.skew_method and Method(args.skew_method),
+        chosen,
+        args.rerun_time or RERUN_SECONDS,
+        accept=args.accept,
     )
 
 

@@ -59,7 +59,8 @@ def _check(backend: ComposeBackend, config: CheckConfig, reporter: Reporter, mea
         check.run()
     except (OperationFailed, DeadlineExceeded) as error:
         failure = str(error)
-    audits, ledger = check.audits(), load.ledger(backend.operations)
+    audits = check.audits()
+    ledger = load.ledger(backend.operations, audits.acceptance)
     of_stack, latencies = backend.audits(), load.latencies()
     if of_stack.schema:
         of_stack = of_stack.merged(Audits(schema=of_stack.schema.with_requests(latencies)))

@@ -74,7 +74,7 @@ def _add_skew_command(commands: Commands) -> None:
     skew = commands.add_parser(
         "skew",
         help="check a release for version skew, on any Docker Engine",
-        usage="%(prog)s [options] FILE... (--from REF | --image IMAGE | --to FILE) (--run COMMAND | --explore)",
+        usage="%(prog)s [options] [FILE...] (--from REF | --image IMAGE | --to FILE) (--run COMMAND | --explore)",
         description="Run the old and the new version of a Compose file side by side in an isolated project, and test "
         "each combination of them, with the migration and the rollback. Exit status: 0 if none fails, 1 if one does, "
         "6 if the run is unproven (it did not test the release).",
@@ -84,7 +84,7 @@ def _add_skew_command(commands: Commands) -> None:
         "swarm-rollout skew compose.yml --image shop:2 --run 'pytest tests'",
         "swarm-rollout skew compose.yml --from origin/main --explore",
     )
-    skew.add_argument("files", nargs="+", metavar="FILE", type=Path, help="Compose file; several files are merged")
+    skew.add_argument("files", nargs="*", metavar="FILE", type=Path, help="Compose file; several files are merged")
     add = skew.add_argument_group("stack and release").add_argument
     _add_release_options(add)
     text = "service that receives the requests, and its port (default: the one that publishes a port)"

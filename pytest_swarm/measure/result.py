@@ -111,6 +111,8 @@ class Result:
             [each.message.render(dialect) for each in self.findings if each.severity is severity]
             for severity in (Severity.UNPROVEN, Severity.CAVEAT)
         )
+        accepted = self.audits.acceptance.accepted if self.audits.acceptance else ()
+        titles += [f"accepted: {each.entry}" for each in accepted]
         found = [*(f"unproven: {each}" for each in doubts), *titles, *lost]
         return "; ".join([*(found or ["no version skew found"]), *caveats])
 

@@ -12,6 +12,7 @@ from xml.etree import ElementTree
 from pytest_swarm.analysis.baseline import Figures
 from pytest_swarm.analysis.budget import figures_of, is_figure
 from pytest_swarm.analysis.findings import Severity
+from pytest_swarm.audits.combinations import Outcome
 from pytest_swarm.host.writable import add_path_to_disk_full
 from swarm_loadgen.masking import printable
 
@@ -22,6 +23,7 @@ if TYPE_CHECKING:
 
 _PREFIX = "swarm"
 _VALID = "valid"
+_ACCEPTED = "fails, which the settings accept"
 
 
 def properties_of(results: Iterable[Result]) -> Iterator[tuple[str, object]]:
@@ -51,6 +53,9 @@ def write_junit(path: Path, command: str, name: str, run: Result, failure: str) 
         _add_routes(suite, f"{command}.routes", run.audits.replay, {each.key for each in run.broken})
     if run.audits.skew is not None:
         _add_tests(suite, f"{command}.tests", run.audits.skew, has_failed=bool(run.broken))
+    for each in run.audits.acceptance.accepted if run.audits.acceptance else ():
+        case = ElementTree.SubElement(suite, "testcase", {"classname": f"{command}.accepted", "name": str(each.entry)})
+        ElementTree.SubElement(case, "skipped", {"message": each.entry.reason}).text = "\n".join(each.covers)
     _write(path, suite)
 
 
@@ -85,6 +90,8 @@ def _add_routes(suite: ElementTree.Element, classname: str, replay: ReplayAudit,
         failures = [each for each in replay.failures if (each.method, each.route) == (row.method, row.route)]
         if lines := [f"fails {replay.where(each)}: {each}" for each in failures]:
             ElementTree.SubElement(test, route_tag, {"message": lines[0]}).text = "\n".join(lines)
+        elif Outcome.ACCEPTED in row.cells.values():
+            ElementTree.SubElement(test, "skipped", {"message": _ACCEPTED})
         elif row.skipped or not row.cells:
             ElementTree.SubElement(test, "skipped", {"message": row.skipped or "was not replayed"})
     for asset in replay.missing_assets:
@@ -104,6 +111,8 @@ def _add_tests(suite: ElementTree.Element, classname: str, skew: SkewAudit, *, h
         ]:
             tag, message = "failure" if has_failed else "skipped", lines[0].partition("\n")[0]
             ElementTree.SubElement(test, tag, {"message": message}).text = "\n".join(lines)
+        elif Outcome.ACCEPTED in row.cells.values():
+            ElementTree.SubElement(test, "skipped", {"message": _ACCEPTED})
         elif row.not_judged:
             ElementTree.SubElement(test, "skipped", {"message": row.not_judged})
 

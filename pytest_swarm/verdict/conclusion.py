@@ -18,6 +18,7 @@ from pytest_swarm.audits.services import ServicesFinding
 from pytest_swarm.audits.skew import NOT_IN_RELEASE
 from pytest_swarm.runtime.messages import Dialect, Message
 from pytest_swarm.verdict import clients, deploy, scope
+from pytest_swarm.verdict.accepted import acceptance_lines, has_accepted
 from pytest_swarm.verdict.model import Conclusion, Problem, Safety, Step, Word
 from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.problems import OVER_BUDGET, problems_of, unexplained_changes
@@ -71,6 +72,7 @@ def conclude(run: Measured, problems: Sequence[Problem], dialect: Dialect) -> Co
         safety={step: _safety(step, run, problems) for step in Step} if is_release else {},
         totals=" ".join(filter(None, [_lost(run), scope.tested(run)])),
         facts=texts(_facts(run)),
+        acceptance=tuple(acceptance_lines(run.audits)),
         warnings=tuple(each for each in texts(_warnings(run, dialect)) if each not in stated),
         notes=texts(_notes(run, dialect)),
     )
@@ -99,6 +101,8 @@ def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
     untested = run.audits.skew.untested if run.audits.skew else {}
     if any(step_of(each) is step and reason != NOT_IN_RELEASE for each, reason in untested.items()):
         return Safety.PARTLY_TESTED
+    if has_accepted(step, run.audits):
+        return Safety.ACCEPTED
     return Safety.WITHIN_BUDGET if own else Safety.SAFE
 
 

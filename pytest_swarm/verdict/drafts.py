@@ -54,6 +54,8 @@ class Draft:
     steps: set[Step] = dataclasses.field(default_factory=set)
     keys: set[str] = dataclasses.field(default_factory=set)
     """The budget keys that count its symptoms, apart from its losses."""
+    accept: list[str] = dataclasses.field(default_factory=list)
+    """The keys of the settings that accept its symptoms."""
     has_failed_step: bool = False
     """Whether it made the update or the rollback fail, which no budget allows."""
 
@@ -68,6 +70,7 @@ class Draft:
         self.routes |= other.routes
         self.steps |= other.steps
         self.keys |= other.keys
+        self.accept += other.accept
 
     def schema_changes(self, changes: Sequence[SchemaChange]) -> list[SchemaChange]:
         """Return the changes that its exceptions name."""

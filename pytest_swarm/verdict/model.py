@@ -19,6 +19,7 @@ class Word(enum.StrEnum):
 class Safety(enum.StrEnum):
     SAFE = "safe"
     UNSAFE = "unsafe"
+    ACCEPTED = "risk accepted"
     WITHIN_BUDGET = "within budget"
     UNPROVEN = "unproven"
     PARTLY_TESTED = "partly tested"
@@ -50,6 +51,7 @@ class Problem(_Part, frozen=True, kw_only=True):
     evidence: tuple[Evidence, ...] = ()
     fix: str = ""
     config: Annotated[str, Meta(description="Lines for the Compose file or the proxy that belong to the fix.")] = ""
+    accept: Annotated[tuple[str, ...], Meta(description="Lines for the settings that accept it, given a reason.")] = ()
     affects: tuple[Step, ...] = ()
     is_allowed: Annotated[bool, Meta(description="Whether the run's budget allows it.")] = False
 
@@ -72,5 +74,6 @@ class Conclusion(_Part, frozen=True, kw_only=True):
     safety: Annotated[dict[Step, Safety], Meta(description="Empty unless the change was a release.")] = {}
     totals: Annotated[str, Meta(description="How many requests were lost, and what was tested.")] = ""
     facts: Annotated[tuple[str, ...], Meta(description="Durations, latencies and other measurements.")] = ()
+    acceptance: Annotated[tuple[str, ...], Meta(description="What the settings accepted, and unused entries.")] = ()
     warnings: Annotated[tuple[str, ...], Meta(description="What may harm users, but does not fail the run.")] = ()
     notes: Annotated[tuple[str, ...], Meta(description="What the run did not test, the most important first.")] = ()

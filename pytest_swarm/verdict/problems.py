@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.budget import LOCK_KEY, unit_of
 from pytest_swarm.analysis.findings import Code, Severity
+from pytest_swarm.audits.replay import MAX_ASSETS
 from pytest_swarm.database.audit import SchemaChange, changes_named_in
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.verdict import deploy
@@ -41,13 +42,15 @@ _ORDER = {
     "requests": 7,
 }
 """Other labels follow these. The requests before a failure stay with their test."""
+_ACCEPTABLE = {"routes_failed", "tests_failed", "errors_logged", "assets_missing"}
+"""The budget keys of the symptoms that the settings can accept."""
 _SAME_ENDING = 30
 """A driver puts its own prefix before the database's message."""
 
 
 def problems_of(run: Measured, dialect: Dialect = KEYWORDS) -> list[Problem]:
     versions = Versions.of(run)
-    return [_finish(each, run, versions) for each in _drafts(run, versions, dialect)]
+    return [_finish(each, run, versions, dialect) for each in _drafts(run, versions, dialect)]
 
 
 def titles_beyond_losses(run: Measured) -> list[str]:
@@ -123,23 +126,35 @@ def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterato
     yield draft
 
 
-def _finish(draft: Draft, run: Measured, versions: Versions) -> Problem:
+def _finish(draft: Draft, run: Measured, versions: Versions, dialect: Dialect) -> Problem:
     own = [Evidence(each.label, versions.shorten(each.text)) for each in draft.evidence]
     logs = [
         Evidence("log", f"{each.source}: {each.line}".removeprefix(": "))
         for each in _distinct(draft.logged, _changes(run))
     ]
     evidence = sorted(dict.fromkeys([*own, *logs]), key=lambda each: _ORDER.get(each.label, len(_ORDER)))
+    accept, fix = _accept_lines(draft, run) if dialect.is_command else (), draft.fix
+    if "assets_missing" in draft.keys:
+        how = "accept this" if accept else f"allow this with the loss budget lost=0,assets_missing={MAX_ASSETS}"
+        fix += f" If a CDN keeps them, {how}."
     return Problem(
         code=draft.code,
         title=draft.title,
         lost=len(draft.losses),
         evidence=tuple(evidence),
-        fix=draft.fix,
+        fix=fix,
+        accept=accept,
         config=textwrap.dedent(draft.config).rstrip(),
         affects=tuple(each for each in Step if each in draft.steps),
         is_allowed=_is_allowed(draft, run),
     )
+
+
+def _accept_lines(draft: Draft, run: Measured) -> tuple[str, ...]:
+    """Offer no line that would leave the problem failing, by a crash or by the losses of a measured update."""
+    if draft.has_failed_step or draft.keys - _ACCEPTABLE or (draft.losses and run.measures_update):
+        return ()
+    return tuple(f'{key} = ""' for key in dict.fromkeys(draft.accept))
 
 
 def _distinct(logged: Sequence[Logged], changes: Sequence[SchemaChange]) -> Iterator[Logged]:

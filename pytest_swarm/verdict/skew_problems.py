@@ -8,7 +8,8 @@ from collections.abc import Iterator, Sequence
 from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.combinations import Combination
-from pytest_swarm.audits.replay import MAX_ASSETS, ReplayAudit, RouteFailure
+from pytest_swarm.audits.known_problems import entries_for
+from pytest_swarm.audits.replay import ReplayAudit, RouteFailure
 from pytest_swarm.audits.skew import SkewProblem
 from pytest_swarm.verdict.drafts import Draft, Logged, Rank
 from pytest_swarm.verdict.loss_problems import draft_of_cause
@@ -16,7 +17,6 @@ from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.wording import Versions, capitalized, counted, listed, sentence
 
 _OF_A_ROLLBACK = {Combination.OLD_RESTARTED, Combination.ROLLED_BACK}
-_CDN = f" If a CDN keeps them, allow this with the loss budget lost=0,assets_missing={MAX_ASSETS}."
 
 
 def step_of(combination: Combination) -> Step:
@@ -32,6 +32,7 @@ def skew_drafts(audits: Audits, versions: Versions) -> Iterator[Draft]:
     for problem in audits.skew.problems:
         draft = Draft(Rank.RELEASE, problem.cause, capitalized(problem.message), sentence(problem.fix))
         draft.age = problem.version
+        draft.accept = [each.key for each in entries_for(problem, audits.skew, replay)]
         draft.steps = set(map(step_of, problem.combinations))
         if problem.outlasts_rollback:  # although a fresh session after the rollback may not meet it
             draft.steps.add(Step.ROLLBACK)
@@ -100,7 +101,6 @@ def _add_assets(draft: Draft, replay: ReplayAudit) -> None:
     draft.add("fails", f"{first}" + (f", and {counted(len(others), 'more asset')}" if others else ""))
     draft.add("when", "on new, for pages of old that are loading or still open")
     draft.add("assets", listed((each.path for each in others), most=5))
-    draft.fix += _CDN
     draft.keys.add("assets_missing")
 
 

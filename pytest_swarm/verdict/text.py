@@ -18,6 +18,8 @@ _FIRST_LINES = 12
 """The first problem and its fix are within these."""
 _MIN_EVIDENCE_LINES = 4
 _NOTES_SHOWN = 3
+_ACCEPT_SHOWN = 3
+_HOW_TO_ACCEPT = "Add with a reason to swarm-rollout.toml, or to [tool.swarm-rollout] in pyproject.toml:"
 _LABEL_WIDTH = 9
 _INDENT = "   "
 _TEXT_WIDTH = WIDTH - len(_INDENT) - _LABEL_WIDTH
@@ -36,8 +38,13 @@ def brief(conclusion: Conclusion, problems: Sequence[Problem], report: str = "",
         body, omitted = _of_a_failure(conclusion, failing, bool(report), _FIRST_LINES - len(head))
     where = [f"Report: {report}" + (f" ({counted(omitted, 'more note')})" if omitted else "")] if report else []
     where += [f"Logs: {logs}"] if logs and conclusion.result is not Word.PASSED else []
-    lines = [*head, *body, *map(Styled, where)]
+    lines = [*head, *body, *_acceptance(conclusion), *map(Styled, where)]
     return lines if lines[-1].text else lines[:-1]
+
+
+def _acceptance(conclusion: Conclusion) -> list[Styled]:
+    """These lines are never omitted: a pass depends on them."""
+    return [line for each in conclusion.acceptance for line in _paragraph(each)]
 
 
 def _of_a_pass(conclusion: Conclusion, room: int) -> tuple[list[Styled], int]:
@@ -95,7 +102,8 @@ def explanation(first_line: str, conclusion: Conclusion, problems: Sequence[Prob
 def footnotes(conclusion: Conclusion) -> list[Styled]:
     """Return all warnings, facts and notes."""
     notes = [line for each in conclusion.notes for line in _paragraph(each, "note: ")]
-    return [*warnings(conclusion, ()), *(line for each in conclusion.facts for line in _paragraph(each)), *notes]
+    facts = [line for each in conclusion.facts for line in _paragraph(each)]
+    return [*warnings(conclusion, ()), *facts, *notes, *_acceptance(conclusion)]
 
 
 def header(conclusion: Conclusion, warning_count: int = 0) -> list[Styled]:
@@ -134,6 +142,10 @@ def problem_lines(problems: Iterable[Problem], *, is_cut: bool, room: int = _FIR
             yield from _labelled(label, [line for pair in same for line in _evidence_lines(*pair)], Style.LABEL)
         config = [f"  {line}" for line in problem.config.splitlines()]
         yield from _labelled("fix", [*fix, *config], Style.GOOD)
+        if accept := problem.accept[: _ACCEPT_SHOWN if is_cut else None]:
+            rest = len(problem.accept) - len(accept)
+            more = [f"# and {counted(rest, 'more line')} in the report"] * bool(rest)
+            yield from _labelled("accept", [_HOW_TO_ACCEPT, *accept, *more], Style.LABEL)
 
 
 def _allotted(problem: Problem, lines: int) -> list[tuple[Evidence, int | None]]:

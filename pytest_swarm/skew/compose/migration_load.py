@@ -15,6 +15,7 @@ from pytest_swarm.analysis.causes import Finding
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger, balance
 from pytest_swarm.analysis.phases import MIGRATION, Operation, split_into_phases
+from pytest_swarm.audits.acceptance import AcceptanceAudit
 from pytest_swarm.load.routes import RouteSettings
 from pytest_swarm.skew.replay.markers import new_marker
 from pytest_swarm.skew.replay.messages import Request
@@ -62,9 +63,11 @@ class MigrationLoad:
                 has_ended.set()
                 self._periods = [Operation(MIGRATION, started, time.time())]
 
-    def ledger(self, operations: Sequence[Operation]) -> Ledger:
+    def ledger(self, operations: Sequence[Operation], acceptance: AcceptanceAudit | None = None) -> Ledger:
         """Return the requests that count if they are lost. Without a migration step, the combinations judge errors."""
-        return _ledger(self._records if operations else (), operations)
+        accepted = acceptance.after_migration() if acceptance else set()
+        records = [each for each in self._records if (each.method, each.path, each.status or 0) not in accepted]
+        return _ledger(records if operations else (), operations)
 
     def latencies(self) -> Ledger:
         """Return all requests, also those around a new version that migrates as it starts."""

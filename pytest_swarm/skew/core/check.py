@@ -9,6 +9,7 @@ from collections.abc import Sequence
 
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.combinations import OF_A_RELEASE, Combination
+from pytest_swarm.audits.known_problems import accept
 from pytest_swarm.audits.skew import NOT_IN_RELEASE
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.skew.core.backend import CopyFailed
@@ -70,7 +71,7 @@ class Check:
         self._judge(name, self._stages.select(name if is_rolled_back else Combination.UPDATED))
 
     def audits(self) -> Audits:
-        return audits_of(self._control, self._coverage, self._stages.backend.layout)
+        return accept(audits_of(self._control, self._coverage, self._stages.backend.layout), self._choices.accept)
 
     def _remember_reads(self) -> None:
         if stored := self._control.stored:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import enum
 
+from pytest_swarm.audits.acceptance import KnownProblem
 from pytest_swarm.audits.combinations import OF_A_RELEASE, Combination
 from pytest_swarm.audits.skew import Method
 
@@ -52,6 +53,7 @@ class Choices:
     method: Method | None = None
     combinations: tuple[Combination, ...] = OF_A_RELEASE
     rerun_seconds: float = RERUN_SECONDS
+    accept: tuple[KnownProblem, ...] = ()
 
 
 def stage_of(combination: Combination) -> Stage:

@@ -183,7 +183,7 @@ def test_the_first_problem_and_its_fix_are_in_the_first_twelve_lines() -> None:
     lines = printed(release(Audits(**checked(long, routes=9), services=crash("worker", "shop:1", "", "x " * 90))))
 
     assert "   fix      The fix of services." in lines[:12]
-    assert max(map(len, lines)) <= 100
+    assert max(len(each) for each in lines if not each.lstrip().startswith("accept.")) <= 100  # TOML cannot wrap
 
 
 def test_a_pass_takes_five_lines_and_names_its_limits() -> None:
