@@ -74,6 +74,7 @@ class Outcome(enum.StrEnum):
     SKIPPED = "skipped"
     PASSED = "passed"
     CHANGED = "changed"
+    ACCEPTED = "accepted"
     FAILED = "failed"
 
 
