@@ -139,7 +139,7 @@ class Check:
     def _select(self, combination: Combination) -> Pair | None:
         """Return the versions, or note why the combination is not tested."""
         coverage = self._coverage
-        if self._is_late() and self._control.tally.has_failed:
+        if self._is_late() and self._control.tally.has_failed and not self._choices.accept:
             coverage.untested[combination] = "the release had failed, and --rerun-time was used up"
         elif coverage.restart_failure and combination is Combination.ROLLED_BACK:
             coverage.untested[combination] = "the old version cannot start again"

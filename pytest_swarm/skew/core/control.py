@@ -133,7 +133,7 @@ def establish(
     resources: Resources | None = None,
 ) -> Control:
     """Run the controls. `rate` is that of the load, if the user has chosen it. Raises NothingRecorded."""
-    backend, old, tally, started = stages.backend, stages.live(), Tally(), time.time()
+    backend, old, tally, started = stages.backend, stages.live(), Tally(has_accepted=bool(choices.accept)), time.time()
     replayer, notices = _replayer(visited.recorder, stages)
     replayer.status_only, steps = workload.status_only, list(replayer.expected)
     if read := next(

@@ -29,6 +29,8 @@ class Tally:
     """Those that did not recur, and the errors that the new version logs alone."""
     recovered: Occurred = dataclasses.field(default_factory=dict)
     """The errors in a database's log with which no request, test or job failed."""
+    has_accepted: bool = False
+    """Whether the settings accept problems. A failure then does not lower the bar for the next one."""
     all_new: Combination = Combination.NEW
     """The combination in which no service is old."""
 
@@ -56,7 +58,7 @@ class Tally:
         doubtful = self.doubtful(found)
         counted = {each: found[each] for each in found if each not in doubtful}
         has_failed = any(each.kind is not Kind.LOG or found[each].is_certain for each in counted)
-        for _ in range(min(AFTER_FAILURE_TIMES if has_failed else self.times_for(doubtful), limit) - 1):
+        for _ in range(min(self.times_for(doubtful, has_failed=has_failed), limit) - 1):
             if not doubtful:
                 break
             later = again(doubtful)
@@ -71,9 +73,11 @@ class Tally:
         errors = {each for each in found if each.kind is Kind.LOG and (has_failure or found[each].may_be_handled)}
         return {each: found[each] for each in found if each not in settled and each not in errors}
 
-    def times_for(self, doubtful: Symptoms) -> int:
+    def times_for(self, doubtful: Symptoms, *, has_failed: bool = False) -> int:
+        if (has_failed or self.has_failed) and not self.has_accepted:
+            return AFTER_FAILURE_TIMES
         is_together = sum(each.kind is Kind.TEST for each in doubtful) >= TOGETHER_TIMES
-        return AFTER_FAILURE_TIMES if self.has_failed else TOGETHER_TIMES if is_together else ALONE_TIMES
+        return TOGETHER_TIMES if is_together else ALONE_TIMES
 
     def without_recovered(self, combination: Combination, found: Symptoms) -> dict[Symptom, Evidence]:
         """Set the errors in a database's log aside if nothing has failed with them."""
