@@ -217,7 +217,11 @@ class Check:
         control, coverage, started = self._control, self._coverage, time.monotonic()
         assert control.reference is not None
         has_changes = Combination.NEW in coverage.ran and (intent.outdated or intent.changed())
-        if not has_changes or coverage.alone:
+        if not has_changes:
+            return
+        if coverage.alone or intent.trials.effort.seconds > self._choices.rerun_seconds:
+            reason = "the versions did not run side by side" if coverage.alone else "--rerun-time was used up"
+            coverage.untested[Combination.NEW_TESTS] = reason
             return
         self._progress(step := "sending the requests of changed tests to the other version")
         coverage.clients = Clients(intent, control.reference, control.tally, self._stages.select(Combination.NEW))

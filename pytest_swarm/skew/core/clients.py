@@ -31,11 +31,17 @@ class Clients:
         self._pair = pair
 
     def replay_outdated(self) -> None:
-        """An outdated test stops at its assertion. Replay the requests that the new version has therefore not seen."""
+        """An outdated test stops at its assertion. Replay the requests that the new version has not accepted yet."""
         reference, usual, (old, new) = self._reference, self._reference.usual, self._pair
         recorded = reference.recorded
         own = [each for each in recorded.served if not recorded.senders_of(each).isdisjoint(self._intent.outdated)]
-        unsent = {each.request: each for each in own if each.result.is_good and not usual.has_received(Age.NEW, each)}
+        unsent = {
+            each.request: each
+            for name in self._intent.outdated
+            for each in recorded.requests[name]
+            if each.result.is_good and not usual.has_accepted(Age.NEW, name, each)
+            if Combination.NEW not in self._failed_on_fresh_data(usual.name_of(each))
+        }
         if not unsent:
             return
         mask, steps = reference.trials.mask(), steps_of([(each.request, each.response) for each in own])[0]
@@ -54,11 +60,16 @@ class Clients:
                 )
                 self._tally.add(Combination.NEW, {Symptom(Kind.ROUTE, usual.name_of(served)): evidence})
 
+    def _failed_on_fresh_data(self, route: str) -> set[Combination]:
+        occurrences = self._tally.failures.get(Symptom(Kind.ROUTE, route), {})
+        return {each for each in occurrences if not occurrences[each].is_of_old_data}
+
     def run_new_tests(self) -> None:
-        """Run the new and changed tests on the old version. Only their requests count there."""
+        """Run the new and changed tests on the old version. Only their requests and jobs count there."""
         trials, names = self._intent.trials, self._intent.changed()
         if not names:
             return
+        self._judge_jobs(names)
         on_old = trials.run(Combination.OLD, self._pair, names, with_logs=True)
         failing = on_old.having(Outcome.FAILED) & names
         if not failing and not any(map(self._reference.usual.is_unusual, on_old.served)):
@@ -73,6 +84,19 @@ class Clients:
         # A page or a row of the new version gets these tests further.
         for routing in (Combination.OLD_WRITES, Combination.NEW_WRITES) if failing - unjudged else ():
             self._judge(routing, trials.run(routing, self._pair, failing, with_logs=True), control, failing)
+
+    def _judge_jobs(self, names: Collection[str]) -> None:
+        """A new feature may queue a job that the old workers cannot run."""
+        intent, tally, workers = self._intent, self._tally, self._intent.trials.backend.layout.workers
+
+        def errors(trial: Trial) -> Symptoms:
+            found = intent.examine(trial, intent.on_new).symptoms(())
+            return {each: one for each, one in found.items() if one.service in workers and one.age is Age.OLD}
+
+        def again(_: Symptoms) -> Symptoms:
+            return errors(intent.trials.run(Combination.NEW, self._pair, names, with_logs=True))
+
+        tally.add(Combination.NEW, tally.recurring(Combination.NEW, errors(intent.on_new), again, (), TOGETHER_TIMES))
 
     def _judge(self, routing: Combination, trial: Trial, control: Trial, names: Collection[str]) -> None:
         def again(doubtful: Symptoms) -> Symptoms:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Hashable, Mapping
 
 from pytest_swarm.audits.combinations import Combination, Outcome
 from pytest_swarm.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms, tests_of
@@ -11,6 +11,7 @@ from pytest_swarm.skew.core.reference import Reference
 from pytest_swarm.skew.core.stages import Pair
 from pytest_swarm.skew.core.symptoms import Examination
 from pytest_swarm.skew.core.tally import Tally
+from pytest_swarm.skew.core.traffic import Usual
 from pytest_swarm.skew.core.trials import Selection, Trial
 from pytest_swarm.skew.replay.destructive import is_destructive
 from pytest_swarm.skew.replay.junit_results import Case
@@ -27,7 +28,7 @@ class Intent:
         self.trials = dataclasses.replace(reference.trials, suite=suite, first=None, subset=None, before_deletion={})
         self.on_new = Trial({}, ())
         """The run of all new forms on the new version."""
-        self.outdated: dict[str, Case] = {}
+        self.outdated: dict[str, Case | None] = {}
         """How each outdated test fails on the new version."""
         self.waived: set[tuple[Combination, str]] = set()
         self._reference = reference
@@ -37,7 +38,9 @@ class Intent:
 
     def run_on_new(self, pair: Pair) -> None:
         """This also lets new features write data that the old version must survive."""
-        self._pair, self.on_new = pair, self.trials.run(Combination.NEW, pair, with_logs=True)
+        trial = self.trials.run(Combination.NEW, pair, with_logs=True)
+        self.trials.old_names = _old_names(self._reference.recorded, trial, self._reference.usual)
+        self._pair, self.on_new = pair, trial.renamed(self.trials.old_names)
         self._reference.usual.note_served(self.on_new.served)
 
     def differing(self) -> Selection:
@@ -60,7 +63,7 @@ class Intent:
         """Waive the assertions of outdated tests against the new version. Their requests count instead."""
         reference, kept = self._reference, dict(found)
         unjudged = {each.name for each in reference.unjudged(combination)}
-        failing = trial.having(Outcome.FAILED).intersection(reference.counted) - unjudged
+        failing = {each.name for each in found if each.kind is Kind.TEST}.intersection(reference.counted) - unjudged
         if combination in _ALL_OLD or not failing:
             return kept
         self._find_outdated(combination, pair, failing)
@@ -70,6 +73,7 @@ class Intent:
             self.waived |= {(combination, name), (self._tally.all_new, name)}
             for each in examination.setbacks(name)[:1]:
                 kept.setdefault(Symptom(Kind.ROUTE, reference.usual.name_of(each)), examination.of_request(each))
+        kept = self._without_consequences(kept, trial)
         remaining = [each for each in outdated if each in self.on_new.cases and not examination.setbacks(each)]
         if remaining and combination is not Combination.NEW:
             kept |= self._other_failures(combination, pair, trial, found, remaining)
@@ -80,9 +84,17 @@ class Intent:
 
     def _beyond(self, trial: Trial, other: Trial) -> set[str]:
         """Return the tests that sent something which the other run did not."""
-        parts_of = self._reference.usual.parts_of
-        known = parts_of(other.served)
-        return {name for name, own in trial.requests.items() if not parts_of(own) <= known}
+        usual = self._reference.usual
+        known = usual.parts_of(other.served)
+        return {name for name, own in trial.requests.items() if not usual.constants_of(name, own) <= known}
+
+    def _without_consequences(self, found: Symptoms, trial: Trial) -> dict[Symptom, Evidence]:
+        """After an outdated test has stopped, others may lack its ids and tokens. A replay judges their requests."""
+        failed = trial.having(Outcome.FAILED)
+        later = set([each for each in trial.cases if each in failed and each in self.outdated][1:])
+        unsure = (each for each, one in found.items() if each.kind is Kind.ROUTE and one.tests and one.tests <= later)
+        dropped = {each for each in unsure if found[each].is_rejection}
+        return {each: found[each] for each in found if each not in dropped}
 
     def _find_outdated(self, combination: Combination, pair: Pair, failing: set[str]) -> None:
         names = {each for each in failing - self.outdated.keys() if (combination, each) not in self._reviewed}
@@ -95,26 +107,29 @@ class Intent:
             self.run_on_new(pair)
         pair = (self._pair or pair) if combination is Combination.NEW_WEB else pair
         removed, old = self._removed(), self._reference.trials
-        if combination is Combination.NEW:
-            names &= removed | self.on_new.having(Outcome.PASSED)
-        if not names:
-            return
         alone = old.run(Combination.NEW, pair, names)
-        names &= alone.having(Outcome.FAILED)
-        # Mixed versions may have damaged the data since the new forms passed.
-        if names - removed and combination is not Combination.NEW:
-            names &= removed | self._new_forms(Combination.NEW, pair, names - removed).having(Outcome.PASSED)
-        if names - removed and old.can_select:  # a flaky test may fail twice
-            names &= old.run(Combination.NEW, pair, names).having(Outcome.FAILED)
-        self.outdated |= {each: alone.cases[each] for each in names}
+        names -= alone.having(Outcome.PASSED)
+        # Later, mixed versions may have damaged the data since the new forms passed.
+        intended = removed | (self.on_new.having(Outcome.PASSED) if combination is Combination.NEW else set())
+        if unsure := (names - intended) & self.on_new.cases.keys():
+            intended |= self._new_forms(Combination.NEW, pair, unsure).having(Outcome.PASSED)
+        # A suite may also skip itself when the site is down, but then it does so in both forms.
+        names &= intended | (self.on_new.having(Outcome.SKIPPED) & alone.having(Outcome.FAILED))
+        if names - removed and old.can_select:  # a test may be flaky, or need the others
+            old.is_ordered = self.trials.is_ordered
+            alone = old.run(Combination.NEW, pair, names)
+            names -= alone.having(Outcome.PASSED)
+        self.outdated |= {each: alone.cases.get(each) for each in names}
 
     def _removed(self) -> set[str]:
-        """A test is also missing if its file no longer loads, or if the run ended early."""
+        """A test is also missing if its file no longer loads, if it fails under another name, or if the run ended."""
         new, old = self.on_new, self._reference.recorded
-        failed = new.having(Outcome.FAILED) - old.having(Outcome.FAILED)
-        if any(each in (WHOLE, [*new.cases][-1]) or not new.requests[each] for each in failed):
+        failed, names = new.having(Outcome.FAILED), list(old.cases)
+        if failed - old.cases.keys():
             return set()
-        return (old.cases.keys() - new.cases.keys()) | new.having(Outcome.SKIPPED)
+        last = next(reversed(new.cases))
+        reached = names[: names.index(last)] if last in failed else names
+        return set(reached) - new.cases.keys()
 
     def _new_forms(self, routing: Combination, pair: Pair, names: Collection[str]) -> Trial:
         """A selected test that fails may only need the others."""
@@ -137,19 +152,37 @@ class Intent:
         of_new = self.examine(new, self.on_new).symptoms(())
         routes = {each: one for each, one in of_new.items() if each.kind is Kind.ROUTE and not one.tests & changed}
         failing = set() if combination.alternates else new.having(Outcome.FAILED).intersection(names)
+        alone: Mapping[str, Case | None]
         if combination.choose(*Age)[1] is Age.OLD:
             own, symptoms, alone = old, found, self.outdated
         else:
-            own, symptoms, failing = new, of_new, failing - changed
+            # The old version may have ignored a part of a new request.
+            to_old = dataclasses.replace(new, served=[each for each in new.served if each.age is Age.OLD])
+            own, symptoms, failing = new, of_new, failing - self._beyond(to_old, self._reference.recorded)
             has_old = failing and pair.old is not pair.new
             alone = self.trials.run(Combination.OLD, pair, failing).cases if has_old else {}
         real = (
             Symptom(Kind.TEST, name)
             for name in failing
-            if not _fail_alike(own.cases[name], alone.get(name))
+            if name in own.having(Outcome.FAILED) and not _fail_alike(own.cases[name], alone.get(name))
             if not combination.is_split or _ends_with_read(own, name)
         )
-        return routes | {each: symptoms[each] for each in real}
+        return self._without_consequences(routes, new) | {each: symptoms[each] for each in real}
+
+
+def _old_names(old: Trial, new: Trial, usual: Usual) -> dict[str, str]:
+    """Pair each added test with a missing one that has its name in another file, or else its routes."""
+    names: dict[str, str] = {}
+    keys: list[Callable[[Trial, str], Hashable]] = [
+        lambda _, name: name.rpartition("::")[2],
+        lambda trial, name: tuple(map(usual.name_of, trial.requests[name])),
+    ]
+    for key in keys:
+        missing = {key(old, each): each for each in old.cases if each not in new.cases and each not in names.values()}
+        for name in (each for each in new.cases if each not in old.cases and each not in names and each != WHOLE):
+            if (own := key(new, name)) and own in missing:
+                names[name] = missing.pop(own)
+    return names
 
 
 def _fail_alike(case: Case, other: Case | None) -> bool:
@@ -159,4 +192,4 @@ def _fail_alike(case: Case, other: Case | None) -> bool:
 def _ends_with_read(trial: Trial, test: str) -> bool:
     """A test may clean up after its failure."""
     own = [each.request for each in trial.requests[test] if not is_destructive(each.request)]
-    return bool(own) and not own[-1].is_write and not trial.cases[test].is_estimated
+    return bool(own) and not own[-1].is_write and trial.is_exact

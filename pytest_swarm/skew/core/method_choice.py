@@ -34,7 +34,7 @@ def why_not_rerun(
     reason = f"{runs} more runs would take {seconds:.0f} s, and --rerun-time allows {choices.rerun_seconds:g} s"
     subset = selection.for_routes({each: recorded.requests[each] for each in reference.counted}, reference.usual)
     durations = (recorded.cases[each].finished - recorded.cases[each].started for each in subset)
-    if not (trials.can_select and subset) or runs * sum(durations) > choices.rerun_seconds:
+    if not (trials.can_select and subset and reference.is_complete) or runs * sum(durations) > choices.rerun_seconds:
         return reason
     progress(f"{reason}: trying {len(subset)} of the {len(recorded.cases)} tests, which cover their routes")
     if not subset <= trials.run(Combination.OLD, Pair(old, old), subset).having(Outcome.PASSED):

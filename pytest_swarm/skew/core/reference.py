@@ -15,6 +15,7 @@ from pytest_swarm.skew.core.symptoms import Examination
 from pytest_swarm.skew.core.tally import ALONE_TIMES, TOGETHER_TIMES, Tally
 from pytest_swarm.skew.core.traffic import Usual
 from pytest_swarm.skew.core.trials import Selection, Trial, Trials
+from pytest_swarm.skew.replay.recording import MAX_EXCHANGES
 from pytest_swarm.skew.replay.versions import Version
 from swarm_loadgen.masking import Mask
 
@@ -46,6 +47,11 @@ class Reference:
         """The tests that have passed in every run without the release."""
         names = (each for each in self.recorded.cases if self.trials.subset is None or each in self.trials.subset)
         return [each for each in names if Symptom(Kind.TEST, each) not in self._tally.excused]
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether the recording has the requests of all tests."""
+        return len(self.recorded.served) < MAX_EXCHANGES
 
     @property
     def not_repeating(self) -> set[str]:
@@ -114,7 +120,7 @@ class Reference:
     def _add(self, trial: Trial, suspects: Symptoms, *, is_first: bool = False) -> set[Symptom]:
         """Take a run as usual, and return the suspects that it shares."""
         if trial.only is None:
-            self.usual.learn_variation(trial.served)
+            self.usual.learn_variation(trial.requests)
         found, passed = self._symptoms(trial), trial.having(Outcome.PASSED)
         self.usual.add_control(trial.served)
         self._excuse(trial)

@@ -126,6 +126,8 @@ class Reruns:
         reference, failures = self.reference, self._tally.failures
         requests = {each: reference.recorded.requests[each] for each in reference.counted}
         chosen: Selection = None
+        if not (reference.is_complete or self.repeats_restart(combination)):
+            return None
         if combination is Combination.NEW and self._intent:
             chosen = self._intent.differing()
         elif self.repeats_restart(combination):
@@ -144,17 +146,21 @@ class Reruns:
     def _judge(self, combination: Combination, pair: Pair, only: Selection, limit: int) -> Trial:
         tally, was_ordered = self._tally, self.trials.is_ordered
         trial, first = self._observe(combination, pair, only)
-        if trial.only is not None and (fresh := self._doubtful(combination, first)):
+        fresh = self._doubtful(combination, first) if trial.only is not None else {}
+        if fresh and combination.alternates:  # other tests would also change which version gets which request
+            alone = self._alone(Combination.OLD, pair, only)
+            fresh = {each: fresh[each] for each in fresh if each in alone}
+        if fresh:  # the tests may only need the others
             trial, first = self._observe(combination, pair, None)
             if vanished := fresh.keys() - first.keys():
                 self.trials.is_ordered = not vanished.isdisjoint(self._observe(combination, pair, only)[1])
                 tally.ignore(combination, {} if self.trials.is_ordered else {each: fresh[each] for each in vanished})
 
         def again(doubtful: Symptoms) -> Symptoms:
-            own, found = self._observe(combination, pair, self._concerned(doubtful))
+            own, found = self._observe(combination, pair, self._concerned(doubtful) or trial.only)
             # Once for each symptom, find out whether it needs the data of the other tests.
-            needs_others = own.only is not None and doubtful.keys() - found.keys() - tally.ignored.keys()
-            return self._observe(combination, pair, None)[1] if needs_others else found
+            needs_others = own.only != trial.only and doubtful.keys() - found.keys() - tally.ignored.keys()
+            return self._observe(combination, pair, trial.only)[1] if needs_others else found
 
         found = tally.recurring(combination, first, again, self._unjudged(combination), limit)
         if doubtful := self._doubtful(combination, found):
@@ -189,13 +195,16 @@ class Reruns:
     def _observe(self, combination: Combination, pair: Pair, only: Selection) -> tuple[Trial, Symptoms]:
         trial = self.trials.run(combination, pair, only, with_logs=True)
         if combination is Combination.OLD and trial.only is None:
-            self.usual.learn_variation(trial.served)
+            self.usual.learn_variation(trial.requests)
         self.reference.remember(trial)
         found = self.reference.examine(trial).symptoms(self.reference.counted)
         if self._intent:
             found = self._intent.review(combination, pair, trial, found)
         self.usual.note_served(trial.served)
         return trial, with_effects(found, self.trials.backend.layout)
+
+    def _alone(self, routing: Combination, pair: Pair, only: Selection) -> Symptoms:
+        return self.reference.examine(self.trials.run(routing, pair, only)).symptoms(self.reference.counted)
 
     def _stopped_repeating(self, combination: Combination, pair: Pair, trial: Trial, found: Symptoms) -> set[Symptom]:
         """Return the new failures that earlier runs explain: each version alone now has them, without an error."""
@@ -210,6 +219,5 @@ class Reruns:
         alone = [each for each in (Combination.NEW, Combination.OLD) if each.choose(*pair) != combination.choose(*pair)]
         for routing in alone:
             if fresh:
-                own = self.trials.run(routing, pair, self._concerned({each: found[each] for each in fresh}))
-                fresh &= self.reference.examine(own).symptoms(self.reference.counted).keys()
+                fresh &= self._alone(routing, pair, self._concerned({each: found[each] for each in fresh})).keys()
         return limited | (fresh if alone else set())

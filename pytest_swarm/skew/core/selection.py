@@ -31,11 +31,16 @@ def for_alternation(requests: Requests, usual: Usual) -> Collection[str]:
     if any(own and _changes_existing_row(own[0]) for own in requests.values()):
         return requests.keys()
 
-    def handovers(own: Sequence[Served]) -> set[Hashable]:
-        pairs = (pair for pair in itertools.pairwise(own) if pair[0].request.is_write == pair[1].request.is_write)
-        return {tuple(map(usual.kind_of, pair)) for pair in pairs}
+    def kind(test: str, served: Served) -> Hashable:
+        return usual.kind_of(served), frozenset(usual.constants_of(test, [served] * served.request.is_write))
 
-    return covering({name: handovers(own) for name, own in requests.items()})
+    def handovers(test: str) -> set[Hashable]:
+        pairs = itertools.pairwise(requests[test])
+        return {
+            (kind(test, one), kind(test, two)) for one, two in pairs if one.request.is_write == two.request.is_write
+        }
+
+    return covering({name: handovers(name) for name in requests})
 
 
 def _changes_existing_row(first: Served) -> bool:

@@ -39,7 +39,7 @@ class Examination:
     def setbacks(self, test: str) -> list[Served]:
         """Return the requests of a test that succeeded in the control, and do not now."""
         own, usual = self._trial.requests.get(test, []), self._usual
-        if own and self._trial.cases[test].is_estimated:
+        if own and not (self._trial.is_exact and self._control.is_exact):
             return list(filter(usual.surplus_errors(self._trial.served, self._control.served), own))
         return usual.setbacks(own, self._control.requests.get(test, []))
 
@@ -59,7 +59,7 @@ class Examination:
     def _of_test(self, case: Case) -> Evidence:
         own, setbacks = self._trial.requests.get(case.name, []), self.setbacks(case.name)
         error = next((each for each in own if self._usual.is_unusual(each) or each in setbacks), None)
-        if case.is_estimated and error is None:
+        if not self._trial.is_exact and error is None:
             own = []  # ordinary requests of another test would mislead
         line = printable(case.message).strip().partition("\n")[0]
         message = shortened(line, lambda text: redact_text(self._redact(text)))

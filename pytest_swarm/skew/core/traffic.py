@@ -6,7 +6,7 @@ import dataclasses
 import functools
 import re
 from collections import Counter, defaultdict
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from http import HTTPStatus
 from typing import NamedTuple
 
@@ -85,7 +85,8 @@ class Usual:
         self._recorded = control
         self._control = list(control)
         self._words = {word for each in control for word in _words(each.route)}
-        self._varying: set[tuple[_Form, str]] = set()
+        self._varying: dict[str, set[tuple[_Form, str]]] = {}
+        """The fields whose values each test makes up."""
         self._start()
 
     def _start(self) -> None:
@@ -96,7 +97,7 @@ class Usual:
         self._shapes: set[_Shape] = set()
         self._served: set[tuple[Age, _Shape]] = set()
         self._accepted: dict[tuple[Age, _Form], set[Result]] = defaultdict(set)
-        self._received: dict[Age, set[_Part]] = defaultdict(set)
+        self._accepted_parts: dict[Age, set[_Part]] = defaultdict(set)
         self._returned: dict[tuple[Age, str], set[Fields]] = defaultdict(set)
         control, self._control = self._control, []
         self.add_control(control)
@@ -109,38 +110,47 @@ class Usual:
         self._shapes.update(map(self._shape_of, run))
         self.note_served(run)
 
-    def learn_variation(self, run: Sequence[Served]) -> None:
+    def learn_variation(self, tests: Mapping[str, Sequence[Served]]) -> None:
         """Tests make up names and values. Another run on the old version has different ones in the same places."""
-        if self._received[Age.NEW]:
+        if any(age is Age.NEW for age, _ in self._served):
             return  # failures already have their names
+        run = [each for own in tests.values() for each in own]
         shared = self._words & {word for each in run for word in _words(each.route)}
         templates = {_template(each, shared) for each in run}
         kept = (each for each in self._recorded if _template(each, shared) not in templates)
         self._words &= shared | {word for each in kept for word in _words(each.route)}
         self._start()
-        self._varying |= {each[:2] for each in self.parts_of(run) - self.parts_of(self._recorded)}
+        recorded = self.parts_of(self._recorded)
+        for name, own in tests.items():
+            self._varying.setdefault(name, set()).update(each[:2] for each in self.parts_of(own) - recorded)
 
     def note_served(self, run: Iterable[Served]) -> None:
-        """Remember what each version has received and returned."""
+        """Remember what each version has accepted and returned."""
         for each in run:
-            self._received[each.age] |= self.parts_of([each])
             if each.result.status not in UNKNOWN_ADDRESS:
                 self._served.add((each.age, self._shape_of(each)))
             if each.result.is_good:
+                self._accepted_parts[each.age] |= self.parts_of([each])
                 self._accepted[each.age, self._form_of(each)].add(each.result)
                 self._returned[each.age, self.name_of(each)].add(each.returned)
 
     def parts_of(self, run: Iterable[Served]) -> set[_Part]:
-        """Return what distinguishes these requests: routes, fields, constant values and the names of headers."""
+        """Return what distinguishes these requests: routes, fields, values and the names of headers."""
         parts: set[_Part] = set()
         for each in run:
             form, headers = self._form_of(each), ((name.lower(), "") for name, _ in each.request.headers)
             own = (("", each.request.media_type), *headers, *each.sent)
-            parts.update((form, name, value) for name, value in own if (form, name) not in self._varying)
+            parts.update((form, name, value) for name, value in own)
         return parts
 
-    def has_received(self, age: Age, served: Served) -> bool:
-        return self.parts_of([served]) <= self._received[age]
+    def constants_of(self, test: str, run: Iterable[Served]) -> set[_Part]:
+        """Leave out the values that a test makes up, or all values if it has run only once."""
+        varying = self._varying.get(test)
+        parts = self.parts_of(run)
+        return {each for each in parts if not all(each[1:]) or (varying is not None and each[:2] not in varying)}
+
+    def has_accepted(self, age: Age, test: str, served: Served) -> bool:
+        return self.constants_of(test, [served]) <= self._accepted_parts[age]
 
     def kind_of(self, served: Served) -> tuple[_Form, Result]:
         return self._form_of(served), served.result

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import dataclasses
 import functools
+import itertools
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from pytest_swarm.audits.combinations import Combination, Outcome
 from pytest_swarm.skew.core.backend import Backend
@@ -49,6 +50,19 @@ class Trial:
             for name, case in self.cases.items()
         }
 
+    @functools.cached_property
+    def is_exact(self) -> bool:
+        """Whether each request is known to belong to one test. Parallel tests overlap."""
+        cases = sorted(
+            (each for each in self.cases.values() if self.requests[each.name]), key=lambda each: each.started
+        )
+        overlaps = any(first.finished > second.started for first, second in itertools.pairwise(cases))
+        return not (overlaps or any(each.is_estimated for each in cases))
+
+    def renamed(self, names: Mapping[str, str]) -> Trial:
+        cases = (dataclasses.replace(each, name=names.get(each.name, each.name)) for each in self.cases.values())
+        return dataclasses.replace(self, cases={each.name: each for each in cases})
+
     def senders_of(self, served: Served) -> frozenset[str]:
         sent = served.response.started
         return frozenset(name for name, case in self.cases.items() if case.started <= sent <= case.finished)
@@ -81,6 +95,8 @@ class Trials:
     is_ordered: bool = False
     """Whether a test has failed because the others were left out."""
     before_deletion: dict[Combination, BeforeDeletion] = dataclasses.field(default_factory=dict)
+    old_names: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    """Selections and results use these names for the tests that were renamed."""
     sent: list[Request] = dataclasses.field(default_factory=list)
 
     @property
@@ -89,7 +105,9 @@ class Trials:
 
     def run(self, combination: Combination, pair: Pair, only: Selection = None, *, with_logs: bool = False) -> Trial:
         """Run all tests unless the runner can select them."""
-        known = {each.name for each in self.first.cases} - {WHOLE} if self.first else set()
+        known = (
+            {self.old_names.get(each.name, each.name) for each in self.first.cases} - {WHOLE} if self.first else set()
+        )
         only = only if self.can_select and only and set(only) < known else None
         router, started = Router(combination, pair, self.before_deletion.get(combination)), time.time()
         with serving(router.choose, self.backend.origin, self.headers, router.observe) as base_url:
@@ -106,7 +124,8 @@ class Trials:
         if with_logs:
             last = max((each.response.finished for each in served), default=0.0)
             time.sleep(max(0.0, last + log_delay(combination, self.backend.layout) - time.time()))
-        return Trial({each.name: each for each in cases}, served, self.backend.logs(started) if with_logs else (), only)
+        logs = self.backend.logs(started) if with_logs else ()
+        return Trial({each.name: each for each in cases}, served, logs, only).renamed(self.old_names)
 
     def mask(self) -> Mask:
         """A mask holds only its first values, so the latest requests come first."""
@@ -116,6 +135,10 @@ class Trials:
     def _suite(self, only: Selection) -> Suite:
         if self.first is None:
             return self.suite
-        cases = None if only is None else [each for each in self.first.cases if each.name in only]
+        cases = (
+            None
+            if only is None
+            else [each for each in self.first.cases if self.old_names.get(each.name, each.name) in only]
+        )
         timeout = min(MAX_SECONDS, _SPARE_SECONDS + _SLOWDOWN * self.first.seconds)
         return dataclasses.replace(self.suite, only=cases, timeout=timeout)

@@ -1,6 +1,8 @@
 """Pull requests that change a notice board together with its tests."""
 
+import itertools
 import json
+import uuid
 from collections.abc import Callable
 from urllib.parse import parse_qsl
 
@@ -21,6 +23,14 @@ class Board(Task):
         if request.path in ("/offer", "/deal"):
             is_there = (request.path == "/deal") == ("moved" in changes) or "added" in changes
             return 200 if is_there else 404, JSON, '{"price": 5}' if "terse" in changes else '{"price": 5, "tax": 1}'
+        if request.path == "/export" and self.version > self.stack.services:
+            self.log("worker", 1, "KeyError: 'export'")
+            return 202, JSON, "{}"
+        if request.path in ("/export", "/notes/None"):
+            return 404, JSON, "{}"
+        if request.path == "/pay":
+            is_broken = f"{notes[-1]['text']}-{notes[-1]['by']}-on-{self.version}" == self.stack.fault
+            return 500 if is_broken else 200, JSON, "{}"
         if request.method == "POST":
             text = dict(parse_qsl(request.body)).get("text" if "field" in changes else "body")
             statuses = {None: 400, "spam": 400 if "strict" in changes else 201}
@@ -103,7 +113,8 @@ def test_the_requests_of_an_outdated_test_count(pull: Callable, changes, old, ne
 
 @pytest.mark.parametrize(("fault", "code"), [("garbles-2-on-1", "new-data"), ("garbles-1-on-2", "old-data")])
 def test_an_intended_change_hides_no_wrong_value_in_its_test(pull: Callable, fault: str, code: str) -> None:
-    assert [each.code for each in pull(f"title {fault}", [flow(OLD, TEA)], [flow(NEW, TEA)])[0]] == [code]
+    for new in (flow(NEW, TEA, page("/offer")), flow(NEW, TEA, name="renamed")):
+        assert [each.code for each in pull(f"title {fault}", [flow(OLD, TEA)], [new])[0]] == [code]
 
 
 def test_a_response_field_that_is_gone_is_a_warning(pull: Callable) -> None:
@@ -137,3 +148,55 @@ def test_only_a_rejection_by_an_existing_route_is_a_warning(pull: Callable, chan
 
     assert (problems, len(conclusion.warnings)) == ([], warnings)
     assert all("new clients must wait" in each and "POST /notes returns 422" in each for each in conclusion.warnings)
+
+
+def test_a_renamed_test_that_fails_in_both_forms_is_not_outdated(pull: Callable) -> None:
+    assert pull("garbles-2-on-2", [flow(TEA)], [flow(TEA, name="renamed")])[0]
+
+
+def test_a_removed_test_is_outdated(pull: Callable) -> None:
+    problems, conclusion = pull("title", [flow(OLD), named("skips", lambda url: OLD(url) or None)], [])
+
+    assert (problems, "Outdated: flow" in conclusion.totals) == ([], True)
+
+
+def test_one_flake_of_the_new_form_does_not_decide(pull: Callable) -> None:
+    runs = itertools.count()
+
+    assert not pull("title", [flow(OLD)], [flow(NEW, lambda _: next(runs))])[0]
+
+
+@pytest.mark.parametrize(("changes", "first", "codes"), [("title", NEW, []), ("garbles-2-on-1", OLD, ["new-data"])])
+def test_a_test_may_need_the_id_that_another_one_got(pull: Callable, changes, first, codes) -> None:
+    ids = {}
+
+    def creates(url: str) -> bool:
+        ids[url] = requests.post(f"{url}/notes", {"body": "tea"}).json()["id"]
+        return True
+
+    def reads(url: str) -> bool:
+        return requests.get(f"{url}/notes/{ids.pop(url, None)}").json().get("text") == "tea"
+
+    assert [each.code for each in pull(changes, [flow(OLD, creates), reads], [flow(first, creates), reads])[0]] == codes
+
+
+def test_a_random_value_of_one_test_hides_no_change_of_another(pull: Callable) -> None:
+    random = flow(lambda url: posts(body=uuid.uuid4().hex)(url), name="random")
+
+    assert pull("kinds", [flow(TEA), random], [flow(TEA, posts(body="video")), random])[0]
+
+
+def test_the_job_of_a_new_feature_meets_the_old_worker(pull: Callable) -> None:
+    (problem,), _ = pull(
+        "", [flow(TEA)], [flow(TEA), flow(page("/export"), name="added")], layout={"workers": ("worker",)}
+    )
+
+    assert (problem.code, evidence(problem, "log")) == ("services", ["old worker: KeyError: 'export'"])
+
+
+@pytest.mark.parametrize("fault", ["gift-1-on-2", "gift-2-on-1"])
+def test_consecutive_writes_meet_both_versions_with_each_value(check: Callable, fault: str) -> None:
+    def pays(text: str) -> Callable:
+        return named(text, lambda url: all(requests.post(url + each, {"body": text}).ok for each in ("/notes", "/pay")))
+
+    assert check(fault, flow(OLD), pays("plain"), pays("gift"), task=Board).skew.problems
