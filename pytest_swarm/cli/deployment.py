@@ -15,7 +15,7 @@ from pytest_swarm.cluster.conditions import has_run_once
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.preflight import usable_node_image
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.cluster.swarm import Swarm, log_archive_of
 from pytest_swarm.host.engine_client import connect_host, docker_host_warning, host_route_warning
 from pytest_swarm.images.services import find_images
 from pytest_swarm.load.port_discovery import discover_port, find_entrance
@@ -82,6 +82,8 @@ def on_new_cluster(config: CheckConfig, reporter: Reporter) -> Iterator[Deployme
         resources.enter_context(noting_kept_clusters(session))
         booting = session_cluster(session, engine.name, host, node_image, images, reuse=options.reuse)
         cluster = resources.enter_context(booting)
+        if config.release.names:
+            log_archive_of(cluster).named = config.release.names.apply
         series = Series(cluster, functools.partial(reporter.configure, f"{files[0].name}::{main}"), notes)
         resources.callback(series.close)
         if config.workload.locustfile is None:

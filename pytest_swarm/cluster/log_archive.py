@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import threading
 import time
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -28,6 +28,8 @@ class LogArchive:
     """The logs stay unmasked in memory until `save`, because a run learns cookies and passwords until its end."""
 
     def __init__(self) -> None:
+        self.named: Callable[[str], str] = str
+        """Replaces a generated tag in the label of a task."""
         self._logs: dict[str, RawLog] = {}
         self._final: set[str] = set()
         self._problems: list[str] = []
@@ -64,7 +66,8 @@ class LogArchive:
             logs, problems, self._problems = list(self._logs.values()), self._problems, []
         deadline = time.thread_time() + _MASK_SECONDS
         try:
-            for service, text in log_files(logs, set(confidential), lambda: time.thread_time() < deadline).items():
+            files = log_files(logs, set(confidential), lambda: time.thread_time() < deadline, self.named)
+            for service, text in files.items():
                 (results / LOGS_FOLDER).mkdir(parents=True, exist_ok=True)
                 (results / LOGS_FOLDER / f"{service}.log").write_text(text, "utf-8")
         except OSError as error:

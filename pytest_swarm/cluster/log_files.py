@@ -41,7 +41,9 @@ class RawLog:
     error: str = ""
 
 
-def log_files(logs: Sequence[RawLog], supplied: Collection[str], has_time: Callable[[], bool]) -> dict[str, str]:
+def log_files(
+    logs: Sequence[RawLog], supplied: Collection[str], has_time: Callable[[], bool], named: Callable[[str], str] = str
+) -> dict[str, str]:
     """Return the text of each service's file: what is missing, and then the lines in the order of their times.
 
     Masking is slow. The logs take turns from their ends, so that each has its last lines when `has_time` turns false.
@@ -61,7 +63,7 @@ def log_files(logs: Sequence[RawLog], supplied: Collection[str], has_time: Calla
     notes: dict[str, list[str]] = {service: [] for service in specs}
     lines: dict[str, list[tuple[str, str]]] = {service: [] for service in specs}
     for log, kept in zip(logs, masked, strict=True):
-        service, label = log.source.service, log.source.label
+        service, label = log.source.service, named(log.source.label)
         if log.is_cut or len(kept) < len(log.lines):
             notes[service].append(f"[cut: only the last {len(kept)} lines of {label} are saved]\n")
         if log.error:

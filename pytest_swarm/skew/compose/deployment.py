@@ -47,6 +47,8 @@ def deployed(
     """Raises BadStack, and NotStarted if the old version does not serve."""
     with contextlib.ExitStack() as resources:
         resources.enter_context(owning(engine, progress))
+        if config.release.names:
+            engine.log_archive.named = config.release.names.apply
         with progress.durations.of("creating the stack"), staging_folder(engine.owner) as folder:
             files, request, dormant = with_dormant_migration(config.files, config.release, folder, progress)
             project = create_project(engine, files, request, progress)
