@@ -62,6 +62,7 @@ AUDIT_KEYS = {
     "routes_failed": "no visit was replayed",
     "assets_missing": "no visit was replayed",
     "tests_failed": "no tests were rerun",
+    "statements_failed": "no SQL of the tests was replayed",
     "errors_logged": "no version combination was tested",
     "services_failed": "the services of a stack were not watched",
     "schema_changes": "no database schema was compared",
@@ -94,7 +95,7 @@ _METRICS: Mapping[str, _Metric] = {
 }
 _IMPLIED = dict.fromkeys(
     ("routes_failed", "tests_failed", "errors_logged", "assets_missing", "services_failed", "writes_lost"), 0
-) | {LOCK_KEY: LOCK_SECONDS}
+) | {"statements_failed": 0, LOCK_KEY: LOCK_SECONDS}
 """Limits that every budget includes, unless it is empty or names the key. They apply only if the run exceeds them."""
 
 

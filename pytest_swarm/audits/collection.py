@@ -7,11 +7,12 @@ from msgspec import Struct, structs
 from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.audits.base import Audit
 from pytest_swarm.audits.orchestration import OrchestrationAudit
-from pytest_swarm.audits.proof import missing_evidence
+from pytest_swarm.audits.proof import missing_evidence, missing_of_release
 from pytest_swarm.audits.release import ReleaseAudit
 from pytest_swarm.audits.replay import ReplayAudit
 from pytest_swarm.audits.services import ServicesAudit
 from pytest_swarm.audits.skew import SkewAudit
+from pytest_swarm.audits.statements import StatementsAudit
 from pytest_swarm.audits.writes import WritesAudit
 from pytest_swarm.database.audit import SchemaAudit
 
@@ -22,6 +23,7 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
     release: ReleaseAudit | None = None
     replay: ReplayAudit | None = None
     skew: SkewAudit | None = None
+    statements: StatementsAudit | None = None
     services: ServicesAudit | None = None
     writes: WritesAudit | None = None
     schema: SchemaAudit | None = None
@@ -45,6 +47,8 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
         return self.missing_evidence() + [each for one in (self.replay, self.skew) if one for each in one.doubts()]
 
     def missing_evidence(self) -> list[RunFinding]:
+        if self.statements:
+            return [*missing_of_release(self.release or ReleaseAudit()), *self.statements.missing_evidence()]
         return missing_evidence(self.release or ReleaseAudit(), self.skew.exercised) if self.skew else []
 
     def metrics(self) -> dict[str, float]:

@@ -53,13 +53,18 @@ class Exercised(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 def missing_evidence(release: ReleaseAudit, exercised: Exercised) -> list[RunFinding]:
     """Return why a release is unproven even if nothing has failed, the most fundamental reason first."""
-    missing = [*_same_code(release), *(each for each in release.findings() if each.severity is _UNPROVEN)]
+    missing = missing_of_release(release)
     if unreached := [each for each, was_reached in exercised.reached.items() if not was_reached]:
         missing.append(Missing.NOT_REACHED(combinations=", ".join(unreached)))
     if 2 * exercised.tests_judged < exercised.tests:
         missing.append(Missing.TESTS_NOT_JUDGED(count=exercised.tests_judged, total=exercised.tests))
     unhealthy = (each for each in release.services if each.is_healthy is False and not each.is_idle)
     return missing + [Missing.HEALTH_UNKNOWN(service=each.name) for each in unhealthy]
+
+
+def missing_of_release(release: ReleaseAudit) -> list[RunFinding]:
+    """Return the reasons that apply to every method: the new code or its migration did not run."""
+    return [*_same_code(release), *(each for each in release.findings() if each.severity is _UNPROVEN)]
 
 
 def untested_services(release: ReleaseAudit) -> Iterator[str]:

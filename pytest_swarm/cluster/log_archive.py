@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from pytest_swarm.cluster.log_files import LogSource, RawLog, log_files
+from pytest_swarm.cluster.statement_lines import without_statements
 from pytest_swarm.cluster.task_logs import TIMESTAMP, LogReader
 from pytest_swarm.host.engine_client import engine_errors
 from pytest_swarm.runtime.one_line import one_line
@@ -105,4 +106,4 @@ def _read(api: Any, source: LogSource, deadline: float) -> RawLog:
     lines = lines[is_cut : -1 if error else None]
     # A manager reports an unreachable node in a line without a timestamp.
     error = error or next((line for line in lines if line and not TIMESTAMP.match(line)), "")
-    return bounded_log(source, list(filter(TIMESTAMP.match, lines)), is_cut=is_cut, error=error)
+    return bounded_log(source, without_statements(list(filter(TIMESTAMP.match, lines))), is_cut=is_cut, error=error)

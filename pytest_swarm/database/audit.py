@@ -63,14 +63,22 @@ class SchemaFinding(FindingKind):
 
 
 class TableUse(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
-    """What the old version did with a table after the migration, according to the database's statistics."""
+    """What the old version did with a table after the migration, by the database's statistics or the tests' SQL."""
 
     read: Annotated[bool | None, Meta(description="Absent if unknown.")] = None
     written: Annotated[bool | None, Meta(description="Absent if unknown.")] = None
-    reason: Annotated[str, Meta(description="Why `read` or `written` is unknown.")] = ""
+    reason: Annotated[str, Meta(description="Why `read` or `written` is unknown, or misleading.")] = ""
+    statements: Annotated[
+        int | None,
+        Meta(description="How many distinct statements used the column; if present, all fields are about the column."),
+    ] = None
 
     def __str__(self) -> str:
-        return _USES[self.read, self.written].format(self.reason)
+        if self.statements is None:
+            return _USES[self.read, self.written].format(self.reason)
+        verb = "only read" if self.read and not self.written else "used"
+        used = f"{self.statements or 'no'} statement{'s' * (self.statements > 1)} of the old tests {verb} it"
+        return f"{used}, but {self.reason}" if self.reason else used
 
     def despite_failures(self) -> TableUse:
         """Withdraw the claims that the table was not used."""

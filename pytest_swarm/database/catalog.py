@@ -92,11 +92,12 @@ SELECT '' FROM DUAL WHERE FALSE
 
 
 def client_command(
-    dialect: str, client: str, login: Login, port: int | None, query: str
+    dialect: str, client: str, login: Login, port: int | None, *queries: str
 ) -> tuple[list[str], dict[str, str]]:
     """Return the arguments and the environment. Without a `port`, the client uses its default socket.
 
-    The password is in the environment, because the engine's events show the arguments.
+    The password is in the environment, because the engine's events show the arguments. Without `queries`, the caller
+    adds the arguments that say what to run.
     """
     end = f"SELECT '{_END}'"
     if dialect == POSTGRES:
@@ -110,10 +111,12 @@ def client_command(
             "PGHOST": "127.0.0.1" if port else "",
             "PGHOSTADDR": "",
         } | ({"PGPORT": str(port)} if port else {})
-        return [client, "-XAtw", "-v", "ON_ERROR_STOP=1", "-c", query, "-c", end], environment
+        script = ["-v", "ON_ERROR_STOP=1", *(word for each in (*queries, end) for word in ("-c", each))]
+        return [client, "-XAtw", *(script if queries else ())], environment
     address = ["--protocol=tcp", "--host=127.0.0.1", f"--port={port}"] if port else ["--host=localhost"]
-    options = ["-BNr", f"--connect-timeout={_SECONDS}", "--default-character-set=utf8mb4", f"--user={login.user}"]
-    return [client, *options, *address, "-e", f"{query}; {end}"], {"MYSQL_PWD": login.password}
+    options = ["-BN", f"--connect-timeout={_SECONDS}", "--default-character-set=utf8mb4", f"--user={login.user}"]
+    script = ["-r", "-e", "; ".join([*queries, end])] if queries else []
+    return [client, *options, *address, *script], {"MYSQL_PWD": login.password}
 
 
 def rows_of(output: str) -> list[list[Any]] | None:

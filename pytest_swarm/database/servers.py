@@ -44,10 +44,14 @@ class Server:
         outputs = [self.query(catalog.POSTGRES_CATALOG, name) for name in names]
         return catalog.snapshot_of(row for each in outputs for row in catalog.rows_of(each) or ())
 
-    def query(self, query: str, database: str = "") -> str:
-        """Return the client's complete output. Raises Unreadable."""
+    def command(self, database: str = "", *queries: str) -> tuple[list[str], dict[str, str]]:
+        """Return the client's arguments and environment."""
         login = dataclasses.replace(self.login, database=database or self.login.database)
-        command, environment = catalog.client_command(self.dialect, self.client, login, self.port, query)
+        return catalog.client_command(self.dialect, self.client, login, self.port, *queries)
+
+    def query(self, query: str | Sequence[str], database: str = "") -> str:
+        """Return the client's complete output. Several queries share no transaction. Raises Unreadable."""
+        command, environment = self.command(database, *([query] if isinstance(query, str) else query))
         # The engine sometimes ends the stream before the output arrives.
         for _ in range(_READ_ATTEMPTS):
             output = self.container.run(command, environment)

@@ -112,7 +112,8 @@ class Result:
             for severity in (Severity.UNPROVEN, Severity.CAVEAT)
         )
         found = [*(f"unproven: {each}" for each in doubts), *titles, *lost]
-        return "; ".join([*(found or ["no version skew found"]), *caveats])
+        passed = "the old tests' SQL works on the new schema" if self.audits.statements else "no version skew found"
+        return "; ".join([*(found or [passed]), *caveats])
 
     def explain(self, dialect: Dialect = KEYWORDS) -> str:
         """Return the verdict, each problem with its evidence and fix, the counts, and the first lost requests."""

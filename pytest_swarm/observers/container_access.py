@@ -7,10 +7,12 @@ import contextlib
 import dataclasses
 import functools
 import json
+import math
+import select
 import struct
 import tarfile
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from typing import IO, TYPE_CHECKING, Any, NamedTuple
 
 from pytest_swarm.host.engine_client import engine_errors
@@ -21,6 +23,7 @@ if TYPE_CHECKING:
 
 _MAX_OUTPUT_BYTES = 64 << 20
 _MAX_TEXT_BYTES = 4096
+_SEND_BYTES = 16 << 10
 _RUN_SECONDS = 30.0
 _NOT_FOUND = 404
 _FRAME = struct.Struct(">BxxxL")
@@ -79,18 +82,51 @@ class Container:
     ) -> Output:
         """Run a program. Its output is cut off if it is too long, or still arrives after `seconds`."""
         run = self.api.exec_create(self.id, list(command), environment=environment)["Id"]
-        text, errors, deadline = bytearray(), bytearray(), time.monotonic() + seconds
-        # docker-py reads the bare socket, and so loses output that arrives together with the headers.
-        url, body = self._url(f"exec/{run}/start"), {"Detach": False, "Tty": False}
-        with self.api.post(url, json=body, stream=True, timeout=_RUN_SECONDS) as response:
-            response.raise_for_status()
-            while header := response.raw.read(_FRAME.size):
-                stream, size = _FRAME.unpack(header)
-                (text if stream == _STDOUT else errors).extend(response.raw.read(size))
-                if len(text) + len(errors) > _MAX_OUTPUT_BYTES or time.monotonic() > deadline:
+        with self._start(run) as response:
+            return self._output(run, _frames(response.raw.read, seconds))
+
+    def stream(self, command: Sequence[str], environment: Mapping[str, str], seconds: float) -> Generator[bytes]:
+        """Run a program, and yield its standard output for at most `seconds`."""
+        with self._start(self.api.exec_create(self.id, list(command), environment=environment)["Id"]) as response:
+            yield from (data for stream, data in _frames(response.raw.read, seconds) if stream == _STDOUT)
+
+    def feed(self, command: Sequence[str], environment: Mapping[str, str], data: bytes, seconds: float) -> Output:
+        """As `run`, with `data` as the input. That must make the program exit: TLS cannot close half a connection."""
+        run = self.api.exec_create(self.id, list(command), environment=environment, stdin=True)["Id"]
+        stream = self.api.exec_start(run, socket=True)
+        connection, unsent = getattr(stream, "_sock", stream), memoryview(data)
+
+        def read(size: int) -> bytes:
+            """Send while there is nothing to read: a program whose output is not read stops reading."""
+            nonlocal unsent
+            received = b""
+            while len(received) < size:
+                while unsent and select.select([connection], [connection], [], seconds)[:2] == ([], [connection]):
+                    unsent = unsent[connection.send(bytes(unsent[:_SEND_BYTES])) :]
+                if not (chunk := connection.recv(size - len(received))):
                     break
-        status = self.api.exec_inspect(run)["ExitCode"]
-        return Output(status, text.decode(errors="replace"), errors.decode(errors="replace"))
+                received += chunk
+            return received
+
+        with contextlib.closing(connection), contextlib.closing(stream._response):
+            connection.settimeout(seconds)
+            return self._output(run, _frames(read, seconds))
+
+    def follow(self) -> Generator[bytes]:
+        """Return the container's output from now until it stops. Unlike its log, this is never rotated."""
+        url, options = self._url(f"containers/{self.id}/attach"), {"stream": 1, "stdout": 1, "stderr": 1}
+        response = self.api.post(url, params=options, stream=True, timeout=_RUN_SECONDS)
+        response.raise_for_status()
+        self.api._disable_socket_timeout(self.api._get_raw_response_socket(response))
+
+        def chunks() -> Generator[bytes]:
+            with response:
+                if self.details["Config"].get("Tty"):
+                    yield from (line.replace(b"\r\n", b"\n") for line in iter(response.raw._fp.readline, b""))
+                else:
+                    yield from (data for _, data in _frames(response.raw.read, math.inf))
+
+        return chunks()
 
     def stat(self, path: str) -> Mapping[str, Any] | None:
         """Return a file's `size`, `mtime`, `mode` and `linkTarget`, or None if it does not exist."""
@@ -123,9 +159,35 @@ class Container:
             return "" if output.status else output.text
         return ""
 
+    @contextlib.contextmanager
+    def _start(self, run: str) -> Iterator[Any]:
+        # docker-py reads the bare socket, and so loses output that arrives together with the headers.
+        url, body = self._url(f"exec/{run}/start"), {"Detach": False, "Tty": False}
+        with self.api.post(url, json=body, stream=True, timeout=_RUN_SECONDS) as response:
+            response.raise_for_status()
+            yield response
+
+    def _output(self, run: str, frames: Iterator[tuple[int, bytes]]) -> Output:
+        text, errors = bytearray(), bytearray()
+        for stream, data in frames:
+            (text if stream == _STDOUT else errors).extend(data)
+            if len(text) + len(errors) > _MAX_OUTPUT_BYTES:
+                break
+        status = self.api.exec_inspect(run)["ExitCode"]
+        return Output(status, text.decode(errors="replace"), errors.decode(errors="replace"))
+
     def _url(self, path: str) -> str:
         return f"{self.api.base_url}/v{self.api.api_version}/{path}"
 
     @property
     def _archive_url(self) -> str:
         return self._url(f"containers/{self.id}/archive")
+
+
+def _frames(read: Callable[[int], bytes], seconds: float) -> Iterator[tuple[int, bytes]]:
+    deadline = time.monotonic() + seconds
+    while len(header := read(_FRAME.size)) == _FRAME.size:
+        stream, size = _FRAME.unpack(header)
+        yield stream, read(size)
+        if time.monotonic() > deadline:
+            return

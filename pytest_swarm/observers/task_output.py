@@ -9,6 +9,7 @@ from typing import Any
 
 from pytest_swarm.audits.quotes import LogLine
 from pytest_swarm.cluster.conditions import parse_timestamp
+from pytest_swarm.cluster.statement_lines import without_statements
 from pytest_swarm.cluster.task_logs import TIMESTAMP, read_log
 
 _MAX_BYTES = 4 * 1024 * 1024  # per task
@@ -47,7 +48,8 @@ class LogTail:
 
 def read_lines(api: Any, path: str, count: int, seconds: float, since: float = 0.0) -> list[LogLine]:
     """Return the last lines of each task in a log, through a manager: as many as arrive in time."""
-    return _parse(read_log(api, path, {"timestamps": 1, "tail": count, "since": int(since)}, seconds).split("\n"))
+    text = read_log(api, path, {"timestamps": 1, "tail": count, "since": int(since)}, seconds)
+    return _parse(without_statements(text.split("\n")))
 
 
 def read_task_log(api: Any, task_id: str, lines: int) -> list[LogLine]:

@@ -18,6 +18,7 @@ from swarm_loadgen.masking import printable
 if TYPE_CHECKING:
     from pytest_swarm.audits.replay import ReplayAudit
     from pytest_swarm.audits.skew import SkewAudit
+    from pytest_swarm.audits.statements import StatementsAudit
     from pytest_swarm.measure.result import Result
 
 _PREFIX = "swarm"
@@ -51,6 +52,8 @@ def write_junit(path: Path, command: str, name: str, run: Result, failure: str) 
         _add_routes(suite, f"{command}.routes", run.audits.replay, {each.key for each in run.broken})
     if run.audits.skew is not None:
         _add_tests(suite, f"{command}.tests", run.audits.skew, has_failed=bool(run.broken))
+    if run.audits.statements is not None:
+        _add_statements(suite, f"{command}.statements", run.audits.statements, has_failed=bool(run.broken))
     _write(path, suite)
 
 
@@ -106,6 +109,17 @@ def _add_tests(suite: ElementTree.Element, classname: str, skew: SkewAudit, *, h
             ElementTree.SubElement(test, tag, {"message": message}).text = "\n".join(lines)
         elif row.not_judged:
             ElementTree.SubElement(test, "skipped", {"message": row.not_judged})
+
+
+def _add_statements(suite: ElementTree.Element, classname: str, audit: StatementsAudit, *, has_failed: bool) -> None:
+    """The run's own test stands for the statements that work, which may be thousands."""
+    for each in (*audit.failures, *audit.inconclusive, *audit.rejections):
+        test = ElementTree.SubElement(suite, "testcase", {"classname": classname, "name": each.statement})
+        tag, message = (
+            "failure" if has_failed and not each.doubt else "skipped",
+            each.doubt or "fails on the new schema",
+        )
+        ElementTree.SubElement(test, tag, {"message": f"{message}: {each.error}"}).text = each.statement
 
 
 def has_load(properties: Iterable[tuple[str, object]]) -> bool:

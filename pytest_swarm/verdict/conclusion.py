@@ -23,6 +23,7 @@ from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.problems import OVER_BUDGET, problems_of, unexplained_changes
 from pytest_swarm.verdict.skew_problems import step_of
 from pytest_swarm.verdict.stack_problems import WRITES_DISTURBED, WRITES_LOST
+from pytest_swarm.verdict.statement_problems import ONLY_SQL, replayed
 from pytest_swarm.verdict.wording import Versions, capitalized, counted, listed
 
 _WORDS = {Status.PASSED: Word.PASSED, Status.UNPROVEN: Word.UNPROVEN, Status.INVALID: Word.INVALID}
@@ -59,7 +60,7 @@ def conclude(run: Measured, problems: Sequence[Problem], dialect: Dialect) -> Co
     versions = Versions.of(run)
     word = Word.INTERRUPTED if run.change.was_interrupted else _WORDS.get(run.status, Word.FAILED)
     is_release = run.audits.release is not None or run.audits.skew is not None
-
+    tested = replayed(run.audits.statements) if run.audits.statements else scope.tested(run)
     stated = {each.text for problem in problems if not problem.is_allowed for each in problem.evidence}
 
     def texts(lines: Iterable[str]) -> tuple[str, ...]:
@@ -69,7 +70,7 @@ def conclude(run: Measured, problems: Sequence[Problem], dialect: Dialect) -> Co
         result=word,
         subject=_subject(run, versions),
         safety={step: _safety(step, run, problems) for step in Step} if is_release else {},
-        totals=" ".join(filter(None, [_lost(run), scope.tested(run)])),
+        totals=" ".join(filter(None, [_lost(run), tested])),
         facts=texts(_facts(run)),
         warnings=tuple(each for each in texts(_warnings(run, dialect)) if each not in stated),
         notes=texts(_notes(run, dialect)),
@@ -96,6 +97,8 @@ def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
     is_suspect = any(each.code in _UNTIMED and each.affects and not each.is_allowed for each in problems)
     if has_doubts or is_suspect or run.audits.missing_evidence():
         return Safety.UNPROVEN
+    if run.audits.statements:
+        return Safety.PARTLY_TESTED
     untested = run.audits.skew.untested if run.audits.skew else {}
     if any(step_of(each) is step and reason != NOT_IN_RELEASE for each, reason in untested.items()):
         return Safety.PARTLY_TESTED
@@ -105,6 +108,8 @@ def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
 def _is_tested(step: Step, run: Measured) -> bool:
     """The load has only some of the routes, so it cannot replace the tests after a rollback."""
     skew = run.audits.skew
+    if run.audits.statements:
+        return step is Step.ROLLOUT and run.audits.statements.is_replayed
     if step is Step.ROLLOUT:
         return run.measures_update or (skew is not None and step in map(step_of, skew.combinations))
     if skew is not None:
@@ -175,10 +180,10 @@ def _notes(run: Measured, dialect: Dialect) -> Iterator[str]:
     if run.status is Status.PASSED and run.service is not None and run.service.engine == "orchestrator":
         yield NOT_DOCKER.format(prefix=dialect.option_prefix)
     if not run.measures_update:
-        yield NO_UPDATE
+        yield ONLY_SQL if audits.statements else NO_UPDATE
     yield from scope.untested_by_tests(audits.skew) if audits.skew and audits.skew.combinations else ()
     yield from scope.untested_routes(audits.replay) if audits.replay else ()
-    if has_passed and audits.release is not None and dialect.is_command and scope.is_minimal(run):
+    if has_passed and audits.release and not audits.statements and dialect.is_command and scope.is_minimal(run):
         yield scope.ONE_PAGE
     if audits.writes and audits.writes.may_show_only_acceptance:
         yield _ONLY_ACCEPTED.render(dialect)

@@ -7,6 +7,8 @@ import enum
 from collections.abc import Collection, Iterable, Sequence
 from typing import Literal, NamedTuple
 
+from msgspec import structs
+
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.database.audit import SchemaChange, changes_named_in
 from pytest_swarm.verdict.model import Evidence, Step
@@ -56,6 +58,8 @@ class Draft:
     """The budget keys that count its symptoms, apart from its losses."""
     has_failed_step: bool = False
     """Whether it made the update or the rollback fail, which no budget allows."""
+    known_changes: Sequence[SchemaChange] | None = None
+    """The schema changes that cause it, if its source knows more than the exceptions say."""
 
     def add(self, label: str, *texts: str) -> None:
         self.evidence += [Evidence(label, text) for text in texts if text]
@@ -71,6 +75,8 @@ class Draft:
 
     def schema_changes(self, changes: Sequence[SchemaChange]) -> list[SchemaChange]:
         """Return the changes that its exceptions name."""
+        if self.known_changes is not None:
+            return [each for each in changes if structs.replace(each, use=None) in self.known_changes]
         return list(dict.fromkeys(one for each in self.logged for one in changes_named_in(changes, each.line)))
 
 
@@ -78,7 +84,7 @@ def merge(drafts: Iterable[Draft], changes: Sequence[SchemaChange]) -> list[Draf
     """Let each draft join the first earlier one that has its cause."""
     merged: list[Draft] = []
     for draft in drafts:
-        if home := _home_of(draft, merged, changes):
+        if draft.known_changes is None and (home := _home_of(draft, merged, changes)):
             home.absorb(draft)
         else:
             merged.append(draft)

@@ -19,6 +19,7 @@ from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.schema_problems import explain_by_schema
 from pytest_swarm.verdict.skew_problems import skew_drafts
 from pytest_swarm.verdict.stack_problems import crash_drafts, with_failed_step, write_drafts
+from pytest_swarm.verdict.statement_problems import statement_drafts
 from pytest_swarm.verdict.wording import Versions, capitalized, listed
 from swarm_loadgen.ids import without_ids
 from swarm_loadgen.record import LOST_CLASSES
@@ -36,6 +37,7 @@ _ORDER = {
     "down": 3,
     "step": 4,
     "service": 5,
+    "sql": 5,
     "log": 6,
     "test": 7,
     "requests": 7,
@@ -75,6 +77,7 @@ def _symptoms(run: Measured, versions: Versions) -> list[Draft]:
     """A draft keeps the title of its first symptom, so the sources that know most about the cause come first."""
     losses = loss_drafts(run, versions)
     drafts = [*skew_drafts(run.audits, versions), *losses, *crash_drafts(run, versions)]
+    drafts = [*statement_drafts(run.audits.statements), *drafts]
     return with_failed_step(run, merge([*drafts, *write_drafts(run.audits.writes)], _changes(run)))
 
 

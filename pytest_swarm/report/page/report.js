@@ -17,7 +17,7 @@ async function draw(run) {
   run.dataset.drawn = "true";
 }
 
-for (const run of document.querySelectorAll(".run")) {
+for (const run of document.querySelectorAll(".run:has(.figure)")) {
   run.addEventListener("toggle", () => run.open && draw(run));
   if (run.open) draw(run); // its toggle event may have passed
   run.querySelector(".filter").addEventListener("change", () => figures.get(run)?.refresh());

@@ -1,0 +1,115 @@
+"""The scripts that replay trials and roll them back, and the parser of the client's errors. Pure.
+
+Each statement is sent in hexadecimal on a line of its own. So the client takes nothing in it for a command, and an
+error's line number identifies it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable, Sequence
+from typing import NamedTuple
+
+from pytest_swarm.database.logins import MYSQL, POSTGRES
+from pytest_swarm.database.sql.log_formats import END
+from pytest_swarm.database.sql.samples import Trial
+
+# The rows that a foreign key needs are not there. The replica role would also turn off the application's triggers,
+# which an expand step relies on, and ALTER TABLE would wait for the stack's sessions.
+_BEGIN = {
+    POSTGRES: (
+        r"\set VERBOSITY verbose",
+        r"\set SHOW_CONTEXT never",
+        r"\set ON_ERROR_ROLLBACK on",
+        "SET log_min_messages = panic; SET log_statement = none; SET log_min_duration_statement = -1;",
+        "SET client_min_messages = error; SET lc_messages = 'C'; BEGIN READ WRITE;",
+        "UPDATE pg_trigger SET tgenabled = 'D' WHERE tgisinternal AND tgconstrrelid <> 0;",
+        "SET CONSTRAINTS ALL IMMEDIATE;",
+    ),
+    MYSQL: (
+        "SET foreign_key_checks = 0, sql_select_limit = 1, innodb_lock_wait_timeout = 5, lock_wait_timeout = 5;",
+        "SET autocommit = 0 /*M!100100 , max_statement_time = 5 */ /*!50708 , max_execution_time = 5000 */;",
+    ),
+}
+_RUN = {
+    POSTGRES: "DO $$BEGIN EXECUTE convert_from(decode('{}', 'hex'), 'UTF8'); END$$;",
+    MYSQL: "SET @s = x'{}'; PREPARE s FROM @s; EXECUTE s;",
+}
+_ERRORS = {
+    POSTGRES: re.compile(r"^psql:<stdin>:(?P<line>\d+): \w+:  (?P<code>(?P<state>\w{5})): (?P<text>.*)", re.MULTILINE),
+    MYSQL: re.compile(r"^ERROR (?P<code>\d+) \((?P<state>\w{5})\) at line (?P<line>\d+): (?P<text>.*)", re.MULTILINE),
+}
+_NO_ARGUMENTS = "1210"
+"""MariaDB logs a bulk execution without its values. The server has accepted such a statement's names."""
+
+WITHOUT_ROLLBACK = """
+SELECT JSON_ARRAY(LOWER(t.table_name)) FROM information_schema.tables t JOIN information_schema.engines e USING (engine)
+WHERE e.transactions <> 'YES' AND t.table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')
+"""
+WITH_LOOKUPS = {
+    POSTGRES: r"""
+SELECT json_build_array(lower(c.relname)) FROM pg_trigger t JOIN pg_proc p ON p.oid = t.tgfoid
+JOIN pg_class c ON c.oid = t.tgrelid WHERE p.prosrc ~* '\m(select|perform)\M.*\mfrom\M'
+""",
+    MYSQL: """
+SELECT JSON_ARRAY(LOWER(event_object_table)) FROM information_schema.triggers
+WHERE LOWER(action_statement) LIKE '%select%from%'
+""",
+}
+"""The tables with a trigger that reads other rows."""
+
+Place = tuple[int, int]
+"""The index of a trial, and of a statement in it."""
+
+
+class Error(NamedTuple):
+    code: str
+    state: str
+    text: str
+    """May quote values."""
+
+
+class Script:
+    """`schemas` are added to PostgreSQL's search path. A write to a table `without_rollback` is only planned."""
+
+    def __init__(
+        self, dialect: str, trials: Sequence[Trial], schemas: Iterable[str], without_rollback: Collection[str]
+    ) -> None:
+        self._dialect = dialect
+        self._lines = list(_BEGIN[dialect])
+        self._places: dict[int, Place] = {}
+        if dialect == POSTGRES:
+            path = "".join(', "{}"'.format(each.replace('"', '""').replace("'", "''")) for each in schemas)
+            self._run(f"SELECT set_config('search_path', current_setting('search_path') || '{path}', false)")
+            self._lines.append("SAVEPOINT trial;")
+        self._preamble, mode = len(self._lines), ""
+        for number, trial in enumerate(trials):
+            first = trial[0]
+            if first.mode != mode:
+                self._lines.append("SET sql_mode = DEFAULT;")
+                self._run((mode := first.mode) or "DO 0")
+                self._lines += _BEGIN[dialect]
+            is_lasting = first.shape.written in without_rollback
+            if first.shape.verb == "INSERT" and not is_lasting:  # a seeded row may have the same key
+                self._run(f"DELETE FROM {first.shape.target}")
+            for index, sample in enumerate(trial):
+                self._run("EXPLAIN " * is_lasting + sample.text)
+                self._places[len(self._lines)] = number, index
+            self._lines.append("ROLLBACK TO trial;" if dialect == POSTGRES else "ROLLBACK;")
+        self._lines += ["ROLLBACK;", f"SELECT '{END}';", r"\q", ""]
+
+    def __bytes__(self) -> bytes:
+        return "\n".join(self._lines).encode()
+
+    def errors_in(self, output: str) -> dict[Place, Error]:
+        """Raises ValueError if the session could not be set up."""
+        errors: dict[Place, Error] = {}
+        for found in _ERRORS[self._dialect].finditer(output):
+            if (line := int(found["line"])) <= self._preamble:
+                raise ValueError(found["text"])
+            if line in self._places and found["code"] != _NO_ARGUMENTS:
+                errors.setdefault(self._places[line], Error(*found.group("code", "state", "text")))
+        return errors
+
+    def _run(self, statement: str) -> None:
+        self._lines.append(_RUN[self._dialect].format(statement.encode(errors="surrogateescape").hex()))

@@ -1,0 +1,132 @@
+"""Separates a statement into its values and its *shape*, the text with ? for each value. Pure.
+
+NULL is part of the shape, because a column may accept every value but that. No verdict rests on what this module reads
+from a shape: it only selects the statements, which the server judges.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from pytest_swarm.database.logins import MYSQL, POSTGRES
+
+ANSI = "ansi"
+"""The syntax of MySQL with ANSI_QUOTES."""
+
+_ESCAPED = r"{0}(?:[^{0}\\]++|\\.|{0}{0})*+{0}?"
+_NUMBER = r"-?\d[\w.]*+"
+_CACHED_SHAPES = 2048
+_CACHED_CHARACTERS = 8000
+
+
+def _lexer(starts: str, plain: str, tokens: str) -> re.Pattern[str]:
+    """Match a stretch of plain text, and the value, comment or semicolon after it. Few long matches are fast."""
+    text = rf"(?:[^{starts}'\d;/-]++|{plain}|(?<=\w)\d++|/(?!\*)|-(?![-\d]))*+"
+    return re.compile(rf"({text})({tokens}|{_NUMBER}|--[^\n]*|/\*.*?(?:\*/|\Z)|;|\Z)", re.DOTALL)
+
+
+_SINGLE, _DOUBLE = _ESCAPED.format("'"), _ESCAPED.format('"')
+_LEXERS = {
+    POSTGRES: _lexer(
+        '"$',
+        r'"[^"]*+"?|(?<=\w)\$|\$(?!\d|\w*\$)',
+        rf"(?<=\b[eE]){_SINGLE}|'(?:[^']++|'')*+'?|\$\d++|(?P<tag>\$\w*\$).*?(?:(?P=tag)|\Z)",
+    ),
+    MYSQL: _lexer('`"#', "`[^`]*+`?", rf"{_SINGLE}|{_DOUBLE}|#[^\n]*"),
+    ANSI: _lexer('`"#', '`[^`]*+`?|"[^"]*+"?', rf"{_SINGLE}|#[^\n]*"),
+}
+_COMMENTS = ("--", "/*", "#")
+_NAME = r'(?:"[^"]+"|`[^`]+`|[^\W\d][\w$]*+)'
+_NAMES = re.compile(rf"(?:({_NAME})\.)?({_NAME}|\*)(?!\.)")
+_TABLE = rf"(?:({_NAME})\.)?({_NAME})"
+_SOURCES = re.compile(rf"\b(?:FROM|JOIN|INTO|UPDATE)[ (]+(?:ONLY )?{_TABLE}", re.IGNORECASE)
+_TARGET = re.compile(
+    rf"(?:(?:INSERT|REPLACE)(?: IGNORE)?(?: INTO)?|UPDATE(?: IGNORE)?|DELETE FROM|MERGE INTO) (?:ONLY )?({_TABLE})",
+    re.IGNORECASE,
+)
+_LIST = re.compile(r"(\bIN ?\(|\[)(\?(?:::\w+)?)(?:, ?\2)++", re.IGNORECASE)
+_ROWS = re.compile(r"(\([^()]*+\))(?:, ?\1)++")
+_VERB = re.compile(r"[( ]*(\w*)")
+
+
+def _unquoted(name: str) -> str:
+    return name.strip('"`').lower()
+
+
+@dataclasses.dataclass(frozen=True)
+class Shape:
+    """Its names are in lower case."""
+
+    text: str
+
+    @functools.cached_property
+    def verb(self) -> str:
+        return found[1].upper() if (found := _VERB.match(self.text)) else ""
+
+    @functools.cached_property
+    def target(self) -> str:
+        """The table that the statement writes, as it is spelled there, or ""."""
+        return found[1] if (found := _TARGET.match(self.text)) else ""
+
+    @functools.cached_property
+    def written(self) -> str:
+        return _unquoted(self.target.rpartition(".")[2])
+
+    @functools.cached_property
+    def sources(self) -> frozenset[tuple[str, str]]:
+        """The qualifier, as it is spelled, and the name of what follows FROM and similar words."""
+        return frozenset((qualifier, _unquoted(name)) for qualifier, name in _SOURCES.findall(self.text))
+
+    def names(self) -> set[tuple[str, str]]:
+        """Return each word and star, after its qualifier or ""."""
+        return {(_unquoted(qualifier), _unquoted(name)) for qualifier, name in _NAMES.findall(self.text)}
+
+
+class Statement(NamedTuple):
+    text: str
+    shape: Shape
+    values: Sequence[str]
+
+
+def statements_in(query: str, syntax: str, parameters: Mapping[str, str] | None = None) -> Iterator[Statement]:
+    """Split a query at its semicolons, drop its comments, and put the `parameters` in place of $1, $2 and so on."""
+    pieces: list[str] = []
+    values: list[str] = []
+    piece = ""
+    for found in _LEXERS[syntax].findall(query):
+        piece += found[0]
+        token = parameters.get(found[1], found[1]) if parameters else found[1]
+        if token in ("", ";"):
+            if values or piece.strip():
+                masked = "?".join([*pieces, piece])
+                shape = _cached_shape(masked) if len(masked) < _CACHED_CHARACTERS else _shape(masked)
+                yield Statement(("".join(map(str.__add__, pieces, values)) + piece).strip(), shape, values)
+            pieces, values, piece = [], [], ""
+        elif token == "NULL":
+            piece += token
+        elif token.startswith(_COMMENTS):
+            piece += " "
+        else:
+            pieces.append(piece)
+            values.append(token)
+            piece = ""
+
+
+def before_word(text: str, word: str, syntax: str) -> str:
+    """Return a statement up to the first such keyword outside its values."""
+    for found in _LEXERS[syntax].finditer(text):
+        if at := re.search(rf'(?<![\w"`]){word}\b', found[1], re.IGNORECASE):
+            return text[: found.start() + at.start()]
+    return text
+
+
+def _shape(masked: str) -> Shape:
+    """The length of a list makes no other shape."""
+    return Shape(_ROWS.sub(r"\1, ...", _LIST.sub(r"\1\2", " ".join(masked.split()))))
+
+
+_cached_shape = functools.lru_cache(_CACHED_SHAPES)(_shape)

@@ -1,0 +1,127 @@
+"""Tells the statements of the application from those with which a suite builds and cleans its database. Pure.
+
+An old data migration may read a column that the application has long stopped using. A suite may migrate at any time,
+so a statement is recognised as a migration's by what follows it in its session.
+"""
+
+from __future__ import annotations
+
+import collections
+import dataclasses
+import enum
+import functools
+import re
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from pytest_swarm.database.logins import MYSQL
+from pytest_swarm.database.sql.log_formats import Entry
+from pytest_swarm.database.sql.shapes import ANSI, Shape, Statement, statements_in
+
+_LOOKAHEAD_BYTES = 4 << 20
+_STATEMENT_BYTES = 200
+_MAX_SESSIONS = 1000
+_HISTORY = re.compile(
+    r"_*(?:(?:data|db|diesel_schema|django|doctrine|drizzle|ef|gorp|knex|kysely|mikro_orm|pg|prisma|schema|seaql|sqlx"
+    r"|typeorm|yoyo)_?)?migrations?(?:_versions|history)?|alembic_version\w*|\w*schema_(?:history|version|revisions)"
+    r"|databasechangelog|goose_db_version|sequelizemeta|phinxlog"
+)
+"""The tables in which tools list their migrations. An application may have others, such as `account_migrations`."""
+_COLUMN_CHANGE = re.compile(r"ALTER TABLE .* (?:ADD|ALTER|CHANGE|MODIFY|RENAME|DROP(?! CONSTRAINT| FOREIGN)) ", re.I)
+_TABLE_CHANGE = re.compile(r"(?:CREATE|DROP) (?:TABLE|SCHEMA|DATABASE) ", re.IGNORECASE)
+_MODE = re.compile(r"SET (?!.*(?:GLOBAL|PERSIST|STATEMENT)).*\bsql_mode ?=", re.IGNORECASE)
+
+
+class _Role(enum.Enum):
+    OTHER = enum.auto()
+    READS_HISTORY = enum.auto()
+    WRITES_HISTORY = enum.auto()
+    CHANGES_COLUMNS = enum.auto()
+    CHANGES_TABLES = enum.auto()
+    CLEANS = enum.auto()
+
+
+class Sent(NamedTuple):
+    statement: Statement
+    session: str
+    database: str
+    mode: str
+    """The statement with which the session has set MySQL's sql_mode, if any."""
+
+
+@dataclasses.dataclass
+class _Span:
+    """The statements of a session that are all a migration's, or none."""
+
+    is_setup: bool = False
+
+
+@dataclasses.dataclass
+class _Session:
+    database: str
+    span: _Span = dataclasses.field(default_factory=_Span)
+    knows_history: bool = False
+    is_building: bool = False
+    mode: str = ""
+
+    def end_span(self, *, is_setup: bool) -> None:
+        self.span.is_setup, self.span, self.is_building = is_setup, _Span(), False
+
+
+def syntax_of(dialect: str, mode: str) -> str:
+    return ANSI if "ANSI" in mode.upper() else dialect
+
+
+def classified(entries: Iterable[Entry], dialect: str) -> Iterator[tuple[Sent, bool]]:
+    """Yield each statement in order, and whether it only builds or cleans the database."""
+    sessions: dict[str, _Session] = {}
+    waiting: collections.deque[tuple[Sent, _Span]] = collections.deque()
+    size, certain = 0, _Span(is_setup=True)
+    for entry in entries:
+        session = sessions[entry.session] = sessions.pop(entry.session, None) or _Session(entry.database)
+        if len(sessions) > _MAX_SESSIONS:
+            del sessions[next(iter(sessions))]
+        statements = list(statements_in(entry.query, syntax_of(dialect, session.mode), entry.parameters))
+        roles = [_role(each.shape) for each in statements]
+        # This includes a script that empties the tables and loads fixtures, which may name every column.
+        is_setup = roles.count(_Role.OTHER) < len(roles)
+        for statement, role in zip(statements, roles, strict=True):
+            if role is not _Role.OTHER:
+                _advance(session, role, sessions.values())
+            elif dialect == MYSQL and _MODE.match(statement.shape.text):
+                session.mode = statement.text
+            sent = Sent(statement, entry.session, entry.database, session.mode)
+            waiting.append((sent, certain if is_setup else session.span))
+            size += len(statement.text) + _STATEMENT_BYTES
+        while size > _LOOKAHEAD_BYTES:
+            sent, span = waiting.popleft()
+            size -= len(sent.statement.text) + _STATEMENT_BYTES
+            yield sent, span.is_setup
+    yield from ((sent, span.is_setup) for sent, span in waiting)
+
+
+def _advance(session: _Session, role: _Role, sessions: Iterable[_Session]) -> None:
+    """A tool reads its history first, and writes it after each migration. Without one, a changed column must do."""
+    if role in (_Role.READS_HISTORY, _Role.WRITES_HISTORY):
+        session.knows_history = True
+        session.end_span(is_setup=role is _Role.WRITES_HISTORY)
+        for other in sessions if role is _Role.WRITES_HISTORY else ():  # Flyway migrates in a second session
+            if other.is_building and other.database == session.database:
+                other.end_span(is_setup=True)
+                other.is_building = True
+    elif not session.knows_history:
+        session.end_span(is_setup=role is _Role.CHANGES_COLUMNS and session.is_building)
+        session.is_building = role is not _Role.CLEANS
+
+
+@functools.lru_cache(512)
+def _role(shape: Shape) -> _Role:
+    if shape.verb == "TRUNCATE" or (shape.verb == "DELETE" and shape.text[len("DELETE FROM ") :] == shape.target):
+        return _Role.CLEANS
+    if _HISTORY.fullmatch(shape.written):
+        return _Role.WRITES_HISTORY
+    if any(_HISTORY.fullmatch(name) for _, name in shape.sources):
+        return _Role.READS_HISTORY
+    if _COLUMN_CHANGE.match(shape.text):
+        return _Role.CHANGES_COLUMNS
+    return _Role.CHANGES_TABLES if _TABLE_CHANGE.match(shape.text) else _Role.OTHER
