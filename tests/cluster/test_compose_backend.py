@@ -55,12 +55,14 @@ def deploy(request: pytest.FixtureRequest, tmp_path: Path, swarm_host: docker.Do
     common = {"image": relay_image(swarm_host, print), "labels": Owner.current().labels}
     networks = {"default": {"internal": True, "labels": common["labels"]}}
 
-    def start(services: Callable[[str], dict], through: str = "web", timeout: float = SECONDS) -> ComposeBackend:
+    def start(
+        services: Callable[[str], dict], through: str = "web", timeout: float = SECONDS, **more
+    ) -> ComposeBackend:
         for version in "12":
             bodies = {name: common | body for name, body in services(version).items() if body}
             (tmp_path / f"{version}.yml").write_text(json.dumps({"services": bodies, "networks": networks}))
         release = ReleaseRequest(to=(tmp_path / "2.yml",))
-        config = ComposeConfig([tmp_path / "1.yml"], release, parse_settings({}), through, timeout)
+        config = ComposeConfig([tmp_path / "1.yml"], release, parse_settings({}), through, timeout, **more)
         return resources.enter_context(deployed(engine, config, session_of(request.config).progress, print))
 
     with connected() as engine, contextlib.ExitStack() as resources:
@@ -212,3 +214,16 @@ def test_a_migration_cannot_reach_a_server_on_the_host(deploy: Deploy, swarm_hos
         server.setblocking(False)
         with pytest.raises(BlockingIOError):
             server.accept()
+
+
+@pytest.mark.parametrize("ports", [[], ["80:80"]])
+def test_a_stack_without_an_entrance_migrates_as_it_starts(deploy: Deploy, ports: list[str]) -> None:
+    def services(version: str) -> dict:
+        app = service("sleep 1; echo migrated to $$V | nc db 5432; exec sleep 999", version, ports=ports)
+        return {"db": service("while :; do nc -l -p 5432; done", ports=["5432:5432"]), "app": app}
+
+    backend = deploy(services, "", 15, run_in="app", needs_entrance=False)
+    assert ("app to respond" if ports else "--through app:PORT") in str(backend.no_entrance)
+    backend.migrate()
+    assert [each.text for each in backend.logs(0) if each.service == "db"] == ["migrated to 1", "migrated to 2"]
+    assert not backend.audits().release.findings()

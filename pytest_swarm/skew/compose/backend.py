@@ -12,18 +12,20 @@ from pytest_swarm.analysis.exceptions import SEARCHED_LINES, excerpt
 from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.analysis.phases import MIGRATION, Operation
 from pytest_swarm.audits.collection import Audits
-from pytest_swarm.audits.release import KeptService, MigrationRun, ReleaseAudit, ReleasedService
+from pytest_swarm.audits.release import KeptService, MigrationRun, ReleaseAudit, ReleasedService, SkippedMigration
 from pytest_swarm.audits.services import ServiceFailure, ServicesAudit
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.database.schemas import Schemas
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.observers.container_access import Container
+from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.skew.compose.arrivals import Arrivals
 from pytest_swarm.skew.compose.containers import Task, Template
 from pytest_swarm.skew.compose.copies import ComposeCopy, Site
 from pytest_swarm.skew.compose.release import Migration, Release
 from pytest_swarm.skew.compose.stack import Stack
+from pytest_swarm.skew.compose.startup import is_placeholder, wait_until_started
 from pytest_swarm.skew.core.backend import Copy, CopyFailed
 from pytest_swarm.skew.replay.suite import Suite, SuiteRun, run_suite
 from pytest_swarm.skew.replay.versions import LogLine, Probe, Version, public_origin
@@ -36,10 +38,14 @@ _THREADS = 6
 class ComposeBackend:
     """One container serves each service. An update replaces the containers, and is not measured."""
 
-    def __init__(self, stack: Stack, release: Release, workload: LoadSettings) -> None:
+    def __init__(
+        self, stack: Stack, release: Release, workload: LoadSettings, no_entrance: ExpectedError | None = None
+    ) -> None:
+        self.no_entrance = no_entrance
+        """Why no request can be sent, if so. `live` raises it; `migrate` and the audits work."""
         self._stack = stack
         self._release = release
-        self._site = Site(stack, release.entrance.port, workload)
+        self._site = Site(stack, release.entrance.port if release.entrance else 0, workload)
         self._threads = ThreadPoolExecutor(_THREADS, "compose")
         self._offset = stack.engine.clock_offset()
         self._copies: list[ComposeCopy] = []
@@ -51,16 +57,20 @@ class ComposeBackend:
         self._failed_before: dict[Task, int] = {}
         self._when = "after the migration"
         self._runs: list[MigrationRun] = []
+        self._skipped = list(release.skipped)
         self._schemas = Schemas(self._running_containers, stack.project.confidential)
         self._schemas_read = self._threads.submit(self._schemas.read_before)
         self.layout = release.layout
-        self.origin = public_origin(workload, release.entrance.published)
+        self.origin = public_origin(workload, release.entrance.published if release.entrance else 80)
         self.confidential = stack.project.confidential
         self.operations: list[Operation] = []
         self.during_migration: Callable[[], contextlib.AbstractContextManager[None]] = contextlib.nullcontext
 
     def live(self, name: str) -> Version:
         """Containers are replaced only now, because no combination may need those of the update."""
+        if self._release.entrance is None:
+            assert self.no_entrance is not None
+            raise self.no_entrance
         stack, path = self._stack, self._release.path or [self._release.entrance.service]
         if not self._due:
             return self._site.version(name, stack.live[path[0]])
@@ -92,10 +102,13 @@ class ComposeBackend:
         return copy
 
     def migrate(self) -> None:
+        self._schemas_read.result()
         self._failed_before = {task: task.failures() for task in self._stack.live.values()}
         for each in self._release.migrations:
             self._migrate(each)
         self._start_new(self._release.early)
+        if self.no_entrance and not self._release.migrations:
+            self._migrate_by_starting()
 
     @contextlib.contextmanager
     def overlapping_workers(self) -> Iterator[None]:
@@ -172,7 +185,7 @@ class ComposeBackend:
             migrations=tuple(self._runs),
             kept=tuple(KeptService(name, images[name], name in release.one_shots) for name in release.kept),
             same_code=stack.project.same_code,
-            skipped_migrations=tuple(release.skipped),
+            skipped_migrations=tuple(self._skipped),
         )
 
     def audits(self) -> Audits:
@@ -232,6 +245,28 @@ class ComposeBackend:
         if failure:
             line = task.explain_exit(self.confidential)
             raise MigrationFailed(f"the migration in {template.service} failed with {template.image}: {line}")
+
+    def _migrate_by_starting(self) -> None:
+        """The application may migrate as it starts, and without an entrance no copy of it does so."""
+        stack, release = self._stack, self._release
+        names = [name for name in release.lasting if name in release.application and name in stack.live]
+        for name in sorted(names, key=lambda name: name != release.main):
+            template, old = stack.project.new[name], stack.live[name]
+            task = template.launch(volumes=stack.volumes[template], links={})
+            reason = "" if wait_until_started(stack, task) else "did not finish starting"
+            if not task.exit_code():
+                stack.health.wait(task)
+            if task.exit_code():
+                if not old.is_failing():
+                    raise MigrationFailed(
+                        f"the new version of {name} does not start: {task.explain_exit(self.confidential)}"
+                    )
+                reason = "starts in neither version"
+            elif is_placeholder(task):
+                reason = "does not start the application"
+            if reason and name == release.main:
+                self._skipped.append(SkippedMigration(name, reason))
+            task.remove(gracefully=False)
 
     def _running_containers(self) -> list[Container]:
         return [task.container for task in list(self._stack.live.values()) if task.exit_code() is None]

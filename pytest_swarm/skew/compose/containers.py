@@ -11,7 +11,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from pytest_swarm.analysis.exceptions import relevant_line
-from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.cluster.conditions import OperationFailed, parse_timestamp
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.log_files import LogSource
 from pytest_swarm.host.engine_client import engine_errors
@@ -28,6 +28,7 @@ POLL_SECONDS = 0.1
 NANOSECONDS = 10**9
 MAX_RESTARTS = 8
 """With the engine's backoff, a service has half a minute to find its dependencies."""
+_RELAPSE_SECONDS = 30.0
 _MAX_LOG_LINES = 20_000
 _LOG_READ_SECONDS = 10.0
 _HEALTHCHECK_SECONDS = 30.0
@@ -167,6 +168,24 @@ class Task:
     def failures(self) -> int:
         """Return how often the container has failed."""
         return int(self.container.details["RestartCount"]) + bool(self.exit_code())
+
+    def is_failing(self) -> bool:
+        """Whether it keeps failing. One that only had to wait for its database outlives its earlier attempts."""
+        if not (failures := self.failures()):
+            return False
+        offset = self.template.engine.clock_offset()
+
+        def is_decided() -> Done[bool] | NotYet:
+            if (code := self.exit_code()) is not None or self.failures() > failures:
+                return Done(code != 0)
+            details = self.container.details
+            created, started = parse_timestamp(details["Created"]), parse_timestamp(details["State"]["StartedAt"])
+            has_outlived = time.time() + offset - started > 2 * (started - created) / failures + 1
+            return Done(False) if has_outlived and not details["State"]["Restarting"] else NotYet("it has restarted")
+
+        with contextlib.suppress(DeadlineExceeded):
+            return wait_until(is_decided, what="its next failure", timeout=_RELAPSE_SECONDS, interval=POLL_SECONDS)
+        return False
 
     def log(self, since: float, confidential: Collection[str], offset: float = 0.0) -> list[LogLine]:
         """Return the lines since a Unix time. The engine's clock is `offset` seconds ahead."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from pytest_swarm.cluster.conditions import OperationFailed
@@ -12,14 +13,17 @@ from pytest_swarm.host.folders import staging_folder
 from pytest_swarm.load.proxy_route import NO_ROUTE
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.saved_logs import notes_on_logs
+from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from pytest_swarm.skew.compose.backend import ComposeBackend
 from pytest_swarm.skew.compose.containers import POLL_SECONDS
 from pytest_swarm.skew.compose.engine import Engine, owning
+from pytest_swarm.skew.compose.entrance import Entrance, NoEntrance, entrances_of, main_of
 from pytest_swarm.skew.compose.project import create_project
-from pytest_swarm.skew.compose.release import Entrance, entrances_of, plan_release
+from pytest_swarm.skew.compose.release import plan_release
 from pytest_swarm.skew.compose.stack import Stack
+from pytest_swarm.skew.compose.startup import is_placeholder, wait_until_started
 from pytest_swarm.skew.core.backend import START_SECONDS
 from pytest_swarm.skew.replay.versions import Probe, Version, public_origin, upstream_at
 from pytest_swarm.stack.dormant import with_dormant_migration
@@ -38,6 +42,10 @@ class ComposeConfig:
     start_timeout: float | None = None
     results: Path | None = None
     """The folder in which the logs are saved if the old version does not start."""
+    run_in: str = ""
+    """The service in which the tests run."""
+    needs_entrance: bool = True
+    """Otherwise the stack may publish no web port or, with `run_in`, one that never responds."""
 
 
 @contextlib.contextmanager
@@ -51,24 +59,43 @@ def deployed(
             files, request, dormant = with_dormant_migration(config.files, config.release, folder, progress)
             project = create_project(engine, files, request, progress)
         notes(*dormant.notes, *project.notes)
-        entrances = entrances_of(project, config.release, config.through, config.workload)
+        main = main_of(project.before, project.members, project.new, request, config.through.partition(":")[0])
+        entrance, entrances = None, []
+        no_entrance: ExpectedError | None = None
+        try:
+            entrances = entrances_of(project.before, main, config.through, config.workload.destination)
+        except NoEntrance as error:
+            if config.needs_entrance:
+                raise
+            no_entrance = error
         stack = Stack(project, config.start_timeout or START_SECONDS)
+        if may_not_serve := bool(config.run_in) and not config.needs_entrance:
+            stack.dispensable |= {main, config.run_in, *(each.service for each in entrances)}
         resources.callback(stack.tunnel.close)
         progress("starting the old version")
         try:
             with progress.durations.of("starting the old version"), starting():
                 stack.up()
-                entrance = _first_to_respond(stack, entrances, config.workload)
+                try:
+                    with starting():
+                        entrance = _first_to_respond(stack, entrances, config.workload) if entrances else None
+                except NotStarted as error:
+                    if not may_not_serve:
+                        raise
+                    no_entrance = error
+                if entrance is None:
+                    with ThreadPoolExecutor(thread_name_prefix="startup") as threads:
+                        list(threads.map(lambda task: wait_until_started(stack, task), stack.live.values()))
         except NotStarted:
             if config.results is not None:
                 notes(*notes_on_logs(config.results, stack.save_logs(config.results)))
             raise
         notes(*stack.notes, *(f"before the release, waited for {each}" for each in stack.health.excused.values()))
-        if len(entrances) > 1 or not (entrance.service in project.new or config.through):
+        if entrance and (len(entrances) > 1 or not (entrance.service in project.new or config.through)):
             notes(f"requests go to port {entrance.published} of {entrance.service}: change that with --through")
         with progress.durations.of("planning the release"):
-            release = plan_release(stack, request, entrance, dormant.skipped)
-            backend = ComposeBackend(stack, release, config.workload)
+            release = plan_release(stack, request, entrance, dormant.skipped, config.run_in)
+            backend = ComposeBackend(stack, release, config.workload, no_entrance)
         yield resources.enter_context(contextlib.closing(backend))
 
 
@@ -81,6 +108,8 @@ def _first_to_respond(stack: Stack, entrances: Sequence[Entrance], workload: Loa
             if (task := stack.live.get(each.service)) is None or task.exit_code() is not None:
                 reason = task.explain_exit(stack.project.confidential) if task else "it has 0 replicas"
                 raise OperationFailed(f"{each.service} does not run: {reason}")
+            if is_placeholder(task):
+                raise OperationFailed(f"{each.service} starts no server: give it a command in a second Compose file")
             upstream = upstream_at("127.0.0.1", stack.tunnel.forward(task.address, each.port), workload)
             request = Probe.of_origin(public_origin(workload, each.published), workload.path).request
             statuses[each] = Version("", upstream).send(request).status

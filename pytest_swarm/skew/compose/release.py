@@ -7,16 +7,14 @@ import dataclasses
 import time
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any
 
 from pytest_swarm.audits.release import SkippedMigration
 from pytest_swarm.database.servers import server_processes
 from pytest_swarm.database.sqlite_files import find_files
-from pytest_swarm.load.port_discovery import find_entrance
-from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.observers.container_access import read_errors
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.skew.compose.containers import Template
+from pytest_swarm.skew.compose.entrance import Entrance, main_of
 from pytest_swarm.skew.compose.project import Project
 from pytest_swarm.skew.compose.request_path import between, called_from, keeps_data
 from pytest_swarm.skew.compose.sockets import Sockets
@@ -32,7 +30,6 @@ from pytest_swarm.stack.release_plan import (
     dependencies_of,
     in_dependency_order,
     left_behind,
-    main_service,
     needed_early,
     prerequisites,
 )
@@ -40,15 +37,6 @@ from pytest_swarm.stack.translation import BadStack
 
 _EXIT_SECONDS = 10.0
 _MIGRATION_EXIT_SECONDS = 60.0
-
-
-@dataclasses.dataclass(frozen=True)
-class Entrance:
-    """The service that receives the requests, with its own port and the one that clients know."""
-
-    service: str
-    port: int
-    published: int
 
 
 @dataclasses.dataclass(frozen=True)
@@ -62,7 +50,9 @@ class Migration:
 @dataclasses.dataclass(frozen=True)
 class Release:
     layout: Layout
-    entrance: Entrance
+    entrance: Entrance | None
+    main: str
+    """The service that holds the application."""
     path: Sequence[str]
     """The services that a copy of a version has, with the entrance first; empty if none of them changes."""
     migrations: Sequence[Migration]
@@ -78,34 +68,8 @@ class Release:
     skipped: Sequence[SkippedMigration]
 
 
-def entrances_of(project: Project, request: ReleaseRequest, through: str, workload: LoadSettings) -> list[Entrance]:
-    """Return the ports that may receive the requests, all of one service. Raises BadStack."""
-    services = {name: {"ports": _ports(body)} for name, body in project.before.configuration["services"].items()}
-    name, _, number = through.partition(":")
-    if name in services and not services[name]["ports"]:
-        exposed = [str(each).partition("/")[0] for each in project.before.model["services"][name].get("expose") or ()]
-        services[name]["ports"] = [
-            {"target": int(each), "published": int(each)} for each in exposed if each.isdecimal()
-        ]
-    if (
-        name in services
-        and number.isdecimal()
-        and int(number) not in [each["published"] for each in services[name]["ports"]]
-    ):
-        return [Entrance(name, int(number), int(number))]  # nothing is published anyway
-    main = main_service(request, {each: project.members[each] for each in project.old}, project.new, name)
-    name, port = find_entrance(services, main, through, workload.destination)
-    ports = services[name]["ports"]
-    return [Entrance(name, each["target"], each["published"]) for each in ports if port in (None, each["published"])]
-
-
-def _ports(body: Mapping[str, Any]) -> list[dict[str, int]]:
-    tcp = (each for each in body.get("ports") or () if each.get("protocol", "tcp") == "tcp")
-    return [{"target": each["target"], "published": each.get("published") or each["target"]} for each in tcp]
-
-
 def plan_release(
-    stack: Stack, request: ReleaseRequest, entrance: Entrance, skipped: Sequence[SkippedMigration]
+    stack: Stack, request: ReleaseRequest, entrance: Entrance | None, skipped: Sequence[SkippedMigration], run_in: str
 ) -> Release:
     """Call this when the old version serves. Raises BadStack."""
     project = stack.project
@@ -119,10 +83,11 @@ def plan_release(
         sockets = dict(zip(stack.live, threads.map(stack.sockets_of, stack.live.values()), strict=True))
     members = _members(stack, sockets)
     running = {name: members[name] for name in project.old}
-    main = main_service(request, running, project.new, entrance.service if len(project.new) > 1 else "")
+    front = entrance.service if entrance else run_in
+    main = main_of(project.before, running, project.new, request, front if len(project.new) > 1 else "")
     lasting = [name for name in project.new if not members[name].is_one_shot]
-    path = _path(stack, members, sockets, entrance.service, main)
-    migrations = _migrations(project, members, request, main, lasting)
+    path = _path(stack, members, sockets, front, main) if entrance else []
+    migrations = _migrations(project, members, request, command_service(project, request, main, run_in), lasting)
     started = [name for name in lasting if not stack.is_idle(project.new[name])]
     added = {name for name in started if name not in stack.live}
     current = members | {
@@ -130,7 +95,7 @@ def plan_release(
     }
     early = sorted(needed_early(added, set(started) - added, current, main))
     application = frozenset(name for name in current if are_related(current[name], current[main]))
-    others = [name for name in started if name not in (main, entrance.service, *early)]
+    others = [name for name in started if name not in (main, front, *early)]
     bodies = project.after.configuration["services"]
     overlapping = [
         name
@@ -150,7 +115,12 @@ def plan_release(
     )
     kept = left_behind(running, {name: each.image for name, each in project.new.items()}, project.new)
     one_shots = frozenset(name for name in members if members[name].is_one_shot)
-    return Release(layout, entrance, path, migrations, lasting, one_shots, kept, early, application, skipped)
+    return Release(layout, entrance, main, path, migrations, lasting, one_shots, kept, early, application, skipped)
+
+
+def command_service(project: Project, request: ReleaseRequest, main: str, run_in: str) -> str:
+    """Return the service that migrates and seeds. A test runner that the release keeps has no new migration."""
+    return request.service or (run_in if run_in in project.old and run_in in project.new else main)
 
 
 def _members(stack: Stack, sockets: Mapping[str, Sockets]) -> dict[str, Member]:
@@ -219,7 +189,7 @@ def _path(
             return bool(sockets[name].ports)
         # Behind an unchanged proxy, there may be stateless ones that no request has passed yet.
         is_between = name in proxies or (entrance not in project.new and not _keeps_data(project, name))
-        return (name in project.new or is_between) and stack.serves_http(name, sockets[name].ports)
+        return (name in project.new or is_between) and stack.serves_http(stack.live[name], sockets[name].ports)
 
     names = [name for name in stack.live if name != entrance and not members[name].is_one_shot]
     with ThreadPoolExecutor(thread_name_prefix="ports") as threads:

@@ -44,6 +44,8 @@ class Stack:
         """Whether any container of a changed service's version has received a request."""
         self.health = Health(timeout, project.confidential)
         self.volumes, self.notes = kept_volumes(project)
+        self.dispensable: set[str] = set()
+        """The services whose failure does not stop the others from starting."""
         self._initialised: set[str] = set()
 
     def up(self) -> None:
@@ -113,28 +115,28 @@ class Stack:
             return parse_sockets(tables)
         return Sockets()
 
-    def speaks_http(self, name: str, port: int) -> bool:
+    def speaks_http(self, task: Task, port: int) -> bool:
         # Redis takes a Host header for an attack. Without one, a web server still responds.
-        address = "127.0.0.1", self.tunnel.forward(self.live[name].address, port)
+        address = "127.0.0.1", self.tunnel.forward(task.address, port)
         with contextlib.suppress(OSError), socket.create_connection(address, _PROBE_SECONDS) as connection:
             connection.sendall(b"GET / HTTP/1.0\r\n\r\n")
             return connection.recv(5) == b"HTTP/"
         return False
 
-    def serves_http(self, name: str, ports: Collection[int]) -> bool:
-        return any(self.speaks_http(name, port) for port in sorted(ports)[:_MAX_PROBED_PORTS])
+    def serves_http(self, task: Task, ports: Collection[int]) -> bool:
+        return any(self.speaks_http(task, port) for port in sorted(ports)[:_MAX_PROBED_PORTS])
 
     def _wait(self, wait: Wait, depends_on: Mapping[str, Dependencies]) -> None:
         task = self.live[wait.service]
         if not wait.until_ready:
             return
+        is_needed = wait.service not in self.dispensable and not is_optional(wait.service, depends_on)
         if self.project.members[wait.service].is_one_shot:
             task.wait_until_exited(max(self.timeout, MIGRATION_SECONDS))
         elif self._initialised:
             self.health.wait(task)
         else:
-            is_required = task.is_monitored and not is_optional(wait.service, depends_on)
-            self.health.wait_before_release(task, is_required=is_required)
-        if task.exit_code() and not is_optional(wait.service, depends_on):
+            self.health.wait_before_release(task, is_required=task.is_monitored and is_needed)
+        if task.exit_code() and is_needed:
             reason = task.explain_exit(self.project.confidential)
             raise OperationFailed(f"{wait.service} ({task.template.image}) has exited: {reason}")

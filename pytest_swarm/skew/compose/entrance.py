@@ -1,0 +1,90 @@
+"""Chooses the application's main service, and the port that receives the requests."""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from collections.abc import Collection, Mapping
+
+from pytest_swarm.load.port_discovery import find_entrance
+from pytest_swarm.load.url import Destination
+from pytest_swarm.stack.compose_files import Merged
+from pytest_swarm.stack.release_plan import Member, ReleaseRequest, main_service, repository_of
+from pytest_swarm.stack.translation import BadStack, Body
+
+_STORE = re.compile(
+    r"(?:.*/)?(?:postgres(?:ql)?|postgis|pgvector|pgautoupgrade|pgbouncer|timescaledb(?:-ha)?|mysql(?:-server)?|mariadb"
+    r"|mssql/server|azure-sql-edge|cockroach|mongo(?:db)?|couchdb|cassandra|clickhouse-server|influxdb|neo4j|redis"
+    r"|redis-stack|valkey|memcached|rabbitmq|kafka|nats|elasticsearch|opensearch|meilisearch|solr|minio)"
+)
+_TOOL = re.compile(r"(?:.*/)?(?:adminer|pgadmin4|phpmyadmin|mail(?:hog|pit|dev|catcher)|inbucket|localstack)")
+_STORE_PORTS = frozenset([1433, 1521, 3306, 5432, 5672, 6379, 6432, 9042, 11211, 26257, 27017])
+_MAIL_PORTS = frozenset([25, 1025])
+
+
+class NoEntrance(BadStack):
+    """The Compose file does not show where requests go."""
+
+
+@dataclasses.dataclass(frozen=True)
+class Entrance:
+    """The service that receives the requests, with its own port and the one that clients know."""
+
+    service: str
+    port: int
+    published: int
+
+
+def is_store(body: Body) -> bool:
+    """Whether its image or its ports are those of a database, a cache or a queue."""
+    ports = {each["target"] for each in body.get("ports") or ()}
+    return bool(_STORE.fullmatch(repository_of(body.get("image") or "")) or (ports and ports <= _STORE_PORTS))
+
+
+def main_of(
+    merged: Merged, members: Mapping[str, Member], changed: Collection[str], request: ReleaseRequest, preferred: str
+) -> str:
+    """As `main_service`, but a database or a developer's tool only if the stack has nothing else. Raises BadStack."""
+    bodies = merged.configuration["services"]
+    own = {name: members[name] for name, body in bodies.items() if name == preferred or not _is_accessory(body)}
+    if request.service or all(each.is_one_shot for each in own.values()):
+        own = {name: members[name] for name in bodies}
+    return main_service(request, own, changed, preferred)
+
+
+def entrances_of(merged: Merged, main: str, through: str, destination: Destination | None) -> list[Entrance]:
+    """Return the ports that may receive the requests, all of one service. Raises BadStack."""
+    bodies = merged.configuration["services"]
+    ports = {name: _ports(body) for name, body in bodies.items()} if through else web_ports(merged)
+    name, _, number = through.partition(":")
+    if name in ports and not ports[name]:
+        exposed = [str(each).partition("/")[0] for each in merged.model["services"][name].get("expose") or ()]
+        ports[name] = [{"target": int(each), "published": int(each)} for each in exposed if each.isdecimal()]
+    if name in ports and number.isdecimal() and int(number) not in [each["published"] for each in ports[name]]:
+        return [Entrance(name, int(number), int(number))]  # nothing is published anyway
+    if not ports:
+        raise NoEntrance(f"no service publishes a web port: name the application's with --through {main}:PORT")
+    try:
+        name, port = find_entrance({each: {"ports": own} for each, own in ports.items()}, main, through, destination)
+    except BadStack as error:
+        raise (error if through else NoEntrance(*error.args)) from None
+    return [Entrance(name, one["target"], one["published"]) for one in ports[name] if port in (None, one["published"])]
+
+
+def web_ports(merged: Merged) -> dict[str, list[dict[str, int]]]:
+    """Return the published ports that may be the application's, by service."""
+    return {
+        name: ports
+        for name, body in merged.configuration["services"].items()
+        if not _is_accessory(body)
+        if (ports := [each for each in _ports(body) if each["target"] not in _STORE_PORTS | _MAIL_PORTS])
+    }
+
+
+def _is_accessory(body: Body) -> bool:
+    return is_store(body) or bool(_TOOL.fullmatch(repository_of(body.get("image") or "")))
+
+
+def _ports(body: Body) -> list[dict[str, int]]:
+    tcp = (each for each in body.get("ports") or () if each.get("protocol", "tcp") == "tcp")
+    return [{"target": each["target"], "published": each.get("published") or each["target"]} for each in tcp]
