@@ -51,6 +51,7 @@ class CheckConfig:
     """The git ref of the old version; `files` are then those of the new one."""
     given_rate: float | None = None
     start_timeout: float | None = None
+    run_in: str = ""
 
     def require_replicas(self, service: str, replicas: int | None) -> None:
         """Raise BadStack if `hold` cannot work. `replicas` is None for a global service."""
@@ -104,7 +105,10 @@ def skew_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
         raise UsageError(*error.args) from None
     if (sources := sources_from(args, workload, is_disposable=True)) is None:
         raise UsageError("name what to test with: --run 'pytest tests/e2e', --explore or --visit PATH")
+    if args.run_in and not sources.command:
+        raise UsageError("--run-in needs the test command: add --run COMMAND")
     config = CheckConfig(
+        run_in=args.run_in,
         release=release,
         workload=workload,
         files=tuple(args.files),

@@ -32,7 +32,13 @@ def skew(config: CheckConfig, reporter: Reporter) -> int:
         config = resources.enter_context(with_versions(config, engine.client, engine.environment, progress))
         measure = reporter.configure(f"{config.files[0].name}::skew")
         compose = ComposeConfig(
-            config.files, config.release, config.workload, config.through, config.start_timeout, measure.results
+            config.files,
+            config.release,
+            config.workload,
+            config.through,
+            config.start_timeout,
+            measure.results,
+            run_in=config.run_in,
         )
         try:
             backend = resources.enter_context(deployed(engine, compose, progress, console.notes))

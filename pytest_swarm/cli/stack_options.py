@@ -90,6 +90,7 @@ def _add_skew_command(commands: Commands) -> None:
     text = "service that receives the requests, and its port (default: the one that publishes a port)"
     add("--through", metavar="SERVICE[:PORT]", default="", help=text)
     add("--start-timeout", type=duration, metavar="TIME", help="time limit for each service to start (default: 2m)")
+    add("--run-in", metavar="SERVICE", default="", help="run the command of --run in a new container of this service")
     add_replay_options(skew, can_rerun=True, is_disposable=True)
     add_request_options(skew, only=("url", "path", "headers", "status_only", "insecure", "cacert"))
     add_report_options(skew).add_argument("--durations", action="store_true", help=_DURATIONS)

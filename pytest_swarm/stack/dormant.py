@@ -1,4 +1,4 @@
-"""Enables a migration that `docker compose up` would not start, by a further Compose file for each version."""
+"""Enables a migration or test runner that `docker compose up` would not start, by further Compose files."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ from typing import NamedTuple
 from pytest_swarm.stack.compose_files import declared_services, find_file, resolve
 from pytest_swarm.stack.migrations import DormantPlan, plan_dormant
 from pytest_swarm.stack.release_plan import ReleaseRequest
+from pytest_swarm.stack.runner_service import is_runner, overrides
 from pytest_swarm.stack.translation import Body
 
 _AS_JOB = "profiles: !reset [], scale: !reset null, deploy: {mode: replicated-job, replicas: 1}"
@@ -22,19 +23,25 @@ class _Declared(NamedTuple):
 
 
 def with_dormant_migration(
-    files: Sequence[Path], request: ReleaseRequest, folder: Path, progress: Callable[[str], None]
+    files: Sequence[Path], request: ReleaseRequest, folder: Path, progress: Callable[[str], None], run_in: str = ""
 ) -> tuple[Sequence[Path], ReleaseRequest, DormantPlan]:
     """Return the old version's files and the request, with any further files in `folder`. Raises BadStack."""
     old = _read(files, progress)
     new = _read(request.to, progress) if request.to else old
-    plan = plan_dormant(old.services, new.services, new.active, request)
+    runner = run_in if run_in and is_runner(run_in, old.services, old.active) else ""
+    released = {name: body for name, body in new.services.items() if name != runner}
+    plan = plan_dormant(old.services, released, {*new.active, *overrides(runner, *new)}, request)
+    plan = dataclasses.replace(plan, runner=runner)
 
     def enabling(version: _Declared, file: Path) -> list[Path]:
-        if plan.run not in version.services:
+        changes = overrides(runner, *version) | ({plan.run: _AS_JOB} if plan.run in version.services else {})
+        if not changes:
             return []
-        image = version.services[plan.run].get("image")
-        settings = _AS_JOB + f", image: {json.dumps(image)}" * bool(image)
-        file.write_text(f"services: {{{json.dumps(plan.run)}: {{{settings}}}}}\n", "utf-8")
+        lines = ["services:"]
+        for name, settings in changes.items():
+            image = version.services[name].get("image")
+            lines.append(f"  {json.dumps(name)}: {{{settings}{f', image: {json.dumps(image)}' * bool(image)}}}")
+        file.write_text("\n".join(lines), "utf-8")
         return [file]
 
     if request.to:

@@ -35,6 +35,8 @@ class DormantPlan:
     skipped: tuple[SkippedMigration, ...] = ()
     """Empty if another migration runs."""
     notes: tuple[str, ...] = ()
+    runner: str = ""
+    """The service of --run-in, if it exists only to run tests."""
 
 
 def appears_to_migrate(name: str, body: Body) -> bool:

@@ -26,8 +26,9 @@ from pytest_swarm.skew.compose.copies import ComposeCopy, Site
 from pytest_swarm.skew.compose.release import Migration, Release
 from pytest_swarm.skew.compose.stack import Stack
 from pytest_swarm.skew.compose.startup import is_placeholder, wait_until_started
+from pytest_swarm.skew.compose.suite_runner import SuiteRunner
 from pytest_swarm.skew.core.backend import Copy, CopyFailed
-from pytest_swarm.skew.replay.suite import Suite, SuiteRun, run_suite
+from pytest_swarm.skew.replay.suite import Suite, SuiteRun
 from pytest_swarm.skew.replay.versions import LogLine, Probe, Version, public_origin
 from pytest_swarm.stack.release import MIGRATION_SECONDS, MigrationFailed
 
@@ -39,12 +40,18 @@ class ComposeBackend:
     """One container serves each service. An update replaces the containers, and is not measured."""
 
     def __init__(
-        self, stack: Stack, release: Release, workload: LoadSettings, no_entrance: ExpectedError | None = None
+        self,
+        stack: Stack,
+        release: Release,
+        workload: LoadSettings,
+        runner: SuiteRunner,
+        no_entrance: ExpectedError | None = None,
     ) -> None:
         self.no_entrance = no_entrance
         """Why no request can be sent, if so. `live` raises it; `migrate` and the audits work."""
         self._stack = stack
         self._release = release
+        self._runner = runner
         self._site = Site(stack, release.entrance.port if release.entrance else 0, workload)
         self._threads = ThreadPoolExecutor(_THREADS, "compose")
         self._offset = stack.engine.clock_offset()
@@ -84,7 +91,7 @@ class ComposeBackend:
         return version
 
     def run_tests(self, suite: Suite, base_url: str) -> SuiteRun:
-        return run_suite(suite, base_url)
+        return self._runner.run(suite, base_url)
 
     def was_reached(self) -> bool:
         """Whether requests have arrived at the live containers of a changed service; True if none accepts any."""

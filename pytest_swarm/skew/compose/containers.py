@@ -101,7 +101,7 @@ class Template:
         policy = {"Name": "on-failure", "MaximumRetryCount": MAX_RESTARTS} if is_live else {"Name": "no"}
         first, *others = self.details["NetworkSettings"]["Networks"]
         host = {**self.details["HostConfig"], "RestartPolicy": policy, "NetworkMode": first}
-        host["Mounts"] = self._mounts(volumes)
+        host["Mounts"] = self.mounts(volumes)
         aliases, linked = list(self.aliases if is_live else ()), [(to, alias) for alias, to in (links or {}).items()]
         endpoints = api.create_networking_config({first: api.create_endpoint_config(aliases, linked)})
         try:
@@ -120,7 +120,7 @@ class Template:
         self.engine.started[name] = LogSource(self.service, label, f"containers/{name}", task.spec, role)
         return task
 
-    def _mounts(self, volumes: Mapping[str, str]) -> list[dict[str, Any]]:
+    def mounts(self, volumes: Mapping[str, str]) -> list[dict[str, Any]]:
         mounts = {each["Target"].rstrip("/"): each for each in self.details["HostConfig"].get("Mounts") or ()}
         for path, name in volumes.items():
             mount = mounts.get(path, {"Type": "volume", "Target": path})

@@ -24,6 +24,7 @@ from pytest_swarm.skew.compose.project import create_project
 from pytest_swarm.skew.compose.release import plan_release
 from pytest_swarm.skew.compose.stack import Stack
 from pytest_swarm.skew.compose.startup import is_placeholder, wait_until_started
+from pytest_swarm.skew.compose.suite_runner import SuiteRunner
 from pytest_swarm.skew.core.backend import START_SECONDS
 from pytest_swarm.skew.replay.versions import Probe, Version, public_origin, upstream_at
 from pytest_swarm.stack.dormant import with_dormant_migration
@@ -56,8 +57,10 @@ def deployed(
     with contextlib.ExitStack() as resources:
         resources.enter_context(owning(engine, progress))
         with progress.durations.of("creating the stack"), staging_folder(engine.owner) as folder:
-            files, request, dormant = with_dormant_migration(config.files, config.release, folder, progress)
-            project = create_project(engine, files, request, progress)
+            files, request, dormant = with_dormant_migration(
+                config.files, config.release, folder, progress, config.run_in
+            )
+            project = create_project(engine, files, request, progress, dormant.runner)
         notes(*dormant.notes, *project.notes)
         main = main_of(project.before, project.members, project.new, request, config.through.partition(":")[0])
         entrance, entrances = None, []
@@ -95,7 +98,8 @@ def deployed(
             notes(f"requests go to port {entrance.published} of {entrance.service}: change that with --through")
         with progress.durations.of("planning the release"):
             release = plan_release(stack, request, entrance, dormant.skipped, config.run_in)
-            backend = ComposeBackend(stack, release, config.workload, no_entrance)
+            runner = resources.enter_context(contextlib.closing(SuiteRunner(stack, entrance, config.run_in, notes)))
+            backend = ComposeBackend(stack, release, config.workload, runner, no_entrance)
         yield resources.enter_context(contextlib.closing(backend))
 
 

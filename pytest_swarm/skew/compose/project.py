@@ -44,6 +44,8 @@ class Project:
     separate: Mapping[str, Sequence[str]] = dataclasses.field(default_factory=dict)
     """The writable folders of which each version has its own copy, by service."""
     same_code: tuple[SameCode, ...] = ()
+    runner: Sequence[Template] = ()
+    """The old and the new version of a service that only runs tests. It is no member."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -53,7 +55,9 @@ class _Service:
     aliases: Sequence[str]
 
 
-def create_project(engine: Engine, paths: Sequence[Path], request: ReleaseRequest, progress: Progress) -> Project:
+def create_project(
+    engine: Engine, paths: Sequence[Path], request: ReleaseRequest, progress: Progress, runner: str = ""
+) -> Project:
     """Raises BadStack before anything is created, unless Docker Compose itself fails."""
     before = resolve([find_file(each) for each in paths], progress, needs_dotenv=True)
     after = resolve([find_file(each) for each in request.to], progress, needs_dotenv=True) if request.to else before
@@ -68,6 +72,8 @@ def create_project(engine: Engine, paths: Sequence[Path], request: ReleaseReques
     source.require(after, images)
     files = Files(before.folder)
     old, new = (dict(_services(*each, files, engine)) for each in ((before, old_images), (after, images)))
+    members.pop(runner, None)
+    runners = {runner + end: each.pop(runner) for end, each in (("", old), (_NEW, new)) if runner in each}
     removed = note(
         "the new file lacks {}, which keeps running, as after `docker compose up`", [*old.keys() - new.keys()]
     )
@@ -76,6 +82,7 @@ def create_project(engine: Engine, paths: Sequence[Path], request: ReleaseReques
     if not new and not request.migrate:
         raise BadStack("the release changes no service: name another image, Compose file or git ref")
     bodies = {name: each.body for name, each in old.items()} | {name + _NEW: each.body for name, each in new.items()}
+    bodies |= {name: each.body for name, each in runners.items()}
     networks = sorted({network for body in bodies.values() for network in body["networks"]})
     relay = {"image": relay_image(engine.client, progress), "command": ["sleep", "86400"], "networks": networks}
     bodies[RELAY] = isolation.isolated(relay, files.volumes(), engine.labels)
@@ -91,6 +98,7 @@ def create_project(engine: Engine, paths: Sequence[Path], request: ReleaseReques
     return Project(
         old={name: template(name, each, False if name in new else None) for name, each in old.items()},
         new={name: template(name, each, True) for name, each in new.items()},
+        runner=[template(runner, each, name != runner) for name, each in runners.items()],
         members=members,
         before=before,
         after=after,

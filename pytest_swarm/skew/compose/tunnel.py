@@ -14,6 +14,7 @@ import socket
 import socketserver
 import struct
 import threading
+from collections.abc import Callable, Collection
 from typing import Any
 
 from pytest_swarm.host.engine_client import engine_errors
@@ -24,15 +25,35 @@ _CLOSE_SECONDS = 1.0
 _HOLD_SECONDS = 0.05
 _MAX_CHANNELS = 64
 _FRAME = struct.Struct(">BxxxL")
-# The two versions of BusyBox's nc differ in when they exit, but not in what -e does.
-_SCRIPT = """
-export FRAMES='while read size && [ "$size" != 0 ]; do dd bs="$size" count=1 iflag=fullblock; done'
+# If its channel closes first, the shell ends the connection: it may hold a lock in a database.
+_PRELUDE = """
+export FRAMES='while read size && [ "$size" != 0 ]; do dd bs="$size" count=1 iflag=fullblock; done
+  [ "$size" = 0 ] || kill 0'
 export BOUNDARY="$1"
 exec 3<&0 4>&1 2>/dev/null
+"""
+# The two versions of BusyBox's nc differ in when they exit, but not in what -e does.
+_CONNECT = """
 while read address port; do
   nc -w 5 "$address" "$port" -e /bin/sh -c \
     'exec 5<&0; { cat <&5; printf %s "$BOUNDARY"; } >&4 & eval "$FRAMES" <&3; wait; exit 0' </dev/null >/dev/null ||
     { printf %s "$BOUNDARY"; eval "$FRAMES" >/dev/null; }
+done
+"""
+# Each accepted connection gets two pipes, and is announced as "NUMBER PORT". The count of -l is nc's backlog.
+_LISTEN = f"""
+shift
+for port; do
+  nc -{"l" * _MAX_CHANNELS} -p "$port" -e /bin/sh -c 'busybox mkfifo /dev/$$.in /dev/$$.out; echo $$ $0 >&4
+    exec 5<&0 6>/dev/$$.out; cat <&5 >&6 & exec 6>&-; cat /dev/$$.in; kill $!; busybox rm /dev/$$.*' "$port" &
+  until busybox netstat -ltn | busybox grep -q ":$port "; do kill -0 $! || kill 0; done
+done
+echo
+read _; kill 0
+"""
+_ACCEPT = """
+while read number; do
+  { cat "/dev/$number.out"; printf %s "$BOUNDARY"; } & eval "$FRAMES" >"/dev/$number.in"; wait
 done
 """
 
@@ -40,7 +61,11 @@ done
 class Tunnel:
     """`relay` is a running container with BusyBox, on all networks. The caller closes the tunnel."""
 
-    def __init__(self, api: Any, relay: str) -> None:
+    _script = _CONNECT
+
+    def __init__(self, api: Any, relay: str, idle_seconds: float = _IDLE_SECONDS) -> None:
+        self._idle_seconds = idle_seconds
+        self._is_closed = False
         self._api = api
         self._relay = relay
         self._idle: list[_Channel] = []
@@ -56,6 +81,7 @@ class Tunnel:
         return int(self._ports[address, port].server_address[1])
 
     def close(self) -> None:
+        self._is_closed = True
         while self._ports:
             listener = self._ports.popitem()[1]
             listener.is_closed = True
@@ -73,13 +99,49 @@ class Tunnel:
                 try:
                     channel = self._idle.pop()
                 except IndexError:
-                    channel = _Channel(self._api, self._relay)
+                    channel = _Channel(self._api, self._relay, self._script)
                 discard.callback(channel.close)
-                if channel.carry(client, target) and self._ports:
+                if channel.carry(client, target, self._idle_seconds) and not self._is_closed:
                     discard.pop_all()
                     self._idle.append(channel)
         finally:
             self._slots.release()
+
+
+class ReverseTunnel(Tunnel):
+    """Leads ports of a BusyBox container to this machine, which the container cannot reach otherwise."""
+
+    _script = _ACCEPT
+    _listener: _Channel | None = None
+
+    def listen(self, ports: Collection[int], local_port: Callable[[int], int]) -> None:
+        """For each connection, `local_port` chooses the port on 127.0.0.1. Raises the engine's errors."""
+        listener = self._listener = _Channel(self._api, self._relay, f"read _{_LISTEN}", *map(str, ports))
+        listener.handshake()
+
+        def serve(number: bytes, port: bytes) -> None:
+            with socket.socket() as server:
+                server.settimeout(_IDLE_SECONDS)
+                server.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+                with contextlib.suppress(LookupError, *engine_errors()):  # the client then sees its connection close
+                    server.connect(("127.0.0.1", local_port(int(port))))
+                self.carry(server, number + b"\n")
+
+        def accept() -> None:
+            rest = b""
+            with contextlib.suppress(OSError):
+                while not self._is_closed:
+                    with contextlib.suppress(TimeoutError):
+                        *lines, rest = (rest + listener.read()).split(b"\n")
+                        for line in lines:
+                            threading.Thread(target=serve, args=line.split(), name="tunnel", daemon=True).start()
+
+        threading.Thread(target=accept, name="tunnel", daemon=True).start()
+
+    def close(self) -> None:
+        super().close()
+        if self._listener:
+            self._listener.close()
 
 
 class _Listener(socketserver.ThreadingTCPServer):
@@ -108,9 +170,10 @@ class _Handler(socketserver.BaseRequestHandler):
 class _Channel:
     """One shell in the relay."""
 
-    def __init__(self, api: Any, relay: str) -> None:
+    def __init__(self, api: Any, relay: str, script: str, *arguments: str) -> None:
+        self._passes_end = script is _ACCEPT  # nc cannot close only one direction
         self._boundary = b"\1" + secrets.token_hex(16).encode()
-        command = ["/bin/sh", "-c", _SCRIPT, "sh", self._boundary.decode()]
+        command = ["/bin/sh", "-c", _PRELUDE + script, "sh", self._boundary.decode(), *arguments]
         self._stream = api.exec_start(api.exec_create(relay, command, stdin=True)["Id"], socket=True)
         self._socket: socket.socket = getattr(self._stream, "_sock", self._stream)
         self._socket.settimeout(_IDLE_SECONDS)
@@ -121,33 +184,41 @@ class _Channel:
             self._stream._response.close()
         self._socket.close()
 
-    def carry(self, client: socket.socket, target: bytes) -> bool:
+    def handshake(self) -> None:
+        """The shell waits for a line, because docker-py loses output that arrives together with the headers."""
+        self._socket.sendall(b"\n")
+        while not self.read():
+            pass
+
+    def carry(self, client: socket.socket, target: bytes, idle_seconds: float) -> bool:
         """Copy both ways until the server has closed the connection. Returns whether the shell is ready for another."""
         self._socket.sendall(target)
         sources, output = [self._socket, client], b""
         while not output.endswith(self._boundary):
             is_buffered = getattr(self._socket, "pending", int)()  # TLS
-            seconds = _HOLD_SECONDS if output else _IDLE_SECONDS if client in sources else _CLOSE_SECONDS
+            is_open = client in sources or self._passes_end
+            seconds = _HOLD_SECONDS if output else idle_seconds if is_open else _CLOSE_SECONDS
             ready = [self._socket] if is_buffered else select.select(sources, [], [], seconds)[0]
             if not ready and not output:
                 return False
             if client in ready:
                 data = _receive(client)
-                self._socket.sendall(b"%d\n%s" % (len(data), data))
+                if data or self._passes_end:
+                    self._socket.sendall(b"%d\n%s" % (len(data), data))
                 sources = sources if data else [self._socket]
             if self._socket in ready:
-                output += self._read()
+                output += self.read()
             # The end of the output may be the beginning of the boundary, unless nothing follows.
             start = output.rfind(self._boundary[:1], -len(self._boundary))
             is_partial = ready and start >= 0 and self._boundary.startswith(output[start:])
             data, output = (output[:start], output[start:]) if is_partial else (output, b"")
             with contextlib.suppress(OSError):  # the client has left
                 client.sendall(data)
-        if client in sources:
+        if client in sources or not self._passes_end:
             self._socket.sendall(b"0\n")
         return True
 
-    def _read(self) -> bytes:
+    def read(self) -> bytes:
         """Return the payload of the engine's complete frames."""
         if not (data := self._socket.recv(_CHUNK_BYTES)):
             raise ConnectionResetError

@@ -25,10 +25,24 @@ class Origins:
     proxy: str
     public: str
     headers: Headers = dataclasses.field(default=(), repr=False)
+    hosts: frozenset[str] = frozenset()
+    """Further addresses of the proxy, such as `localhost:8000` or `web`."""
+
+    def seen_by(self, request: Request) -> Origins:
+        """A client keeps the address that it has used, because its cookies belong to that one."""
+        host = request.header("host").lower()
+        # Any name may resolve to the loopback address, but only known ones get the added headers.
+        is_alias = ":" in host and not self.headers and f"localhost:{host.rpartition(':')[2]}" in self.hosts
+        return dataclasses.replace(self, proxy=f"http://{host}") if is_alias or host in self.hosts else self
 
     def is_foreign(self, request: Request) -> bool:
         """Whether a request is meant for another host, or comes from a page of another site."""
-        own = (self.proxy, self.proxy.replace("127.0.0.1", "localhost"), self.public)
+        own = (
+            self.proxy,
+            self.proxy.replace("127.0.0.1", "localhost"),
+            self.public,
+            *(f"http://{each}" for each in self.hosts),
+        )
         return (
             request.header("host") not in [each.partition("://")[2] for each in own]
             or request.header("origin") not in ("", "null", *own)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import io
 import itertools
 import os
@@ -34,6 +35,7 @@ Choose = Callable[[Request], Upstream]
 Observe = Callable[[Request, Response], None]
 Screen = Callable[[Request], Request | None]
 """Returns the request to forward, or None to drop it."""
+_running: dict[str, _Server] = {}
 
 
 @contextlib.contextmanager
@@ -45,14 +47,23 @@ def serving(
         server.origins = Origins(f"http://127.0.0.1:{server.server_address[1]}", public, headers)
         server.choose, server.observe, server.screen, server.connections = choose, observe, screen, set()
         threading.Thread(target=server.serve_forever, args=(_POLL_SECONDS,), name="replay-proxy", daemon=True).start()
+        _running[server.origins.proxy] = server
         try:
             yield server.origins.proxy
         finally:
+            del _running[server.origins.proxy]
             server.shutdown()
             # An open keep-alive connection or tunnel would delay the update.
             for connection in list(server.connections):
                 with contextlib.suppress(OSError):
                     connection.shutdown(socket.SHUT_RDWR)
+
+
+def also_serving(base_url: str, hosts: Iterable[str]) -> Callable[[socket.socket], None]:
+    """Give a running proxy further addresses. Returns a function that serves a connection accepted at one of them."""
+    server = _running[base_url]
+    server.origins = dataclasses.replace(server.origins, hosts=frozenset(hosts))
+    return lambda connection: server.finish_request(connection, connection.getpeername())
 
 
 class _Server(socketserver.ThreadingTCPServer):
@@ -108,12 +119,12 @@ class _Handler(socketserver.StreamRequestHandler):
         elif server.origins.headers and (self._is_other_user or server.origins.is_foreign(received)):
             self._refuse(HTTPStatus.FORBIDDEN, "--header is not lent to another user, Host or Origin")
         elif (request := server.screen(received) if server.screen else received) is not None:
-            self._forward(received, server.origins.inbound(request))
+            self._forward(received, server.origins.seen_by(received).inbound(request))
         elif received.is_navigation:  # the browser stays on its page; other requests lose their connection
             self._respond(HTTPStatus.NO_CONTENT, (), ())
 
     def _forward(self, received: Request, request: Request) -> None:
-        upstream, origins, started = self.server.choose(request), self.server.origins, time.time()
+        upstream, origins, started = self.server.choose(request), self.server.origins.seen_by(received), time.time()
         with contextlib.ExitStack() as stack:
             try:
                 if request.header("upgrade").lower() == "websocket":

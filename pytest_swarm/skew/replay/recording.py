@@ -12,6 +12,7 @@ from pathlib import Path
 from urllib.parse import quote, urljoin, urlsplit
 
 from pytest_swarm.audits.replay import MAX_ASSETS
+from pytest_swarm.measure.process import NOT_EXECUTABLE, NOT_FOUND
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.progress import Progress
@@ -141,8 +142,7 @@ def _get(base_url: str, path: str, recorder: Recorder) -> None:
 def _run_tests(sources: Sources, base_url: str, recorder: Recorder, run_tests: RunSuite) -> SuiteRun:
     before, run = len(recorder.exchanges), run_tests(Suite(sources.command, sources.old_folder), base_url)
     if len(recorder.exchanges) == before:
-        template = "the command of {name.tests} sent no request, and exited with {status}: make it use $BASE_URL"
-        raise NothingRecorded(Message(template, status=run.status))
+        raise NothingRecorded(why_silent(run))
     if run.status is None:
         recorder.limits[f"the tests were ended after {MAX_SECONDS:g} s"] = None
     elif run.status:
@@ -150,6 +150,20 @@ def _run_tests(sources: Sources, base_url: str, recorder: Recorder, run_tests: R
             None
         )
     return run
+
+
+def why_silent(run: SuiteRun) -> Message:
+    """Explain a run that has sent no request."""
+    if run.status in (NOT_FOUND, NOT_EXECUTABLE):
+        advice = "a program is missing or not executable; if it is in a service's image, use `skew --run-in SERVICE`"
+    elif run.status == 0:
+        advice = "make it use $BASE_URL, because it may have tested another server, or returned a cached result"
+    else:
+        advice = (
+            "see its output; it must use $BASE_URL, and it finds services by name only with `skew --run-in SERVICE`"
+        )
+    end = "did not end in time" if run.status is None else f"exited with {run.status}"
+    return Message("the command of {name.tests} sent no request, and {end}: {advice}", end=end, advice=advice)
 
 
 def _explore(sources: Sources, base_url: str, recorder: Recorder, progress: Callable[[str], None]) -> None:

@@ -63,11 +63,11 @@ class SuiteRun:
 RunSuite = Callable[[Suite, str], SuiteRun]
 
 
-def run_suite(suite: Suite, base_url: str) -> SuiteRun:
+def run_suite(suite: Suite, base_url: str, environment: Mapping[str, str] | None = None) -> SuiteRun:
     """Run a shell command. Its output goes to standard error, since standard output is reserved for the verdict."""
     with scratch_folder() as own:
         command, folder = suite.command, suite.folder or Path.cwd()
-        added = _export_variables(folder, own)
+        added = {**(environment or {}), **_export_variables(folder, own)}
         added |= variables(command, base_url, own, folder, {**os.environ, **added})
         results = Results(suite, own, [folder / each for each in _OWN_REPORT.findall(command)])
         script = f"exec >>{shlex.quote(str(own / OUTPUT))} 2>&1; cd {shlex.quote(str(folder))} || exit\n{command}"

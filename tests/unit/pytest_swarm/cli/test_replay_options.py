@@ -65,7 +65,7 @@ def test_tests_that_send_nothing_leave_the_run_unproven(capfd: pytest.CaptureFix
         status = main(["watch", f"http://127.0.0.1:{port}/", "--run", "exit 3", "--", "touch", "deployed"])
 
     assert (status, Path("deployed").exists()) == (6, False)
-    assert "the command of --run sent no request, and exited with 3: make it use $BASE_URL" in capfd.readouterr().err
+    assert "the command of --run sent no request, and exited with 3: see its output" in capfd.readouterr().err
 
 
 @pytest.mark.parametrize(

@@ -1,0 +1,57 @@
+"""Stops a Docker Compose that the test command starts, because it would act on the user's own project."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import shlex
+import shutil
+from collections.abc import Iterator
+
+from pytest_swarm.host.folders import scratch_folder
+from pytest_swarm.stack.translation import BadStack
+
+_INVALID_PROJECT = "swarm-rollout.needs.--run-in"
+"""Compose rejects this name, also if it is started by its full path."""
+_SCRIPT = """
+for word; do
+  if [ "$is_value" ]; then is_value=; continue; fi
+  case $word in
+    -[cfHlp] | --ansi | --config | --context | --env-file | --file | --host | --log-level | --parallel | --profile | \\
+    --progress | --project-directory | --project-name | --tlscacert | --tlscert | --tlskey) is_value=1 ;;
+    -*) ;;
+    compose) program=docker-compose ;;
+    config | help | images | logs | ls | ps | version) break ;;
+    *)
+      [ "$program" = docker ] && break
+      echo "$word" >>"$stopped"
+      echo "swarm-rollout: docker compose $word would act on your own project: use --run-in SERVICE" >&2
+      exit 1 ;;
+  esac
+done
+if [ "$COMPOSE_PROJECT_NAME" = "$invalid" ]; then
+  if [ "$project" ]; then COMPOSE_PROJECT_NAME=$project; else unset COMPOSE_PROJECT_NAME; fi
+fi
+exec "$real" "$@"
+"""
+
+
+@contextlib.contextmanager
+def guarding_compose() -> Iterator[dict[str, str]]:
+    """Yield variables for the command. Raises BadStack afterwards if a Compose was stopped."""
+    with scratch_folder() as folder:
+        stopped, project = folder / "stopped", os.environ.get("COMPOSE_PROJECT_NAME", "")
+        for program in ("docker", "docker-compose"):
+            if real := shutil.which(program):
+                values = {"program": program, "real": os.path.abspath(real), "stopped": str(stopped), "is_value": ""}
+                values |= {"project": project, "invalid": _INVALID_PROJECT}
+                assignments = " ".join(f"{name}={shlex.quote(value)}" for name, value in values.items())
+                (folder / program).write_text(f"#!/bin/sh\n{assignments}{_SCRIPT}", "utf-8")
+                (folder / program).chmod(0o700)
+        yield {"PATH": os.pathsep.join([str(folder), *os.get_exec_path()]), "COMPOSE_PROJECT_NAME": _INVALID_PROJECT}
+        if stopped.exists():
+            action = stopped.read_text(errors="replace").partition("\n")[0]
+            raise BadStack(
+                f"`docker compose {action}` in --run was stopped, because it would act on your own project: "
+                "give --run only the test command, and add --run-in SERVICE if it needs a container"
+            )
