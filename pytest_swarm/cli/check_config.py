@@ -52,6 +52,7 @@ class CheckConfig:
     given_rate: float | None = None
     start_timeout: float | None = None
     run_in: str = ""
+    exits_first: bool = False
 
     def require_replicas(self, service: str, replicas: int | None) -> None:
         """Raise BadStack if `hold` cannot work. `replicas` is None for a global service."""
@@ -115,6 +116,7 @@ def skew_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
         workload=workload,
         files=tuple(args.files),
         through=args.through,
+        exits_first=args.exitfirst,
         dialect=args.dialect,
         sources=sources,
         choices=choices_from(args, is_disposable=True),

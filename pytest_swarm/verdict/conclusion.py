@@ -75,7 +75,7 @@ def conclude(run: Measured, problems: Sequence[Problem], dialect: Dialect) -> Co
         facts=texts(_facts(run)),
         acceptance=tuple(acceptance_lines(run.audits)),
         warnings=tuple(each for each in texts(_warnings(run, dialect)) if each not in stated),
-        notes=texts(_notes(run, dialect)),
+        notes=texts([*_notes(run, dialect), versions.names.note if versions.names else ""]),
     )
 
 
