@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 from collections.abc import Callable, Iterator, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from pytest_swarm.cluster.conditions import OperationFailed
@@ -23,7 +22,7 @@ from pytest_swarm.skew.compose.entrance import Entrance, NoEntrance, entrances_o
 from pytest_swarm.skew.compose.project import create_project
 from pytest_swarm.skew.compose.release import plan_release
 from pytest_swarm.skew.compose.stack import Stack
-from pytest_swarm.skew.compose.startup import is_placeholder, wait_until_started
+from pytest_swarm.skew.compose.startup import is_placeholder, wait_until_all_started
 from pytest_swarm.skew.core.backend import START_SECONDS
 from pytest_swarm.skew.replay.versions import Probe, Version, public_origin, upstream_at
 from pytest_swarm.stack.dormant import with_dormant_migration
@@ -84,8 +83,7 @@ def deployed(
                         raise
                     no_entrance = error
                 if entrance is None:
-                    with ThreadPoolExecutor(thread_name_prefix="startup") as threads:
-                        list(threads.map(lambda task: wait_until_started(stack, task), stack.live.values()))
+                    wait_until_all_started(stack, [main, *project.new])
         except NotStarted:
             if config.results is not None:
                 notes(*notes_on_logs(config.results, stack.save_logs(config.results)))

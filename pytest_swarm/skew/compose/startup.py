@@ -5,10 +5,14 @@ from __future__ import annotations
 import contextlib
 import re
 import time
+from collections.abc import Collection
+from concurrent.futures import ThreadPoolExecutor
 
+from pytest_swarm.database.servers import server_processes
 from pytest_swarm.observers.container_access import read_errors
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.skew.compose.containers import Task
+from pytest_swarm.skew.compose.entrance import is_store
 from pytest_swarm.skew.compose.stack import Stack
 
 _QUIET_SECONDS = 4.0
@@ -23,11 +27,30 @@ def is_placeholder(task: Task) -> bool:
     return bool(_PLACEHOLDER.fullmatch(" ".join([*(config["Entrypoint"] or ()), *(config["Cmd"] or ())])))
 
 
+def runs_store(stack: Stack, task: Task) -> bool:
+    if is_store(stack.project.before.configuration["services"].get(task.template.service, {})):
+        return True
+    with contextlib.suppress(*read_errors()):  # it may have exited
+        return bool(server_processes(task.container))
+    return False
+
+
+def wait_until_all_started(stack: Stack, names: Collection[str], *, until_quiet: bool = False) -> None:
+    """The stores come first: until they listen, an application may only seem to do nothing."""
+    tasks = [task for name, task in stack.live.items() if name in names]
+    stores = [task for task in stack.live.values() if runs_store(stack, task)]
+    with ThreadPoolExecutor(thread_name_prefix="startup") as threads:
+        list(threads.map(lambda task: wait_until_started(stack, task), stores))
+        list(threads.map(lambda task: wait_until_started(stack, task, until_quiet=until_quiet), {*tasks} - {*stores}))
+
+
 def wait_until_started(stack: Stack, task: Task, *, until_quiet: bool = False) -> bool:
     """Wait until it serves, is healthy, has ended or failed again, or does nothing new. False after the timeout."""
     failures, seen, active, was_busy = task.failures(), set[str](), time.monotonic(), False
 
     def is_ready() -> bool:
+        if runs_store(stack, task):
+            return bool(stack.sockets_of(task).ports)
         if task.template.health_command and not task.health_failure(stack.project.confidential):
             return True
         return stack.serves_http(task, stack.sockets_of(task).ports)
