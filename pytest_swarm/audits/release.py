@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Annotated
 
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, field
 
 from pytest_swarm.analysis.findings import Code, FindingKind, RunFinding, Severity
 from pytest_swarm.audits.base import Audit
@@ -32,6 +32,14 @@ class ReleaseCode(FindingKind):
         Severity.CAVEAT,
         "{service} has 0 replicas, so its new version did not run: if it is a migration, pass its command with "
         "{use.migrate}",
+    )
+    HELPER_FAILS = (
+        Severity.NOTE,
+        "{service} already failed before the release, so it was not judged (--without {service} leaves it out): {why}",
+    )
+    ONLY_HELPERS = (
+        Severity.UNPROVEN,
+        "the release changes only {services}, which already failed before it: let the old version of that start",
     )
     ONLY_ADDED = Severity.CAVEAT, "the release added {services}, and replaced no task of the measured service"
     OLD_IMAGE_KEPT = (
@@ -104,6 +112,9 @@ class ReleaseAudit(Audit, frozen=True, kw_only=True):
     kept: tuple[KeptService, ...] = ()
     same_code: tuple[SameCode, ...] = ()
     skipped_migrations: tuple[SkippedMigration, ...] = ()
+    failing_before: Annotated[
+        dict[str, str], Meta(description="The helpers that kept failing before the release, each with the reason.")
+    ] = field(default_factory=dict)
 
     def findings(self) -> Sequence[RunFinding]:
         # The migration command takes the place of a one-shot service.
@@ -115,6 +126,10 @@ class ReleaseAudit(Audit, frozen=True, kw_only=True):
         kept += [ReleaseCode.MIGRATION_SKIPPED(service=name, reason=reason) for name, reason in skipped.items()]
         idle = [each.name for each in self.services if each.is_idle and each.name not in skipped]
         kept += [ReleaseCode.NO_REPLICAS(service=name) for name in idle if not is_migrated]
+        kept += [ReleaseCode.HELPER_FAILS(service=name, why=why) for name, why in self.failing_before.items()]
+        changed = {*(each.name for each in self.services), *(each.service for each in self.migrations)}
+        if changed and changed <= self.failing_before.keys():
+            kept.append(ReleaseCode.ONLY_HELPERS(services=", ".join(sorted(changed))))
         return kept + [ReleaseCode.ONE_SHOT_UNDECLARED(service=each.name) for each in self.services if each.has_exited]
 
     def explaining(self, finding: RunFinding) -> RunFinding:

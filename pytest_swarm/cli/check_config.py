@@ -18,6 +18,7 @@ from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.skew.core.plan import Choices
 from pytest_swarm.skew.replay.recording import Sources
 from pytest_swarm.stack.release_plan import ReleaseRequest, parse_command
+from pytest_swarm.stack.selection import Selection
 from pytest_swarm.stack.translation import BadStack
 
 _DEFAULT_RATE = 20.0
@@ -49,6 +50,8 @@ class CheckConfig:
     choices: Choices = dataclasses.field(default_factory=Choices)
     from_ref: str = ""
     """The git ref of the old version; `files` are then those of the new one."""
+    selection: Selection = dataclasses.field(default_factory=Selection)
+    seeds: tuple[tuple[str, ...], ...] = dataclasses.field(default=(), repr=False)
     given_rate: float | None = None
     start_timeout: float | None = None
 
@@ -108,6 +111,8 @@ def skew_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
         release=release,
         workload=workload,
         files=tuple(args.files),
+        selection=Selection(_names(args.profile), _names(args.services), _names(args.without)),
+        seeds=tuple(map(_seed, args.seed)),
         through=args.through,
         dialect=args.dialect,
         sources=sources,
@@ -116,6 +121,20 @@ def skew_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
         start_timeout=args.start_timeout,
     )
     return config, options_from(args, engines=())
+
+
+def _names(values: list[str]) -> tuple[str, ...]:
+    return tuple(name for each in values for name in each.replace(",", " ").split())
+
+
+def _seed(command: str) -> tuple[str, ...]:
+    try:
+        words = parse_command(command, "--seed")
+    except BadStack as error:
+        raise UsageError(*error.args) from None
+    if not words:
+        raise UsageError("--seed is empty: give a command, such as 'python manage.py loaddata demo'")
+    return words
 
 
 def _release(args: argparse.Namespace) -> ReleaseRequest:

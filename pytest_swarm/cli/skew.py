@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 
 from pytest_swarm.analysis.stalls import migration_stalls
 from pytest_swarm.audits.collection import Audits
@@ -17,6 +18,7 @@ from pytest_swarm.skew.compose.backend import ComposeBackend
 from pytest_swarm.skew.compose.deployment import ComposeConfig, deployed
 from pytest_swarm.skew.compose.engine import connected
 from pytest_swarm.skew.compose.migration_load import MigrationLoad, causes_of
+from pytest_swarm.skew.compose.obstacles import StackRequest, chosen_stack
 from pytest_swarm.skew.core.check import Check
 from pytest_swarm.skew.core.control import establish, record
 from pytest_swarm.skew.core.stages import Stages
@@ -29,10 +31,21 @@ def skew(config: CheckConfig, reporter: Reporter) -> int:
     console, progress = reporter.console, reporter.session.progress
     # The verdict comes before the teardown.
     with connected() as engine, contextlib.ExitStack() as resources:
+        request = StackRequest(
+            config.files, config.release, config.selection, config.through, config.workload.destination
+        )
+        files, release = resources.enter_context(chosen_stack(request, progress, console.notes))
+        config = dataclasses.replace(config, files=files, release=release)
         config = resources.enter_context(with_versions(config, engine.client, engine.environment, progress))
         measure = reporter.configure(f"{config.files[0].name}::skew")
         compose = ComposeConfig(
-            config.files, config.release, config.workload, config.through, config.start_timeout, measure.results
+            config.files,
+            config.release,
+            config.workload,
+            config.through,
+            config.start_timeout,
+            measure.results,
+            seeds=config.seeds,
         )
         try:
             backend = resources.enter_context(deployed(engine, compose, progress, console.notes))

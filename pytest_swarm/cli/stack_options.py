@@ -74,7 +74,7 @@ def _add_skew_command(commands: Commands) -> None:
     skew = commands.add_parser(
         "skew",
         help="check a release for version skew, on any Docker Engine",
-        usage="%(prog)s [options] FILE... (--from REF | --image IMAGE | --to FILE) (--run COMMAND | --explore)",
+        usage="%(prog)s [options] [FILE...] (--from REF | --image IMAGE | --to FILE) (--run COMMAND | --explore)",
         description="Run the old and the new version of a Compose file side by side in an isolated project, and test "
         "each combination of them, with the migration and the rollback. Exit status: 0 if none fails, 1 if one does, "
         "6 if the run is unproven (it did not test the release).",
@@ -84,9 +84,18 @@ def _add_skew_command(commands: Commands) -> None:
         "swarm-rollout skew compose.yml --image shop:2 --run 'pytest tests'",
         "swarm-rollout skew compose.yml --from origin/main --explore",
     )
-    skew.add_argument("files", nargs="+", metavar="FILE", type=Path, help="Compose file; several files are merged")
+    text = "Compose file; several files are merged (default: those that docker compose finds)"
+    skew.add_argument("files", nargs="*", metavar="FILE", type=Path, help=text)
     add = skew.add_argument_group("stack and release").add_argument
     _add_release_options(add)
+    text = "command that fills the old version's database, once that has its schema; may be repeated"
+    add("--seed", action="append", default=[], type=not_empty, metavar="COMMAND", help=text)
+    for option, text in {
+        "--profile": "Compose profiles to enable (default: COMPOSE_PROFILES)",
+        "--services": "services to start, with their dependencies (default: all)",
+        "--without": "services to leave out, even if others depend on them",
+    }.items():
+        add(option, action="append", default=[], type=not_empty, metavar="NAME,...", help=f"{text}; may be repeated")
     text = "service that receives the requests, and its port (default: the one that publishes a port)"
     add("--through", metavar="SERVICE[:PORT]", default="", help=text)
     add("--start-timeout", type=duration, metavar="TIME", help="time limit for each service to start (default: 2m)")
@@ -105,7 +114,8 @@ def _add_release_options(add: Callable[..., object]) -> None:
     add("--update", action="append", default=[], type=_update, metavar="SERVICE=IMAGE", help=text)
     text = "Compose file of the new version; several files are merged"
     add("--to", action="append", default=[], type=Path, metavar="FILE", help=text)
-    add("--migrate", metavar="COMMAND", help="command to run in the new image before the update")
+    text = "command to run in the new image before the update; skew first runs it in the old one if that has no tables"
+    add("--migrate", metavar="COMMAND", help=text)
     text = "service to measure, and to run --migrate in (default: the changed one that receives the requests)"
     add("--service", default="", metavar="SERVICE", help=text)
 

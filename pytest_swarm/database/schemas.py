@@ -80,6 +80,13 @@ class Schemas:
         expected = {name: why for name, why in self._problems.items() if name not in read}
         self._problems = expected | problems | unsearched | unread
 
+    def table_names(self) -> dict[str, list[str]]:
+        """Return the tables that `read_before` has found, without views, by service."""
+        return {
+            service: [name for tables in snapshot.values() for name, table in tables.items() if not table.is_view]
+            for service, snapshot in self._before.items()
+        }
+
     @contextlib.contextmanager
     def watching_migration(self) -> Iterator[None]:
         """Count the rows around the block, and sample the locks during it. A later use replaces the result."""

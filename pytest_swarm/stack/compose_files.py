@@ -16,11 +16,14 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from pytest_swarm.cluster.confidential import secret_values
 from pytest_swarm.stack.compose_program import compose_command
-from pytest_swarm.stack.env_errors import env_file_error
+from pytest_swarm.stack.env_errors import env_file_error, missing_env_file
 from pytest_swarm.stack.env_files import readable_values, values_of
 from pytest_swarm.stack.hooks import with_one_shots
+from pytest_swarm.stack.selection import SELECTION_FILE, Selection, override_for
 from pytest_swarm.stack.translation import BadStack, Body, Dependencies, awaited_services, note, translate
 from swarm_loadgen.masking import Mask, printable
 
@@ -35,6 +38,7 @@ _CONFIG = ("config", "--format=json", "--no-normalize", "--no-consistency")
 _VARIABLE = re.compile(r"\$\{?([A-Za-z_]\w*)")
 _NAME = re.compile(r"[A-Za-z_]\w*", re.ASCII)
 _UNSET = re.compile(r'The \\"(\w+)\\" variable is not set')
+_NEEDS_VARIABLES = re.compile(r"required variable|variable is not set")
 _WARNING = re.compile(r"^time=\S+ level=(?:warning|info)")
 _ERROR_LINE = re.compile(r"(?:\bL(?=\d+\.C\d)|yaml: line )(\d+)")  # in newer and in older versions of Compose
 
@@ -85,21 +89,10 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None], *, needs_dot
 
     An invalid `.env` is an error only with `needs_dotenv`, because `docker stack deploy` does not read it.
     """
-    for file in files:
-        if (size := file.stat().st_size) > _MAX_BYTES:
-            raise BadStack(f"{file} has {size:,} bytes: expected a compose file of at most {_MAX_BYTES:,}")
-    compose = _Compose(compose_command(progress), files)
-    referenced = {name for file in files for name in _VARIABLE.findall(_read_text(file).replace("$$", ""))}
-    from_shell = list(secret_values((name, os.environ.get(name, "")) for name in sorted(referenced)))
-    try:
+    compose, referenced = _Compose(compose_command(progress), files), _referenced(files)
+    from_shell = _secrets_in_shell(referenced)
+    with _masking(compose, files):
         model, warnings = compose.read(needs_dotenv=needs_dotenv)
-    except BadStack as error:
-        # Compose quotes a rejected value after substitution. Values that are part of a path stay, to keep it readable.
-        paths, hidden = " ".join(map(str, files)), list(from_shell)
-        with contextlib.suppress(BadStack):  # `.env` itself may be unreadable
-            hidden += compose.dotenv_values({}, referenced).values()
-        mask = Mask.of(" ".join(each.split()) for each in hidden if each not in paths)
-        raise BadStack(printable(mask(str(error)))) from None
     whole = compose.read_all_profiles()
     (model, hook_notes), (declared, _) = with_one_shots(model), with_one_shots(whole)
     services = _services_and_jobs(whole) | (model.get("services") or {})
@@ -125,6 +118,54 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None], *, needs_dot
     return Merged(
         configuration, str(model["name"]), all_notes, hint, confidential, depends_on, awaited, folder, model, services
     )
+
+
+def outline(files: Sequence[Path], progress: Callable[[str], None]) -> Merged:
+    """As `resolve`, but an `env_file` may be missing, and nothing is collected for masking. Raises BadStack."""
+    compose = _Compose(compose_command(progress), files)
+    with _masking(compose, files):
+        model, _ = with_one_shots(compose.read("--no-env-resolution", needs_dotenv=True)[0])
+    has_payloads = model.get("secrets") or model.get("configs")
+    configuration, _ = translate(model, {**os.environ, **(compose.dotenv_values(model, ()) if has_payloads else {})})
+    return Merged(
+        configuration,
+        depends_on={name: body.get("depends_on") or {} for name, body in model["services"].items()},
+        awaited=awaited_services(model),
+        folder=files[0].parent,
+        model=model,
+        all_services=compose.unselected or model["services"] or _services_and_jobs(compose.read_all_profiles()),
+    )
+
+
+def compose_variables(folder: Path, names: Sequence[str], progress: Callable[[str], None]) -> list[str]:
+    """Return the values that Compose sees in a folder, from the environment or else `.env`. Raises BadStack."""
+    in_file = _Compose(compose_command(progress), [folder / ".env"]).dotenv_values({}, names)
+    return [os.environ.get(name, in_file.get(name, "")) for name in names]
+
+
+def _referenced(files: Sequence[Path]) -> set[str]:
+    for file in files:
+        if (size := file.stat().st_size) > _MAX_BYTES:
+            raise BadStack(f"{file} has {size:,} bytes: expected a compose file of at most {_MAX_BYTES:,}")
+    return {name for file in files for name in _VARIABLE.findall(_read_text(file).replace("$$", ""))}
+
+
+def _secrets_in_shell(names: Collection[str]) -> list[str]:
+    return list(secret_values((name, os.environ.get(name, "")) for name in sorted(names)))
+
+
+@contextlib.contextmanager
+def _masking(compose: _Compose, files: Sequence[Path]) -> Iterator[None]:
+    """Compose quotes a rejected value after substitution. Values that are part of a path stay, to keep it readable."""
+    referenced = _referenced(files)
+    try:
+        yield
+    except BadStack as error:
+        paths, hidden = " ".join(map(str, files)), _secrets_in_shell(referenced)
+        with contextlib.suppress(BadStack):  # `.env` itself may be unreadable
+            hidden += compose.dotenv_values({}, referenced).values()
+        mask = Mask.of(" ".join(each.split()) for each in hidden if each not in paths)
+        raise BadStack(printable(mask(str(error)))) from None
 
 
 def declared_services(file: Path, progress: Callable[[str], None]) -> dict[str, Body]:
@@ -153,18 +194,21 @@ class _Compose:
         self._files = files
         self.dotenv_file = os.environ.get("COMPOSE_ENV_FILES") or str(files[0].parent / ".env")
         self.notes: list[str] = []
+        self.unselected: dict[str, Body] = {}
+        """If there is a selection, all services as they were before it."""
+        self._override = ""
 
-    def read(self, *, needs_dotenv: bool) -> tuple[Body, str]:
+    def read(self, *options: str, needs_dotenv: bool) -> tuple[Body, str]:
         """Return the merged model and Compose's warnings."""
         try:
-            return self._run(self._files, *_CONFIG)
+            return self._run(self._files, *self._select(), *_CONFIG, *options)
         except BadStack as error:
             if needs_dotenv or "COMPOSE_ENV_FILES" in os.environ or self.dotenv_file not in str(error):
                 raise
             # The `.env` may belong to another tool. If it is a service's env_file, the retry fails too.
             self._command += ["--env-file", os.devnull]
             self.notes.append(f"ignored: {error}")
-            return self._run(self._files, *_CONFIG)
+            return self._run(self._files, *self._select(), *_CONFIG, *options)
 
     def read_all_profiles(self) -> Body:
         """Return the model with all profiles and without `env_file` values; empty if it is invalid."""
@@ -185,8 +229,30 @@ class _Compose:
         found: dict[str, str] = model["x-values"]
         return {name: value for name, value in found.items() if value and (name in needed or (name, value) in pairs)}
 
+    def _select(self) -> list[str]:
+        """Prepare the Compose file that stands for a selection among the files, and return the options for it."""
+        file = next((each for each in self._files if each.name == SELECTION_FILE), None)
+        if file is None:
+            return []
+        selection, earlier = (
+            msgspec.json.decode(file.read_bytes(), type=Selection),
+            self._files[: self._files.index(file)],
+        )
+        self._command += [f"--env-file={each}" for each in selection.env_files]
+
+        def services(*profiles: str) -> dict[str, Body]:
+            options = [f"--profile={each}" for each in profiles]
+            return self._run(earlier, *options, *_CONFIG, "--no-env-resolution")[0].get("services") or {}
+
+        self.unselected = active = services(*selection.profiles)
+        with contextlib.suppress(BadStack):  # an inactive service may be incomplete
+            self.unselected = services("*")
+        self._override = override_for(selection, self.unselected, active)
+        return ["--profile=swarm-rollout"]  # no service has it, and it replaces COMPOSE_PROFILES
+
     def _run(self, files: Sequence[Path | str], *arguments: str, stdin: str = "") -> tuple[Body, str]:
         """Return the model that Compose prints, and its standard error."""
+        files, stdin = ["-" if Path(each).name == SELECTION_FILE else each for each in files], stdin or self._override
         command = [*self._command, *(each for file in files for each in ("--file", str(file))), *arguments]
         try:
             result = subprocess.run(command, input=stdin.encode(), capture_output=True, timeout=_TIMEOUT, check=False)
@@ -200,6 +266,8 @@ class _Compose:
             self._command += ["--project-name", "stack"]
             return self._run(files, *arguments, stdin=stdin)
         message = env_file_error(problem) or _character_error(self._files, problem)
+        if _NEEDS_VARIABLES.search(stderr) and not os.path.exists(self.dotenv_file):
+            problem += f"; unless you export the variables, {missing_env_file(Path(self.dotenv_file))}"
         raise BadStack(message or f"{self._files[0].name}: {problem}")
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from pathlib import Path
 
@@ -21,6 +22,8 @@ _MIN_VALUE_LENGTH = 3
 
 def env_file_error(problem: str) -> str:
     """Return the message for an error about an env file; an empty string for any other error."""
+    if missing := re.search(r"env file (.+?) not found", problem):
+        return missing_env_file(Path(missing[1]))
     if (found := _FAILURE.search(problem)) is None:
         return ""
     file, line, detail = found.groups()
@@ -30,6 +33,18 @@ def env_file_error(problem: str) -> str:
     # For an open quote, Compose names the end of the file; for an invalid variable, no line at all.
     line = _line_quoted_in(detail, Path(file)) or line
     return f"{file}, line {line}: {kind}" if line else f"{file}: {kind}"
+
+
+def missing_env_file(file: Path) -> str:
+    """Such a file is rarely committed, so a fresh clone lacks it."""
+    names = [
+        name
+        for word in ("example", "sample", "dist", "template")
+        for name in (f"{file.name}.{word}", f"*env*{word}*", f"{word}.env")
+    ]
+    example = next((each for name in names for each in sorted(file.parent.glob(name))), None)
+    shown = os.path.relpath(file) if file.is_relative_to(Path.cwd()) else file
+    return f"the env file {shown} is missing: create it{f' from {example.name}' if example else ''}, also in CI"
 
 
 def _line_quoted_in(detail: str, file: Path) -> int:

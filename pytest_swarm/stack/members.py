@@ -7,7 +7,8 @@ from typing import Any
 
 from pytest_swarm.cluster.conditions import ApiObject, has_run_once, may_exit
 from pytest_swarm.cluster.service_spec import pinned_image_of
-from pytest_swarm.stack.plan import StackPlan
+from pytest_swarm.stack.compose_files import Merged
+from pytest_swarm.stack.plan import StackPlan, is_one_shot
 from pytest_swarm.stack.release_plan import Member
 from pytest_swarm.stack.translation import lookup
 
@@ -17,6 +18,15 @@ def planned_members(plan: StackPlan) -> dict[str, Member]:
     return {
         name: member_of(body, name in plan.one_shots, plan.depends_on.get(name, ()), plan.builds.get(body["image"]))
         for name, body in plan.configuration["services"].items()
+    }
+
+
+def declared_members(merged: Merged, images: Mapping[str, str]) -> dict[str, Member]:
+    return {
+        name: member_of(
+            {**body, "image": images[name]}, is_one_shot(body, name in merged.awaited), merged.depends_on[name]
+        )
+        for name, body in merged.configuration["services"].items()
     }
 
 

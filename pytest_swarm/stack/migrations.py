@@ -11,6 +11,7 @@ from collections.abc import Collection, Mapping
 
 from pytest_swarm.audits.release import SkippedMigration
 from pytest_swarm.stack.release_plan import ReleaseRequest, repository_of
+from pytest_swarm.stack.selection import LEFT_OUT, NOT_CHOSEN
 from pytest_swarm.stack.translation import Body, lookup, note
 
 _NAME = re.compile(r"(?:.*[-_.]|db)?migrat(?:e|ions?|or)(?:[-_.](?:db|database|job|schema|up))?")
@@ -24,6 +25,8 @@ _OTHER_PURPOSE = re.compile(
 )
 _IDLE = re.compile(r"\s*(?:exec )?(?:sleep|tail)\b")
 _JOB = "is a job that no service awaits"
+_BY_OPTION = {NOT_CHOSEN: "is not among --services", LEFT_OUT: "is left out by --without"}
+_NEVER_RUN = (_JOB, _BY_OPTION[LEFT_OUT])
 
 
 @dataclasses.dataclass(frozen=True)
@@ -66,6 +69,8 @@ def is_migration(name: str, body: Body) -> bool:
 def why_dormant(name: str, body: Body, active: Collection[str]) -> str:
     """Complete "the service X ...", or return "" for a service that starts."""
     if name not in active:
+        if reason := _BY_OPTION.get("".join(body.get("profiles") or ())):
+            return reason
         return f"has the inactive profile {body['profiles'][0]}" if body.get("profiles") else _JOB
     return "has 0 replicas" if 0 in (lookup(body, "deploy.replicas"), body.get("scale")) else ""
 
@@ -98,7 +103,7 @@ def plan_dormant(
     found = [name for name, body in new.items() if may_migrate(name, body) and (is_updated(body) or body.get("build"))]
     is_needed = not request.migrate and all(name in reasons for name in found)
     certain = [name for name in found if is_migration(name, new[name]) and is_updated(new[name])]
-    run = certain[0] if can_run and is_needed and len(certain) == 1 and reasons[certain[0]] != _JOB else ""
+    run = certain[0] if can_run and is_needed and len(certain) == 1 and reasons[certain[0]] not in _NEVER_RUN else ""
     notes = [f"{run} {reasons.pop(run)}, but runs as the migration: --migrate replaces it"] if run else []
     notes += note("these services do not run: {}", [f"{name} {why}" for name, why in reasons.items()])
     skipped = tuple(SkippedMigration(name, reasons[name]) for name in found if is_needed and not run)

@@ -47,16 +47,16 @@ class Member:
     """How its image is built, if that is known. Equal builds give one image under several names."""
 
 
-def parse_command(command: str | Sequence[str]) -> tuple[str, ...]:
+def parse_command(command: str | Sequence[str], setting: str = "{name.migrate}") -> tuple[str, ...]:
     """Split a migration command into arguments. Raises BadStack, without quoting it: it may contain a password."""
     if not isinstance(command, str):
         return tuple(command)
     try:
         words = tuple(shlex.split(command))
     except ValueError as error:
-        raise BadStack(Message("{name.migrate} is not a command: {error}", error=str(error).lower())) from None
+        raise BadStack(Message(setting + " is not a command: {error}", error=str(error).lower())) from None
     if operator := next((word for word in words if word in _SHELL_OPERATORS), ""):
-        template = '{name.migrate} contains {operator}, but no shell runs it: write it as sh -c "COMMAND"'
+        template = setting + ' contains {operator}, but no shell runs it: write it as sh -c "COMMAND"'
         raise BadStack(Message(template, operator=operator))
     return words
 

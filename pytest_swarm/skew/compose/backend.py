@@ -25,6 +25,7 @@ from pytest_swarm.skew.compose.containers import Task, Template
 from pytest_swarm.skew.compose.copies import ComposeCopy, Site
 from pytest_swarm.skew.compose.release import Migration, Release
 from pytest_swarm.skew.compose.stack import Stack
+from pytest_swarm.skew.compose.start_failures import explanations, is_installing
 from pytest_swarm.skew.compose.startup import is_placeholder, wait_until_started
 from pytest_swarm.skew.core.backend import Copy, CopyFailed
 from pytest_swarm.skew.replay.suite import Suite, SuiteRun, run_suite
@@ -103,6 +104,7 @@ class ComposeBackend:
 
     def migrate(self) -> None:
         self._schemas_read.result()
+        self._excuse_helpers()
         self._failed_before = {task: task.failures() for task in self._stack.live.values()}
         for each in self._release.migrations:
             self._migrate(each)
@@ -116,7 +118,9 @@ class ComposeBackend:
         stack = self._stack
         try:
             try:
-                for template in (stack.project.new[name] for name in self.layout.overlapping_workers):
+                for template in (
+                    stack.project.new[name] for name in self.layout.overlapping_workers if name not in stack.failing
+                ):
                     self._overlapping.append(template.launch(volumes=stack.volumes[template], links={}))
                 for task in self._overlapping:
                     stack.wait_until_working(task)
@@ -149,6 +153,7 @@ class ComposeBackend:
     def logs(self, since: float) -> Sequence[LogLine]:
         copies = (task for copy in self._copies for task in copy.tasks)
         tasks = [*self._stack.live.values(), *self._overlapping, *copies]
+        tasks = [task for task in tasks if task.template.service not in self._stack.failing]
         with ThreadPoolExecutor(_THREADS, "logs") as threads:
             logs = threads.map(lambda task: task.log(since, self.confidential, self._offset), tasks)
             return [line for log in logs for line in log]
@@ -170,7 +175,9 @@ class ComposeBackend:
 
         def released(name: str) -> ReleasedService:
             new = stack.project.new[name]
-            is_healthy = None if stack.is_idle(new) or name in self._completed else stack.health.of(new)
+            is_healthy = (
+                None if stack.is_idle(new) or name in {*self._completed, *stack.failing} else stack.health.of(new)
+            )
             return ReleasedService(
                 name,
                 images.get(name),
@@ -186,6 +193,7 @@ class ComposeBackend:
             kept=tuple(KeptService(name, images[name], name in release.one_shots) for name in release.kept),
             same_code=stack.project.same_code,
             skipped_migrations=tuple(self._skipped),
+            failing_before=dict(stack.failing),
         )
 
     def audits(self) -> Audits:
@@ -246,6 +254,16 @@ class ComposeBackend:
             line = task.explain_exit(self.confidential)
             raise MigrationFailed(f"the migration in {template.service} failed with {template.image}: {line}")
 
+    def _excuse_helpers(self) -> None:
+        """The release cannot break what does not work. An install without a route out may take minutes to fail."""
+        stack, release = self._stack, self._release
+        serving = {*release.path, release.main} if release.entrance else set()
+        for name in sorted(stack.dispensable.intersection(stack.live) - serving):
+            task = stack.live[name]
+            if is_installing(task) or task.is_failing():
+                reasons = explanations(stack.project, task) or [task.explain_exit(self.confidential)]
+                stack.failing[name] = "; ".join(reasons)
+
     def _migrate_by_starting(self) -> None:
         """The application may migrate as it starts, and without an entrance no copy of it does so."""
         stack, release = self._stack, self._release
@@ -257,7 +275,7 @@ class ComposeBackend:
             if not task.exit_code():
                 stack.health.wait(task)
             if task.exit_code():
-                if not old.is_failing():
+                if name not in stack.failing and not old.is_failing():
                     raise MigrationFailed(
                         f"the new version of {name} does not start: {task.explain_exit(self.confidential)}"
                     )
@@ -276,7 +294,7 @@ class ComposeBackend:
             if task.exit_code() == 0:
                 self._completed.add(name)
             count = task.failures() - self._failed_before.get(task, 0)
-            if count and task not in self._failures:
+            if count and task not in self._failures and name not in self._stack.failing:
                 line = task.explain_exit(self.confidential)
                 self._failures[task] = ServiceFailure(
                     service=name,

@@ -18,16 +18,20 @@ from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from pytest_swarm.skew.compose.backend import ComposeBackend
 from pytest_swarm.skew.compose.containers import POLL_SECONDS
 from pytest_swarm.skew.compose.engine import Engine, owning
-from pytest_swarm.skew.compose.entrance import Entrance, NoEntrance, entrances_of, main_of
-from pytest_swarm.skew.compose.project import create_project
-from pytest_swarm.skew.compose.release import plan_release
+from pytest_swarm.skew.compose.entrance import Entrance, NoEntrance, entrances_of, is_store, main_of
+from pytest_swarm.skew.compose.initial_data import InitialData, NotForOldVersion
+from pytest_swarm.skew.compose.project import Project, create_project
+from pytest_swarm.skew.compose.release import command_service, plan_release
 from pytest_swarm.skew.compose.stack import Stack
+from pytest_swarm.skew.compose.start_failures import explanations
 from pytest_swarm.skew.compose.startup import is_placeholder, wait_until_all_started
 from pytest_swarm.skew.core.backend import START_SECONDS
 from pytest_swarm.skew.replay.versions import Probe, Version, public_origin, upstream_at
 from pytest_swarm.stack.dormant import with_dormant_migration
+from pytest_swarm.stack.migrations import may_migrate
 from pytest_swarm.stack.release_plan import ReleaseRequest
 from pytest_swarm.stack.stack import NotStarted, starting
+from pytest_swarm.stack.start_order import awaited_until_healthy, is_optional
 
 
 @dataclasses.dataclass(frozen=True)
@@ -45,6 +49,8 @@ class ComposeConfig:
     """The service in which the tests run."""
     needs_entrance: bool = True
     """Otherwise the stack may publish no web port or, with `run_in`, one that never responds."""
+    seeds: Sequence[Sequence[str]] = dataclasses.field(default=(), repr=False)
+    """Commands to run in the old version, once it has its schema."""
 
 
 @contextlib.contextmanager
@@ -52,6 +58,26 @@ def deployed(
     engine: Engine, config: ComposeConfig, progress: Progress, notes: Callable[..., None]
 ) -> Iterator[ComposeBackend]:
     """Raises BadStack, and NotStarted if the old version does not serve."""
+    shown: set[str] = set()
+
+    def once(*lines: str) -> None:
+        notes(*(each for each in lines if each not in shown))
+        shown.update(lines)
+
+    with contextlib.ExitStack() as resources:
+        try:
+            backend = resources.enter_context(_deployed(engine, config, config.release.migrate, progress, once))
+        except NotForOldVersion as reason:
+            notes(str(reason))
+            engine.started.clear()
+            backend = resources.enter_context(_deployed(engine, config, (), progress, once))
+        yield backend
+
+
+@contextlib.contextmanager
+def _deployed(
+    engine: Engine, config: ComposeConfig, migrate: Sequence[str], progress: Progress, notes: Callable[..., None]
+) -> Iterator[ComposeBackend]:
     with contextlib.ExitStack() as resources:
         resources.enter_context(owning(engine, progress))
         with progress.durations.of("creating the stack"), staging_folder(engine.owner) as folder:
@@ -68,13 +94,16 @@ def deployed(
                 raise
             no_entrance = error
         stack = Stack(project, config.start_timeout or START_SECONDS)
+        front = {main, *(each.service for each in entrances)}
+        stack.dispensable = _helpers(project) - front
         if may_not_serve := bool(config.run_in) and not config.needs_entrance:
-            stack.dispensable |= {main, config.run_in, *(each.service for each in entrances)}
+            stack.dispensable |= {*front, config.run_in}
+        data = InitialData(stack, command_service(project, request, main, config.run_in), front, progress)
         resources.callback(stack.tunnel.close)
         progress("starting the old version")
         try:
             with progress.durations.of("starting the old version"), starting():
-                stack.up()
+                data.up(migrate, config.seeds)
                 try:
                     with starting():
                         entrance = _first_to_respond(stack, entrances, config.workload) if entrances else None
@@ -84,10 +113,12 @@ def deployed(
                     no_entrance = error
                 if entrance is None:
                     wait_until_all_started(stack, [main, *project.new])
-        except NotStarted:
+        except NotStarted as error:
             if config.results is not None:
                 notes(*notes_on_logs(config.results, stack.save_logs(config.results)))
-            raise
+            tasks = [*stack.failed_commands, *stack.live.values()]
+            reasons = dict.fromkeys(each for task in tasks for each in explanations(project, task))
+            raise NotStarted("; ".join([str(error), *reasons])) from None
         notes(*stack.notes, *(f"before the release, waited for {each}" for each in stack.health.excused.values()))
         if entrance and (len(entrances) > 1 or not (entrance.service in project.new or config.through)):
             notes(f"requests go to port {entrance.published} of {entrance.service}: change that with --through")
@@ -95,6 +126,21 @@ def deployed(
             release = plan_release(stack, request, entrance, dormant.skipped, config.run_in)
             backend = ComposeBackend(stack, release, config.workload, no_entrance)
         yield resources.enter_context(contextlib.closing(backend))
+
+
+def _helpers(project: Project) -> set[str]:
+    """Return the services without which `docker compose up` goes on, except for databases and migrations."""
+    before = project.before
+    awaited = {
+        name
+        for name in before.awaited | awaited_until_healthy(before.depends_on)
+        if not is_optional(name, before.depends_on)
+    }
+    return {
+        name
+        for name, body in before.model["services"].items()
+        if not (name in awaited or project.members[name].is_one_shot or is_store(body) or may_migrate(name, body))
+    }
 
 
 def _first_to_respond(stack: Stack, entrances: Sequence[Entrance], workload: LoadSettings) -> Entrance:

@@ -9,6 +9,7 @@ from collections.abc import Collection, Mapping
 from pytest_swarm.load.port_discovery import find_entrance
 from pytest_swarm.load.url import Destination
 from pytest_swarm.stack.compose_files import Merged
+from pytest_swarm.stack.migrations import appears_to_migrate
 from pytest_swarm.stack.release_plan import Member, ReleaseRequest, main_service, repository_of
 from pytest_swarm.stack.translation import BadStack, Body
 
@@ -49,7 +50,8 @@ def main_of(
     own = {name: members[name] for name, body in bodies.items() if name == preferred or not _is_accessory(body)}
     if request.service or all(each.is_one_shot for each in own.values()):
         own = {name: members[name] for name in bodies}
-    return main_service(request, own, changed, preferred)
+    servers_first = sorted(changed, key=lambda name: appears_to_migrate(name, bodies.get(name, {})))
+    return main_service(request, own, servers_first, preferred)
 
 
 def entrances_of(merged: Merged, main: str, through: str, destination: Destination | None) -> list[Entrance]:

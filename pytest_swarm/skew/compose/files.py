@@ -6,11 +6,10 @@ import dataclasses
 import io
 import os
 import tarfile
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from pytest_swarm.skew.compose.isolation import OVERRIDE
 from pytest_swarm.stack.compose_files import Merged
 from pytest_swarm.stack.mounts import DATA_SUFFIXES, Mount, Origin, adds_nothing, find_mount, payload_problem
 from pytest_swarm.stack.translation import BadStack, Body, note
@@ -104,12 +103,7 @@ class Files:
                     entry["target"]
                 ] = None
         mount = find_mount(str(path), entry["target"])
-        is_socket = (
-            path.suffix == ".sock" or (os.path.exists(path) and path.is_socket()) or str(path) in _SOCKET_FOLDERS
-        )
-        if mount.origin in (Origin.NODE, Origin.NO_DEVICE) or is_socket:
-            if is_socket:
-                raise BadStack(f"service {service} mounts {path}, which gives access to this machine: {OVERRIDE}")
+        if mount.origin in (Origin.NODE, Origin.NO_DEVICE) or _is_socket(path):
             self._notes.setdefault("these paths of the machine are not mounted: {}", {})[str(path)] = None
             return None
         if mount.origin is Origin.EMPTY_FOLDER:
@@ -120,6 +114,31 @@ class Files:
             self._notes.setdefault("too large or unreadable, so replaced by an empty folder: {}", {})[str(path)] = None
             return Mount(path, Origin.EMPTY_FOLDER)
         return mount
+
+
+def mounted_sockets(body: Body) -> list[Path]:
+    paths = (Path(os.path.normpath(each["source"])) for each in body.get("volumes") or () if each["type"] == "bind")
+    return list(filter(_is_socket, paths))
+
+
+def unavailable_files(name: str, body: Body, merged: Merged, old_folder: Path) -> Iterator[str]:
+    """Yield a message for each secret, config and mounted file that cannot be copied."""
+    remedy = f"supply it, or pass --without {name}"
+    for kind, key in ((one, each["source"]) for one in ("secrets", "configs") for each in body.get(one) or ()):
+        declared = (merged.configuration.get(kind) or {}).get(key) or {}
+        if "content" not in declared and "file" not in declared:
+            yield f"the {kind[:-1]} {key} is external: give it a `file` in a second Compose file"
+        elif "content" not in declared and (problem := payload_problem(Path(declared["file"]))):
+            yield f"the {kind[:-1]} {key}: {problem}: {remedy}"
+    for each in (each for each in body.get("volumes") or () if each["type"] == "bind"):
+        # A second checkout shares what it lacks with the first.
+        paths = each["source"], old_folder / os.path.relpath(each["source"], merged.folder)
+        if not any(map(os.path.exists, paths)) and (problem := find_mount(each["source"], each["target"]).problem):
+            yield f"a volume of service {name}: {problem}: {remedy}"
+
+
+def _is_socket(path: Path) -> bool:
+    return path.suffix == ".sock" or (os.path.exists(path) and path.is_socket()) or str(path) in _SOCKET_FOLDERS
 
 
 def archive_of(files: Iterable[File]) -> bytes:
@@ -153,10 +172,6 @@ def _payloads(kind: str, body: Mapping[str, Any], merged: Merged) -> list[File]:
     for entry in body.get(kind) or ():
         name = entry["source"]
         declared = merged.configuration[kind][name]
-        if "content" not in declared and "file" not in declared:
-            raise BadStack(f"the {kind[:-1]} {name} is external: give it a `file` in a second Compose file")
-        if "content" not in declared and (problem := payload_problem(Path(declared["file"]))):
-            raise BadStack(f"the {kind[:-1]} {name}: {problem}")
         content = str(declared["content"]).encode() if "content" in declared else Path(declared["file"]).read_bytes()
         target = PurePosixPath("/run/secrets" if kind == "secrets" else "/", entry.get("target") or name)
         mode, owner = entry.get("mode", 0o444), (int(entry.get("uid") or 0), int(entry.get("gid") or 0))

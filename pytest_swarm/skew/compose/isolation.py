@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from pytest_swarm.stack.translation import BadStack, Body, lookup, note, word_set
+from pytest_swarm.stack.translation import Body, lookup, note, word_set
 
 _NAMESPACES = word_set("cgroup ipc network_mode pid userns_mode uts")
 _PRIVILEGES = word_set("device_cgroup_rules devices gpus privileged provider use_api_socket volumes_from")
@@ -16,14 +16,12 @@ _DROPPED = word_set(
 """The check supplies these itself, or they would collide with the user's project."""
 _CLOSED_NETWORK = {"internal": True, "driver_opts": {"com.docker.network.bridge.inhibit_ipv4": "true"}}
 """If its bridge has an address, even an internal network reaches the host there, and before Docker 25 at any other."""
-OVERRIDE = "change or leave out the service in a second Compose file, or use `swarm-rollout check`"
 
 
-def require_isolation(name: str, body: Mapping[str, Any]) -> None:
-    """Raise BadStack if a service would reach beyond its own containers."""
+def shared_with_machine(body: Mapping[str, Any]) -> list[str]:
+    """Return the settings with which a service would reach beyond its own containers."""
     shared = [f"{key}: {body[key]}" for key in sorted(_NAMESPACES) if _is_shared(body.get(key))]
-    if found := [*shared, *(key for key in sorted(_PRIVILEGES) if body.get(key))]:
-        raise BadStack(f"service {name} has `{found[0]}`, which cannot be isolated from this machine: {OVERRIDE}")
+    return [*shared, *(key for key in sorted(_PRIVILEGES) if body.get(key))]
 
 
 def _is_shared(mode: object) -> bool:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any
 
 from pytest_swarm.audits.release import SameCode
 from pytest_swarm.cluster.confidential import values_in_file
@@ -15,10 +14,10 @@ from pytest_swarm.skew.compose.containers import Template
 from pytest_swarm.skew.compose.engine import Engine
 from pytest_swarm.skew.compose.files import File, Files
 from pytest_swarm.skew.compose.images import Images
+from pytest_swarm.skew.compose.obstacles import require_no_obstacles
 from pytest_swarm.skew.compose.relay_image import relay_image
 from pytest_swarm.stack.compose_files import Merged, find_file, resolve
-from pytest_swarm.stack.members import member_of
-from pytest_swarm.stack.plan import is_one_shot
+from pytest_swarm.stack.members import declared_members
 from pytest_swarm.stack.release_plan import Member, ReleaseRequest, new_images
 from pytest_swarm.stack.same_code import ServiceVersion, same_code
 from pytest_swarm.stack.translation import BadStack, Body, note
@@ -57,13 +56,12 @@ def create_project(engine: Engine, paths: Sequence[Path], request: ReleaseReques
     """Raises BadStack before anything is created, unless Docker Compose itself fails."""
     before = resolve([find_file(each) for each in paths], progress, needs_dotenv=True)
     after = resolve([find_file(each) for each in request.to], progress, needs_dotenv=True) if request.to else before
-    for name, body in (each for merged in (before, after) for each in _declared(merged).items()):
-        isolation.require_isolation(name, body)
+    require_no_obstacles([before, after])
     source = Images(engine, progress)
     old_images = source.of_version(before, after, request)
     images = old_images if after is before else source.of_version(after, before, request)
-    members = {**_members(after, images), **_members(before, old_images)}
-    images = images | new_images(request, _members(after, images))
+    members = {**declared_members(after, images), **declared_members(before, old_images)}
+    images = images | new_images(request, declared_members(after, images))
     source.require(before, old_images)
     source.require(after, images)
     files = Files(before.folder)
@@ -113,26 +111,10 @@ def create_project(engine: Engine, paths: Sequence[Path], request: ReleaseReques
     )
 
 
-def _declared(merged: Merged) -> Mapping[str, Body]:
-    if not (services := merged.model.get("services")):
-        raise BadStack("the Compose file has no services")
-    return dict(services)
-
-
-def _members(merged: Merged, images: Mapping[str, str]) -> dict[str, Member]:
-    bodies: Mapping[str, Any] = merged.configuration["services"]
-    return {
-        name: member_of(
-            {**body, "image": images[name]}, is_one_shot(body, name in merged.awaited), merged.depends_on[name]
-        )
-        for name, body in bodies.items()
-    }
-
-
 def _services(
     merged: Merged, images: Mapping[str, str], files: Files, engine: Engine
 ) -> Iterator[tuple[str, _Service]]:
-    declared = _declared(merged)
+    declared = merged.model["services"]
     for name, body in declared.items():
         volumes, own = files.of_service(name, body, merged)
         isolated = isolation.isolated(
@@ -149,7 +131,7 @@ def _version(service: _Service) -> ServiceVersion:
 
 def _confidential(merged: Merged) -> Iterator[str]:
     yield from merged.confidential
-    used = {each["source"] for body in _declared(merged).values() for each in body.get("secrets") or ()}
+    used = {each["source"] for body in merged.model["services"].values() for each in body.get("secrets") or ()}
     for secret in (merged.configuration["secrets"][name] for name in used):
         yield from values_in_file(
             str(secret["content"]).encode() if "content" in secret else Path(secret["file"]).read_bytes()

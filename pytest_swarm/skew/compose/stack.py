@@ -45,34 +45,47 @@ class Stack:
         self.health = Health(timeout, project.confidential)
         self.volumes, self.notes = kept_volumes(project)
         self.dispensable: set[str] = set()
-        """The services whose failure does not stop the others from starting."""
+        """The services whose failure does not stop the old version from starting."""
+        self.failing: dict[str, str] = {}
+        """The helpers that kept failing before the release, each with the reason. Their failures do not count."""
+        self.failed_commands: list[Task] = []
         self._initialised: set[str] = set()
 
-    def up(self) -> None:
-        """Start the old version in the order of its dependencies. Raises OperationFailed and DeadlineExceeded."""
+    def up(self, *, without: Collection[str] = (), unawaited: Collection[str] = ()) -> None:
+        """Start what the old version lacks, dependencies first. Raises OperationFailed and DeadlineExceeded."""
         with ThreadPoolExecutor(1, "relay") as thread:
             relay = thread.submit(self.engine.client.api.start, self.project.relay)
-            self.start(self.project.old, self.project.before.depends_on)
+            templates = {name: each for name, each in self.project.old.items() if name not in without}
+            self._complete(templates, self.project.before.depends_on, unawaited)
             relay.result()
 
     def start(self, templates: Mapping[str, Template], depends_on: Mapping[str, Dependencies]) -> None:
-        """Start these services, after stopping the containers that they have. Raises as `up` does."""
+        """Start these services for the release, after stopping the containers that they have. Raises as `up` does."""
+        self._initialised.update(name for name, each in self.project.old.items() if not self.is_idle(each))
         self.stop(templates)
+        self._complete(templates, depends_on, self.failing)
+        self._initialised.update(templates)
+
+    def _complete(
+        self, templates: Mapping[str, Template], depends_on: Mapping[str, Dependencies], unawaited: Collection[str]
+    ) -> None:
         names = [name for name in templates if not self.is_idle(templates[name])]
         # While it initialises its data, a server may pass a healthcheck that comes sooner than the engine's.
         monitored = awaited_until_healthy(depends_on) - self._initialised
 
         def launch(name: str) -> Task:
+            if name in self.live:
+                return self.live[name]
             template = templates[name]
             return template.launch(volumes=self.volumes[template], is_live=True, is_monitored=name in monitored)
 
         for step in start_order(depends_on, names):
             if isinstance(step, Wait):
-                self._wait(step, depends_on)
+                if step.service not in unawaited:
+                    self._wait(step, depends_on)
                 continue
             with ThreadPoolExecutor(_THREADS, "start") as threads:
                 self.live.update(zip(step, threads.map(launch, step), strict=True))
-        self._initialised.update(names)
 
     def wait_until_working(self, task: Task) -> None:
         """Wait for a worker's healthcheck, or else a while for its first connection. Raises OperationFailed."""
@@ -130,7 +143,8 @@ class Stack:
         task = self.live[wait.service]
         if not wait.until_ready:
             return
-        is_needed = wait.service not in self.dispensable and not is_optional(wait.service, depends_on)
+        is_excused = wait.service in self.dispensable and not self._initialised
+        is_needed = not is_excused and not is_optional(wait.service, depends_on)
         if self.project.members[wait.service].is_one_shot:
             task.wait_until_exited(max(self.timeout, MIGRATION_SECONDS))
         elif self._initialised:

@@ -9,9 +9,8 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.skew.compose import isolation
-from pytest_swarm.skew.compose.files import Files
+from pytest_swarm.skew.compose.files import Files, mounted_sockets
 from pytest_swarm.stack.compose_files import Merged
-from pytest_swarm.stack.translation import BadStack
 
 LABELS = {"owner": "us"}
 
@@ -37,8 +36,7 @@ def mounted(files: Files, folder: Path, *entries: dict) -> tuple[list, list]:
     ],
 )
 def test_what_cannot_be_isolated_is_refused(body: dict) -> None:
-    with pytest.raises(BadStack, match=f"service web has `{next(iter(body))}.*second Compose file"):
-        isolation.require_isolation("web", body)
+    assert isolation.shared_with_machine(body)[0].startswith(next(iter(body)))
 
 
 def test_the_project_has_only_its_own_names_and_publishes_nothing() -> None:
@@ -81,9 +79,8 @@ def test_the_project_has_only_its_own_names_and_publishes_nothing() -> None:
 
 
 @pytest.mark.parametrize("path", ["/var/run/docker.sock", "/run/user/1000/docker.sock", "/var/run", "/"])
-def test_the_socket_of_an_engine_is_refused(path: str, tmp_path: Path) -> None:
-    with pytest.raises(BadStack, match="gives access to this machine"):
-        mounted(Files(tmp_path), tmp_path, bind(path, "/socket", read_only=True))
+def test_the_socket_of_an_engine_is_refused(path: str) -> None:
+    assert mounted_sockets({"volumes": [bind(path, "/socket", read_only=True)]}) == [Path(path)]
 
 
 def test_mounted_files_are_copied_and_data_is_shared_between_containers(tmp_path: Path) -> None:
