@@ -46,6 +46,7 @@ def skew(config: CheckConfig, reporter: Reporter) -> int:
             config.start_timeout,
             measure.results,
             seeds=config.seeds,
+            run_in=config.run_in,
         )
         try:
             backend = resources.enter_context(deployed(engine, compose, progress, console.notes))
