@@ -32,7 +32,12 @@ def skew(config: CheckConfig, reporter: Reporter) -> int:
     # The verdict comes before the teardown.
     with connected() as engine, contextlib.ExitStack() as resources:
         request = StackRequest(
-            config.files, config.release, config.selection, config.through, config.workload.destination
+            config.files,
+            config.release,
+            config.selection,
+            config.through,
+            config.workload.destination,
+            run_in=config.run_in,
         )
         files, release = resources.enter_context(chosen_stack(request, progress, console.notes))
         config = dataclasses.replace(config, files=files, release=release)

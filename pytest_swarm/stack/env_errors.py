@@ -42,9 +42,11 @@ def missing_env_file(file: Path) -> str:
         for word in ("example", "sample", "dist", "template")
         for name in (f"{file.name}.{word}", f"*env*{word}*", f"{word}.env")
     ]
-    example = next((each for name in names for each in sorted(file.parent.glob(name))), None)
+    example = next(
+        filter(None, (" or ".join(sorted(each.name for each in file.parent.glob(one))) for one in names)), ""
+    )
     shown = os.path.relpath(file) if file.is_relative_to(Path.cwd()) else file
-    return f"the env file {shown} is missing: create it{f' from {example.name}' if example else ''}, also in CI"
+    return f"the env file {shown} is missing: create it{f' from {example}' if example else ''}, also in CI"
 
 
 def _line_quoted_in(detail: str, file: Path) -> int:

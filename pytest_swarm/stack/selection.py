@@ -37,11 +37,13 @@ def override_for(selection: Selection, services: Mapping[str, Body], active: Col
     builders = {services[name].get("image"): name for name in (*active, *chosen) if services[name].get("build")}
 
     def settings(name: str, body: Body) -> Body:
+        # A migration or a test runner may yet be enabled, with its dependencies.
+        kept = chosen if name in chosen else available
+        depends_on = {each: how for each, how in (body.get("depends_on") or {}).items() if each in kept}
+        if name in selection.without:
+            return {"profiles": [LEFT_OUT]}
         if name not in chosen:
-            if name in selection.without:
-                return {"profiles": [LEFT_OUT]}
-            return {"profiles": [NOT_CHOSEN] if name in active else body["profiles"]}
-        depends_on = {each: how for each, how in (body.get("depends_on") or {}).items() if each in chosen}
+            return {"profiles": [NOT_CHOSEN] if name in active else body["profiles"], "depends_on": depends_on}
         # A worker often names the image that another service builds.
         builder = builders.get(body.get("image") or "", name)
         build = {} if builder in chosen else {"build": services[builder]["build"]}

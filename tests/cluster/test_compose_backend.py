@@ -17,6 +17,7 @@ from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.host.ownership import Owner
 from pytest_swarm.load.settings import parse_settings
 from pytest_swarm.plugin.stash import session_of
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from pytest_swarm.skew.compose.backend import ComposeBackend
 from pytest_swarm.skew.compose.deployment import ComposeConfig, deployed
 from pytest_swarm.skew.compose.engine import connected
@@ -61,7 +62,7 @@ def deploy(request: pytest.FixtureRequest, tmp_path: Path, swarm_host: docker.Do
         for version in "12":
             bodies = {name: common | body for name, body in services(version).items() if body}
             (tmp_path / f"{version}.yml").write_text(json.dumps({"services": bodies, "networks": networks}))
-        release = ReleaseRequest(to=(tmp_path / "2.yml",))
+        release = ReleaseRequest(to=(tmp_path / "2.yml",), migrate=more.pop("migrate", ()))
         config = ComposeConfig([tmp_path / "1.yml"], release, parse_settings({}), through, timeout, **more)
         return resources.enter_context(deployed(engine, config, session_of(request.config).progress, print))
 
@@ -227,3 +228,28 @@ def test_a_stack_without_an_entrance_migrates_as_it_starts(deploy: Deploy, ports
     backend.migrate()
     assert [each.text for each in backend.logs(0) if each.service == "db"] == ["migrated to 1", "migrated to 2"]
     assert not backend.audits().release.findings()
+
+
+@pytest.mark.parametrize("needs_it", [True, False])
+def test_the_old_version_keeps_a_migration_only_if_it_needs_it(deploy: Deploy, needs_it: bool) -> None:
+    def services(version: str) -> dict:
+        return {"web": web(version, "[ -e /data/log ] || exit 1" if needs_it else ":", volumes=["/data"])}
+
+    migrate, seed = (("sh", "-c", f"echo {each} $V >>/data/log") for each in ("migrate", "seed"))
+    backend = deploy(services, migrate=migrate, seeds=[seed])
+    backend.migrate()
+    assert get(backend.live("old"), "/data/log").splitlines() == ["migrate 1"] * needs_it + ["seed 1", "migrate 2"]
+
+
+def test_only_a_helper_that_kept_failing_before_is_excused(deploy: Deploy) -> None:
+    recovers = "[ $$V = 1 -a -e /tried ] && exec sleep 999; echo >/tried; exit 1"
+    backend = deploy(lambda v: {"web": web(v), "assets": service("exit 1", v), "worker": service(recovers, v)})
+    backend.migrate()
+    backend.update()
+    backend.live("new")
+    wait_until(
+        lambda: Done(None) if backend.audits().services.failures else NotYet("none"), what="a crash", timeout=SECONDS
+    )
+    audits = backend.audits()
+    assert list(audits.release.failing_before) == ["assets"]
+    assert [each.service for each in audits.services.failures] == ["worker"]

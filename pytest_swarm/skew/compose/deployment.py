@@ -18,7 +18,7 @@ from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from pytest_swarm.skew.compose.backend import ComposeBackend
 from pytest_swarm.skew.compose.containers import POLL_SECONDS
 from pytest_swarm.skew.compose.engine import Engine, owning
-from pytest_swarm.skew.compose.entrance import Entrance, NoEntrance, entrances_of, is_store, main_of
+from pytest_swarm.skew.compose.entrance import Entrance, NoEntrance, entrances_of, is_store, main_of, web_ports
 from pytest_swarm.skew.compose.initial_data import InitialData, NotForOldVersion
 from pytest_swarm.skew.compose.project import Project, create_project
 from pytest_swarm.skew.compose.release import command_service, plan_release
@@ -123,8 +123,12 @@ def _deployed(
             reasons = dict.fromkeys(each for task in tasks for each in explanations(project, task))
             raise NotStarted("; ".join([str(error), *reasons])) from None
         notes(*stack.notes, *(f"before the release, waited for {each}" for each in stack.health.excused.values()))
-        if entrance and (len(entrances) > 1 or not (entrance.service in project.new or config.through)):
-            notes(f"requests go to port {entrance.published} of {entrance.service}: change that with --through")
+        others = [] if config.through else [name for name in web_ports(project.before) if name not in front]
+        if entrance and (others or entrances[1:] or not (entrance.service in project.new or config.through)):
+            where = f"port {entrance.published} of {entrance.service}" + f", not to {' or '.join(others)}" * bool(
+                others
+            )
+            notes(f"requests go to {where}: change that with --through")
         with progress.durations.of("planning the release"):
             release = plan_release(stack, request, entrance, dormant.skipped, config.run_in)
             runner = resources.enter_context(contextlib.closing(SuiteRunner(stack, entrance, config.run_in, notes)))
@@ -143,6 +147,7 @@ def _helpers(project: Project) -> set[str]:
     return {
         name
         for name, body in before.model["services"].items()
+        if name in project.old
         if not (name in awaited or project.members[name].is_one_shot or is_store(body) or may_migrate(name, body))
     }
 

@@ -6,12 +6,15 @@ runs it only if it has created no table by itself, and the result stands only if
 
 from __future__ import annotations
 
+import itertools
 import re
 from collections.abc import Callable, Collection, Sequence
+from concurrent.futures import ThreadPoolExecutor
 
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.database.schemas import Schemas
 from pytest_swarm.runtime.waiting import DeadlineExceeded
+from pytest_swarm.skew.compose.containers import Task
 from pytest_swarm.skew.compose.stack import Stack
 from pytest_swarm.skew.compose.startup import runs_store, wait_until_all_started
 from pytest_swarm.stack.release import MIGRATION_SECONDS
@@ -39,6 +42,7 @@ class InitialData:
         self._stack = stack
         self._service = service
         self._progress = progress
+        self._failed: set[Task] = set()
         members = stack.project.members
         self._application = {
             name
@@ -62,6 +66,8 @@ class InitialData:
             if any(how["condition"] != STARTED for each, how in own.items() if each in self._application)
         }
         stack.up(without=self._with_dependants(waiting), unawaited=self._with_dependants(self._application))
+        # A database may still be initialising its data.
+        wait_until_all_started(stack, dependencies_of([self._service], project.members) - self._application)
         wait_until_all_started(stack, self._application)
         self._application -= {name for name, task in stack.live.items() if runs_store(stack, task)}
         if migrate and self._stays_empty():
@@ -109,7 +115,8 @@ class InitialData:
         if self._has_tables():
             return False
         # A server may respond while it still migrates.
-        wait_until_all_started(self._stack, {*self._application, *self._stack.project.new}, until_quiet=True)
+        names = {*self._application, *self._stack.project.new} - self._failing()
+        wait_until_all_started(self._stack, names, until_quiet=True)
         return not self._has_tables()
 
     def _has_tables(self) -> bool:
@@ -123,7 +130,10 @@ class InitialData:
         return any(not _NOT_THE_APPLICATION.fullmatch(table) for name in own for table in found[name])
 
     def _failing(self) -> set[str]:
-        return {name for name, task in self._stack.live.items() if task.is_failing()}
+        unknown = [task for task in self._stack.live.values() if task not in self._failed]
+        with ThreadPoolExecutor(thread_name_prefix="failures") as threads:
+            self._failed.update(itertools.compress(unknown, threads.map(Task.is_failing, unknown)))
+        return {name for name, task in self._stack.live.items() if task in self._failed}
 
     def _with_dependants(self, names: set[str]) -> set[str]:
         project = self._stack.project

@@ -21,6 +21,7 @@ from pytest_swarm.stack.env_errors import missing_env_file
 from pytest_swarm.stack.hooks import owner_of
 from pytest_swarm.stack.members import declared_members
 from pytest_swarm.stack.release_plan import ReleaseRequest, repository_of
+from pytest_swarm.stack.runner_service import is_runner
 from pytest_swarm.stack.selection import SELECTION_FILE, Selection
 from pytest_swarm.stack.translation import BadStack, Body
 
@@ -35,6 +36,7 @@ class StackRequest:
     through: str = ""
     destination: Destination | None = None
     needs_entrance: bool = True
+    run_in: str = ""
 
 
 @contextlib.contextmanager
@@ -60,6 +62,9 @@ def chosen_stack(
         problems = _unknown_names(
             selection, {name: one for each in outlines for name, one in each.all_services.items()}
         )
+        for services in (each.model["services"] for each in outlines):
+            if request.run_in in services and is_runner(request.run_in, services, services):
+                services[request.run_in].pop("ipc", None)  # it gets shared memory of its own
         require_no_obstacles(outlines, [*problems, *_entrance_problems(outlines[0], request)])
         yield tuple(files), dataclasses.replace(request.release, to=tuple(to))
 
@@ -83,10 +88,10 @@ def _obstacles(merged: Merged, old_folder: Path) -> Iterator[str]:
             if each.get("required", True) and not os.path.exists(each["path"]):
                 yield missing_env_file(Path(each["path"]))
         if shared := _not_isolated(body):
-            yield (
-                f"service {name} {' and '.join(shared)}, which cannot be isolated from this machine: "
-                f"pass --without {owner_of(name)}, or change that in a second Compose file"
-            )
+            remedy = f"pass --without {owner_of(name)}, or change that in a second Compose file"
+            if body.get("network_mode") == "host" and body.get("build"):  # probably the application itself
+                remedy = "give it `network_mode: !reset null` and `ports` in a second Compose file"
+            yield f"service {name} {' and '.join(shared)}, which cannot be isolated from this machine: {remedy}"
         yield from unavailable_files(name, body, merged, old_folder)
 
 
