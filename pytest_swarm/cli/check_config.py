@@ -55,6 +55,7 @@ class CheckConfig:
     given_rate: float | None = None
     start_timeout: float | None = None
     run_in: str = ""
+    exits_first: bool = False
 
     def require_replicas(self, service: str, replicas: int | None) -> None:
         """Raise BadStack if `hold` cannot work. `replicas` is None for a global service."""
@@ -118,6 +119,7 @@ def skew_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
         selection=Selection(_names(args.profile), _names(args.services), _names(args.without)),
         seeds=tuple(map(_seed, args.seed)),
         through=args.through,
+        exits_first=args.exitfirst,
         dialect=args.dialect,
         sources=sources,
         choices=choices_from(args, is_disposable=True),

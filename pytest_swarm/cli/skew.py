@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import functools
 
 from pytest_swarm.analysis.stalls import migration_stalls
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.cli.check_config import CheckConfig
+from pytest_swarm.cli.first_problem import FirstProblem
 from pytest_swarm.cli.from_ref import with_versions
 from pytest_swarm.cli.reporting import FAILED, Reporter, exit_status
 from pytest_swarm.cluster.conditions import OperationFailed
@@ -16,11 +18,12 @@ from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.skew.compose.backend import ComposeBackend
 from pytest_swarm.skew.compose.deployment import ComposeConfig, deployed
-from pytest_swarm.skew.compose.engine import connected
+from pytest_swarm.skew.compose.engine import Engine, connected
+from pytest_swarm.skew.compose.fresh_stack import fresh_stack
 from pytest_swarm.skew.compose.migration_load import MigrationLoad, causes_of
 from pytest_swarm.skew.compose.obstacles import StackRequest, chosen_stack
-from pytest_swarm.skew.core.check import Check
-from pytest_swarm.skew.core.control import establish, record
+from pytest_swarm.skew.core.check import Check, StartOver
+from pytest_swarm.skew.core.control import Resources, establish, record
 from pytest_swarm.skew.core.stages import Stages
 from pytest_swarm.skew.replay.recording import NothingRecorded
 from pytest_swarm.stack.stack import NotStarted
@@ -28,7 +31,7 @@ from pytest_swarm.stack.stack import NotStarted
 
 def skew(config: CheckConfig, reporter: Reporter) -> int:
     """Check the release, report, and return the exit status."""
-    console, progress = reporter.console, reporter.session.progress
+    progress = reporter.session.progress
     # The verdict comes before the teardown.
     with connected() as engine, contextlib.ExitStack() as resources:
         request = StackRequest(
@@ -39,9 +42,9 @@ def skew(config: CheckConfig, reporter: Reporter) -> int:
             config.workload.destination,
             run_in=config.run_in,
         )
-        files, release = resources.enter_context(chosen_stack(request, progress, console.notes))
+        files, release = resources.enter_context(chosen_stack(request, progress, reporter.console.notes))
         config = dataclasses.replace(config, files=files, release=release)
-        config = resources.enter_context(with_versions(config, engine.client, engine.environment, progress))
+        config = resources.enter_context(with_versions(config, engine.client, engine.environment, reporter))
         measure = reporter.configure(f"{config.files[0].name}::skew")
         compose = ComposeConfig(
             config.files,
@@ -53,32 +56,58 @@ def skew(config: CheckConfig, reporter: Reporter) -> int:
             seeds=config.seeds,
             run_in=config.run_in,
         )
+        attempt = functools.partial(_attempt, engine, compose, config, reporter, measure)
+        stacks, known = resources.enter_context(contextlib.ExitStack()), Resources()
         try:
-            backend = resources.enter_context(deployed(engine, compose, progress, console.notes))
             try:
-                result = _check(backend, config, reporter, measure)
-            finally:
-                console.notes(*map(str, backend.save_logs(measure.results)))
+                result = attempt(stacks, known)
+            except StartOver as found:
+                progress(f"starting again, to replay the requests of tests that pass only once: {len(found.tests)}")
+                stacks.close()
+                result = attempt(stacks, dataclasses.replace(known, not_repeating=found.tests))
         except (NotStarted, NothingRecorded) as error:
             return reporter.write(reporter.unproven(message_of(error, config.dialect)))
         return reporter.write(reporter.record(result, exit_status(result, if_invalid=FAILED)))
 
 
-def _check(backend: ComposeBackend, config: CheckConfig, reporter: Reporter, measure: MeasureConfig) -> Result:
+def _attempt(
+    engine: Engine,
+    compose: ComposeConfig,
+    config: CheckConfig,
+    reporter: Reporter,
+    measure: MeasureConfig,
+    stacks: contextlib.ExitStack,
+    known: Resources,
+) -> Result:
+    """`stacks` removes what this starts."""
+    console, progress = reporter.console, reporter.session.progress
+    backend = stacks.enter_context(deployed(engine.for_another_stack(), compose, progress, console.notes))
+    known = dataclasses.replace(known, fresh=lambda: stacks.enter_context(fresh_stack(engine, compose, progress)))
+    try:
+        return _check(backend, config, reporter, measure, known)
+    finally:
+        console.notes(*map(str, backend.save_logs(measure.results)))
+
+
+def _check(
+    backend: ComposeBackend, config: CheckConfig, reporter: Reporter, measure: MeasureConfig, known: Resources
+) -> Result:
     assert config.sources is not None
     progress, stages, failure = reporter.session.progress, Stages(backend), ""
     visit = record(stages, config.sources, config.workload, progress)
-    control = establish(stages, visit, config.workload, None, config.choices, progress)
+    control = establish(stages, visit, config.workload, None, config.choices, progress, known)
     check, load = (
         Check(stages, control, config.choices, progress),
         MigrationLoad(stages.live(), control.workload.routes),
     )
     backend.during_migration = load.running
+    check.on_failure = FirstProblem(reporter.console, measure.budget, config.exits_first)
     try:
         check.run()
     except (OperationFailed, DeadlineExceeded) as error:
         failure = str(error)
-    audits, ledger = check.audits(), load.ledger(backend.operations)
+    audits = check.audits()
+    ledger = load.ledger(backend.operations, audits.acceptance)
     of_stack, latencies = backend.audits(), load.latencies()
     if of_stack.schema:
         of_stack = of_stack.merged(Audits(schema=of_stack.schema.with_requests(latencies)))

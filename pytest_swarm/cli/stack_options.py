@@ -100,6 +100,7 @@ def _add_skew_command(commands: Commands) -> None:
     add("--through", metavar="SERVICE[:PORT]", default="", help=text)
     add("--start-timeout", type=duration, metavar="TIME", help="time limit for each service to start (default: 2m)")
     add("--run-in", metavar="SERVICE", default="", help="run the command of --run in a new container of this service")
+    add("-x", "--exitfirst", action="store_true", help="stop at the first confirmed problem")
     add_replay_options(skew, can_rerun=True, is_disposable=True)
     add_request_options(skew, only=("url", "path", "headers", "status_only", "insecure", "cacert"))
     add_report_options(skew).add_argument("--durations", action="store_true", help=_DURATIONS)
@@ -165,16 +166,19 @@ def _run(args: argparse.Namespace, progress: Progress) -> int:
     from pytest_swarm.cli.from_ref import with_local_versions
     from pytest_swarm.cli.reporting import Reporter
     from pytest_swarm.runtime.console import Console
+    from pytest_swarm.stack.changes import NothingToRelease
     from pytest_swarm.stack.stack import NotStarted
 
     config, options = check_config(args)
     reporter = Reporter("check", options, Console(progress), args.junitxml, config.dialect)
     try:
-        with with_local_versions(config, progress) as config:
+        with with_local_versions(config, reporter) as config:
             deploying = (on_existing_swarm if options.is_existing else on_new_cluster)(config, reporter)
             return (advise if config.runs else check)(deploying, config, reporter)
     except NotStarted as error:
         return reporter.write(reporter.unproven(str(error)))
+    except NothingToRelease as found:
+        return reporter.write(reporter.nothing_to_release(found))
     finally:
         if args.durations:
             reporter.console.result(map(str, progress.durations.steps))
@@ -185,11 +189,14 @@ def _run_skew(args: argparse.Namespace, progress: Progress) -> int:
     from pytest_swarm.cli.reporting import Reporter
     from pytest_swarm.cli.skew import skew
     from pytest_swarm.runtime.console import Console
+    from pytest_swarm.stack.changes import NothingToRelease
 
     config, options = skew_config(args)
     reporter = Reporter("skew", options, Console(progress), args.junitxml, config.dialect)
     try:
         return skew(config, reporter)
+    except NothingToRelease as found:
+        return reporter.write(reporter.nothing_to_release(found))
     finally:
         if args.durations:
             reporter.console.result(map(str, progress.durations.steps))
