@@ -34,7 +34,7 @@ class ReleaseCode(FindingKind):
         "{use.migrate}",
     )
     HELPER_FAILS = (
-        Severity.NOTE,
+        Severity.CAVEAT,
         "{service} already failed before the release, so it was not judged (--without {service} leaves it out): {why}",
     )
     ONLY_HELPERS = (

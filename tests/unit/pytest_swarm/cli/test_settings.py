@@ -60,7 +60,7 @@ def test_check_takes_only_the_accepted_problems():
 @pytest.mark.parametrize(
     ("content", "message"),
     [
-        (b"", "name a Compose file"),
+        (b"", "name the new version"),
         (b'start_timeout = "1m"', "unknown key 'start_timeout': did you mean 'start-timeout'?"),
         (b"help = true", "unknown key"),
         (b'explore = "yes"', "write explore = true"),
