@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -20,14 +20,18 @@ if TYPE_CHECKING:
 
 @contextlib.contextmanager
 def with_versions(
-    config: CheckConfig, client: docker.DockerClient, environment: Mapping[str, str] | None, reporter: Reporter
+    config: CheckConfig,
+    client: docker.DockerClient,
+    environment: Mapping[str, str] | None,
+    reporter: Reporter,
+    vet: Callable[[Sequence[Path]], None] = lambda _: None,
 ) -> Iterator[CheckConfig]:
     """Yield the configuration with the Compose files and the tests of both versions. Raises BadStack."""
     if not config.from_ref:
         yield config
         return
     progress, notes = reporter.session.progress, reporter.console.notes
-    versions = versions_from(config.from_ref, config.files, config.release, client, environment, progress, notes)
+    versions = versions_from(config.from_ref, config.files, config.release, client, environment, progress, notes, vet)
     with versions as (checkout, old, release):
         reporter.names = release.names
         sources, folder = config.sources, checkout.path_of(Path.cwd() / "-").parent

@@ -21,7 +21,7 @@ from pytest_swarm.skew.compose.deployment import ComposeConfig, deployed
 from pytest_swarm.skew.compose.engine import Engine, connected
 from pytest_swarm.skew.compose.fresh_stack import fresh_stack
 from pytest_swarm.skew.compose.migration_load import MigrationLoad, causes_of
-from pytest_swarm.skew.compose.obstacles import StackRequest, chosen_stack
+from pytest_swarm.skew.compose.obstacles import StackRequest, chosen_stack, vet_ref
 from pytest_swarm.skew.core.check import Check, StartOver
 from pytest_swarm.skew.core.control import Resources, establish, record
 from pytest_swarm.skew.core.stages import Stages
@@ -44,7 +44,8 @@ def skew(config: CheckConfig, reporter: Reporter) -> int:
         )
         files, release = resources.enter_context(chosen_stack(request, progress, reporter.console.notes))
         config = dataclasses.replace(config, files=files, release=release)
-        config = resources.enter_context(with_versions(config, engine.client, engine.environment, reporter))
+        vet = functools.partial(vet_ref, config.run_in, progress)
+        config = resources.enter_context(with_versions(config, engine.client, engine.environment, reporter, vet))
         measure = reporter.configure(f"{config.files[0].name}::skew")
         compose = ComposeConfig(
             config.files,

@@ -117,10 +117,11 @@ def versions_from(
     environment: Mapping[str, str] | None,
     progress: Callable[[str], None],
     notes: Callable[[str], None],
+    vet: Callable[[Sequence[Path]], None] = lambda _: None,
 ) -> Iterator[tuple[Checkout, list[Path], ReleaseRequest]]:
     """Build both versions, and yield the ref's checkout, its Compose files, and the release of the working tree.
 
-    Raises BadStack, which is NothingToRelease if no service has changed.
+    Raises BadStack, which is NothingToRelease if no service has changed. `vet` sees the ref's files before any build.
     """
 
     def built(checkout: Checkout) -> tuple[list[Path], Built]:
@@ -146,6 +147,7 @@ def versions_from(
             raise BadStack(f"{old.base.name} has no {files[0].name}: commit it there, or use --to instead of --from")
         if old.base.note:
             notes(old.base.note)
+        vet(old.compose_files(files))
         (old_files, before), (new_files, after) = built(old), built(new)
         changed, names = changed_services(before, after), _names(old.base, before, after, request)
         if not (changed or request.images or request.updates):

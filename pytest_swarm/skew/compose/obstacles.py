@@ -56,17 +56,30 @@ def chosen_stack(
         versions = [each for each in (files, to) if each]
         if selection != Selection():
             (folder / SELECTION_FILE).write_bytes(msgspec.json.encode(selection))
-            for each in versions:
-                each.append(folder / SELECTION_FILE)
-        outlines = [outline(each, progress) for each in versions]
-        problems = _unknown_names(
-            selection, {name: one for each in outlines for name, one in each.all_services.items()}
-        )
-        for services in (each.model["services"] for each in outlines):
-            if request.run_in in services and is_runner(request.run_in, services, services):
-                services[request.run_in].pop("ipc", None)  # it gets shared memory of its own
+            for version in versions:
+                version.append(folder / SELECTION_FILE)
+        outlines = [_outline(each, request.run_in, progress) for each in versions]
+        services = {name: body for each in outlines for name, body in each.all_services.items()}
+        problems = _unknown_names(selection, services)
+        if unknown := [each for each in selection.without if each not in services]:  # the ref of --from may have them
+            notes(f"--without names {', '.join(unknown)}, but the Compose file has {', '.join(services)}")
         require_no_obstacles(outlines, [*problems, *_entrance_problems(outlines[0], request)])
         yield tuple(files), dataclasses.replace(request.release, to=tuple(to))
+
+
+def vet_ref(run_in: str, progress: Callable[[str], None], files: Sequence[Path]) -> None:
+    """Raise BadStack with the obstacles that the working tree no longer has."""
+    try:
+        require_no_obstacles([_outline(files, run_in, progress)])
+    except BadStack as error:
+        raise BadStack(f"in the old version, {error}") from None
+
+
+def _outline(files: Sequence[Path], run_in: str, progress: Callable[[str], None]) -> Merged:
+    services = (merged := outline(files, progress)).model["services"]
+    if run_in in services and is_runner(run_in, services, services):
+        services[run_in].pop("ipc", None)  # it gets shared memory of its own
+    return merged
 
 
 def require_no_obstacles(versions: Sequence[Merged], others: Sequence[str] = ()) -> None:
@@ -106,7 +119,6 @@ def _unknown_names(selection: Selection, services: Mapping[str, Body]) -> Iterat
     profiles = {each for body in services.values() for each in body.get("profiles") or ()}
     for option, names, known in (
         ("--services", selection.services, set(services)),
-        ("--without", selection.without, set(services)),
         ("--profile", [each for each in selection.profiles if each != "*"], profiles),
     ):
         if unknown := [each for each in names if each not in known]:

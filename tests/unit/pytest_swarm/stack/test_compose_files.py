@@ -66,7 +66,7 @@ def test_paths_are_relative_to_a_symlink_not_to_its_target(tmp_path: Path) -> No
         ("services: {web: {imagee: x}}", r"services\.web.*imagee"),
         ("services: {a: {extends: a}}", "Circular reference: a in "),
         ("include: none.yml", r"none\.yml"),
-        ("services: {a: {image: a, env_file: a.env}}", r"env file .*/a\.env not found"),
+        ("services: {a: {image: a, env_file: a.env}}", r"env file .*/a\.env is missing: create it"),
         (
             "services: {a: {image: a, volumes: ['data:/d']}}",
             "service a uses the volume data, which the file does not define",

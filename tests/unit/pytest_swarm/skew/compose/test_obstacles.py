@@ -102,10 +102,10 @@ def test_all_obstacles_are_named_with_what_removes_them() -> None:
       e2e: {image: e2e, ipc: host, env_file: .env}
     """)
     expected = r"5 obstacles.*\.env\.example.*--without e2e.*--without proxy.*names typo.*--through web:PORT"
-    request = StackRequest((), RELEASE, Selection(without=("typo",)))
+    request = StackRequest((), RELEASE, Selection(profiles=("typo",)))
     with pytest.raises(BadStack, match=expected), chosen_stack(request, print, print):
         pass
-    with chosen_stack(StackRequest((), RELEASE, Selection(without=("e2e", "proxy")), "web:80"), print, print):
+    with chosen_stack(StackRequest((), RELEASE, Selection(without=("e2e", "proxy", "gone")), "web:80"), print, print):
         pass
 
 
