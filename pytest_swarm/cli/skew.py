@@ -21,6 +21,7 @@ from pytest_swarm.skew.compose.deployment import ComposeConfig, deployed
 from pytest_swarm.skew.compose.engine import Engine, connected
 from pytest_swarm.skew.compose.fresh_stack import fresh_stack
 from pytest_swarm.skew.compose.migration_load import MigrationLoad, causes_of
+from pytest_swarm.skew.compose.obstacles import StackRequest, chosen_stack, vet_ref
 from pytest_swarm.skew.core.check import Check, StartOver
 from pytest_swarm.skew.core.control import Resources, establish, record
 from pytest_swarm.skew.core.stages import Stages
@@ -33,7 +34,18 @@ def skew(config: CheckConfig, reporter: Reporter) -> int:
     progress = reporter.session.progress
     # The verdict comes before the teardown.
     with connected() as engine, contextlib.ExitStack() as resources:
-        config = resources.enter_context(with_versions(config, engine.client, engine.environment, reporter))
+        request = StackRequest(
+            config.files,
+            config.release,
+            config.selection,
+            config.through,
+            config.workload.destination,
+            run_in=config.run_in,
+        )
+        files, release = resources.enter_context(chosen_stack(request, progress, reporter.console.notes))
+        config = dataclasses.replace(config, files=files, release=release)
+        vet = functools.partial(vet_ref, config.run_in, progress)
+        config = resources.enter_context(with_versions(config, engine.client, engine.environment, reporter, vet))
         measure = reporter.configure(f"{config.files[0].name}::skew")
         compose = ComposeConfig(
             config.files,
@@ -42,6 +54,7 @@ def skew(config: CheckConfig, reporter: Reporter) -> int:
             config.through,
             config.start_timeout,
             measure.results,
+            seeds=config.seeds,
             run_in=config.run_in,
         )
         attempt = functools.partial(_attempt, engine, compose, config, reporter, measure)
