@@ -29,6 +29,7 @@ class Subject(enum.StrEnum):
     TEST = "test"
     ERROR = "error"
     ASSETS = "assets"
+    SQL = "sql"
 
 
 class KnownProblem(Struct, frozen=True, forbid_unknown_fields=True):

@@ -17,6 +17,7 @@ from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.combinations import Combination, Outcome
 from pytest_swarm.audits.replay import ReplayAudit, RouteFailure
 from pytest_swarm.audits.skew import LoggedError, SkewAudit, SkewProblem, TestFailure
+from pytest_swarm.audits.statements import StatementsAudit
 from swarm_loadgen.ids import is_id, path_without_ids
 
 WHOLE_COMMAND = "the test command"
@@ -42,6 +43,8 @@ class _Failure:
 
 def accept(audits: Audits, entries: Sequence[KnownProblem]) -> Audits:
     """Return the audits without the failures that the entries cover, and with a record of those."""
+    if entries and audits.statements:
+        return _accept_statements(audits, audits.statements, entries)
     if not entries or audits.skew is None or audits.replay is None:
         return audits
     failures = _failures(audits.skew, audits.replay)
@@ -59,6 +62,20 @@ def accept(audits: Audits, entries: Sequence[KnownProblem]) -> Audits:
     )
     skew, replay = _without(audits.skew, audits.replay, list(covered), [one for one in failures if one not in covered])
     return structs.replace(audits, skew=skew, replay=replay, acceptance=record)
+
+
+def _accept_statements(audits: Audits, sql: StatementsAudit, entries: Sequence[KnownProblem]) -> Audits:
+    """The other entries are not reported as unused, because no request was sent."""
+    own, failed = {each.key: each for each in entries if each.subject is Subject.SQL}, sql.failures
+    errors = {key: tuple(dict.fromkeys(each.error for each in failed if each.entry.key == key)) for key in own}
+    accepted = (
+        Accepted(entry=own[key], covers=found, combinations=(Combination.OLD,), outlasts_rollback=True)
+        for key, found in errors.items()
+        if found
+    )
+    record = AcceptanceAudit(accepted=tuple(accepted), unused=tuple(own[key] for key in own if not errors[key]))
+    remaining = structs.replace(sql, failures=tuple(each for each in failed if each.entry.key not in own))
+    return structs.replace(audits, statements=remaining, acceptance=record)
 
 
 def entries_for(problem: SkewProblem, skew: SkewAudit, replay: ReplayAudit) -> list[KnownProblem]:

@@ -8,6 +8,7 @@ from typing import Annotated
 from msgspec import Meta, Struct, field
 
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
+from pytest_swarm.audits.acceptance import KnownProblem, Subject
 from pytest_swarm.audits.base import Audit
 from pytest_swarm.database.audit import SchemaChange
 
@@ -46,6 +47,11 @@ class FailedStatement(Struct, frozen=True, kw_only=True, omit_defaults=True, for
     error: str
     change: Annotated[SchemaChange | None, Meta(description="The cause, if it is known.")] = None
     doubt: Annotated[str, Meta(description="Why the failure does not count.")] = ""
+
+    @property
+    def entry(self) -> KnownProblem:
+        """The setting that accepts it, and the other statements with its cause."""
+        return KnownProblem("migration", Subject.SQL, str(self.change or self.error))
 
 
 class StatementsAudit(Audit, frozen=True, kw_only=True):

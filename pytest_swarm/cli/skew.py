@@ -12,6 +12,7 @@ from pytest_swarm.cli.check_config import CheckConfig
 from pytest_swarm.cli.first_problem import FirstProblem
 from pytest_swarm.cli.from_ref import with_versions
 from pytest_swarm.cli.reporting import FAILED, Reporter, exit_status
+from pytest_swarm.cli.skew_by_sql import check_sql, started_again
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, evaluate
 from pytest_swarm.runtime.errors import message_of
@@ -19,11 +20,13 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.skew.compose.backend import ComposeBackend
 from pytest_swarm.skew.compose.deployment import ComposeConfig, deployed
 from pytest_swarm.skew.compose.engine import Engine, connected
+from pytest_swarm.skew.compose.first_run import first_run
 from pytest_swarm.skew.compose.fresh_stack import fresh_stack
 from pytest_swarm.skew.compose.migration_load import MigrationLoad, causes_of
 from pytest_swarm.skew.compose.obstacles import StackRequest, chosen_stack, vet_ref
+from pytest_swarm.skew.compose.sql_check import is_intact
 from pytest_swarm.skew.core.check import Check, StartOver
-from pytest_swarm.skew.core.control import Resources, establish, record
+from pytest_swarm.skew.core.control import Resources, Visit, establish
 from pytest_swarm.skew.core.stages import Stages
 from pytest_swarm.skew.replay.recording import NothingRecorded
 from pytest_swarm.stack.stack import NotStarted
@@ -41,6 +44,7 @@ def skew(config: CheckConfig, reporter: Reporter) -> int:
             config.through,
             config.workload.destination,
             run_in=config.run_in,
+            needs_entrance=not (config.sources and config.sources.command) or bool(config.through),
         )
         files, release = resources.enter_context(chosen_stack(request, progress, reporter.console.notes))
         config = dataclasses.replace(config, files=files, release=release)
@@ -56,6 +60,7 @@ def skew(config: CheckConfig, reporter: Reporter) -> int:
             measure.results,
             seeds=config.seeds,
             run_in=config.run_in,
+            needs_entrance=request.needs_entrance,
         )
         attempt = functools.partial(_attempt, engine, compose, config, reporter, measure)
         stacks, known = resources.enter_context(contextlib.ExitStack()), Resources()
@@ -84,18 +89,29 @@ def _attempt(
     console, progress = reporter.console, reporter.session.progress
     backend = stacks.enter_context(deployed(engine.for_another_stack(), compose, progress, console.notes))
     known = dataclasses.replace(known, fresh=lambda: stacks.enter_context(fresh_stack(engine, compose, progress)))
+    assert config.sources is not None
     try:
-        return _check(backend, config, reporter, measure, known)
+        stages = Stages(backend)
+        sent = first_run(backend, stages, config.sources, config.workload, progress, config.dialect)
+        if isinstance(sent, Visit):
+            return _check(backend, stages, sent, config, reporter, measure, known)
+        if not is_intact(backend, sent):
+            backend = started_again(engine, compose, progress, stacks)
+        return check_sql(backend, sent, config, measure, progress)
     finally:
         console.notes(*map(str, backend.save_logs(measure.results)))
 
 
 def _check(
-    backend: ComposeBackend, config: CheckConfig, reporter: Reporter, measure: MeasureConfig, known: Resources
+    backend: ComposeBackend,
+    stages: Stages,
+    visit: Visit,
+    config: CheckConfig,
+    reporter: Reporter,
+    measure: MeasureConfig,
+    known: Resources,
 ) -> Result:
-    assert config.sources is not None
-    progress, stages, failure = reporter.session.progress, Stages(backend), ""
-    visit = record(stages, config.sources, config.workload, progress)
+    progress, failure = reporter.session.progress, ""
     control = establish(stages, visit, config.workload, None, config.choices, progress, known)
     check, load = (
         Check(stages, control, config.choices, progress),

@@ -100,7 +100,7 @@ def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
     if has_doubts or is_suspect or run.audits.missing_evidence():
         return Safety.UNPROVEN
     if run.audits.statements:
-        return Safety.PARTLY_TESTED
+        return Safety.ACCEPTED if has_accepted(step, run.audits) else Safety.PARTLY_TESTED
     untested = run.audits.skew.untested if run.audits.skew else {}
     if any(step_of(each) is step and reason != NOT_IN_RELEASE for each, reason in untested.items()):
         return Safety.PARTLY_TESTED

@@ -44,7 +44,7 @@ _ORDER = {
     "requests": 7,
 }
 """Other labels follow these. The requests before a failure stay with their test."""
-_ACCEPTABLE = {"routes_failed", "tests_failed", "errors_logged", "assets_missing"}
+_ACCEPTABLE = {"routes_failed", "tests_failed", "errors_logged", "assets_missing", "statements_failed"}
 """The budget keys of the symptoms that the settings can accept."""
 _SAME_ENDING = 30
 """A driver puts its own prefix before the database's message."""

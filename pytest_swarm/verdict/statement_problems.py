@@ -29,6 +29,7 @@ def statement_drafts(audit: StatementsAudit | None) -> Iterator[Draft]:
         title = f"The migration breaks the old version's SQL: {first.change or first.error}"
         draft = Draft(Rank.RELEASE, "migration", title, _FIX, age="old", steps=set(Step), keys={KEY})
         draft.known_changes = [first.change] if first.change else []
+        draft.accept = [first.entry.key]
         draft.logged.append(Logged(first.service, first.error))
         draft.add("fails", f"{counted(len(statements), 'statement')} of the old tests, on the new schema only")
         column = first.change.column if first.change else ""

@@ -20,7 +20,7 @@ _POSTGRES_ENTRY = re.compile(
     rf"[^\[\n]*\[(\d+)\] {re.escape(MARK)}([^,]*),(.*?)\}} "
     r"(?:LOG:  (?:00000: )?(?:statement|(execute) .*?)|DETAIL:  ([pP])arameters): "
 )
-_PARAMETER = re.compile(r"(\$\d+) = (NULL|'(?:[^']++|'')*+')")
+_PARAMETER = re.compile(r"(\$\d+) = (NULL|'(?:[^']++|'')*')")
 _POSTGRES_BREAK, _MYSQL_BREAK = re.compile(rb"\n(?=[^\t])"), re.compile(rb"\n")
 _CLIENT_ESCAPE, _CLIENT_ESCAPES = re.compile(rb"\\(.)"), {b"n": b"\n", b"t": b"\t", b"0": b"\0"}
 _BYTE_ESCAPE = re.compile(rb"\\\\|\\x([89A-F][0-9A-F])")

@@ -20,6 +20,7 @@ from pytest_swarm.observers.container_access import Unreadable
 _BATCH_BYTES = 2 << 20
 _BATCH_SECONDS = 300.0
 _MAX_TIMEOUTS = 3
+_MYSQL_OPTIONS = ("--force", "--skip-reconnect", "--loose-commands")  # MySQL 9 would ignore the command to quit
 
 
 def on_old_schema(server: Server, database: str, tables: Mapping[str, Table], trials: Sequence[Trial]) -> Baseline:
@@ -42,7 +43,7 @@ def on_new_schema(
 def _errors(server: Server, baseline: Baseline, start: int = 0) -> dict[Place, Error]:
     database, is_postgres = baseline.database, server.dialect == POSTGRES
     command, environment = server.command(database)
-    command += ["-q", "-f", "-"] if is_postgres else ["--force", "--skip-reconnect", f"--database={database}"]
+    command += ["-q", "-f", "-"] if is_postgres else [*_MYSQL_OPTIONS, f"--database={database}"]
     schemas = sorted({name.rpartition(".")[0] for name in baseline.tables} - {""})
     without_rollback = () if is_postgres else _names(server, WITHOUT_ROLLBACK, database)
     errors: dict[Place, Error] = {}

@@ -17,7 +17,7 @@ from pytest_swarm.database.logins import MYSQL, POSTGRES
 ANSI = "ansi"
 """The syntax of MySQL with ANSI_QUOTES."""
 
-_ESCAPED = r"{0}(?:[^{0}\\]++|\\.|{0}{0})*+{0}?"
+_ESCAPED = r"{0}(?:[^{0}\\]++|\\.|{0}{0})*{0}?"
 _NUMBER = r"-?\d[\w.]*+"
 _CACHED_SHAPES = 2048
 _CACHED_CHARACTERS = 8000
@@ -25,7 +25,7 @@ _CACHED_CHARACTERS = 8000
 
 def _lexer(starts: str, plain: str, tokens: str) -> re.Pattern[str]:
     """Match a stretch of plain text, and the value, comment or semicolon after it. Few long matches are fast."""
-    text = rf"(?:[^{starts}'\d;/-]++|{plain}|(?<=\w)\d++|/(?!\*)|-(?![-\d]))*+"
+    text = rf"(?:[^{starts}'\d;/-]++|{plain}|(?<=\w)\d++|/(?!\*)|-(?![-\d]))*"
     return re.compile(rf"({text})({tokens}|{_NUMBER}|--[^\n]*|/\*.*?(?:\*/|\Z)|;|\Z)", re.DOTALL)
 
 
@@ -34,7 +34,7 @@ _LEXERS = {
     POSTGRES: _lexer(
         '"$',
         r'"[^"]*+"?|(?<=\w)\$|\$(?!\d|\w*\$)',
-        rf"(?<=\b[eE]){_SINGLE}|'(?:[^']++|'')*+'?|\$\d++|(?P<tag>\$\w*\$).*?(?:(?P=tag)|\Z)",
+        rf"(?<=\b[eE]){_SINGLE}|'(?:[^']++|'')*'?|\$\d++|(?P<tag>\$\w*\$).*?(?:(?P=tag)|\Z)",
     ),
     MYSQL: _lexer('`"#', "`[^`]*+`?", rf"{_SINGLE}|{_DOUBLE}|#[^\n]*"),
     ANSI: _lexer('`"#', '`[^`]*+`?|"[^"]*+"?', rf"{_SINGLE}|#[^\n]*"),
@@ -48,8 +48,8 @@ _TARGET = re.compile(
     rf"(?:(?:INSERT|REPLACE)(?: IGNORE)?(?: INTO)?|UPDATE(?: IGNORE)?|DELETE FROM|MERGE INTO) (?:ONLY )?({_TABLE})",
     re.IGNORECASE,
 )
-_LIST = re.compile(r"(\bIN ?\(|\[)(\?(?:::\w+)?)(?:, ?\2)++", re.IGNORECASE)
-_ROWS = re.compile(r"(\([^()]*+\))(?:, ?\1)++")
+_LIST = re.compile(r"(\bIN ?\(|\[)(\?(?:::\w+)?)(?:, ?\2)+", re.IGNORECASE)
+_ROWS = re.compile(r"(\([^()]*+\))(?:, ?\1)+")
 _VERB = re.compile(r"[( ]*(\w*)")
 
 

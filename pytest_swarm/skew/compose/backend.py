@@ -31,6 +31,7 @@ from pytest_swarm.skew.compose.suite_runner import SuiteRunner
 from pytest_swarm.skew.core.backend import Copy, CopyFailed
 from pytest_swarm.skew.replay.suite import Suite, SuiteRun
 from pytest_swarm.skew.replay.versions import LogLine, Probe, Version, public_origin
+from pytest_swarm.stack.migrations import may_migrate
 from pytest_swarm.stack.release import MIGRATION_SECONDS, MigrationFailed
 
 _LOG_LINES = 12
@@ -93,6 +94,20 @@ class ComposeBackend:
 
     def run_tests(self, suite: Suite, base_url: str) -> SuiteRun:
         return self._runner.run(suite, base_url)
+
+    @property
+    def schemas(self) -> Schemas:
+        self._schemas_read.result()
+        return self._schemas
+
+    def addresses(self) -> set[str]:
+        """Return the IP addresses of the running services."""
+        return {address for task in list(self._stack.live.values()) for address in task.addresses}
+
+    def declares_migration(self) -> bool:
+        """Whether the release has a migration step, or the web service's command migrates before it serves."""
+        main, services = self._release.main, self._stack.project.after.model["services"]
+        return self.layout.has_migration or may_migrate(main, services.get(main, {}))
 
     def was_reached(self) -> bool:
         """Whether requests have arrived at the live containers of a changed service; True if none accepts any."""

@@ -38,6 +38,14 @@ class NothingRecorded(ExpectedError):
     """The visit gave nothing to replay, so the release is not tested."""
 
 
+class NoRequest(NothingRecorded):
+    """The tests have run without sending a request, as in-process tests do."""
+
+    def __init__(self, run: SuiteRun) -> None:
+        super().__init__(why_silent(run))
+        self.run = run
+
+
 @dataclasses.dataclass(frozen=True)
 class Sources:
     """What visits the old version. Several sources add up to one recording."""
@@ -53,6 +61,8 @@ class Sources:
     """Where the old version's tests are, if the current folder has those of the new one."""
     has_visits: bool = False
     """Whether the user has named any of the `paths`."""
+    on_request: Callable[[], None] | None = None
+    """Called for each recorded request, once the command has started."""
 
     @property
     def allow_writes(self) -> bool:
@@ -73,6 +83,7 @@ class Recorder:
         """Set while the explorer runs."""
         self.is_explicit = False
         """Whether the user has named the current request, which then is a route whatever its type."""
+        self.on_request: Callable[[], None] | None = None
         self._bytes = 0
         self._lock = threading.Lock()
 
@@ -96,6 +107,8 @@ class Recorder:
             else:
                 self._bytes += len(request.body) + len(response.body)
                 self.exchanges.append((request, response))
+                if self.on_request:
+                    self.on_request()
 
     def _add_asset(self, request: Request) -> None:
         if len(self.assets) < MAX_ASSETS:
@@ -140,9 +153,10 @@ def _get(base_url: str, path: str, recorder: Recorder) -> None:
 
 
 def _run_tests(sources: Sources, base_url: str, recorder: Recorder, run_tests: RunSuite) -> SuiteRun:
+    recorder.on_request = sources.on_request
     before, run = len(recorder.exchanges), run_tests(Suite(sources.command, sources.old_folder), base_url)
     if len(recorder.exchanges) == before:
-        raise NothingRecorded(why_silent(run))
+        raise NoRequest(run)
     if run.status is None:
         recorder.limits[f"the tests were ended after {MAX_SECONDS:g} s"] = None
     elif run.status:

@@ -1,0 +1,52 @@
+"""`swarm-rollout skew` for tests that send SQL, but no request."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+
+from pytest_swarm.analysis.ledger import balance
+from pytest_swarm.analysis.phases import split_into_phases
+from pytest_swarm.audits.known_problems import accept
+from pytest_swarm.audits.statements import SqlFinding
+from pytest_swarm.cli.check_config import CheckConfig
+from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, evaluate
+from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.runtime.waiting import DeadlineExceeded
+from pytest_swarm.skew.compose.backend import ComposeBackend
+from pytest_swarm.skew.compose.deployment import ComposeConfig, deployed
+from pytest_swarm.skew.compose.engine import Engine
+from pytest_swarm.skew.compose.first_run import SuiteSql
+from pytest_swarm.skew.compose.sql_check import SqlCheck
+
+
+def started_again(
+    engine: Engine, compose: ComposeConfig, progress: Progress, stacks: contextlib.ExitStack
+) -> ComposeBackend:
+    """Replace the `stacks` by a new one. The tests may have dropped its tables, or emptied its list of migrations."""
+    progress(step := "starting the old version again, because the tests have changed its database")
+    stacks.close()
+    with progress.durations.of(step):  # the first stack has printed the same steps and notes
+        return stacks.enter_context(deployed(engine.for_another_stack(), compose, Progress(None), lambda *_: None))
+
+
+def check_sql(
+    backend: ComposeBackend, sql: SuiteSql, config: CheckConfig, measure: MeasureConfig, progress: Progress
+) -> Result:
+    check, failure, started = SqlCheck(backend, sql, progress), "", time.time()
+    try:
+        check.run()
+    except (OperationFailed, DeadlineExceeded) as error:
+        failure = str(error)
+    has_pages = config.sources is not None and bool(config.sources.explore_seconds or config.sources.has_visits)
+    observed = Observation(
+        config.workload,
+        balance((), (), split_into_phases(started, time.time(), ()), 0, strict_versions=False),
+        backend.operations,
+        expected=None,
+        findings=[SqlFinding.SQL_NO_VISIT()] * has_pages,
+        address=backend.origin,
+        audits=accept(check.audits(), config.choices.accept),
+    )
+    return evaluate(observed, measure, ChangeOutcome(failure))

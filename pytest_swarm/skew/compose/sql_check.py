@@ -1,0 +1,162 @@
+"""Judges a migration by the SQL of the old tests: replays it, migrates, and replays it again."""
+
+from __future__ import annotations
+
+import contextlib
+from collections import Counter
+from collections.abc import Iterator
+
+from msgspec import structs
+
+from pytest_swarm.audits.collection import Audits
+from pytest_swarm.audits.combinations import Outcome
+from pytest_swarm.audits.statements import FailedStatement, StatementsAudit
+from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.database.audit import SchemaChange, TableUse
+from pytest_swarm.database.comparison import breaking_changes
+from pytest_swarm.database.sql import replay
+from pytest_swarm.database.sql.judge import Baseline, quoted
+from pytest_swarm.observers.container_access import Unreadable, read_errors
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.skew.compose.backend import ComposeBackend
+from pytest_swarm.skew.compose.first_run import StatementLogs, SuiteSql, ending_of
+from pytest_swarm.skew.core.backend import START_SECONDS, CopyFailed
+from pytest_swarm.skew.replay.suite import WHOLE
+from pytest_swarm.skew.replay.versions import Probe
+
+_REJECTIONS_SHOWN = 20
+_NO_TABLES = "the old version has no table there: run the tests on the application's server, and pass --migrate"
+
+
+def is_intact(backend: ComposeBackend, sql: SuiteSql) -> bool:
+    """Whether the tests have left the application's databases as they were, so that those can be migrated."""
+    before = backend.schemas.servers()
+    with contextlib.suppress(Unreadable):
+        return not any(
+            samples.has_changed_data or backend.schemas.server_now(name)[1] != before[name][1]
+            for name, samples in sql.samples.items()
+        )
+    return False
+
+
+class SqlCheck:
+    """`audits` returns the results so far, also after the migration has failed."""
+
+    def __init__(self, backend: ComposeBackend, sql: SuiteSql, progress: Progress) -> None:
+        self._backend, self._sql, self._progress = backend, sql, progress
+        self._servers = backend.schemas.servers()
+        self._unreadable = dict(sql.unreadable)
+        self._baselines: list[Baseline] = []
+        self._failures: list[FailedStatement] = []
+        self._uses: dict[SchemaChange, TableUse] = {}
+        self._changed: set[tuple[str, str]] = set()
+        self._is_migrated = self._is_replayed = False
+
+    def run(self) -> None:
+        """Raises OperationFailed and DeadlineExceeded."""
+        with self._step("replaying the tests' SQL on the old schema"):
+            for name in self._sql.samples:
+                with self._noting(name):
+                    self._replay_on_old(name)
+        if not any(each.judged for each in self._baselines):
+            return
+        with self._step("migrating"):
+            self._migrate()
+        with self._step("replaying the tests' SQL on the new schema"):
+            for name in self._servers:
+                with self._noting(name):
+                    self._replay_on_new(name)
+
+    def audits(self) -> Audits:
+        audits = structs.replace(self._backend.audits(), statements=self._audit())
+        if audits.schema is None:
+            return audits
+        changes = tuple(structs.replace(each, use=self._uses.get(each)) for each in audits.schema.changes)
+        # No request waits for a lock here, so none is measured.
+        return structs.replace(audits, schema=structs.replace(audits.schema, changes=changes, locks=None))
+
+    def _replay_on_old(self, name: str) -> None:
+        """The tests' own database may have any name, so each of the application's gets all statements."""
+        if name not in self._servers:
+            raise Unreadable(self._backend.schemas.unread().get(name, "it did not start again"))
+        (server, schema), trials = self._servers[name], self._sql.samples[name].trials()
+        if not schema:
+            raise Unreadable(_NO_TABLES)
+        self._baselines += [replay.on_old_schema(server, each, tables, trials) for each, tables in schema.items()]
+
+    def _migrate(self) -> None:
+        """A command that exits with 0 may have migrated another database, or none."""
+        backend = self._backend
+        logs = StatementLogs(backend)
+        with backend.watching_migration():
+            backend.migrate()
+            if not (backend.layout.has_migration or backend.no_entrance):  # it may migrate as it starts
+                try:
+                    backend.start(is_new=True, with_back_ends=True).ready(
+                        Probe.of_origin(backend.origin), START_SECONDS
+                    )
+                except CopyFailed as error:
+                    if error.has_exited:
+                        raise OperationFailed(f"the new version does not start: {error}") from None
+                    why = f"the new version may migrate as it starts, but {error}; pass --migrate"
+                    self._unreadable |= dict.fromkeys(self._sql.samples, why)
+        self._is_migrated = not logs.read().keys().isdisjoint(self._sql.samples) and backend.declares_migration()
+
+    def _replay_on_new(self, name: str) -> None:
+        (server, new), old = self._backend.schemas.server_now(name), self._servers[name][1]
+        self._changed |= {(name, each) for each in {*old, *new} if old.get(each) != new.get(each)}
+        changes = list(breaking_changes(name, old, new))
+        for baseline in (each for each in self._baselines if each.service == name and each.judged):
+            tables, own = new.get(baseline.database, {}), [one for one in changes if one.database == baseline.database]
+            self._failures += replay.on_new_schema(server, baseline, tables, own)
+            self._uses |= {each: baseline.use_of(each, tables) for each in own}
+            self._is_replayed = True
+
+    def _audit(self) -> StatementsAudit:
+        samples, run = self._sql.samples.values(), self._sql.run
+        used = [each for each in self._baselines if each.judged]
+        judged = {shape: tables for each in used for shape, tables in each.judged.items()}
+        rejections = {
+            shape: FailedStatement(
+                service=each.service, statement=quoted(shape), error=error, doubt="it fails on the old schema"
+            )
+            for each in used or self._baselines
+            for shape, error in each.rejected().items()
+            if shape not in judged
+        }
+        is_elsewhere = self._changed.isdisjoint((each.service, each.database) for each in used)
+        cases = [each for each in run.cases if each.name != WHOLE]
+        return StatementsAudit(
+            sent=sum(each.sent for each in samples),
+            of_setup=sum(each.of_setup for each in samples),
+            omitted=dict(sum((each.omitted for each in samples), Counter[str]())),
+            judged=len(judged),
+            rejected=len(rejections),
+            rejections=tuple(rejections.values())[:_REJECTIONS_SHOWN],
+            tables=len({table for each in used for table in each.tables}),
+            tables_used=len({table for tables in judged.values() for table in tables}),
+            tables_written=len({shape.written for shape in judged} - {""}),
+            tests=len(cases),
+            tests_passed=sum(each.outcome is Outcome.PASSED for each in cases),
+            tests_failure="" if run.status == 0 else f"the test command {ending_of(run)}",
+            is_replayed=self._is_replayed,
+            is_migrated=self._is_migrated or bool(self._changed),
+            has_new_schema=bool(self._changed),
+            unused_databases=tuple(sorted(map("/".join, self._changed))) if is_elsewhere else (),
+            unreadable=self._unreadable,
+            failures=tuple(each for each in self._failures if not each.doubt),
+            inconclusive=tuple(each for each in self._failures if each.doubt),
+        )
+
+    def _step(self, name: str) -> contextlib.AbstractContextManager[object]:
+        self._progress(name)
+        return self._progress.durations.of(name)
+
+    @contextlib.contextmanager
+    def _noting(self, name: str) -> Iterator[None]:
+        try:
+            yield
+        except read_errors() as error:
+            server, _ = self._servers.get(name, (None, None))
+            self._unreadable[name] = server.explain(error, self._backend.confidential) if server else one_line(error)
