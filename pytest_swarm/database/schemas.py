@@ -87,6 +87,22 @@ class Schemas:
             for service, snapshot in self._before.items()
         }
 
+    def servers(self) -> dict[str, tuple[Server, Snapshot]]:
+        """Return each server that `read_before` has found, with its schema at that time."""
+        return {name: (server, self._before[name]) for name, server in sorted(self._servers.items())}
+
+    def unread(self) -> dict[str, str]:
+        """Return why `read_before` could not read the others."""
+        return dict(self._problems)
+
+    def server_now(self, service: str) -> tuple[Server, Snapshot]:
+        """Return a server, whose container the release may have replaced, and its schema. Raises Unreadable."""
+        found, problems = self._read_again([service])
+        server, schema = found.get(service, (None, {}))
+        if server is None:
+            raise Unreadable(problems[service])
+        return server, schema
+
     @contextlib.contextmanager
     def watching_migration(self) -> Iterator[None]:
         """Count the rows around the block, and sample the locks during it. A later use replaces the result."""

@@ -19,12 +19,14 @@ _MAX_BYTES = 96 << 20
 """An estimate of the memory. Beyond half of it, only new shapes are kept."""
 _SHAPE_BYTES, _POSITION_BYTES = 2000, 1000
 _MAX_POSITIONS = 100
+_EXAMINED_READS = 100
 _READ_VALUES, _WRITTEN_VALUES = 4, 12
 """How many different values of each position get a sample: enough for most enumerations."""
 _SERIES_ROWS, _SERIES_PER_TABLE, _OPEN_SERIES = 10, 20, 200
 _COMPARED_CHARACTERS = 40
-_READS = ("SELECT", "WITH", "TABLE")
-_WRITES = ("INSERT", "REPLACE", "UPDATE", "DELETE", "MERGE")
+_RANKED_CHARACTERS = 4
+"""With more, each new id or time would replace a sample."""
+_REPLAYED = ("SELECT", "WITH", "TABLE", "INSERT", "REPLACE", "UPDATE", "DELETE", "MERGE")
 _WITHOUT_EFFECT = ("SELECT", "SHOW", "SET", "BEGIN", "START", "SAVEPOINT", "RELEASE", "COMMIT", "DEALLOCATE")
 _OF_A_DATABASE = re.compile(r"(?:CREATE|DROP) DATABASE (?:IF (?:NOT )?EXISTS )?[\"`]?([^\"` ]+)", re.IGNORECASE)
 _CURSOR = re.compile(r"^DECLARE\s.*?\sFOR\s", re.IGNORECASE | re.DOTALL)
@@ -63,6 +65,7 @@ class _Kept:
     positions: list[_Position]
     samples: dict[object, Sample]
     """By the reason for keeping each."""
+    count: int = 0
 
 
 class Samples:
@@ -137,17 +140,20 @@ class Samples:
 
     def _add(self, sent: Sent, statement: Statement) -> None:
         text, shape, values = statement
-        if (kept := self._kept.get(shape)) is None:
+        if shape.verb not in _REPLAYED:
             if shape.verb in ("CALL", "DO", "EXECUTE", "LOAD", "COPY"):
                 self.omitted[f"they begin with {shape.verb}"] += 1
-            if shape.verb not in (*_READS, *_WRITES) or _is_of_the_server(shape):
+            return
+        if (kept := self._kept.get(shape)) is None:
+            if _is_of_the_server(shape):
                 return
             if self._bytes > _MAX_BYTES:
                 self.omitted["the tests sent too many different statements"] += 1
                 return
             kept = self._kept[shape] = _Kept([], {"first": Sample(shape, text, sent.mode)})
             self._bytes += _SHAPE_BYTES + 2 * len(text)
-        if self._bytes > _MAX_BYTES // 2:
+        kept.count += 1
+        if self._bytes > _MAX_BYTES // 2 or (shape.verb == "SELECT" and kept.count > _EXAMINED_READS):
             return
         if (missing := min(len(values), _MAX_POSITIONS) - len(kept.positions)) > 0:
             kept.positions += [_Position() for _ in range(missing)]
@@ -205,7 +211,7 @@ def _reasons(positions: list[_Position], statement: Statement) -> list[object]:
             reasons.append((index, len(position.seen)))
         if not is_write:
             continue
-        rank = len(value), start  # the order of whole numbers, too
+        rank = len(value), value[:_RANKED_CHARACTERS]  # the order of whole numbers, too
         if rank > position.greatest:
             position.greatest = rank
             reasons.append((index, "greatest"))

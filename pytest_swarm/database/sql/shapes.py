@@ -19,13 +19,15 @@ ANSI = "ansi"
 
 _ESCAPED = r"{0}(?:[^{0}\\]++|\\.|{0}{0})*{0}?"
 _NUMBER = r"-?\d[\w.]*+"
-_CACHED_SHAPES = 2048
+_CACHED_SHAPES = 4096
 _CACHED_CHARACTERS = 8000
 
 
 def _lexer(starts: str, plain: str, tokens: str) -> re.Pattern[str]:
     """Match a stretch of plain text, and the value, comment or semicolon after it. Few long matches are fast."""
-    text = rf"(?:[^{starts}'\d;/-]++|{plain}|(?<=\w)\d++|/(?!\*)|-(?![-\d]))*"
+    quote, words = starts[0], f"[^{starts}'0-9;/-]*+"
+    names = f"(?:{quote}[^{quote}]*+{quote}{words})*"
+    text = rf"{words}{names}(?:(?:{plain}|(?<=\w)\d++|/(?!\*)|-(?![-\d])){words}{names})*"
     return re.compile(rf"({text})({tokens}|{_NUMBER}|--[^\n]*|/\*.*?(?:\*/|\Z)|;|\Z)", re.DOTALL)
 
 
@@ -50,6 +52,7 @@ _TARGET = re.compile(
 )
 _LIST = re.compile(r"(\bIN ?\(|\[)(\?(?:::\w+)?)(?:, ?\2)+", re.IGNORECASE)
 _ROWS = re.compile(r"(\([^()]*+\))(?:, ?\1)+")
+_SAVEPOINT = re.compile(r'((?:RELEASE |ROLLBACK TO )?SAVEPOINT) [\w"`]+', re.IGNORECASE)
 _VERB = re.compile(r"[( ]*(\w*)")
 
 
@@ -94,10 +97,13 @@ class Statement(NamedTuple):
 
 def statements_in(query: str, syntax: str, parameters: Mapping[str, str] | None = None) -> Iterator[Statement]:
     """Split a query at its semicolons, drop its comments, and put the `parameters` in place of $1, $2 and so on."""
+    # Each savepoint has its own name, which would push the other shapes out of the cache.
+    query = savepoint[1] if (savepoint := _SAVEPOINT.fullmatch(query)) else query
+    tokens = _cached_tokens if parameters and len(query) < _CACHED_CHARACTERS else _tokens
     pieces: list[str] = []
     values: list[str] = []
     piece = ""
-    for found in _LEXERS[syntax].findall(query):
+    for found in tokens(query, syntax):
         piece += found[0]
         token = parameters.get(found[1], found[1]) if parameters else found[1]
         if token in ("", ";"):
@@ -124,9 +130,14 @@ def before_word(text: str, word: str, syntax: str) -> str:
     return text
 
 
+def _tokens(query: str, syntax: str) -> Sequence[Sequence[str]]:
+    return _LEXERS[syntax].findall(query)
+
+
 def _shape(masked: str) -> Shape:
     """The length of a list makes no other shape."""
     return Shape(_ROWS.sub(r"\1, ...", _LIST.sub(r"\1\2", " ".join(masked.split()))))
 
 
+_cached_tokens = functools.lru_cache(_CACHED_SHAPES // 2)(_tokens)
 _cached_shape = functools.lru_cache(_CACHED_SHAPES)(_shape)

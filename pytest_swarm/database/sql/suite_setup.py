@@ -9,8 +9,8 @@ from __future__ import annotations
 import collections
 import dataclasses
 import enum
-import functools
 import re
+import weakref
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
@@ -39,6 +39,9 @@ class _Role(enum.Enum):
     CHANGES_COLUMNS = enum.auto()
     CHANGES_TABLES = enum.auto()
     CLEANS = enum.auto()
+
+
+_roles: weakref.WeakKeyDictionary[Shape, _Role] = weakref.WeakKeyDictionary()
 
 
 class Sent(NamedTuple):
@@ -114,9 +117,15 @@ def _advance(session: _Session, role: _Role, sessions: Iterable[_Session]) -> No
         session.is_building = role is not _Role.CLEANS
 
 
-@functools.lru_cache(512)
 def _role(shape: Shape) -> _Role:
-    if shape.verb == "TRUNCATE" or (shape.verb == "DELETE" and shape.text[len("DELETE FROM ") :] == shape.target):
+    if (role := _roles.get(shape)) is None:
+        role = _roles[shape] = _find_role(shape)
+    return role
+
+
+def _find_role(shape: Shape) -> _Role:
+    empties = shape.verb == "DELETE" and shape.text[len("DELETE FROM ") :] == shape.target
+    if empties or shape.verb in ("TRUNCATE", "ROLLBACK"):
         return _Role.CLEANS
     if _HISTORY.fullmatch(shape.written):
         return _Role.WRITES_HISTORY

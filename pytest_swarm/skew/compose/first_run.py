@@ -11,6 +11,7 @@ from collections.abc import Iterator, Mapping
 from pytest_swarm.database.sql.capture import MysqlLog, PostgresLog, start_logging
 from pytest_swarm.database.sql.samples import Samples
 from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.measure.process import NOT_EXECUTABLE, NOT_FOUND
 from pytest_swarm.observers.container_access import read_errors
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.runtime.messages import Dialect
@@ -19,7 +20,7 @@ from pytest_swarm.skew.compose.backend import ComposeBackend
 from pytest_swarm.skew.core.control import Visit, record
 from pytest_swarm.skew.core.stages import Stages
 from pytest_swarm.skew.replay.recording import NoRequest, NothingRecorded, Sources, why_silent
-from pytest_swarm.skew.replay.suite import NOT_EXECUTABLE, NOT_FOUND, Suite, SuiteRun
+from pytest_swarm.skew.replay.suite import Suite, SuiteRun
 
 
 @dataclasses.dataclass(frozen=True)
