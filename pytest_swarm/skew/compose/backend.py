@@ -12,21 +12,26 @@ from pytest_swarm.analysis.exceptions import SEARCHED_LINES, excerpt
 from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.analysis.phases import MIGRATION, Operation
 from pytest_swarm.audits.collection import Audits
-from pytest_swarm.audits.release import KeptService, MigrationRun, ReleaseAudit, ReleasedService
+from pytest_swarm.audits.release import KeptService, MigrationRun, ReleaseAudit, ReleasedService, SkippedMigration
 from pytest_swarm.audits.services import ServiceFailure, ServicesAudit
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.database.schemas import Schemas
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.observers.container_access import Container
+from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.skew.compose.arrivals import Arrivals
 from pytest_swarm.skew.compose.containers import Task, Template
 from pytest_swarm.skew.compose.copies import ComposeCopy, Site
 from pytest_swarm.skew.compose.release import Migration, Release
 from pytest_swarm.skew.compose.stack import Stack
+from pytest_swarm.skew.compose.start_failures import explanations, is_installing
+from pytest_swarm.skew.compose.startup import is_placeholder, wait_until_started
+from pytest_swarm.skew.compose.suite_runner import SuiteRunner
 from pytest_swarm.skew.core.backend import Copy, CopyFailed
-from pytest_swarm.skew.replay.suite import Suite, SuiteRun, run_suite
+from pytest_swarm.skew.replay.suite import Suite, SuiteRun
 from pytest_swarm.skew.replay.versions import LogLine, Probe, Version, public_origin
+from pytest_swarm.stack.migrations import may_migrate
 from pytest_swarm.stack.release import MIGRATION_SECONDS, MigrationFailed
 
 _LOG_LINES = 12
@@ -36,10 +41,20 @@ _THREADS = 6
 class ComposeBackend:
     """One container serves each service. An update replaces the containers, and is not measured."""
 
-    def __init__(self, stack: Stack, release: Release, workload: LoadSettings) -> None:
+    def __init__(
+        self,
+        stack: Stack,
+        release: Release,
+        workload: LoadSettings,
+        runner: SuiteRunner,
+        no_entrance: ExpectedError | None = None,
+    ) -> None:
+        self.no_entrance = no_entrance
+        """Why no request can be sent, if so. `live` raises it; `migrate` and the audits work."""
         self._stack = stack
         self._release = release
-        self._site = Site(stack, release.entrance.port, workload)
+        self._runner = runner
+        self._site = Site(stack, release.entrance.port if release.entrance else 0, workload)
         self._threads = ThreadPoolExecutor(_THREADS, "compose")
         self._offset = stack.engine.clock_offset()
         self._copies: list[ComposeCopy] = []
@@ -51,16 +66,20 @@ class ComposeBackend:
         self._failed_before: dict[Task, int] = {}
         self._when = "after the migration"
         self._runs: list[MigrationRun] = []
+        self._skipped = list(release.skipped)
         self._schemas = Schemas(self._running_containers, stack.project.confidential)
         self._schemas_read = self._threads.submit(self._schemas.read_before)
         self.layout = release.layout
-        self.origin = public_origin(workload, release.entrance.published)
+        self.origin = public_origin(workload, release.entrance.published if release.entrance else 80)
         self.confidential = stack.project.confidential
         self.operations: list[Operation] = []
         self.during_migration: Callable[[], contextlib.AbstractContextManager[None]] = contextlib.nullcontext
 
     def live(self, name: str) -> Version:
         """Containers are replaced only now, because no combination may need those of the update."""
+        if self._release.entrance is None:
+            assert self.no_entrance is not None
+            raise self.no_entrance
         stack, path = self._stack, self._release.path or [self._release.entrance.service]
         if not self._due:
             return self._site.version(name, stack.live[path[0]])
@@ -74,7 +93,21 @@ class ComposeBackend:
         return version
 
     def run_tests(self, suite: Suite, base_url: str) -> SuiteRun:
-        return run_suite(suite, base_url)
+        return self._runner.run(suite, base_url)
+
+    @property
+    def schemas(self) -> Schemas:
+        self._schemas_read.result()
+        return self._schemas
+
+    def addresses(self) -> set[str]:
+        """Return the IP addresses of the running services."""
+        return {address for task in list(self._stack.live.values()) for address in task.addresses}
+
+    def declares_migration(self) -> bool:
+        """Whether the release has a migration step, or the web service's command migrates before it serves."""
+        main, services = self._release.main, self._stack.project.after.model["services"]
+        return self.layout.has_migration or may_migrate(main, services.get(main, {}))
 
     def was_reached(self) -> bool:
         """Whether requests have arrived at the live containers of a changed service; True if none accepts any."""
@@ -92,10 +125,14 @@ class ComposeBackend:
         return copy
 
     def migrate(self) -> None:
+        self._schemas_read.result()
+        self._excuse_helpers()
         self._failed_before = {task: task.failures() for task in self._stack.live.values()}
         for each in self._release.migrations:
             self._migrate(each)
         self._start_new(self._release.early)
+        if self.no_entrance and not self._release.migrations:
+            self._migrate_by_starting()
 
     @contextlib.contextmanager
     def overlapping_workers(self) -> Iterator[None]:
@@ -103,7 +140,9 @@ class ComposeBackend:
         stack = self._stack
         try:
             try:
-                for template in (stack.project.new[name] for name in self.layout.overlapping_workers):
+                for template in (
+                    stack.project.new[name] for name in self.layout.overlapping_workers if name not in stack.failing
+                ):
                     self._overlapping.append(template.launch(volumes=stack.volumes[template], links={}))
                 for task in self._overlapping:
                     stack.wait_until_working(task)
@@ -136,6 +175,7 @@ class ComposeBackend:
     def logs(self, since: float) -> Sequence[LogLine]:
         copies = (task for copy in self._copies for task in copy.tasks)
         tasks = [*self._stack.live.values(), *self._overlapping, *copies]
+        tasks = [task for task in tasks if task.template.service not in self._stack.failing]
         with ThreadPoolExecutor(_THREADS, "logs") as threads:
             logs = threads.map(lambda task: task.log(since, self.confidential, self._offset), tasks)
             return [line for log in logs for line in log]
@@ -157,7 +197,9 @@ class ComposeBackend:
 
         def released(name: str) -> ReleasedService:
             new = stack.project.new[name]
-            is_healthy = None if stack.is_idle(new) or name in self._completed else stack.health.of(new)
+            is_healthy = (
+                None if stack.is_idle(new) or name in {*self._completed, *stack.failing} else stack.health.of(new)
+            )
             return ReleasedService(
                 name,
                 images.get(name),
@@ -172,7 +214,8 @@ class ComposeBackend:
             migrations=tuple(self._runs),
             kept=tuple(KeptService(name, images[name], name in release.one_shots) for name in release.kept),
             same_code=stack.project.same_code,
-            skipped_migrations=tuple(release.skipped),
+            skipped_migrations=tuple(self._skipped),
+            failing_before=dict(stack.failing),
         )
 
     def audits(self) -> Audits:
@@ -233,6 +276,38 @@ class ComposeBackend:
             line = task.explain_exit(self.confidential)
             raise MigrationFailed(f"the migration in {template.service} failed with {template.image}: {line}")
 
+    def _excuse_helpers(self) -> None:
+        """The release cannot break what does not work. An install without a route out may take minutes to fail."""
+        stack, release = self._stack, self._release
+        serving = {*release.path, release.main} if release.entrance else set()
+        for name in sorted(stack.dispensable.intersection(stack.live) - serving):
+            task = stack.live[name]
+            if is_installing(task) or task.is_failing():
+                reasons = explanations(stack.project, task) or [task.explain_exit(self.confidential)]
+                stack.failing[name] = "; ".join(reasons)
+
+    def _migrate_by_starting(self) -> None:
+        """The application may migrate as it starts, and without an entrance no copy of it does so."""
+        stack, release = self._stack, self._release
+        names = [name for name in release.lasting if name in release.application and name in stack.live]
+        for name in sorted(names, key=lambda name: name != release.main):
+            template, old = stack.project.new[name], stack.live[name]
+            task = template.launch(volumes=stack.volumes[template], links={})
+            reason = "" if wait_until_started(stack, task) else "did not finish starting"
+            if not task.exit_code():
+                stack.health.wait(task)
+            if task.exit_code():
+                if name not in stack.failing and not old.is_failing():
+                    raise MigrationFailed(
+                        f"the new version of {name} does not start: {task.explain_exit(self.confidential)}"
+                    )
+                reason = "starts in neither version"
+            elif is_placeholder(task):
+                reason = "does not start the application"
+            if reason and name == release.main:
+                self._skipped.append(SkippedMigration(name, reason))
+            task.remove(gracefully=False)
+
     def _running_containers(self) -> list[Container]:
         return [task.container for task in list(self._stack.live.values()) if task.exit_code() is None]
 
@@ -241,7 +316,7 @@ class ComposeBackend:
             if task.exit_code() == 0:
                 self._completed.add(name)
             count = task.failures() - self._failed_before.get(task, 0)
-            if count and task not in self._failures:
+            if count and task not in self._failures and name not in self._stack.failing:
                 line = task.explain_exit(self.confidential)
                 self._failures[task] = ServiceFailure(
                     service=name,

@@ -12,6 +12,7 @@ from pathlib import Path
 from urllib.parse import quote, urljoin, urlsplit
 
 from pytest_swarm.audits.replay import MAX_ASSETS
+from pytest_swarm.measure.process import NOT_EXECUTABLE, NOT_FOUND
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.progress import Progress
@@ -37,6 +38,14 @@ class NothingRecorded(ExpectedError):
     """The visit gave nothing to replay, so the release is not tested."""
 
 
+class NoRequest(NothingRecorded):
+    """The tests have run without sending a request, as in-process tests do."""
+
+    def __init__(self, run: SuiteRun) -> None:
+        super().__init__(why_silent(run))
+        self.run = run
+
+
 @dataclasses.dataclass(frozen=True)
 class Sources:
     """What visits the old version. Several sources add up to one recording."""
@@ -52,6 +61,8 @@ class Sources:
     """Where the old version's tests are, if the current folder has those of the new one."""
     has_visits: bool = False
     """Whether the user has named any of the `paths`."""
+    on_request: Callable[[], None] | None = None
+    """Called for each recorded request, once the command has started."""
 
     @property
     def allow_writes(self) -> bool:
@@ -72,6 +83,7 @@ class Recorder:
         """Set while the explorer runs."""
         self.is_explicit = False
         """Whether the user has named the current request, which then is a route whatever its type."""
+        self.on_request: Callable[[], None] | None = None
         self._bytes = 0
         self._lock = threading.Lock()
 
@@ -95,6 +107,8 @@ class Recorder:
             else:
                 self._bytes += len(request.body) + len(response.body)
                 self.exchanges.append((request, response))
+                if self.on_request:
+                    self.on_request()
 
     def _add_asset(self, request: Request) -> None:
         if len(self.assets) < MAX_ASSETS:
@@ -139,10 +153,10 @@ def _get(base_url: str, path: str, recorder: Recorder) -> None:
 
 
 def _run_tests(sources: Sources, base_url: str, recorder: Recorder, run_tests: RunSuite) -> SuiteRun:
+    recorder.on_request = sources.on_request
     before, run = len(recorder.exchanges), run_tests(Suite(sources.command, sources.old_folder), base_url)
     if len(recorder.exchanges) == before:
-        template = "the command of {name.tests} sent no request, and exited with {status}: make it use $BASE_URL"
-        raise NothingRecorded(Message(template, status=run.status))
+        raise NoRequest(run)
     if run.status is None:
         recorder.limits[f"the tests were ended after {MAX_SECONDS:g} s"] = None
     elif run.status:
@@ -150,6 +164,20 @@ def _run_tests(sources: Sources, base_url: str, recorder: Recorder, run_tests: R
             None
         )
     return run
+
+
+def why_silent(run: SuiteRun) -> Message:
+    """Explain a run that has sent no request."""
+    if run.status in (NOT_FOUND, NOT_EXECUTABLE):
+        advice = "a program is missing or not executable; if it is in a service's image, use `skew --run-in SERVICE`"
+    elif run.status == 0:
+        advice = "make it use $BASE_URL, because it may have tested another server, or returned a cached result"
+    else:
+        advice = (
+            "see its output; it must use $BASE_URL, and it finds services by name only with `skew --run-in SERVICE`"
+        )
+    end = "did not end in time" if run.status is None else f"exited with {run.status}"
+    return Message("the command of {name.tests} sent no request, and {end}: {advice}", end=end, advice=advice)
 
 
 def _explore(sources: Sources, base_url: str, recorder: Recorder, progress: Callable[[str], None]) -> None:
