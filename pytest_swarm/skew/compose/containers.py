@@ -19,7 +19,7 @@ from pytest_swarm.observers.container_access import Container, read_errors
 from pytest_swarm.observers.task_output import read_lines
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.signals import defer_interrupts
-from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.skew.compose.engine import Engine
 from pytest_swarm.skew.compose.files import File, archive_of
 from pytest_swarm.skew.replay.versions import LogLine

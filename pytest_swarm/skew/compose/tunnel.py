@@ -26,17 +26,18 @@ _HOLD_SECONDS = 0.05
 _MAX_CHANNELS = 64
 _FRAME = struct.Struct(">BxxxL")
 # If its channel closes first, the shell ends the connection: it may hold a lock in a database.
+# BusyBox's cat uses sendfile, which locks the pipe against its reader while it waits for the socket.
 _PRELUDE = """
 export FRAMES='while read size && [ "$size" != 0 ]; do dd bs="$size" count=1 iflag=fullblock; done
   [ "$size" = 0 ] || kill 0'
-export BOUNDARY="$1"
+export BOUNDARY="$1" COPY="dd bs=65536"
 exec 3<&0 4>&1 2>/dev/null
 """
 # The two versions of BusyBox's nc differ in when they exit, but not in what -e does.
 _CONNECT = """
 while read address port; do
   nc -w 5 "$address" "$port" -e /bin/sh -c \
-    'exec 5<&0; { cat <&5; printf %s "$BOUNDARY"; } >&4 & eval "$FRAMES" <&3; wait; exit 0' </dev/null >/dev/null ||
+    'exec 5<&0; { $COPY <&5; printf %s "$BOUNDARY"; } >&4 & eval "$FRAMES" <&3; wait; exit 0' </dev/null >/dev/null ||
     { printf %s "$BOUNDARY"; eval "$FRAMES" >/dev/null; }
 done
 """
@@ -45,7 +46,7 @@ _LISTEN = f"""
 shift
 for port; do
   nc -{"l" * _MAX_CHANNELS} -p "$port" -e /bin/sh -c 'busybox mkfifo /dev/$$.in /dev/$$.out; echo $$ $0 >&4
-    exec 5<&0 6>/dev/$$.out; cat <&5 >&6 & exec 6>&-; cat /dev/$$.in; kill $!; busybox rm /dev/$$.*' "$port" &
+    exec 5<&0 6>/dev/$$.out; $COPY <&5 >&6 & exec 6>&-; $COPY </dev/$$.in; kill $!; busybox rm /dev/$$.*' "$port" &
   until busybox netstat -ltn | busybox grep -q ":$port "; do kill -0 $! || kill 0; done
 done
 echo
@@ -53,7 +54,7 @@ read _; kill 0
 """
 _ACCEPT = """
 while read number; do
-  { cat "/dev/$number.out"; printf %s "$BOUNDARY"; } & eval "$FRAMES" >"/dev/$number.in"; wait
+  { $COPY <"/dev/$number.out"; printf %s "$BOUNDARY"; } & eval "$FRAMES" >"/dev/$number.in"; wait
 done
 """
 
