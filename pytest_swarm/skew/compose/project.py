@@ -100,8 +100,8 @@ def create_project(
         new={name: template(name, each, True) for name, each in new.items()},
         runner=[template(runner, each, name != runner) for name, each in runners.items()],
         members=members,
-        before=before,
-        after=after,
+        before=_without(runner, before),
+        after=_without(runner, after),
         relay=containers[RELAY],
         separate=files.separate,
         same_code=same_code(engine.client.api, engine.labels, changes),
@@ -119,6 +119,14 @@ def create_project(
             )
         ],
     )
+
+
+def _without(service: str, merged: Merged) -> Merged:
+    model, configuration = (
+        {**each, "services": {name: body for name, body in each["services"].items() if name != service}}
+        for each in (merged.model, merged.configuration)
+    )
+    return dataclasses.replace(merged, model=model, configuration=configuration)
 
 
 def _declared(merged: Merged) -> Mapping[str, Body]:
