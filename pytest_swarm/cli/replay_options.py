@@ -51,7 +51,7 @@ def add_replay_options(
     if can_rerun:
         text = "rerun the tests of --run, or replay their requests (default: rerun those that repeat in time)"
         add("--skew-method", choices=("rerun", "replay"), help=text)
-        text = "time for all reruns; slower tests are replayed (default: 20m)"
+        text = "time for all reruns; a slower suite is reduced to a subset, or replayed (default: 20m)"
         add("--rerun-time", type=duration, metavar="TIME", help=text)
         add("--combinations", metavar="NAME,...", help="version combinations to test, such as old,new (default: all)")
 
@@ -77,7 +77,11 @@ def choices_from(args: argparse.Namespace, *, is_disposable: bool) -> Choices:
             raise UsageError("the combination rolled-back needs --rollback: add it")
         chosen = tuple(map(Combination, names))
     return Choices(
-        args.rollback, args.skew_method and Method(args.skew_method), chosen, args.rerun_time or RERUN_SECONDS
+        args.rollback,
+        args.skew_method and Method(args.skew_method),
+        chosen,
+        args.rerun_time or RERUN_SECONDS,
+        accept=args.accept,
     )
 
 
