@@ -33,7 +33,7 @@ def overrides(name: str, services: Mapping[str, Body], active: Collection[str]) 
     if name in services:
         # Browsers are given the host's IPC namespace for its shared memory.
         memory = ", ipc: !reset null, shm_size: 2g" * (services[name].get("ipc") == "host")
-        found[name] = f"profiles: !reset [], ports: !reset []{memory}"
+        found[name] = f"profiles: !reset [], ports: !reset [], command: [sh]{memory}"  # its image may have none
     return found
 
 
