@@ -11,8 +11,8 @@ from collections.abc import Iterator
 from pytest_swarm.host.folders import scratch_folder
 from pytest_swarm.stack.translation import BadStack
 
-_INVALID_PROJECT = "swarm-rollout.needs.--run-in"
-"""Compose rejects this name, also if it is started by its full path."""
+_INVALID_LIMIT = "stopped by swarm-rollout: use --run-in SERVICE"
+"""Compose rejects and quotes this value, also if it is started by its full path."""
 _SCRIPT = """
 for word; do
   if [ "$is_value" ]; then is_value=; continue; fi
@@ -29,8 +29,8 @@ for word; do
       exit 1 ;;
   esac
 done
-if [ "$COMPOSE_PROJECT_NAME" = "$invalid" ]; then
-  if [ "$project" ]; then COMPOSE_PROJECT_NAME=$project; else unset COMPOSE_PROJECT_NAME; fi
+if [ "$COMPOSE_PARALLEL_LIMIT" = "$invalid" ]; then
+  if [ "$limit" ]; then COMPOSE_PARALLEL_LIMIT=$limit; else unset COMPOSE_PARALLEL_LIMIT; fi
 fi
 exec "$real" "$@"
 """
@@ -40,15 +40,15 @@ exec "$real" "$@"
 def guarding_compose() -> Iterator[dict[str, str]]:
     """Yield variables for the command. Raises BadStack afterwards if a Compose was stopped."""
     with scratch_folder() as folder:
-        stopped, project = folder / "stopped", os.environ.get("COMPOSE_PROJECT_NAME", "")
+        stopped, limit = folder / "stopped", os.environ.get("COMPOSE_PARALLEL_LIMIT", "")
         for program in ("docker", "docker-compose"):
             if real := shutil.which(program):
                 values = {"program": program, "real": os.path.abspath(real), "stopped": str(stopped), "is_value": ""}
-                values |= {"project": project, "invalid": _INVALID_PROJECT}
+                values |= {"limit": limit, "invalid": _INVALID_LIMIT}
                 assignments = " ".join(f"{name}={shlex.quote(value)}" for name, value in values.items())
                 (folder / program).write_text(f"#!/bin/sh\n{assignments}{_SCRIPT}", "utf-8")
                 (folder / program).chmod(0o700)
-        yield {"PATH": os.pathsep.join([str(folder), *os.get_exec_path()]), "COMPOSE_PROJECT_NAME": _INVALID_PROJECT}
+        yield {"PATH": os.pathsep.join([str(folder), *os.get_exec_path()]), "COMPOSE_PARALLEL_LIMIT": _INVALID_LIMIT}
         if stopped.exists():
             action = stopped.read_text(errors="replace").partition("\n")[0]
             raise BadStack(

@@ -8,7 +8,9 @@ _SOURCE = r"\.(?:py|rb|[cm]?[jt]sx?|go|rs|java|kt|scala|groovy|cs|php|exs?|featu
 _FRAME = re.compile(
     rf"""(?<![^\s"'(\[])([^\s"'(\[]{{1,400}}{_SOURCE})(?:", line |: ?line |, line | on line |:|\()(\d+)"""
 )
-_FOREIGN = re.compile(r"(?:site|dist)-packages/|/lib(?:64)?/(?:python|ruby)|node_modules/|/gems/|vendor/|^https?:")
+_FOREIGN = re.compile(
+    r"(?:site|dist)-packages/|/lib(?:64)?/(?:python|ruby)|node_modules/|/gems/|vendor/|/_pytest/|/pluggy/|^https?:"
+)
 _COLOUR = re.compile(r"\x1b\[[\d;]*m")
 
 

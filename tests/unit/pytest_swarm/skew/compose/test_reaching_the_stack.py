@@ -20,10 +20,10 @@ from pytest_swarm.stack.translation import BadStack
 @pytest.fixture
 def calls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     for name in ("docker", "docker-compose"):
-        (tmp_path / name).write_text(f'#!/bin/sh\necho "$COMPOSE_PROJECT_NAME $*" >>{tmp_path}/calls')
+        (tmp_path / name).write_text(f'#!/bin/sh\necho "$COMPOSE_PARALLEL_LIMIT $*" >>{tmp_path}/calls')
         (tmp_path / name).chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
-    monkeypatch.setenv("COMPOSE_PROJECT_NAME", "shop")
+    monkeypatch.setenv("COMPOSE_PARALLEL_LIMIT", "4")
     return tmp_path / "calls"
 
 
@@ -41,7 +41,7 @@ def test_other_docker_commands_run(calls: Path) -> None:
     with guarding_compose() as variables:
         run_suite(Suite("docker compose version; docker run compose up"), "", variables)
 
-    assert calls.read_text() == "shop compose version\nshop run compose up\n"
+    assert calls.read_text() == "4 compose version\n4 run compose up\n"
 
 
 def test_a_taken_port_is_reported_before_the_tests_start() -> None:
