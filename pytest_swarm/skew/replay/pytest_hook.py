@@ -98,5 +98,5 @@ class _Results:
         address, bracket, parameters = nodeid.partition("[")
         file, *inner = address.split("::")
         module = os.path.splitext(file)[0] if file.endswith(".py") else file
-        *groups, name = [getattr(self._config.option, "junitprefix", None) or "", module.replace("/", "."), *inner]
-        return "::".join(filter(None, [".".join(filter(None, groups)), name + bracket + parameters]))
+        names: list[str] = [getattr(self._config.option, "junitprefix", None) or "", module.replace("/", "."), *inner]
+        return "::".join(filter(None, [".".join(filter(None, names[:-1])), names[-1] + bracket + parameters]))
