@@ -115,7 +115,7 @@ def _check(
     control = establish(stages, visit, config.workload, None, config.choices, progress, known)
     check, load = (
         Check(stages, control, config.choices, progress),
-        MigrationLoad(stages.live(), control.workload.routes),
+        MigrationLoad(control.send_load, control.workload.routes),
     )
     backend.during_migration = load.running
     check.on_failure = FirstProblem(reporter.console, measure.budget, config.exits_first)

@@ -19,8 +19,8 @@ from pytest_swarm.audits.acceptance import AcceptanceAudit
 from pytest_swarm.load.routes import RouteSettings
 from pytest_swarm.skew.replay.markers import new_marker
 from pytest_swarm.skew.replay.messages import Request
+from pytest_swarm.skew.replay.replayer import Send
 from pytest_swarm.skew.replay.transport import TIMEOUT_SECONDS
-from pytest_swarm.skew.replay.versions import Version
 from swarm_loadgen.config import SAFE_METHODS
 from swarm_loadgen.record import ANSWERED, CLOSED_EARLY, HTTP_ERROR, TIMED_OUT, ClientRecord
 
@@ -31,7 +31,7 @@ _EXAMPLES = 3
 
 
 class MigrationLoad:
-    def __init__(self, old: Version, routes: Sequence[RouteSettings]) -> None:
+    def __init__(self, old: Send, routes: Sequence[RouteSettings]) -> None:
         kinds = (
             [each for each in dict.fromkeys(routes) if (each.method in SAFE_METHODS) is safe] for safe in (False, True)
         )
@@ -79,7 +79,7 @@ class MigrationLoad:
         request = Request(
             route.method, route.path.replace("{id}", marker), headers=tuple(route.headers.items()), body=body
         )
-        response = self._old.send(request)
+        response = self._old(request)
         # A rejection may only show that the recorded session has ended. The combinations judge those.
         request_class = ANSWERED if response.status < HTTPStatus.INTERNAL_SERVER_ERROR else HTTP_ERROR
         if not response.status:

@@ -25,6 +25,7 @@ from pytest_swarm.skew.core.response_fields import fields_in
 from pytest_swarm.skew.core.stages import Pair, Stages
 from pytest_swarm.skew.core.stored_data import StoredData
 from pytest_swarm.skew.core.tally import Tally
+from pytest_swarm.skew.core.tidy_writes import TidyWrites
 from pytest_swarm.skew.core.traffic import Served
 from pytest_swarm.skew.core.trials import Effort, Trial, Trials
 from pytest_swarm.skew.replay import as_load, asset_check
@@ -69,6 +70,8 @@ class Control:
     visit: Visit
     workload: LoadSettings
     """The recording as a load."""
+    send_load: Send
+    """Sends one of its requests to the old version."""
     combinations: Sequence[Combination]
     tally: Tally
     reference: Reference | None
@@ -163,7 +166,12 @@ def establish(
             if reruns is None or is_asked:
                 raise
             notices.append(notice(ReplayCode.RECORDING_LIMITED, limit=f"nothing was replayed: {error}"))
-    captured = as_load.capture(replayer, replays.control.attempts if replays else _as_recorded(steps, reruns), old.send)
+    attempts = replays.control.attempts if replays else _as_recorded(steps, reruns)
+    send: Send = old.send
+    if reference and reference.fresh and not replays:  # no run of the tests follows before the release
+        tidy = TidyWrites(reference.recorded)
+        attempts, send = [each for each in attempts if tidy.allows(each.request)], tidy.through(send)
+    captured = as_load.capture(replayer, attempts, old.send)
     assets = _served_assets(list(visited.recorder.assets.values()), old.send, replayer.mask, notices)
     methods = [each for each in (reruns, replays) if each]
     stored = StoredData(backend, tally, status_only=workload.status_only) if backend.layout.is_disposable else None
@@ -182,10 +190,11 @@ def establish(
     if stages.alone and replays and any(each.is_login for each in steps):
         replayer.replay(around_writes(replays.control.steps), Routing(old.send, old.send))
     # Verified after other logins, which may end the session of the load.
-    routes = as_load.verified(replayer, captured, old.send)
+    routes = as_load.verified(replayer, captured, send)
     return Control(
         visit=visited,
         workload=as_load.with_routes(workload, routes, rate, replayer.mask.values),
+        send_load=send,
         combinations=combinations,
         tally=tally,
         reference=reference,

@@ -374,3 +374,15 @@ def test_a_name_that_a_test_makes_up_is_no_part_of_its_route(check: Callable) ->
     audits = check("", lambda base_url: bool(send(base_url, "GET", f"/users/{next(names)}/preview")))
 
     assert {each.route for each in audits.replay.routes} == {"/", "/users/*/preview"}
+
+
+def test_the_load_deletes_the_rows_that_the_tests_would_delete(check: Callable) -> None:
+    class Counting(notebook.Task):
+        def read(self, path: str) -> tuple:
+            return 200, notebook.JSON, str(sum(map(bool, self.stack.notes)))
+
+    def counts(base_url: str) -> bool:
+        location, count = send(base_url, "POST", "/notes")[0], send(base_url, "GET", "/count")[1]
+        return bool(send(base_url, "DELETE", location)) and count == b"1"
+
+    assert (check("", counts, task=Counting).skew.problems, check.stacks) == ((), 1)
