@@ -21,6 +21,7 @@ from pytest_swarm.stack.release import MIGRATION_SECONDS
 from pytest_swarm.stack.release_plan import are_related, dependencies_of
 from pytest_swarm.stack.translation import STARTED
 
+_WITHOUT_IT = "which starts without it: pass what that needs with --seed"
 _SCHEMA_CHANGE = re.compile(
     r"\b(?:alter|create|drop|rename)\s+(?:unique\s+)?(?:table|index|view|type)\b", re.IGNORECASE
 )
@@ -87,16 +88,15 @@ class InitialData:
         # A process may have given up without exiting, and a proxy may have resolved its upstreams only once.
         restarted, absent = self._with_dependants(self._application | failing), stack.project.old.keys() - stack.live
         stack.stop(failing - {self._service}, gracefully=False)
-        failure = self._run(command)
+        if failure := self._run(command):
+            if self._has_tables():
+                raise OperationFailed(f"--migrate failed in the old version of {self._service}: {failure}")
+            raise NotForOldVersion(f"--migrate failed in the old version ({failure}), {_WITHOUT_IT}")
         stack.stop(restarted, gracefully=False)
         stack.up(without=absent, unawaited=restarted)
         wait_until_all_started(stack, self._application)
-        is_needed = self._has_tables() or bool(failing & self._application - self._failing())
-        if failure and is_needed:
-            raise OperationFailed(f"--migrate failed in the old version of {self._service}: {failure}")
-        if not is_needed:
-            what = f"failed in the old version ({failure})" if failure else "created no table in the old version"
-            raise NotForOldVersion(f"--migrate {what}, which starts without it: pass what that needs with --seed")
+        if not (self._has_tables() or (failing & self._application) - self._failing()):
+            raise NotForOldVersion(f"--migrate created no table in the old version, {_WITHOUT_IT}")
         stack.notes.append("the database was empty, so the old version ran --migrate too")
 
     def _run(self, command: Sequence[str]) -> str:
