@@ -23,7 +23,7 @@ _POSTGRES_ENTRY = re.compile(
 _PARAMETER = re.compile(r"(\$\d+) = (NULL|'(?:[^']++|'')*')")
 _POSTGRES_BREAK, _MYSQL_BREAK = re.compile(rb"\n(?=[^\t])"), re.compile(rb"\n")
 _CLIENT_ESCAPE, _CLIENT_ESCAPES = re.compile(rb"\\(.)"), {b"n": b"\n", b"t": b"\t", b"0": b"\0"}
-_BYTE_ESCAPE = re.compile(rb"\\\\|\\x([89A-F][0-9A-F])")
+_BYTE_ESCAPE = re.compile(rb"\\x([89A-F][0-9A-F])")
 _MYSQL_FIELDS = 4
 _CONNECTED = re.compile(r" on (.*?)(?: using [\w/ ]+)?$")
 _USE = re.compile(r"\s*USE\s+`?([^`;\s]+)", re.IGNORECASE)
@@ -67,7 +67,7 @@ def mysql_entries(chunks: Iterable[bytes]) -> Iterator[Entry]:
     for record in _records(chunks, _MYSQL_BREAK):
         row = _CLIENT_ESCAPE.sub(lambda found: _CLIENT_ESCAPES.get(found[1], found[1]), record)
         if b"\\x" in row:  # MariaDB's table holds neither binary values nor emoji
-            row = _BYTE_ESCAPE.sub(lambda found: bytes([int(found[1], 16)]) if found[1] else found[0], row)
+            row = _BYTE_ESCAPE.sub(lambda found: bytes([int(found[1], 16)]), row)
         fields = row.decode(errors="surrogateescape").split("\t", _MYSQL_FIELDS - 1)
         if fields == [END]:
             return

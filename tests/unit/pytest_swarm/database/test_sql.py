@@ -85,6 +85,8 @@ def test_parameters_join_the_statement_of_their_session() -> None:
 def test_the_general_log_has_hosts_databases_and_bytes() -> None:
     log = f"7\t[u] @  [h]\tConnect\tu@h on shop using TCP/IP\n7\tu[u] @  [h]\tExecute\tSELECT\\n'\\\\xFF'\n{END}\n"
     assert list(mysql_entries([log.encode()])) == [Entry("7", "h", "shop", "SELECT\n'\udcff'")]
+    # In a bound string, MariaDB puts another backslash before an invalid byte.
+    assert next(mysql_entries([b"7\t[h]\tExecute\t" + rb"'\\\\xFF'"])).query == "'\\\udcff'"
 
 
 def test_saved_logs_keep_errors_but_no_statement() -> None:
