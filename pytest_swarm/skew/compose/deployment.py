@@ -81,6 +81,8 @@ def _deployed(
 ) -> Iterator[ComposeBackend]:
     with contextlib.ExitStack() as resources:
         resources.enter_context(owning(engine, progress))
+        if config.release.names:
+            engine.log_archive.named = config.release.names.apply
         with progress.durations.of("creating the stack"), staging_folder(engine.owner) as folder:
             files, request, dormant = with_dormant_migration(
                 config.files, config.release, folder, progress, config.run_in
