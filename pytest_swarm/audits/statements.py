@@ -111,4 +111,4 @@ class StatementsAudit(Audit, frozen=True, kw_only=True):
         """Without a report, only its writes tell a suite with one failing test from one that hardly began."""
         if self.tests:
             return 2 * self.tests_passed >= self.tests
-        return not self.tests_failure or 2 * self.tables_written >= self.tables
+        return not self.tests_failure or 2 * self.tables_written >= self.tables > 0

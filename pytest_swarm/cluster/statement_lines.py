@@ -9,7 +9,7 @@ from collections.abc import Sequence
 MARK = "{sql "
 PREFIX = f"%m [%p] {MARK}%h,%d}} "
 """The `log_line_prefix` while statements are logged."""
-_MARKED = re.compile(re.escape(MARK) + r"[^,]*,.*?\} (?=(LOG:|DETAIL:  [pP]arameters:|DETAIL:  prepare:)?)")
+_MARKED = re.compile(re.escape(MARK) + r"[^,]*,.*?\} (?=(LOG:|DETAIL:|STATEMENT:)?)")
 _CONTINUED = re.compile(r"\S+ \t")
 
 

@@ -81,7 +81,8 @@ def classified(entries: Iterable[Entry], dialect: str) -> Iterator[tuple[Sent, b
     waiting: collections.deque[tuple[Sent, _Span]] = collections.deque()
     size, certain = 0, _Span(is_setup=True)
     for entry in entries:
-        session = sessions[entry.session] = sessions.pop(entry.session, None) or _Session(entry.database)
+        session = sessions.pop(entry.session) if entry.session in sessions else _Session(entry.database)
+        sessions[entry.session] = session  # the idlest comes first
         if len(sessions) > _MAX_SESSIONS:
             del sessions[next(iter(sessions))]
         statements = list(statements_in(entry.query, syntax_of(dialect, session.mode), entry.parameters))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -26,7 +27,7 @@ from pytest_swarm.skew.compose.copies import ComposeCopy, Site
 from pytest_swarm.skew.compose.release import Migration, Release
 from pytest_swarm.skew.compose.stack import Stack
 from pytest_swarm.skew.compose.start_failures import explanations, is_installing
-from pytest_swarm.skew.compose.startup import is_placeholder, wait_until_started
+from pytest_swarm.skew.compose.startup import is_placeholder, wait_until_all_started, wait_until_started
 from pytest_swarm.skew.compose.suite_runner import SuiteRunner
 from pytest_swarm.skew.core.backend import Copy, CopyFailed
 from pytest_swarm.skew.replay.suite import Suite, SuiteRun
@@ -95,9 +96,13 @@ class ComposeBackend:
     def run_tests(self, suite: Suite, base_url: str) -> SuiteRun:
         return self._runner.run(suite, base_url)
 
-    @property
+    @functools.cached_property
     def schemas(self) -> Schemas:
+        """Use this first before the tests. A web service may have responded before its database had started."""
         self._schemas_read.result()
+        if self._schemas.unread():
+            wait_until_all_started(self._stack, ())
+            self._schemas.read_before()
         return self._schemas
 
     def addresses(self) -> set[str]:
