@@ -66,11 +66,11 @@ def measure(dialect: str) -> dict[str, float]:
 @pytest.mark.parametrize("dialect", ["postgres", "mysql"])
 def test_a_long_log_is_streamed(dialect: str) -> None:
     figures = json.loads(subprocess.check_output([sys.executable, __file__, dialect]))
-    print(figures)
+    sys.stdout.write(f"{figures}\n")
     assert (figures["sent"], figures["shapes"]) == (STATEMENTS, 7 * TABLES)
     assert figures["cpu_seconds"] <= 30
     assert figures["megabytes"] <= 300
 
 
 if __name__ == "__main__":
-    print(json.dumps(measure(sys.argv[1])))
+    json.dump(measure(sys.argv[1]), sys.stdout)
