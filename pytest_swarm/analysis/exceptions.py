@@ -36,6 +36,8 @@ _EXCEPTION = re.compile(
     r"|^(?:[a-z_]\w*\.)+[A-Z]\w*[a-z]: \S"  # a qualified type of any name: `shop.DoesNotExist: ...`
     r"|^error: "  # Node's PostgreSQL driver, among others
 )
+_LOGGER = re.compile(r"^[\w.]+: +(?=(?:TRACE|DEBUG|INFO|WARN|WARNING)\b)")
+"""A logger may be named after a class, and then looks like the type of an exception."""
 _ERROR_LEVEL = re.compile(
     r"\b(?:ERROR|ERR|FATAL|CRITICAL|PANIC|SEVERE)\b|\[(?:E|F|error|crit|alert|emerg)\]"
     r"|\blevel=\"?(?:error|fatal)|\berr(?:or)?=(?!nil|null|<nil>|\"\"|0\b)\S"
@@ -178,6 +180,7 @@ def _python_exception(line: str, margin: int) -> str:
 def _ranked(line: str) -> _Candidate | None:
     if _FRAME.match(line) or line.lstrip().startswith(("throw ", "raise ")):
         return None
+    line = _LOGGER.sub("", line)
     if (found := _EXCEPTION.search(line)) and not re.search(r"\bServer Error: ", line[: found.end()]):
         return _Candidate(_Rank.EXCEPTION, found["ruby"] or line[found.start() :], _is_warning(line, found.start()))
     if re.fullmatch(_TYPE, line):

@@ -113,3 +113,7 @@ def test_an_excerpt_is_masked_and_keeps_a_log_without_a_cause() -> None:
         "two *",
         "three",
     ]
+
+
+def test_a_logger_that_is_named_after_a_class_is_no_exception() -> None:
+    assert not list(errors_in(["sqlalchemy.engine.Engine: INFO     COMMIT"]))
