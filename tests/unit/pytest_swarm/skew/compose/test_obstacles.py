@@ -95,6 +95,8 @@ def test_a_selection_does_not_hide_a_migration(selection: Selection, tmp_path: P
 
 
 def test_all_obstacles_are_named_with_what_removes_them() -> None:
+    if subprocess.check_output([*compose_command(print), "version", "--short"], timeout=60).lstrip(b"v")[:2] == b"2.":
+        pytest.skip("Compose 2 stops at a missing env file, even with --no-env-resolution")
     Path(".env.example").touch()
     Path("compose.override.yml").write_text("""services:
       web: {ports: !reset []}
