@@ -75,7 +75,10 @@ class SuiteRunner:
             with contextlib.suppress(KeyError, *engine_errors()):  # the service is being replaced
                 self._tunnel.carry(connection, f"{stack.live[port.service].address} {port.target}\n".encode())
 
-        with guarding_compose() as variables, listening(ports, serve, self._warn):
+        with (
+            guarding_compose({*services, *stack.project.before.all_services}) as variables,
+            listening(ports, serve, self._warn),
+        ):
             return run_suite(suite, base_url, variables)
 
     def _in_container(self, suite: Suite, base_url: str) -> SuiteRun:

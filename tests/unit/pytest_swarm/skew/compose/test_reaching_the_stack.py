@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
+import shlex
 import socket
 from pathlib import Path
 
@@ -13,6 +15,7 @@ from pytest_swarm.skew.compose.published_ports import Published, listening
 from pytest_swarm.skew.replay.messages import Request
 from pytest_swarm.skew.replay.origins import Origins
 from pytest_swarm.skew.replay.suite import Suite, run_suite
+from pytest_swarm.stack.compose_program import compose_command
 from pytest_swarm.stack.runner_service import is_runner
 from pytest_swarm.stack.translation import BadStack
 
@@ -35,6 +38,32 @@ def test_compose_is_stopped_with_advice(command: str, calls: Path) -> None:
         run_suite(Suite(command), "", variables)
 
     assert not calls.exists()
+
+
+@pytest.mark.parametrize(
+    ("services", "action", "runs"),
+    [
+        ("e2e: {image: a, network_mode: host}", "run --rm e2e", True),
+        ("e2e: {image: a}", "down --remove-orphans", False),
+        ("e2e: {image: a}", "exec web a", False),
+        ("e2e: {image: a}, db: {image: a, profiles: [a]}", "up db", False),
+        ("e2e: {image: a, network_mode: 'container:shop-web-1'}", "run e2e", False),
+    ],
+)
+def test_compose_runs_with_a_file_that_is_separate_from_the_stack(
+    services: str, action: str, runs: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    reads = f'case "$*" in *config*) exec {shlex.join(compose_command(print))} "$@" ;; esac'
+    (tmp_path / "docker-compose").write_text(f'#!/bin/sh\n{reads}\n[ "$*" = "-f my tests.yml {action}" ]')
+    (tmp_path / "docker-compose").chmod(0o755)
+    (tmp_path / "my tests.yml").write_text(f"services: {{{services}}}")
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=os.pathsep)
+    monkeypatch.chdir(tmp_path)
+
+    with contextlib.nullcontext() if runs else pytest.raises(BadStack), guarding_compose(["web", "db"]) as variables:
+        run = run_suite(Suite(f"docker-compose -f 'my tests.yml' {action}"), "", variables)
+
+    assert (run.status == 0) is runs
 
 
 def test_other_docker_commands_run(calls: Path) -> None:
