@@ -66,7 +66,9 @@ def entrances_of(merged: Merged, main: str, through: str, destination: Destinati
     if name in ports and number.isdecimal() and int(number) not in [each["published"] for each in ports[name]]:
         return [Entrance(name, int(number), int(number))]  # nothing is published anyway
     if not ports and _is_accessory(main, bodies[main]):
-        raise NoEntrance("the stack has only databases and tools: add the application in a second Compose file")
+        raise NoEntrance(
+            "the stack has only databases and tools: add the application in a second Compose file, or pass --through"
+        )
     if not ports:
         raise NoEntrance(f"no service publishes a web port: name the application's with --through {main}:PORT")
     try:
