@@ -11,7 +11,8 @@ from pathlib import Path
 
 from pytest_swarm.stack.compose_files import Merged
 from pytest_swarm.stack.file_kinds import HEAD_BYTES, is_application_code
-from pytest_swarm.stack.migrations import appears_to_migrate
+from pytest_swarm.stack.migrations import may_migrate
+from pytest_swarm.stack.runner_service import is_runner
 from pytest_swarm.stack.translation import BadStack, Body
 
 _DATABASE_SETUP = "/docker-entrypoint-initdb.d"
@@ -23,6 +24,12 @@ class NothingToRelease(BadStack):
     def __init__(self, subject: str, doubt: str, notes: Sequence[str]) -> None:
         super().__init__(doubt or "nothing to release: no service has changed")
         self.subject, self.doubt, self.notes = subject, doubt, tuple(filter(None, notes))
+
+
+@dataclasses.dataclass(frozen=True)
+class _State:
+    settings: str = dataclasses.field(repr=False)
+    files: Mapping[Path, object]
 
 
 @dataclasses.dataclass(frozen=True)
@@ -40,7 +47,7 @@ class Built:
     @property
     def services(self) -> Mapping[str, Body]:
         """A migration belongs to a release even if its profile is inactive."""
-        dormant = {name: body for name, body in self.merged.all_services.items() if appears_to_migrate(name, body)}
+        dormant = {name: body for name, body in self.merged.all_services.items() if may_migrate(name, body)}
         return {**dormant, **self.active}
 
     def with_own_code(self) -> set[str]:
@@ -49,7 +56,26 @@ class Built:
         mounting = {name for name, body in self.active.items() if self._mounts_code(body)}
         return mounting | {name for name, image in self.images.items() if image in built}
 
-    def state_of(self, name: str) -> object:
+    @property
+    def released(self) -> list[str]:
+        """The active services, except for those that only run tests."""
+        return [name for name in self.active if not is_runner(name, self.active, self.active)]
+
+    def has_application(self) -> bool:
+        """A stack may build only its proxy, its database or its tests, and pull the application."""
+        bodies = (self.active[name] for name in self.released)
+        return any(self._mounts_code(body) or any(self._code_in(_contexts(body))) for body in bodies)
+
+    def code(self) -> dict[Path, object]:
+        """Return all of the repository's code, whether or not a service has it."""
+        return {each.relative_to(self.root): _content(each) for each in self._code_in([str(self.root)])}
+
+    def not_started(self) -> list[str]:
+        """Return the services with the repository's code that are not compared."""
+        others = {name: body for name, body in self.merged.all_services.items() if name not in self.services}
+        return [name for name, body in others.items() if body.get("build") or self._mounts_code(body)]
+
+    def state_of(self, name: str) -> _State:
         """Return the image, settings and files of a service, wherever its export is."""
         body = dict(self.services.get(name, {}))
         twins = (other for other, each in self.active.items() if "build" in body and each.get("build") == body["build"])
@@ -58,7 +84,8 @@ class Built:
         payloads = [self._payload(kind, each) for kind in ("configs", "secrets") for each in body.get(kind) or ()]
         paths = [*(each["source"] for each in _binds(body)), *(each.get("file", "") for each in payloads)]
         files = {each.relative_to(self.root): _content(each) for each in self._files([*paths, *_contexts(body)])}
-        return json.dumps([body, payloads], sort_keys=True).replace(json.dumps(str(self.root.parent))[1:-1], ""), files
+        settings = json.dumps([body, payloads], sort_keys=True)
+        return _State(settings.replace(json.dumps(str(self.root.parent))[1:-1], ""), files)
 
     def _payload(self, kind: str, entry: Body) -> Body:
         return (self.merged.configuration.get(kind) or {}).get(entry["source"]) or {}
@@ -66,8 +93,11 @@ class Built:
     def _mounts_code(self, body: Body) -> bool:
         paths = [each["source"] for each in _binds(body) if not each["target"].startswith(_DATABASE_SETUP)]
         paths += [self._payload("configs", each).get("file", "") for each in body.get("configs") or ()]
+        return any(self._code_in(paths))
+
+    def _code_in(self, paths: Sequence[str]) -> Iterator[Path]:
         files = (each for each in self._files(paths) if not each.is_symlink())
-        return any(is_application_code(each.relative_to(self.root), _head(each)) for each in files)
+        return (each for each in files if is_application_code(each.relative_to(self.root), _head(each)))
 
     def _own(self, path: str) -> Path | None:
         """Return the part of the export that a path covers. All else, such as a URL, is the same for both versions."""
@@ -83,6 +113,10 @@ class Built:
 
 def changed_services(old: Built, new: Built) -> list[str]:
     return [name for name in sorted({*old.services, *new.services}) if old.state_of(name) != new.state_of(name)]
+
+
+def with_changed_files(old: Built, new: Built) -> list[str]:
+    return [name for name in new.released if old.state_of(name).files != new.state_of(name).files]
 
 
 def _binds(body: Body) -> list[Body]:

@@ -20,10 +20,11 @@ from pytest_swarm.audits.release import VersionNames
 from pytest_swarm.host.folders import scratch_folder
 from pytest_swarm.stack import ignored_files
 from pytest_swarm.stack.builds import built_images
-from pytest_swarm.stack.changes import Built, NothingToRelease, changed_services
+from pytest_swarm.stack.changes import Built, NothingToRelease, changed_services, with_changed_files
 from pytest_swarm.stack.compose_files import HINT_KEY, Merged, find_file, resolve
 from pytest_swarm.stack.git import Base, base_of, commit_of, git
 from pytest_swarm.stack.hooks import owner_of
+from pytest_swarm.stack.migrations import is_schema_change
 from pytest_swarm.stack.release_plan import NoChange, ReleaseRequest
 from pytest_swarm.stack.translation import BadStack, note
 
@@ -150,8 +151,8 @@ def versions_from(
         vet(old.compose_files(files))
         (old_files, before), (new_files, after) = built(old), built(new)
         changed, names = changed_services(before, after), _names(old.base, before, after, request)
-        if not (changed or request.images or request.updates):
-            raise _nothing_to_release(names, new, after, changed)
+        if not (changed or request.images or request.updates or is_schema_change(request.migrate)):
+            raise _nothing_to_release(names, new, before, after, changed)
         for each in (old, new):  # a mount of both must not differ by the links
             each.link_environments()
         try:
@@ -159,7 +160,7 @@ def versions_from(
         except NoChange:  # the versions differ only in what the stack leaves out, such as a published port
             if request.images or request.updates:
                 raise
-            raise _nothing_to_release(names, new, after, changed) from None
+            raise _nothing_to_release(names, new, before, after, changed) from None
 
 
 def _names(base: Base, before: Built, after: Built, request: ReleaseRequest) -> VersionNames:
@@ -168,13 +169,20 @@ def _names(base: Base, before: Built, after: Built, request: ReleaseRequest) -> 
     return VersionNames(base.name, "the working tree" + f" with {given}" * bool(given), old, new, base.note)
 
 
-def _nothing_to_release(names: VersionNames, new: Checkout, built: Built, changed: Sequence[str]) -> NothingToRelease:
+def _nothing_to_release(
+    names: VersionNames, new: Checkout, before: Built, built: Built, changed: Sequence[str]
+) -> NothingToRelease:
     own, doubt = built.with_own_code(), ""
     if absent := _absent_submodules(new.working_tree, new.base.commit):
         doubt = f"the submodule {absent[0]} has changed, but is not checked out: run `git submodule update --init`"
     elif dormant := [name for name in changed if name in built.services and name not in built.active]:
         doubt = f"only {dormant[0]} has changed, and its profile is inactive: add that to COMPOSE_PROFILES"
-    elif not own:
+    elif changed and (unseen := with_changed_files(before, built)):
+        doubt = (
+            f"the files that {unseen[0]} mounts have changed, but their folder is too large to copy, or is empty in "
+            "one version and so counts as data: copy them in the Dockerfile instead"
+        )
+    elif not own or not (built.has_application() or before.code() == built.code()):
         doubt = (
             "no service builds or mounts the repository's code, so --from cannot tell what has changed: "
             "add `build:` to the application's service, or name its new image with --image"
@@ -182,6 +190,7 @@ def _nothing_to_release(names: VersionNames, new: Checkout, built: Built, change
         doubt = "; ".join(filter(None, [doubt, built.merged.hint]))
     notes = note("not tested, because they replace no container: the changes to {}", changed)
     notes += note("not built from the repository, so compared by image name: {}", sorted(built.active.keys() - own))
+    notes += note("not compared, because they do not start: {}", built.not_started())
     return NothingToRelease(str(names), doubt, [names.note, *notes, built.merged.hint])
 
 

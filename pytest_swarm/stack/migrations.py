@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import dataclasses
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 
 from pytest_swarm.audits.release import SkippedMigration
 from pytest_swarm.stack.release_plan import ReleaseRequest, repository_of
@@ -22,6 +22,9 @@ _COMMAND = re.compile(
 _OTHER_PURPOSE = re.compile(
     r"(?:^|[-_: ])(?:check|create|down|downgrade|fresh|generate|lint|make|new|reset|revert|rollback|status|undo"
     r"|(?:py)?tests?)(?:$|[-_: ])"
+)
+_SCHEMA_CHANGE = re.compile(
+    r"\b(?:alter|create|drop|rename)\s+(?:unique\s+)?(?:table|index|view|type)\b", re.IGNORECASE
 )
 _IDLE = re.compile(r"\s*(?:exec )?(?:sleep|tail)\b")
 _JOB = "is a job that no service awaits"
@@ -54,6 +57,11 @@ def may_migrate(name: str, body: Body) -> bool:
     """Whether its name or any of its commands says so, whatever else it does."""
     has_command = any(_COMMAND.search(re.sub(r" -\S+", "", each)) for each in _commands(body) if "test" not in each)
     return bool(_NAME.fullmatch(name.lower()) or has_command) and not _OTHER_PURPOSE.search(name)
+
+
+def is_schema_change(command: Sequence[str]) -> bool:
+    """Whether the command contains the change itself, and so does the same in either version."""
+    return bool(_SCHEMA_CHANGE.search(" ".join(command)))
 
 
 def _commands(body: Body) -> list[str]:

@@ -17,14 +17,12 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.skew.compose.containers import Task
 from pytest_swarm.skew.compose.stack import Stack
 from pytest_swarm.skew.compose.startup import runs_store, wait_until_all_started
+from pytest_swarm.stack.migrations import is_schema_change
 from pytest_swarm.stack.release import MIGRATION_SECONDS
 from pytest_swarm.stack.release_plan import are_related, dependencies_of
 from pytest_swarm.stack.translation import STARTED
 
 _WITHOUT_IT = "which starts without it: pass what that needs with --seed"
-_SCHEMA_CHANGE = re.compile(
-    r"\b(?:alter|create|drop|rename)\s+(?:unique\s+)?(?:table|index|view|type)\b", re.IGNORECASE
-)
 _NOT_THE_APPLICATION = re.compile(
     r"(?:tiger|topology|cron|_timescaledb\w*)\..*|(?:.*\.)?(?:spatial_ref_sys|schema_migrations|ar_internal_metadata"
     r"|django_migrations|alembic_version)"
@@ -55,7 +53,7 @@ class InitialData:
     def up(self, migrate: Sequence[str], seeds: Sequence[Sequence[str]]) -> None:
         """Raises NotForOldVersion, and as `Stack.up` does."""
         stack, project = self._stack, self._stack.project
-        migrate = () if _SCHEMA_CHANGE.search(" ".join(migrate)) else migrate
+        migrate = () if is_schema_change(migrate) else migrate
         if not (migrate or seeds):
             stack.up()
             return

@@ -98,6 +98,38 @@ def test_a_changed_migration_that_does_not_run_is_no_pass(shop: Path) -> None:
         raise NoChange
 
 
+@pytest.mark.parametrize("other", ["proxy: {build: db}", "tests: {image: python, volumes: ['.:/app']}"])
+@pytest.mark.parametrize("name", ["src/app.py", "README.md"])
+def test_changed_code_is_no_pass_if_the_application_is_pulled(
+    shop: Path, other: str, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(
+        "pytest_swarm.stack.git_ref.built_images", lambda *_: {"proxy": "a"} if "build" in other else {}
+    )
+    commit(shop, {"compose.yml": f"services: {{web: {{image: shop}}, api: {{build: src, profiles: [a]}}, {other}}}"})
+    write(shop, {name: "new"})
+
+    with pytest.raises(NothingToRelease) as found, versions(shop):
+        raise NoChange
+
+    assert bool(found.value.doubt) is name.endswith(".py")
+    assert "not compared, because they do not start: api" in found.value.notes
+
+
+def test_a_changed_mount_that_the_stack_leaves_out_is_no_pass(shop: Path) -> None:
+    write(shop, {"src/1.sql": ""})
+
+    with pytest.raises(NothingToRelease, match="the files that web mounts"), versions(shop):
+        raise NoChange
+
+
+def test_a_command_that_changes_the_schema_is_a_release(shop: Path) -> None:
+    request = ReleaseRequest(migrate=("psql", "-c", "DROP TABLE orders"))
+
+    with versions_from("main", [shop / "compose.yml"], request, Mock(), None, print, print) as (_, _, release):
+        assert release.migrate == request.migrate
+
+
 def test_a_ref_is_not_replaced_in_evidence() -> None:
     names = VersionNames("main", "the working tree", ("web:a",), ("web:b", "job:c"))
     named = Versions(("web:a",), ("web:b",), names)
