@@ -120,7 +120,9 @@ def plan_release(
 
 def command_service(project: Project, request: ReleaseRequest, main: str, run_in: str) -> str:
     """Return the service that migrates and seeds. A test runner that the release keeps has no new migration."""
-    return request.service or (run_in if run_in in project.old and run_in in project.new else main)
+    # A pull request may change only a front end, which cannot run the command.
+    has_code = run_in in project.old and (run_in in project.new or request.names is not None)
+    return request.service or (run_in if has_code else main)
 
 
 def _members(stack: Stack, sockets: Mapping[str, Sockets]) -> dict[str, Member]:

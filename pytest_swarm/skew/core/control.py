@@ -15,17 +15,17 @@ from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.skew.core.backend import CopyFailed
 from pytest_swarm.skew.core.evidence import Age
 from pytest_swarm.skew.core.intent import Intent
+from pytest_swarm.skew.core.json_fields import fields_in
+from pytest_swarm.skew.core.leftovers import Leftovers
 from pytest_swarm.skew.core.logged_errors import logged_errors
 from pytest_swarm.skew.core.method_choice import why_also_replay, why_not_rerun
 from pytest_swarm.skew.core.plan import Choices, plan
 from pytest_swarm.skew.core.reference import FreshStack, Reference
 from pytest_swarm.skew.core.replays import Replays
 from pytest_swarm.skew.core.reruns import Reruns
-from pytest_swarm.skew.core.response_fields import fields_in
 from pytest_swarm.skew.core.stages import Pair, Stages
 from pytest_swarm.skew.core.stored_data import StoredData
 from pytest_swarm.skew.core.tally import Tally
-from pytest_swarm.skew.core.tidy_writes import TidyWrites
 from pytest_swarm.skew.core.traffic import Served
 from pytest_swarm.skew.core.trials import Effort, Trial, Trials
 from pytest_swarm.skew.replay import as_load, asset_check
@@ -169,8 +169,9 @@ def establish(
     attempts = replays.control.attempts if replays else _as_recorded(steps, reruns)
     send: Send = old.send
     if reference and reference.fresh and not replays:  # no run of the tests follows before the release
-        tidy = TidyWrites(reference.recorded)
-        attempts, send = [each for each in attempts if tidy.allows(each.request)], tidy.through(send)
+        untidy = set(_untidy_writes(reference))
+        attempts = [each for each in attempts if each.request not in untidy]
+        send = reference.trials.leftovers.undoing(send)
     captured = as_load.capture(replayer, attempts, old.send)
     assets = _served_assets(list(visited.recorder.assets.values()), old.send, replayer.mask, notices)
     methods = [each for each in (reruns, replays) if each]
@@ -244,9 +245,9 @@ def _reference(
         return None
     sources, exchanges = visited.sources, visited.recorder.exchanges
     suite, headers = Suite(sources.command, sources.old_folder, is_quiet=True), tuple(workload.headers.items())
-    trials = Trials(suite, stages.backend, headers, sources.scope, resources.effort, run)
-    trials.effort.add(run)
     served = [Served(Age.OLD, request, response, fields_in(response.document)) for request, response in exchanges]
+    trials = Trials(suite, stages.backend, headers, sources.scope, resources.effort, Leftovers(served), run)
+    trials.effort.add(run)
     reference = Reference(trials, Trial({each.name: each for each in run.cases}, served), tally, mask, resources.fresh)
     reference.note_not_repeating(resources.not_repeating)
     return reference
@@ -262,6 +263,14 @@ def _as_recorded(steps: Sequence[Step], reruns: Reruns | None) -> list[Attempt]:
         if each.response.status and each.response.finished - each.response.started <= MAX_STEP_SECONDS
         if not is_destructive(each.request) and each.request.path.rstrip("/") not in deleted - {""}
     ]
+
+
+def _untidy_writes(reference: Reference) -> Iterator[Request]:
+    """Yield the writes that their test may undo in a way that a load cannot."""
+    for own in reference.recorded.requests.values():
+        deletions = (at for at, each in enumerate(own) if is_destructive(each.request) and deleted_path(each.request))
+        writes = (each for each in own[: max(deletions, default=0)] if each.request.is_write)
+        yield from (each.request for each in writes if not reference.trials.leftovers.deletion_of(each))
 
 
 def _compare_tasks(stages: Stages, reruns: Reruns | None, replays: Replays | None, tally: Tally) -> Version:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import itertools
 from collections.abc import Callable, Collection, Hashable, Mapping
 
 from pytest_swarm.audits.combinations import Combination, Outcome
@@ -74,6 +75,16 @@ class Intent:
             for each in examination.setbacks(name)[:1]:
                 kept.setdefault(Symptom(Kind.ROUTE, reference.usual.name_of(each)), examination.of_request(each))
         kept = self._without_consequences(kept, trial)
+        if (
+            outdated
+            and (later := self._after_outdated(trial) & failing - set(outdated))
+            and reference.trials.can_select
+        ):
+            # The rows that an outdated test left behind may have failed them.
+            passed = reference.trials.run(combination, pair, set(trial.cases) - self.outdated.keys()).having(
+                Outcome.PASSED
+            )
+            kept = {each: one for each, one in kept.items() if not (one.tests and one.tests <= later & passed)}
         remaining = [each for each in outdated if each in self.on_new.cases and not examination.setbacks(each)]
         if remaining and combination is not Combination.NEW:
             kept |= self._other_failures(combination, pair, trial, found, remaining)
@@ -88,10 +99,14 @@ class Intent:
         known = usual.parts_of(other.served)
         return {name for name, own in trial.requests.items() if not usual.constants_of(name, own) <= known}
 
+    def _after_outdated(self, trial: Trial) -> set[str]:
+        """Return the tests that ran after the first failure of an outdated one."""
+        failed = trial.having(Outcome.FAILED) & self.outdated.keys()
+        return set([*itertools.dropwhile(lambda each: each not in failed, trial.cases)][1:])
+
     def _without_consequences(self, found: Symptoms, trial: Trial) -> dict[Symptom, Evidence]:
         """After an outdated test has stopped, others may lack its ids and tokens. A replay judges their requests."""
-        failed = trial.having(Outcome.FAILED)
-        later = set([each for each in trial.cases if each in failed and each in self.outdated][1:])
+        later = self._after_outdated(trial) & self.outdated.keys()
         unsure = (each for each, one in found.items() if each.kind is Kind.ROUTE and one.tests and one.tests <= later)
         dropped = {each for each in unsure if found[each].is_rejection}
         return {each: found[each] for each in found if each not in dropped}

@@ -8,7 +8,7 @@ from collections.abc import Callable, Sequence
 
 from pytest_swarm.audits.combinations import Combination
 from pytest_swarm.skew.core.evidence import Age
-from pytest_swarm.skew.core.response_fields import fields_in
+from pytest_swarm.skew.core.json_fields import fields_in
 from pytest_swarm.skew.core.stages import Pair
 from pytest_swarm.skew.core.traffic import Served
 from pytest_swarm.skew.replay.destructive import is_destructive
@@ -63,7 +63,8 @@ class Router:
         # The body is kept for its fields and secrets.
         request = dataclasses.replace(request, body=request.body[:_KEPT_BODY_BYTES])
         fields = fields_in(response.document)
-        self.served.append(Served(self._current.age, request, dataclasses.replace(response, body=b""), fields))
+        body = response.body[:_KEPT_BODY_BYTES] if request.is_write else b""  # it has the id of a new row
+        self.served.append(Served(self._current.age, request, dataclasses.replace(response, body=body), fields))
 
     @staticmethod
     def _is_asset(request: Request, response: Response) -> bool:

@@ -11,7 +11,7 @@ from http import HTTPStatus
 from typing import NamedTuple
 
 from pytest_swarm.skew.core.evidence import Age, Evidence
-from pytest_swarm.skew.core.response_fields import Fields, gone
+from pytest_swarm.skew.core.json_fields import Fields, gone, other_values
 from pytest_swarm.skew.replay.fields import fields_of
 from pytest_swarm.skew.replay.messages import Request, Response
 from pytest_swarm.skew.replay.steps import has_password, route_of
@@ -57,7 +57,8 @@ class Served:
     @functools.cached_property
     def sent(self) -> frozenset[tuple[str, str]]:
         """The names and values of the request's fields."""
-        return frozenset(each[:2] for each in fields_of(self.request) if not each.is_in_path)
+        texts = (each[:2] for each in fields_of(self.request) if not each.is_in_path)
+        return frozenset([*texts, *other_values(self.request.json())])
 
     @functools.cached_property
     def route(self) -> str:

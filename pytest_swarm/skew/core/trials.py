@@ -10,6 +10,7 @@ from collections.abc import Collection, Mapping, Sequence
 
 from pytest_swarm.audits.combinations import Combination, Outcome
 from pytest_swarm.skew.core.backend import Backend
+from pytest_swarm.skew.core.leftovers import Leftovers
 from pytest_swarm.skew.core.logged_errors import log_delay
 from pytest_swarm.skew.core.router import BeforeDeletion, Router
 from pytest_swarm.skew.core.stages import Pair
@@ -18,6 +19,7 @@ from pytest_swarm.skew.replay.explorer import Scope
 from pytest_swarm.skew.replay.junit_results import Case
 from pytest_swarm.skew.replay.messages import Headers, Request, Response
 from pytest_swarm.skew.replay.proxy import serving
+from pytest_swarm.skew.replay.replayer import in_time
 from pytest_swarm.skew.replay.steps import secrets_of
 from pytest_swarm.skew.replay.suite import MAX_SECONDS, WHOLE, Suite, SuiteRun
 from pytest_swarm.skew.replay.versions import LogLine
@@ -89,6 +91,7 @@ class Trials:
     headers: Headers
     scope: Scope
     effort: Effort
+    leftovers: Leftovers
     first: SuiteRun | None = None
     subset: Selection = None
     """The tests that stand for a suite which is too slow."""
@@ -125,7 +128,12 @@ class Trials:
             last = max((each.response.finished for each in served), default=0.0)
             time.sleep(max(0.0, last + log_delay(combination, self.backend.layout) - time.time()))
         logs = self.backend.logs(started) if with_logs else ()
-        return Trial({each.name: each for each in cases}, served, logs, only).renamed(self.old_names)
+        trial = Trial({each.name: each for each in cases}, served, logs, only).renamed(self.old_names)
+        failed = trial.having(Outcome.FAILED)
+        for write, deletion in in_time(self.leftovers.of(served) if failed else ()):
+            if trial.senders_of(write) & failed:
+                pair.of(write.age).send(deletion)
+        return trial
 
     def mask(self) -> Mask:
         """A mask holds only its first values, so the latest requests come first."""

@@ -28,6 +28,12 @@ class Board(Task):
             return 202, JSON, "{}"
         if request.path in ("/export", "/notes/None"):
             return 404, JSON, "{}"
+        if request.method == "DELETE":
+            notes[int(request.path.rpartition("/")[2])]["text"] = None
+        if request.method == "DELETE" or request.path == "/count":
+            return 200, JSON, str(sum(bool(each["text"]) for each in notes))
+        if request.path == "/weigh":
+            return 200 if ("grams" if "field" in changes else "weight") in request.body else 400, JSON, "{}"
         if request.path == "/pay":
             is_broken = f"{notes[-1]['text']}-{notes[-1]['by']}-on-{self.version}" == self.stack.fault
             return 500 if is_broken else 200, JSON, "{}"
@@ -200,3 +206,24 @@ def test_consecutive_writes_meet_both_versions_with_each_value(check: Callable, 
         return named(text, lambda url: all(requests.post(url + each, {"body": text}).ok for each in ("/notes", "/pay")))
 
     assert check(fault, flow(OLD), pays("plain"), pays("gift"), task=Board).skew.problems
+
+
+def test_the_rows_that_an_outdated_test_no_longer_deletes_fail_no_other(pull: Callable, check: Callable) -> None:
+    def tidy(heading: Callable) -> Callable:
+        def step(url: str) -> bool:
+            number = requests.post(f"{url}/notes", {"body": "tea"}).json()["id"]
+            return heading(url) and requests.delete(f"{url}/notes/{number}").ok
+
+        return flow(step)
+
+    counts = named("counts", lambda url: requests.get(f"{url}/count").text == "0")
+    problems, conclusion = pull("title", *([counts, tidy(each), named("later", counts)] for each in (OLD, NEW)))
+
+    assert (problems, conclusion.result, check.stacks) == ([], "passed", 1)
+
+
+def test_a_renamed_field_may_hold_a_decimal(pull: Callable) -> None:
+    def weighs(field: str) -> Callable:
+        return flow(lambda url: requests.post(f"{url}/weigh", json={field: 0.5}).ok)
+
+    assert [each.code for each in pull("field", [weighs("weight")], [weighs("grams")])[0]] == ["new-version"]

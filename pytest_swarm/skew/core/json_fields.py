@@ -1,4 +1,4 @@
-"""Finds the fields of a JSON response that the new version no longer returns. Pure."""
+"""Lists the fields of JSON documents, and finds those that the new version no longer returns. Pure."""
 
 from __future__ import annotations
 
@@ -11,17 +11,24 @@ Fields = frozenset[tuple[str, ...]]
 
 
 def fields_in(document: object) -> Fields:
-    return frozenset(itertools.islice(_paths(document, (), _MAX_DEPTH), _MAX_FIELDS))
+    return frozenset(path for path, _ in itertools.islice(_members(document, (), _MAX_DEPTH), _MAX_FIELDS))
 
 
-def _paths(value: object, path: tuple[str, ...], depth: int) -> Iterator[tuple[str, ...]]:
+def other_values(document: object) -> Iterator[tuple[str, str]]:
+    """Yield the fields that hold neither a text nor an integer, which a replay has no need to read."""
+    for path, value in _members(document, (), _MAX_DEPTH):
+        if not value or isinstance(value, bool | float):
+            yield path[-1], repr(value)
+
+
+def _members(value: object, path: tuple[str, ...], depth: int) -> Iterator[tuple[tuple[str, ...], object]]:
     if depth and isinstance(value, list):
         for each in value[:_MAX_ITEMS]:
-            yield from _paths(each, path, depth - 1)
+            yield from _members(each, path, depth - 1)
     elif depth and isinstance(value, dict):
         for name, each in value.items():
-            yield (*path, name)
-            yield from _paths(each, (*path, name), depth - 1)
+            yield (*path, name), each
+            yield from _members(each, (*path, name), depth - 1)
 
 
 def gone(old: Collection[Fields], new: Collection[Fields]) -> list[str]:
