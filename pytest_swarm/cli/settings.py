@@ -76,7 +76,7 @@ def _occurrences(key: str, action: argparse.Action, value: object) -> list[Any]:
         parsed = [_parse(key, action, each, f'a list of strings: write {key} = ["{placeholder}"]') for each in items]
         return [parsed] if takes_several else parsed
     if placeholder.endswith(",...") and all(isinstance(each, str) for each in items):
-        value = ",".join(items)
+        value = ",".join(map(str, items))
     return [_parse(key, action, value, f'a string: write {key} = "{placeholder}"')]
 
 

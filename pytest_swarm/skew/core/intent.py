@@ -68,7 +68,8 @@ class Intent:
         if combination in _ALL_OLD or not failing:
             return kept
         self._find_outdated(combination, pair, failing)
-        examination, outdated = reference.examine(trial), sorted(failing & self.outdated.keys())
+        examination = reference.examine(trial)
+        outdated = [each for each in {**trial.cases, **self.outdated} if each in failing and each in self.outdated]
         for name in outdated:
             del kept[Symptom(Kind.TEST, name)]
             self.waived |= {(combination, name), (self._tally.all_new, name)}

@@ -227,3 +227,9 @@ def test_a_renamed_field_may_hold_a_decimal(pull: Callable) -> None:
         return flow(lambda url: requests.post(f"{url}/weigh", json={field: 0.5}).ok)
 
     assert [each.code for each in pull("field", [weighs("weight")], [weighs("grams")])[0]] == ["new-version"]
+
+
+def test_a_rejection_that_several_outdated_tests_meet_is_found_at_once(check: Callable) -> None:
+    old, new = ([*(flow(step, name=name) for name in "ba"), OTHER] for step in (TEA, posts(text="tea")))
+
+    assert check("field", *old, new=new, task=Board, stops=True).skew.combinations == ("old", "new")
