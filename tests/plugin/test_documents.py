@@ -20,7 +20,10 @@ import yaml
 
 from pytest_swarm import options
 from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.cli.check_config import skew_config
+from pytest_swarm.cli.main import _parser
 from pytest_swarm.cli.replay_options import LOGIN_VARIABLE
+from pytest_swarm.cli.settings import apply_settings
 from pytest_swarm.faults.methods import FaultMethods
 from pytest_swarm.load.settings import LoadSettings
 from tests.commands import PROGRAMS, parse, words_of
@@ -58,7 +61,7 @@ def test_update(swarm: Cluster, load: Load) -> None:
         web.update(image='shop:2')
     reveal_type(run.lost)
 """
-CHECKED_LANGUAGES = {"python", "console", "yaml", "ini", ""}
+CHECKED_LANGUAGES = {"python", "console", "yaml", "ini", "toml", ""}
 CALLS_OF_LOAD = {field.name for field in dataclasses.fields(LoadSettings)} | {"through"}
 
 
@@ -68,6 +71,17 @@ def names(values: list[Example]) -> list[str]:
 
 def test_every_example_is_in_a_checked_language() -> None:
     assert languages() <= CHECKED_LANGUAGES
+
+
+def test_the_settings_of_the_guide_are_valid(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (example,) = examples("toml")
+    (tmp_path / "swarm-rollout.toml").write_text(example.source)
+    monkeypatch.chdir(tmp_path)
+
+    args = _parser().parse_args(["skew"])
+    apply_settings(args, args.skew_parser, ["skew"])
+
+    assert skew_config(args)[0].choices.accept
 
 
 def test_there_are_examples() -> None:
@@ -242,8 +256,8 @@ def test_a_workflow_passes_valid_inputs(example: Example) -> None:
             "inputs"
         ]  # YAML parses the key `on` as a boolean
     required = {name for name, each in inputs.items() if each.get("required")}
-    assert required <= set(call["with"]) <= set(inputs)
-    Budget.parse(call["with"].get("loss-budget", "lost=0"))
+    assert required <= set(call.get("with", ())) <= set(inputs)
+    Budget.parse(call.get("with", {}).get("loss-budget", "lost=0"))
 
 
 DAEMON_VARIABLES = set(re.findall(r'environment\.get\("(\w+)"', (CHECKOUT / "orchestrator/config.py").read_text()))
