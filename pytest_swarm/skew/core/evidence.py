@@ -68,7 +68,8 @@ class Evidence:
     @property
     def may_be_handled(self) -> bool:
         """Whether it is an error in the database's log from which the application may have recovered."""
-        return self.is_sql and not self.is_certain
+        # This one shows a wrong schema if it recurs, but a race can cause it, too.
+        return self.is_sql and not self.is_certain and "violates not-null constraint" not in self.exception
 
 
 Symptoms = Mapping[Symptom, Evidence]

@@ -386,3 +386,18 @@ def test_the_load_deletes_the_rows_that_the_tests_would_delete(check: Callable) 
         return bool(send(base_url, "DELETE", location)) and count == b"1"
 
     assert (check("", counts, task=Counting).skew.problems, check.stacks) == ((), 1)
+
+
+@pytest.mark.parametrize(("recurs", "causes"), [(True, ["migration"]), (False, [])])
+def test_a_missing_value_in_the_database_log_must_recur(check: Callable, recurs: bool, causes: list[str]) -> None:
+    class Racing(notebook.Task):
+        def create(self) -> tuple:
+            if (
+                self.stack.is_migrated
+                and self.version == 1
+                and (recurs or len(self.stack.notes) == self.stack.old_notes)
+            ):
+                self.log("db", None, 'ERROR:  null value in column "a" of relation "b" violates not-null constraint')
+            return super().create()
+
+    assert [each.cause for each in check("", task=Racing).skew.problems] == causes
