@@ -167,7 +167,8 @@ def test_a_test_that_fails_one_time_in_five_raises_no_alarm(shop: Path, run: int
 
     assert result.returncode == 0, result.stdout + result.stderr
     (summary,) = json.loads((shop / "swarm-report/summary.json").read_text())["runs"]
-    is_named = any("was ignored: test_shop::test_flaky" in each for each in summary["conclusion"]["notes"])
+    # If it fails in its first two runs, the release may have fixed it, and the note does not call it flaky.
+    is_named = any(each.endswith(": test_shop::test_flaky") for each in summary["conclusion"]["notes"])
     assert is_named is (shop / "failed").exists(), result.stdout
 
 
