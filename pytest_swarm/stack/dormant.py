@@ -11,7 +11,7 @@ from typing import NamedTuple
 from pytest_swarm.stack.compose_files import declared_services, find_file, resolve
 from pytest_swarm.stack.migrations import DormantPlan, plan_dormant
 from pytest_swarm.stack.release_plan import ReleaseRequest
-from pytest_swarm.stack.runner_service import is_runner, overrides
+from pytest_swarm.stack.runner_service import is_runner, overrides, stands_alone
 from pytest_swarm.stack.translation import Body
 
 _AS_JOB = "profiles: !reset [], scale: !reset null, deploy: {mode: replicated-job, replicas: 1}"
@@ -31,7 +31,8 @@ def with_dormant_migration(
     runner = run_in if run_in and is_runner(run_in, old.services, old.active) else ""
     released = {name: body for name, body in new.services.items() if name != runner}
     plan = plan_dormant(old.services, released, {*new.active, *overrides(runner, *new)}, request)
-    plan = dataclasses.replace(plan, runner=runner)
+    if runner and runner != request.service and not stands_alone(runner, *old):
+        plan = dataclasses.replace(plan, runner=runner)
 
     def enabling(version: _Declared, file: Path) -> list[Path]:
         changes = overrides(runner, *version) | ({plan.run: _AS_JOB} if plan.run in version.services else {})

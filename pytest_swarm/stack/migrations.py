@@ -42,7 +42,7 @@ class DormantPlan:
     """Empty if another migration runs."""
     notes: tuple[str, ...] = ()
     runner: str = ""
-    """The service of --run-in, if it exists only to run tests."""
+    """The service of --run-in, if it only runs tests, and no migration."""
 
 
 def appears_to_migrate(name: str, body: Body) -> bool:

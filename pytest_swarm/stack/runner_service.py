@@ -5,10 +5,13 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping
 
+from pytest_swarm.stack.accessories import is_accessory
 from pytest_swarm.stack.migrations import is_migration, why_dormant
 from pytest_swarm.stack.translation import BadStack, Body
 
 _WORD = re.compile(r"tests?|tester|e2e|specs?|pytest|rspec|phpunit|cypress|playwright|behave|jest|vitest|hurl")
+_IDLE = "entrypoint: [], command: [tail, -f, /dev/null]"
+"""Its own command would run the tests, and its image may have none."""
 
 
 def is_runner(name: str, services: Mapping[str, Body], active: Collection[str]) -> bool:
@@ -27,13 +30,19 @@ def is_runner(name: str, services: Mapping[str, Body], active: Collection[str]) 
     return any(map(_WORD.fullmatch, [*re.split(r"[-_.]", name.lower()), *program]))
 
 
+def stands_alone(name: str, services: Mapping[str, Body], active: Collection[str]) -> bool:
+    """Whether a runner has only databases and tools beside it. It then holds the application, and its migrations."""
+    others = {*active, *_inactive_dependencies(name, services, active)} - {name}
+    return all(is_accessory(each, services[each]) for each in others)
+
+
 def overrides(name: str, services: Mapping[str, Body], active: Collection[str]) -> dict[str, str]:
     """Return the YAML settings that let Compose create a runner and its dependencies, by service."""
     found = dict.fromkeys(_inactive_dependencies(name, services, active), "profiles: !reset []")
     if name in services:
         # Browsers are given the host's IPC namespace for its shared memory.
         memory = ", ipc: !reset null, shm_size: 2g" * (services[name].get("ipc") == "host")
-        found[name] = f"profiles: !reset [], ports: !reset [], command: [sh]{memory}"  # its image may have none
+        found[name] = f"profiles: !reset [], ports: !reset [], {_IDLE}{memory}"
     return found
 
 

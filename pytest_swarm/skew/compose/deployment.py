@@ -18,7 +18,7 @@ from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from pytest_swarm.skew.compose.backend import ComposeBackend
 from pytest_swarm.skew.compose.containers import POLL_SECONDS
 from pytest_swarm.skew.compose.engine import Engine, owning
-from pytest_swarm.skew.compose.entrance import Entrance, NoEntrance, entrances_of, is_store, main_of, web_ports
+from pytest_swarm.skew.compose.entrance import Entrance, NoEntrance, entrances_of, main_of, web_ports
 from pytest_swarm.skew.compose.initial_data import InitialData, NotForOldVersion
 from pytest_swarm.skew.compose.project import Project, create_project
 from pytest_swarm.skew.compose.release import command_service, plan_release
@@ -28,6 +28,7 @@ from pytest_swarm.skew.compose.startup import is_placeholder, wait_until_all_sta
 from pytest_swarm.skew.compose.suite_runner import SuiteRunner
 from pytest_swarm.skew.core.backend import START_SECONDS
 from pytest_swarm.skew.replay.versions import Probe, Version, public_origin, upstream_at
+from pytest_swarm.stack.accessories import is_store
 from pytest_swarm.stack.dormant import with_dormant_migration
 from pytest_swarm.stack.migrations import may_migrate
 from pytest_swarm.stack.release_plan import ReleaseRequest

@@ -8,18 +8,12 @@ from collections.abc import Collection, Mapping
 
 from pytest_swarm.load.port_discovery import find_entrance
 from pytest_swarm.load.url import Destination
+from pytest_swarm.stack.accessories import STORE_PORTS, is_accessory
 from pytest_swarm.stack.compose_files import Merged
 from pytest_swarm.stack.migrations import appears_to_migrate
-from pytest_swarm.stack.release_plan import Member, ReleaseRequest, main_service, repository_of
+from pytest_swarm.stack.release_plan import Member, ReleaseRequest, main_service
 from pytest_swarm.stack.translation import BadStack, Body, lookup
 
-_STORE = re.compile(
-    r"(?:.*/)?(?:postgres(?:ql)?|postgis|pgvector|pgautoupgrade|pgbouncer|timescaledb(?:-ha)?|mysql(?:-server)?|mariadb"
-    r"|mssql/server|azure-sql-edge|cockroach|mongo(?:db)?|couchdb|cassandra|clickhouse-server|influxdb|neo4j|redis"
-    r"|redis-stack|valkey|memcached|rabbitmq|kafka|nats|elasticsearch|opensearch|meilisearch|solr|minio)"
-)
-_TOOL = re.compile(r"(?:.*/)?(?:adminer|pgadmin4|phpmyadmin|mail(?:hog|pit|dev|catcher)|inbucket|localstack)")
-_STORE_PORTS = frozenset([1433, 1521, 3306, 5432, 5672, 6379, 6432, 9042, 11211, 26257, 27017])
 _TRAEFIK_PORT = re.compile(r"traefik\.http\.services\..+\.loadbalancer\.server\.port")
 _MAIL_PORTS = frozenset([25, 1025])
 
@@ -37,18 +31,12 @@ class Entrance:
     published: int
 
 
-def is_store(body: Body) -> bool:
-    """Whether its image or its ports are those of a database, a cache or a queue."""
-    ports = {each["target"] for each in body.get("ports") or ()}
-    return bool(_STORE.fullmatch(repository_of(body.get("image") or "")) or (ports and ports <= _STORE_PORTS))
-
-
 def main_of(
     merged: Merged, members: Mapping[str, Member], changed: Collection[str], request: ReleaseRequest, preferred: str
 ) -> str:
     """As `main_service`, but a database or a developer's tool only if the stack has nothing else. Raises BadStack."""
     bodies = {name: body for name, body in merged.configuration["services"].items() if name in members}
-    own = {name: members[name] for name, body in bodies.items() if name == preferred or not _is_accessory(name, body)}
+    own = {name: members[name] for name, body in bodies.items() if name == preferred or not is_accessory(name, body)}
     if request.service or all(each.is_one_shot for each in own.values()):
         own = {name: members[name] for name in bodies}
     servers_first = sorted(changed, key=lambda name: appears_to_migrate(name, bodies.get(name, {})))
@@ -65,7 +53,7 @@ def entrances_of(merged: Merged, main: str, through: str, destination: Destinati
         ports[name] = [{"target": int(each), "published": int(each)} for each in exposed if each.isdecimal()]
     if name in ports and number.isdecimal() and int(number) not in [each["published"] for each in ports[name]]:
         return [Entrance(name, int(number), int(number))]  # nothing is published anyway
-    if not ports and _is_accessory(main, bodies[main]):
+    if not ports and is_accessory(main, bodies[main]):
         raise NoEntrance(
             "the stack has only databases and tools: add the application in a second Compose file, or pass --through"
         )
@@ -80,19 +68,15 @@ def entrances_of(merged: Merged, main: str, through: str, destination: Destinati
 
 def web_ports(merged: Merged) -> dict[str, list[dict[str, int]]]:
     """Return the ports that may be the application's, by service: those it publishes, or else announces to Traefik."""
-    bodies = {name: body for name, body in merged.configuration["services"].items() if not _is_accessory(name, body)}
+    bodies = {name: body for name, body in merged.configuration["services"].items() if not is_accessory(name, body)}
     for ports_of in (_ports, _labelled_ports):
         found = {
-            name: [each for each in ports_of(body) if each["target"] not in _STORE_PORTS | _MAIL_PORTS]
+            name: [each for each in ports_of(body) if each["target"] not in STORE_PORTS | _MAIL_PORTS]
             for name, body in bodies.items()
         }
         if any(found.values()):
             return {name: ports for name, ports in found.items() if ports}
     return {}
-
-
-def _is_accessory(name: str, body: Body) -> bool:
-    return is_store(body) or any(map(_TOOL.fullmatch, (name, repository_of(body.get("image") or ""))))
 
 
 def _labelled_ports(body: Body) -> list[dict[str, int]]:

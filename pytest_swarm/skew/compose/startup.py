@@ -12,8 +12,8 @@ from pytest_swarm.database.servers import server_processes
 from pytest_swarm.observers.container_access import read_errors
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.skew.compose.containers import Task
-from pytest_swarm.skew.compose.entrance import is_store
 from pytest_swarm.skew.compose.stack import Stack
+from pytest_swarm.stack.accessories import is_store
 
 _QUIET_SECONDS = 4.0
 _SAMPLE_SECONDS = 0.25

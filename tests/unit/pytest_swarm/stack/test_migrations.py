@@ -87,3 +87,14 @@ def test_added_dependencies_start_before_the_new_version() -> None:
     members = {"web": Member("app:2", depends_on=("api",)), **added}
 
     assert needed_early(added, ["web"], members, "web") == {"api", "cache"}
+
+
+@pytest.mark.parametrize(("other", "service", "runner"), [("postgres", "", ""), ("app", "", "e2e"), ("app", "e2e", "")])
+def test_a_runner_that_must_migrate_is_an_idle_member(tmp_path: Path, other: str, service: str, runner: str) -> None:
+    file = tmp_path / "compose.yml"
+    file.write_text(f"services: {{other: {{image: {other}}}, e2e: {{image: app, entrypoint: pytest}}}}")
+
+    files, _, plan = with_dormant_migration([file], ReleaseRequest(("app:2",), service=service), tmp_path, print, "e2e")
+
+    body = resolve(files, print).model["services"]["e2e"]
+    assert (plan.runner, [*body["entrypoint"], *body["command"]]) == (runner, ["tail", "-f", "/dev/null"])
