@@ -117,6 +117,7 @@ def _deployed(
                     if not may_not_serve:
                         raise
                     no_entrance = error
+                    notes(f"{entrances[0].service} does not respond, so only SQL is judged: see its log")
                 if entrance is None:
                     wait_until_all_started(stack, [main, *project.new])
         except NotStarted as error:
