@@ -15,7 +15,7 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_un
 from pytest_swarm.skew.compose.arrivals import Arrivals
 from pytest_swarm.skew.compose.containers import POLL_SECONDS, Task, Template
 from pytest_swarm.skew.compose.stack import Stack
-from pytest_swarm.skew.core.backend import CopyFailed
+from pytest_swarm.skew.core.backend import START_SECONDS, CopyFailed
 from pytest_swarm.skew.replay.versions import Probe, Version, upstream_at, wait_until_serving
 
 _GATEWAY_ERRORS = (502, 503, 504)
@@ -76,6 +76,7 @@ class ComposeCopy:
             self.tasks = self._launching.result()
         except OperationFailed as error:
             raise CopyFailed(str(error)) from None
+        timeout *= max(1.0, self._site.stack.timeout / START_SECONDS)  # callers do not know --start-timeout
         version = self._site.ready(self._name, self.tasks, probe, timeout)
         self._arrivals = self._arrivals or Arrivals(self._site.stack, self.tasks)
         return version
