@@ -32,7 +32,6 @@ from pytest_swarm.skew.compose.suite_runner import SuiteRunner
 from pytest_swarm.skew.core.backend import Copy, CopyFailed
 from pytest_swarm.skew.replay.suite import Suite, SuiteRun
 from pytest_swarm.skew.replay.versions import LogLine, Probe, Version, public_origin
-from pytest_swarm.stack.migrations import may_migrate
 from pytest_swarm.stack.release import MIGRATION_SECONDS, MigrationFailed
 
 _LOG_LINES = 12
@@ -111,8 +110,8 @@ class ComposeBackend:
 
     def declares_migration(self) -> bool:
         """Whether the release has a migration step, or the web service's command migrates before it serves."""
-        main, services = self._release.main, self._stack.project.after.model["services"]
-        return self.layout.has_migration or may_migrate(main, services.get(main, {}))
+        main, project = self._release.main, self._stack.project
+        return self.layout.has_migration or project.new.get(main, project.old[main]).may_migrate
 
     def was_reached(self) -> bool:
         """Whether requests have arrived at the live containers of a changed service; True if none accepts any."""

@@ -23,6 +23,7 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_un
 from pytest_swarm.skew.compose.engine import Engine
 from pytest_swarm.skew.compose.files import File, archive_of
 from pytest_swarm.skew.replay.versions import LogLine
+from pytest_swarm.stack.migrations import may_migrate
 
 POLL_SECONDS = 0.1
 NANOSECONDS = 10**9
@@ -52,6 +53,12 @@ class Template:
     @functools.cached_property
     def details(self) -> Mapping[str, Any]:
         return dict(self.engine.client.api.inspect_container(self.container))
+
+    @property
+    def may_migrate(self) -> bool:
+        """Whether its name or its command says so. The command may be the image's."""
+        config = self.details["Config"]
+        return may_migrate(self.service, {"entrypoint": config["Entrypoint"], "command": config["Cmd"]})
 
     @property
     def healthcheck(self) -> Mapping[str, Any]:
