@@ -33,7 +33,7 @@ def statement_drafts(audit: StatementsAudit | None) -> Iterator[Draft]:
         draft.logged.append(Logged(first.service, first.error))
         draft.add("fails", f"{counted(len(statements), 'statement')} of the old tests, on the new schema only")
         column = first.change.column if first.change else ""
-        draft.add("sql", *(_abridged(each, f"{column} {first.error}") for each in statements[:_QUOTED]))
+        draft.add("sql", *dict.fromkeys(_abridged(each, f"{column} {first.error}") for each in statements[:_QUOTED]))
         if first.change and first.change.kind == "column-dropped":
             draft.add("note", _FIXTURES * all(each.upper().startswith("INSERT") for each in statements))
         yield draft
