@@ -40,7 +40,8 @@ class Baseline:
 
     def working(self) -> Iterator[Sample]:
         for number, trial in enumerate(self.trials):
-            yield from (each for index, each in enumerate(trial) if (number, index) not in self.errors)
+            works = (each for index, each in enumerate(trial) if (number, index) not in self.errors)
+            yield from (each for each in works if not each.is_context)
 
     @functools.cached_property
     def judged(self) -> dict[Shape, set[str]]:
@@ -79,6 +80,10 @@ class Baseline:
             # PostgreSQL does not say which column a value is too long for.
             retyped = [each for each in own if each.kind.startswith("type") and self._names(shape, each, {each.column})]
             causes = changes_named_in(own, text) or (retyped if len(retyped) == 1 else ())
+            # Such rows may be those of several tests, and a lookup also fails if an earlier statement has.
+            is_own = not sample.is_context and error.code not in _DUPLICATE and (causes or error.state[:2] == "42")
+            if self.trials[number][0].is_context and not is_own:
+                continue
             found[shape, text] = FailedStatement(
                 service=self.service,
                 statement=quoted(shape),

@@ -23,6 +23,7 @@ _EXAMINED_READS = 100
 _READ_VALUES, _WRITTEN_VALUES = 4, 12
 """How many different values of each position get a sample: enough for most enumerations."""
 _SERIES_ROWS, _SERIES_PER_TABLE, _OPEN_SERIES = 10, 20, 200
+_LOOKUPS_PER_SHAPE = 3
 _COMPARED_CHARACTERS = 40
 _RANKED_CHARACTERS = 4
 """With more, each new id or time would replace a sample."""
@@ -47,6 +48,8 @@ class Sample(NamedTuple):
     mode: str = ""
     is_widened: bool = False
     """Whether it is an UPDATE without its condition, which may thus meet a row that it was not meant for."""
+    is_context: bool = False
+    """Whether it only supplies a row that the last statement of its trial may look up."""
 
 
 Trial = tuple[Sample, ...]
@@ -88,6 +91,9 @@ class Samples:
         self._kept: dict[Shape, _Kept] = {}
         self._open: dict[tuple[str, str, str], list[Sample]] = {}
         self._series: dict[str, dict[Trial, None]] = collections.defaultdict(dict)
+        self._latest_rows: collections.deque[Sample] = collections.deque(maxlen=_SERIES_ROWS)
+        self._lookups: list[Trial] = []
+        """Each ends with a statement that may need the rows which were inserted before it."""
         self._bytes = 0
 
     def read(self, entries: Iterable[Entry], is_service: Callable[[str], bool]) -> None:
@@ -114,7 +120,8 @@ class Samples:
     def trials(self) -> list[Trial]:
         """Return each sample, and each series of rows that were in a table together: a unique index needs two."""
         samples = [one for kept in self._kept.values() for one in dict.fromkeys(kept.samples.values())]
-        return [*((each,) for each in samples), *(one for series in self._series.values() for one in series)]
+        series = [one for each in self._series.values() for one in each]
+        return [*((each,) for each in samples), *series, *self._lookups]
 
     def _replayable(self, sent: Sent) -> Statement:
         """Take the query out of a cursor or a COPY, and drop the name of a test's own schema or database."""
@@ -163,6 +170,15 @@ class Samples:
             before = _size(kept)
             kept.samples.update(dict.fromkeys(reasons, sample))
             self._bytes += _size(kept) - before
+        if shape.inserts:
+            self._add_row(sent, sample, kept.count)
+
+    def _add_row(self, sent: Sent, sample: Sample, count: int) -> None:
+        shape = sample.shape
+        self._latest_rows.append(sample)
+        if shape.needs_rows and count <= _LOOKUPS_PER_SHAPE:
+            self._lookups.append((*(each._replace(is_context=True) for each in list(self._latest_rows)[:-1]), sample))
+            self._bytes += sum(len(each.text) for each in self._latest_rows)
         if shape.verb == "INSERT" and len(self._series[shape.written]) < _SERIES_PER_TABLE:
             rows = self._open.setdefault((sent.database, sent.session, shape.written), [])
             if len(rows) < _SERIES_ROWS:

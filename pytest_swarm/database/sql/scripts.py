@@ -89,11 +89,11 @@ class Script:
                 self._lines.append("SET sql_mode = DEFAULT;")
                 self._run((mode := first.mode) or "DO 0")
                 self._lines += _BEGIN[dialect]
-            is_lasting = first.shape.written in without_rollback
-            if first.shape.verb == "INSERT" and not is_lasting:  # a seeded row may have the same key
+            # A seeded row may have the same key.
+            if first.shape.verb == "INSERT" and first.shape.written not in without_rollback:
                 self._run(f"DELETE FROM {first.shape.target}")
             for index, sample in enumerate(trial):
-                self._run("EXPLAIN " * is_lasting + sample.text)
+                self._run("EXPLAIN " * (sample.shape.written in without_rollback) + sample.text)
                 self._places[len(self._lines)] = number, index
             self._lines.append("ROLLBACK TO trial;" if dialect == POSTGRES else "ROLLBACK;")
         self._lines += ["ROLLBACK;", f"SELECT '{END}';", r"\q", ""]

@@ -53,6 +53,7 @@ _TARGET = re.compile(
 _LIST = re.compile(r"(\bIN ?\(|\[)(\?(?:::\w+)?)(?:, ?\2)+", re.IGNORECASE)
 _ROWS = re.compile(r"(\([^()]*+\))(?:, ?\1)+")
 _SAVEPOINT = re.compile(r'((?:RELEASE |ROLLBACK TO )?SAVEPOINT) [\w"`]+', re.IGNORECASE)
+_SUBQUERY = re.compile(r"\( ?SELECT ", re.IGNORECASE)
 _VERB = re.compile(r"[( ]*(\w*)")
 
 
@@ -83,6 +84,15 @@ class Shape:
     def sources(self) -> frozenset[tuple[str, str]]:
         """The qualifier, as it is spelled, and the name of what follows FROM and similar words."""
         return frozenset((qualifier, _unquoted(name)) for qualifier, name in _SOURCES.findall(self.text))
+
+    @functools.cached_property
+    def inserts(self) -> bool:
+        return self.verb == "INSERT" or (self.verb == "WITH" and "INSERT INTO " in self.text.upper())
+
+    @functools.cached_property
+    def needs_rows(self) -> bool:
+        """Whether it inserts what it looks up in another table."""
+        return self.inserts and len(self.sources) > 1 and _SUBQUERY.search(self.text) is not None
 
     def names(self) -> set[tuple[str, str]]:
         """Return each word and star, after its qualifier or ""."""

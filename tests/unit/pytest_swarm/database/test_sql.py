@@ -189,3 +189,16 @@ def test_a_failing_statement_fails_the_release_unless_it_is_accepted() -> None:
     assert {"SELECT a FROM t", "db: no column a"} <= {each.text for each in problem.evidence}
     assert verdict(accept(audits, [failure.entry]))[0].safety[Step.ROLLOUT] is Safety.ACCEPTED
     assert verdict(accept(audits, [structs.replace(failure.entry, name="another")]))[0].result is Word.FAILED
+
+
+LOOKUP = "INSERT INTO u VALUES (1)", "WITH x AS (SELECT a FROM u) INSERT INTO t VALUES ((SELECT a FROM x))"
+
+
+def test_an_insert_also_runs_after_the_rows_that_it_looks_up() -> None:
+    assert replayed(*LOOKUP) == [*LOOKUP, "; ".join(LOOKUP)]
+
+
+@pytest.mark.parametrize(("index", "column", "count"), [(1, "a", 1), (1, "u_id", 0), (0, "a", 0)])
+def test_after_those_rows_only_its_own_failure_counts(index: int, column: str, count: int) -> None:
+    errors = {(2, index): Error("23502", "23502", f'null value in column "{column}" of relation "t"')}
+    assert len(baseline(*LOOKUP).failures(errors, TABLES, [DROPPED], ())) == count
