@@ -185,6 +185,8 @@ class Check:
             method.run(name, own, TOGETHER_TIMES if self._is_late() else ALONE_TIMES)
         if writer and stored:
             found = stored.hidden_by_deletion(writer)
+        if control.reruns and not control.replays:
+            found = {each._replace(name=control.reruns.usual.current_name(each.name)): found[each] for each in found}
         excused = control.tally.excused | (control.replays.corrected_routes if control.replays else set())
         control.tally.add(name, {each: found[each] for each in found if each not in excused})
 

@@ -89,6 +89,7 @@ class Usual:
         self._varying: dict[str, set[tuple[_Form, str]]] = {}
         """The fields whose values each test makes up."""
         self._start()
+        self._by_first_name = {self.name_of(each): each for each in control}
 
     def _start(self) -> None:
         self._names: dict[tuple[str, str], str] = {}
@@ -171,6 +172,10 @@ class Usual:
         if (key := (served.request.method, served.route)) not in self._names:
             self._names[key] = self._name(served, self._words)
         return self._names[key]
+
+    def current_name(self, name: str) -> str:
+        """A name from before the second run may still hold what a test made up."""
+        return self.name_of(self._by_first_name[name]) if name in self._by_first_name else name
 
     def name_beside(self, served: Served, run: Iterable[Served]) -> str:
         """As `name_of`, for a test that the control lacks, but an earlier `run` has."""

@@ -75,3 +75,11 @@ def test_a_young_read_may_have_expired_only_if_others_of_its_route_have() -> Non
     young = read("/downloads/1", 990)
 
     assert [may_have_expired(young, 1010, [young], is_short_lived=each) for each in (True, False)] == [True, False]
+
+
+def test_the_route_of_an_old_row_lacks_the_name_that_its_test_made_up(check: Callable) -> None:
+    def reads(base_url: str) -> bool:
+        number = int(send(base_url, "POST", "/notes")[0].rpartition("/")[2])
+        return bool(send(base_url, "GET", f"/users/ann{'e' * number}/{number}"))
+
+    assert [each.routes for each in check("old rows", reads).skew.problems] == [("GET /users/*/*",)]
