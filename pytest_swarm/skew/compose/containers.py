@@ -21,7 +21,7 @@ from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.skew.compose.engine import Engine
-from pytest_swarm.skew.compose.files import File, archive_of
+from pytest_swarm.skew.compose.files import File
 from pytest_swarm.skew.replay.versions import LogLine
 from pytest_swarm.stack.migrations import may_migrate
 
@@ -116,8 +116,7 @@ class Template:
                 api.create_container_from_config({**config, "HostConfig": host, "NetworkingConfig": endpoints}, name)
             for network in others:
                 api.connect_container_to_network(name, network, aliases=aliases, links=linked)
-            if self.files:
-                api.put_archive(name, "/", archive_of(self.files))
+            self.engine.copy_files(name, self.files)
             api.start(name)
         except engine_errors() as error:
             raise OperationFailed(f"{self.service} ({self.image}) cannot be started: {one_line(error)}") from None

@@ -7,8 +7,9 @@ import dataclasses
 import json
 import os
 import subprocess
+import threading
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from pytest_swarm.cluster.cleanup import remove_owned
@@ -22,6 +23,7 @@ from pytest_swarm.host.ownership import LABEL, Owner, OwnerState, owner_state
 from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.signals import defer_interrupts
+from pytest_swarm.skew.compose.files import File, archive_of, place_in_volume
 from pytest_swarm.stack.compose_program import compose_command
 from pytest_swarm.stack.translation import BadStack, Body
 
@@ -43,6 +45,8 @@ class Engine:
     log_archive: LogArchive = dataclasses.field(default_factory=LogArchive)
     started: dict[str, LogSource] = dataclasses.field(default_factory=dict)
     """The containers that have started and are not removed yet, by name."""
+    _in_volumes: dict[tuple[str, str], File] = dataclasses.field(default_factory=dict, repr=False)
+    _copying: threading.Lock = dataclasses.field(default_factory=threading.Lock)
 
     @property
     def labels(self) -> dict[str, str]:
@@ -50,6 +54,17 @@ class Engine:
 
     def for_another_stack(self) -> Engine:
         return Engine(self.client, self.environment)
+
+    def copy_files(self, container: str, files: Sequence[File]) -> None:
+        """A file inside a shared volume is copied only once: another container may be writing or reading it."""
+        if not files:
+            return
+        mounts = self.client.api.inspect_container(container)["Mounts"]
+        places = {each: place_in_volume(each, mounts) for each in files}
+        with self._copying:
+            if missing := [each for each, place in places.items() if not place or self._in_volumes.get(place) != each]:
+                self.client.api.put_archive(container, "/", archive_of(missing))
+            self._in_volumes.update({place: each for each, place in places.items() if place})
 
     def clock_offset(self) -> float:
         """Return how far the engine's clock is ahead, if that is more than the request can explain."""

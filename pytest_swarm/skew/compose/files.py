@@ -141,6 +141,14 @@ def _is_socket(path: Path) -> bool:
     return path.suffix == ".sock" or (os.path.exists(path) and path.is_socket()) or str(path) in _SOCKET_FOLDERS
 
 
+def place_in_volume(file: File, mounts: Iterable[Body]) -> tuple[str, str] | None:
+    """Return the volume among a container's `mounts` that holds the file, and its path there."""
+    path = PurePosixPath(file.path)
+    above = (each for each in mounts if path.is_relative_to(each["Destination"]))
+    mount = max(above, key=lambda each: len(each["Destination"]), default={})
+    return (mount["Name"], str(path.relative_to(mount["Destination"]))) if mount.get("Name") else None
+
+
 def archive_of(files: Iterable[File]) -> bytes:
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:

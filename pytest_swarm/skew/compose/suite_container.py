@@ -20,7 +20,6 @@ from pytest_swarm.observers.container_access import Container, read_errors
 from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.skew.compose.containers import Task, Template
-from pytest_swarm.skew.compose.files import archive_of
 from pytest_swarm.skew.compose.gateway import NETWORK_CONFIG, NETWORK_HOST_CONFIG
 from pytest_swarm.skew.replay.suite import HOOKS, OUTPUT, REPORT, Results, Suite, SuiteRun, variables
 from pytest_swarm.stack.translation import BadStack
@@ -82,8 +81,7 @@ class SuiteContainer:
             api.create_container_from_config({**config, "HostConfig": host}, task.name)
         if task.container.stat(_SHELL) is None:
             raise BadStack(f"the image of {template.service} has no {_SHELL}: name another service with --run-in")
-        if template.files:
-            api.put_archive(task.name, "/", archive_of(template.files))
+        engine.copy_files(task.name, template.files)
         api.put_archive(task.name, str(_FOLDER.parent), _archive(own))
         api.start(task.name)
 
