@@ -15,10 +15,12 @@ from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.session import Session
 from pytest_swarm.skew.compose.deployment import ComposeConfig, deployed
 from pytest_swarm.skew.compose.engine import connected
+from pytest_swarm.skew.compose.obstacles import StackRequest, chosen_stack
 from pytest_swarm.skew.core.switch import Switch
 from pytest_swarm.stack.changes import NothingToRelease
 from pytest_swarm.stack.git_ref import versions_from
 from pytest_swarm.stack.release_plan import ReleaseRequest, parse_command
+from pytest_swarm.stack.selection import Selection
 from pytest_swarm.stack.translation import BadStack
 
 __tracebackhide__ = is_expected
@@ -35,6 +37,10 @@ def _skipping_if_unchanged(progress: Progress) -> Iterator[None]:
         raise pytest.skip.Exception(f"{found} ({found.subject})") from None
 
 
+def _several(values: str | Path | Sequence[str | Path]) -> tuple[str, ...]:
+    return tuple(map(str, [values] if isinstance(values, str | Path) else values))
+
+
 class ComposeSwitch:
     """The `compose_switch` fixture: runs both versions of a Compose file for the tests marked `version_skew`."""
 
@@ -45,29 +51,47 @@ class ComposeSwitch:
 
     def serve(
         self,
-        files: str | Path | Sequence[str | Path],
+        files: str | Path | Sequence[str | Path] = (),
         *images: str,
         to: str | Path | Sequence[str | Path] = (),
         from_ref: str = "",
         migrate: str | Sequence[str] = (),
+        seed: str | Sequence[str] = (),
+        profiles: Sequence[str] = (),
+        services: Sequence[str] = (),
+        without: Sequence[str] = (),
         through: str = "",
         url: str | None = None,
         headers: Mapping[str, str] | None = None,
     ) -> str:
         """Start the old version, and return the base URL. The arguments are those of `swarm-rollout skew`."""
         progress, enter = self._session.progress, self._cleanup.enter_context
-        old, new = ([Path(each) for each in ([one] if isinstance(one, str | Path) else one)] for one in (files, to))
+        named, new = ([Path(each) for each in _several(one)] for one in (files, to))
+        selection = Selection(_several(profiles), _several(services), _several(without))
         with as_failure(self._session):
             if not (images or new or from_ref) or (new and from_ref):
                 raise BadStack("serve() needs a new image, or either to= or from_ref=")
             workload = parse_settings({"headers": dict(headers or {}), **({"url": url} if url else {})})
             engine = enter(connected())
             release = ReleaseRequest(images, to=tuple(new), migrate=parse_command(migrate))
+            seeds = [parse_command(each, "seed") for each in _several(seed) if each.strip()]
+            request = StackRequest(named, release, selection, through, workload.destination)
             with _skipping_if_unchanged(progress), contextlib.ExitStack() as started:
+                old: Sequence[Path]
+                old, release = started.enter_context(chosen_stack(request, progress, self._notes))
                 if from_ref:
-                    both = versions_from(from_ref, old, release, engine.client, engine.environment, progress, progress)
+                    both = versions_from(
+                        from_ref,
+                        old,
+                        release,
+                        engine.client,
+                        engine.environment,
+                        progress,
+                        progress,
+                        are_default=not named,
+                    )
                     _, old, release = started.enter_context(both)
-                config = ComposeConfig(old, release, workload, through)
+                config = ComposeConfig(old, release, workload, through, seeds=seeds)
                 backend = started.enter_context(deployed(engine, config, progress, self._notes))
                 enter(started.pop_all())
             self._switch = enter(contextlib.closing(Switch(backend, tuple(workload.headers.items()))))

@@ -12,7 +12,8 @@ from pathlib import Path
 from pytest_swarm.stack.compose_files import Merged
 from pytest_swarm.stack.file_kinds import HEAD_BYTES, is_application_code
 from pytest_swarm.stack.migrations import may_migrate
-from pytest_swarm.stack.runner_service import is_runner
+from pytest_swarm.stack.runner_service import is_runner, names_tests
+from pytest_swarm.stack.selection import LEFT_OUT, NOT_CHOSEN
 from pytest_swarm.stack.translation import BadStack, Body
 
 _DATABASE_SETUP = "/docker-entrypoint-initdb.d"
@@ -68,7 +69,13 @@ class Built:
 
     def code(self) -> dict[Path, object]:
         """Return all of the repository's code, whether or not a service has it."""
-        return {each.relative_to(self.root): _content(each) for each in self._code_in([str(self.root)])}
+        return self._contents([str(self.root)])
+
+    def code_only_of(self, name: str) -> dict[Path, object]:
+        """Return the code in a service's build contexts and mounts that is in those of no released service."""
+        others = [path for each in self.released for path in map(self._own, _sources(self.active[each])) if path]
+        own = self._contents(_sources(self.merged.all_services.get(name, {})))
+        return {path: each for path, each in own.items() if not any(map((self.root / path).is_relative_to, others))}
 
     def not_started(self) -> list[str]:
         """Return the services with the repository's code that are not compared."""
@@ -82,8 +89,8 @@ class Built:
         if image := self.images.get(name) or self.images.get(next(twins, "")):
             body |= {"image": image, "build": None}
         payloads = [self._payload(kind, each) for kind in ("configs", "secrets") for each in body.get(kind) or ()]
-        paths = [*(each["source"] for each in _binds(body)), *(each.get("file", "") for each in payloads)]
-        files = {each.relative_to(self.root): _content(each) for each in self._files([*paths, *_contexts(body)])}
+        paths = [*_sources(body), *(each.get("file", "") for each in payloads)]
+        files = {each.relative_to(self.root): _content(each) for each in self._files(paths)}
         settings = json.dumps([body, payloads], sort_keys=True)
         return _State(settings.replace(json.dumps(str(self.root.parent))[1:-1], ""), files)
 
@@ -94,6 +101,9 @@ class Built:
         paths = [each["source"] for each in _binds(body) if not each["target"].startswith(_DATABASE_SETUP)]
         paths += [self._payload("configs", each).get("file", "") for each in body.get("configs") or ()]
         return any(self._code_in(paths))
+
+    def _contents(self, paths: Sequence[str]) -> dict[Path, object]:
+        return {each.relative_to(self.root): _content(each) for each in self._code_in(paths)}
 
     def _code_in(self, paths: Sequence[str]) -> Iterator[Path]:
         files = (each for each in self._files(paths) if not each.is_symlink())
@@ -115,6 +125,17 @@ def changed_services(old: Built, new: Built) -> list[str]:
     return [name for name in sorted({*old.services, *new.services}) if old.state_of(name) != new.state_of(name)]
 
 
+def dormant_changes(old: Built, new: Built) -> list[str]:
+    """Return the services with changed code that only a profile keeps from starting, apart from test runners."""
+    bodies = {name: new.merged.all_services[name] for name in new.not_started()}
+    return [
+        name
+        for name, body in bodies.items()
+        if not names_tests(name, body) and {LEFT_OUT, NOT_CHOSEN}.isdisjoint(body.get("profiles") or ())
+        if old.code_only_of(name) != new.code_only_of(name)
+    ]
+
+
 def with_changed_files(old: Built, new: Built) -> list[str]:
     return [name for name in new.released if old.state_of(name).files != new.state_of(name).files]
 
@@ -126,6 +147,10 @@ def _binds(body: Body) -> list[Body]:
 def _contexts(body: Body) -> list[str]:
     build = body.get("build") or {}
     return [build.get("context", ""), *(build.get("additional_contexts") or {}).values()]
+
+
+def _sources(body: Body) -> list[str]:
+    return [*(each["source"] for each in _binds(body)), *_contexts(body)]
 
 
 def _head(path: Path) -> bytes:

@@ -23,11 +23,17 @@ def default_files(folder: Path, progress: Callable[[str], None]) -> list[Path]:
         except BadStack as error:
             raise BadStack(f"correct COMPOSE_FILE: {error}") from None
     for each in (folder, *folder.parents):
-        if found := _first(each, _NAMES):
-            return found + _first(each, _OVERRIDES)
+        if found := files_in(each):
+            return found
     others = [str(each.relative_to(folder)) for up in ("", "*/") for each in sorted(folder.glob(f"{up}*compose*.y*ml"))]
     example = f", such as {' or '.join(others[:_MAX_SUGGESTED])}" * bool(others)
     raise BadStack(f"there is no compose.yaml or docker-compose.yml in or above {folder}: name a Compose file{example}")
+
+
+def files_in(folder: Path) -> list[Path]:
+    """Return the folder's Compose file, if it has one, and its override."""
+    found = _first(folder, _NAMES)
+    return found and found + _first(folder, _OVERRIDES)
 
 
 def env_files_for(files: Sequence[Path], folder: Path) -> tuple[str, ...]:
@@ -39,7 +45,7 @@ def env_files_for(files: Sequence[Path], folder: Path) -> tuple[str, ...]:
 
 def unread_override(files: Sequence[Path]) -> list[Path]:
     """Return the override that Compose would have added, had its file not been named."""
-    return _first(files[0].parent, _OVERRIDES) if len(files) == 1 and files[0].name in _NAMES else []
+    return files_in(files[0].parent)[1:] if len(files) == 1 and files[0].name in _NAMES else []
 
 
 def _first(folder: Path, names: Sequence[str]) -> list[Path]:

@@ -20,8 +20,9 @@ from pytest_swarm.audits.release import VersionNames
 from pytest_swarm.host.folders import scratch_folder
 from pytest_swarm.stack import ignored_files
 from pytest_swarm.stack.builds import built_images
-from pytest_swarm.stack.changes import Built, NothingToRelease, changed_services, with_changed_files
+from pytest_swarm.stack.changes import Built, NothingToRelease, changed_services, dormant_changes, with_changed_files
 from pytest_swarm.stack.compose_files import HINT_KEY, Merged, find_file, resolve
+from pytest_swarm.stack.discovery import files_in
 from pytest_swarm.stack.git import Base, base_of, commit_of, git
 from pytest_swarm.stack.hooks import owner_of
 from pytest_swarm.stack.migrations import is_schema_change
@@ -48,9 +49,16 @@ class Checkout:
         real = Path(os.path.realpath(path.absolute().parent), path.absolute().name)
         return self.root / real.relative_to(self.working_tree) if real.is_relative_to(self.working_tree) else path
 
-    def compose_files(self, files: Sequence[Path]) -> list[Path]:
-        """A file that the export lacks, such as one for this check, is taken from the working tree."""
-        return [own if (own := self.path_of(each)).is_file() else each for each in files]
+    def compose_files(self, files: Sequence[Path], *, are_default: bool = False) -> list[Path]:
+        """A file that the export lacks, such as one for this check, is taken from the working tree.
+
+        If Compose has found the files, it finds the export's own: a release may add, remove or rename one.
+        """
+        found, own = files_in(files[0].parent), files_in(self.path_of(files[0]).parent)
+        if are_default and own and list(files[: len(found)]) == found:
+            untracked = [each for each in found[1:] if not (own[1:] or git(each.parent, "ls-files", "--", each.name))]
+            return [*own, *untracked, *files[len(found) :]]
+        return [path if (path := self.path_of(each)).is_file() else each for each in files]
 
     def link_environments(self) -> None:
         """Call this after the builds, whose contexts must not have the links."""
@@ -119,14 +127,17 @@ def versions_from(
     progress: Callable[[str], None],
     notes: Callable[[str], None],
     vet: Callable[[Sequence[Path]], None] = lambda _: None,
+    *,
+    are_default: bool = False,
 ) -> Iterator[tuple[Checkout, list[Path], ReleaseRequest]]:
     """Build both versions, and yield the ref's checkout, its Compose files, and the release of the working tree.
 
     Raises BadStack, which is NothingToRelease if no service has changed. `vet` sees the ref's files before any build.
+    The `paths` `are_default` if the user has named none.
     """
 
     def built(checkout: Checkout) -> tuple[list[Path], Built]:
-        own, folder = checkout.compose_files(files), checkout.root.parents[1]
+        own, folder = checkout.compose_files(files, are_default=are_default), checkout.root.parents[1]
         merged, prefix = resolve(own, progress), checkout.root.parent.name
         model = {
             "services": checkout.with_own_paths(merged),
@@ -144,11 +155,15 @@ def versions_from(
 
     files = [find_file(each) for each in paths]
     with checked_out(ref, files[0].parent) as (old, new):
-        if not old.path_of(files[0]).is_file():
+        of_ref = old.compose_files(files, are_default=are_default)
+        borrowed = [each for each in of_ref if old.path_of(each) != each]
+        if of_ref[0] in borrowed:
             raise BadStack(f"{old.base.name} has no {files[0].name}: commit it there, or use --to instead of --from")
         if old.base.note:
             notes(old.base.note)
-        vet(old.compose_files(files))
+        for each in borrowed:
+            notes(f"{old.base.name} has no {each.name}, so that of the working tree applies to both versions")
+        vet(of_ref)
         (old_files, before), (new_files, after) = built(old), built(new)
         changed, names = changed_services(before, after), _names(old.base, before, after, request)
         if not (changed or request.images or request.updates or is_schema_change(request.migrate)):
@@ -177,6 +192,11 @@ def _nothing_to_release(
         doubt = f"the submodule {absent[0]} has changed, but is not checked out: run `git submodule update --init`"
     elif dormant := [name for name in changed if name in built.services and name not in built.active]:
         doubt = f"only {dormant[0]} has changed, and its profile is inactive: add that to COMPOSE_PROFILES"
+    elif behind_profile := dormant_changes(before, built):
+        doubt = (
+            f"the code of {behind_profile[0]} has changed, but its profile is inactive: add that to COMPOSE_PROFILES, "
+            f"or pass --without {behind_profile[0]} to skew"
+        )
     elif changed and (unseen := with_changed_files(before, built)):
         doubt = (
             f"the files that {unseen[0]} mounts have changed, but their folder is too large to copy, or is empty in "

@@ -23,8 +23,12 @@ def is_runner(name: str, services: Mapping[str, Body], active: Collection[str]) 
         return False
     if why_dormant(name, body, active):
         return True
-    if body.get("ports") or any(name in (services[each].get("depends_on") or ()) for each in active):
-        return False
+    is_needed = body.get("ports") or any(name in (services[each].get("depends_on") or ()) for each in active)
+    return not is_needed and names_tests(name, body)
+
+
+def names_tests(name: str, body: Body) -> bool:
+    """Whether its name or its program is that of a test runner."""
     # Later words may be options, as in `sidekiq -e test`.
     program = [*(body.get("entrypoint") or ()), *(body.get("command") or ())][:2]
     return any(map(_WORD.fullmatch, [*re.split(r"[-_.]", name.lower()), *program]))

@@ -8,7 +8,7 @@ import os
 import subprocess
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 import yaml
@@ -17,19 +17,22 @@ from pytest_swarm.audits.release import VersionNames
 from pytest_swarm.cli.main import main
 from pytest_swarm.plugin.compose_switch import ComposeSwitch
 from pytest_swarm.stack.changes import NothingToRelease
+from pytest_swarm.stack.discovery import files_in
 from pytest_swarm.stack.git import base_of
 from pytest_swarm.stack.git_ref import checked_out, versions_from
 from pytest_swarm.stack.release_plan import NoChange, ReleaseRequest
+from pytest_swarm.stack.stack import NotStarted
 from pytest_swarm.stack.translation import BadStack
 from pytest_swarm.verdict.wording import Versions
 from tests.unit.pytest_swarm.stack.test_git_ref import git, write
 
 ACTION = Path(__file__).parents[4] / ".github/actions/skew/action.yml"
 COMPOSE = """services:
-  web: {image: python, volumes: ['./src:/app'], env_file: web.env, configs: [site]}
+  web: {image: python, ports: ['80:80'], volumes: ['./src:/app'], env_file: web.env, configs: [site]}
   migrate: {build: db, profiles: [tools]}
 configs: {site: {file: site.conf}}
 """
+OVERRIDE = {"compose.override.yml": "services: {web: {environment: {A: '2'}}}"}
 
 
 def commit(folder: Path, files: dict[str, str]) -> str:
@@ -75,6 +78,13 @@ def test_the_fixture_skips_if_there_is_nothing_to_release(shop: Path) -> None:
         ComposeSwitch(cleanup, Mock()).serve(shop / "compose.yml", from_ref="main")
 
 
+def test_the_fixture_finds_the_file_and_selects_services(shop: Path) -> None:
+    commit(shop, {"compose.yml": COMPOSE.replace("services:\n", "services:\n  tool: {image: a, network_mode: host}\n")})
+
+    with contextlib.ExitStack() as cleanup, pytest.raises(pytest.skip.Exception, match="nothing to release"):
+        ComposeSwitch(cleanup, Mock()).serve(from_ref="main", without=["tool"])
+
+
 def test_a_stack_without_the_code_is_unproven(shop: Path, capsys: pytest.CaptureFixture[str]) -> None:
     commit(shop, {"compose.yml": COMPOSE.replace("./src", "./start.sh"), "start.sh": "#!/bin/sh"})
     write(shop, {"src/app.py": "new"})
@@ -89,6 +99,61 @@ def test_a_file_that_a_service_reads_is_a_release(shop: Path, name: str) -> None
 
     with versions(shop) as (_, _, release):
         assert release.names.pair == ("main", "the working tree")
+
+
+@pytest.mark.parametrize(
+    ("change", "old", "new"),
+    [
+        ("added", "compose.yml", "compose.yml compose.override.yml"),
+        ("removed", "compose.yml compose.override.yml", "compose.yml"),
+        ("renamed", "compose.yml", "compose.yaml compose.override.yml"),
+    ],
+)
+def test_each_version_has_the_files_that_compose_finds_in_it(shop: Path, change: str, old: str, new: str) -> None:
+    write(shop, OVERRIDE)
+    git(shop, "add", ".")
+    if change == "removed":
+        commit(shop, {})
+        git(shop, "rm", *OVERRIDE)
+    if change == "renamed":
+        git(shop, "mv", "compose.yml", "compose.yaml")
+
+    found = versions_from("main", files_in(shop), ReleaseRequest(), Mock(), None, print, print, are_default=True)
+    with found as (_, files, release):
+        names = [[one.name for one in each if one.name.startswith("compose")] for each in (files, release.to)]
+
+    assert names == [old.split(), new.split()]
+
+
+def test_an_override_is_a_release_once_git_tracks_it(shop: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    write(shop, OVERRIDE)
+    assert main(["skew", "--from=main", "--run=false"]) == 0
+    assert "main has no compose.override.yml, so that of the working tree applies to both" in str(capsys.readouterr())
+
+    git(shop, "add", ".")
+    with patch("pytest_swarm.cli.skew.deployed", side_effect=NotStarted("the stack would start")):
+        assert main(["skew", "--from=main", "--run=false"]) == 6
+    assert "the stack would start" in str(capsys.readouterr())
+
+
+@pytest.mark.parametrize(
+    ("changed", "options", "status"),
+    [
+        ("api/main.py", [], 6),
+        ("api/main.py", ["--without=api"], 0),
+        ("api/README.md", [], 0),
+        ("e2e/test_shop.py", [], 0),
+    ],
+)
+def test_changed_code_behind_an_inactive_profile_is_no_pass(
+    shop: Path, changed: str, options: list[str], status: int, capsys: pytest.CaptureFixture[str]
+) -> None:
+    dormant = "".join(f"  {name}: {{build: {name}, profiles: [all]}}\n" for name in ("api", "e2e"))
+    commit(shop, {"compose.yml": COMPOSE.replace("services:\n", f"services:\n{dormant}"), changed: "old"})
+    write(shop, {changed: "new"})
+
+    assert main(["skew", "--from=main", "--run=false", *options]) == status
+    assert ("the code of api has changed" in str(capsys.readouterr())) is bool(status)
 
 
 def test_a_changed_migration_that_does_not_run_is_no_pass(shop: Path) -> None:
