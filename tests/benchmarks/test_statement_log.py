@@ -51,7 +51,7 @@ def log(dialect: str) -> Iterator[bytes]:
 def measure(dialect: str) -> dict[str, float]:
     samples = Samples(dialect, {"shop": {f"shop_table_{n}": Table() for n in range(TABLES)}})
     samples.read((mysql_entries if dialect == "mysql" else postgres_entries)(log(dialect)), lambda _: False)
-    bytes(Script(dialect, trials := samples.trials(), (), ()))
+    bytes(Script(dialect, trials := samples.trials(), (), {}))
     return {
         "sent": samples.sent,
         "shapes": len({each[0].shape for each in trials}),

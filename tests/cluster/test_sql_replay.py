@@ -11,6 +11,7 @@ from pytest_swarm.audits.statements import FailedStatement
 from pytest_swarm.database.comparison import breaking_changes
 from pytest_swarm.database.servers import Server, log_in, server_processes
 from pytest_swarm.database.sql import capture, replay
+from pytest_swarm.database.sql.log_formats import Entry
 from pytest_swarm.database.sql.samples import Samples
 from pytest_swarm.observers.task_output import read_lines
 from tests.cluster.database_images import MARIADB, POSTGRES
@@ -108,3 +109,35 @@ def test_only_the_changes_that_break_a_statement_fail(server: Server, sql: Sql) 
     assert lines
     assert "hunter2" not in f"{failures} {lines}"
     assert sql("SELECT count(*) FROM apart", "SELECT count(*) FROM filled").split()[-3:-1] == ["1", "0"]
+
+
+@pytest.mark.parametrize("server", [MARIADB], ids=["mariadb"], indirect=True)
+def test_a_table_without_transactions_is_judged_and_keeps_its_rows(server: Server, sql: Sql) -> None:
+    tables = ["required", "narrowed", "twice", "gone", "extended", "filled"]
+    for each in tables:
+        sql(f"CREATE TABLE {each} (id int PRIMARY KEY, a varchar(99), FULLTEXT (a)) ENGINE = MyISAM")
+        sql(f"INSERT INTO {each} VALUES (1, 'seed')")
+    samples = Samples(server.dialect, old := server.read_schema())
+    rows = [f"INSERT INTO `{each}` (id, a) VALUES ({n}, '{SECRET}')" for each in tables for n in (1, 2)]
+    samples.read(
+        (Entry("1", "tests", "test", each) for each in [*rows, "DELETE FROM extended WHERE id = 1"]), lambda _: False
+    )
+
+    baseline = replay.on_old_schema(server, "shop", old["shop"], samples.trials())
+    assert baseline.rejected() == {}
+    sql(
+        *(f"ALTER TABLE {each} ADD b int NOT NULL" for each in ("required", "filled")),
+        "CREATE TRIGGER fill BEFORE INSERT ON filled FOR EACH ROW SET NEW.b = 1",
+        "ALTER TABLE narrowed MODIFY a varchar(5)",
+        "CREATE UNIQUE INDEX once ON twice (a)",
+        "ALTER TABLE extended ADD b int",
+        "CREATE DATABASE other; RENAME TABLE gone TO other.gone",
+    )
+    changes = list(breaking_changes("db", old, new := server.read_schema()))
+    failures = replay.on_new_schema(server, baseline, new["shop"], changes)
+
+    assert {each.change.table for each in failures} == set(tables[:4]), failures
+    filled = next(each for each in changes if each.table == "filled")
+    assert "only planned" in baseline.use_of(filled, new["shop"], replay.only_planned(server)).reason
+    for each in set(tables) - {"gone"}:
+        assert sql(f"SELECT GROUP_CONCAT(a) FROM {each}").split()[-2] == "seed"

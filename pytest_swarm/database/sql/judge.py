@@ -20,8 +20,11 @@ _MAX_QUOTED = 4000
 _MIN_SECRET = 4
 _DUPLICATE = ("23505", "1062")
 _TRANSIENT = ("57014", "55P03", "40P01", "40001", "1205", "1213", "1969", "3024")
+_MISSING = ("42703", "42P01", "1054", "1146")
+"""The errors for an unknown column or table."""
+_OF_A_TRIGGER = ("P0", "45")
 _OUT_OF_IDS = ("167", "1467")
-_VALUE_IN_ERROR = re.compile(r"""(?:(?<=entry )|(?<=value: ))'.*'(?= for )|(?<=: )".*""")
+_VALUE_IN_ERROR = re.compile(r"""(?:(?<=entry )|(?<=value: ))'(?:.*'(?= for )|.*)|(?<=: )".*""")
 _QUOTED = re.compile(r"""(?<!\w)(["'])(.*?)(?:\1(?!\w)|$)""")
 _CLAUSES = {"field", "list", "where", "on", "order", "having", "clause", "group", "statement", "primary", "new", "old"}
 _STAR = re.compile(r"(?:SELECT|RETURNING|DISTINCT|,) ?\*", re.IGNORECASE)
@@ -38,10 +41,10 @@ class Baseline:
     trials: Sequence[Trial] = dataclasses.field(repr=False)
     errors: Mapping[Place, Error] = dataclasses.field(repr=False)
 
-    def working(self) -> Iterator[Sample]:
+    def working(self, *, with_context: bool = False) -> Iterator[Sample]:
         for number, trial in enumerate(self.trials):
             works = (each for index, each in enumerate(trial) if (number, index) not in self.errors)
-            yield from (each for each in works if not each.is_context)
+            yield from (each for each in works if with_context or not each.is_context)
 
     @functools.cached_property
     def judged(self) -> dict[Shape, set[str]]:
@@ -52,7 +55,7 @@ class Baseline:
     def rejected(self) -> dict[Shape, str]:
         """Return the shapes that name any table and never work, each with an error."""
         working = {each.shape for each in self.working()}
-        last = {self.trials[number][index].shape: (number, index) for number, index in self.errors}
+        last = {sample.shape: place for place, sample in self._failing.items()}
         return {
             shape: self._masked(self.errors[number, index], self.trials[number][index], self._words)
             for shape, (number, index) in last.items()
@@ -64,19 +67,19 @@ class Baseline:
         errors: Mapping[Place, Error],
         new: Mapping[str, Table],
         changes: Sequence[SchemaChange],
-        with_lookups: Collection[str],
+        with_lookups: Mapping[str, bool],
     ) -> list[FailedStatement]:
         """Return one failure for each shape and cause among the `errors` on the `new` tables."""
         found: dict[tuple[Shape, str], FailedStatement] = {}
         words = self._words | _words_of(new)
         for (number, index), error in errors.items():
             sample = self.trials[number][index]
-            if (number, index) in self.errors or self._is_of_the_replay(sample, error, changes):
+            if not _is_new(error, self.errors.get((number, index))) or _is_of_the_replay(sample, error, new, changes):
                 continue
             shape, text = sample.shape, self._masked(error, sample, words)
             if (shape, text) in found and not found[shape, text].doubt:
                 continue
-            own = [each for each in changes if _bare(each.table) in self.judged.get(shape, ())]
+            own = [each for each in changes if _bare(each.table) in self._tables_in(shape)]
             # PostgreSQL does not say which column a value is too long for.
             retyped = [each for each in own if each.kind.startswith("type") and self._names(shape, each, {each.column})]
             causes = changes_named_in(own, text) or (retyped if len(retyped) == 1 else ())
@@ -89,13 +92,15 @@ class Baseline:
                 statement=quoted(shape),
                 error=text,
                 change=min(causes, key=lambda each: not self._names(shape, each, {each.column}), default=None),
-                doubt=_doubt(sample, error, new, with_lookups),
+                doubt=_doubt(sample, error, new, causes, with_lookups),
             )
         return list(found.values())
 
-    def use_of(self, change: SchemaChange, new: Mapping[str, Table]) -> TableUse:
+    def use_of(self, change: SchemaChange, new: Mapping[str, Table], only_planned: Collection[str] = ()) -> TableUse:
         """Count the statements that use what has changed."""
+        resolved = {each.shape for place, each in self._failing.items() if self.errors[place].code not in _MISSING}
         shapes = [shape for shape, tables in self.judged.items() if _bare(change.table) in tables]
+        shapes += [each for each in resolved - self.judged.keys() if _bare(change.table) in self._tables_in(each)]
         constraints = new.get(change.table, Table()).constraints
         columns = {one for each in constraints if each.name == change.constraint for one in each.columns}
         columns |= {change.column} - {""}
@@ -110,9 +115,16 @@ class Baseline:
             reason = "none used its table, so add a test if the old version does" if columns else ""
         elif "FOREIGN KEY" in change.detail:
             reason = "foreign keys are not tested"
+        elif writes and _bare(change.table) in only_planned:
+            reason = "writes were only planned, because the table has no transactions and cannot be copied"
         elif change.kind in ("column-dropped", "column-renamed") and any(self._has_star(one, change) for one in shapes):
             reason = "SELECT * returned it, so check that the old version does not read it from the result"
         return TableUse(read=bool(using - writes), written=bool(using & writes), statements=len(using), reason=reason)
+
+    @functools.cached_property
+    def _failing(self) -> dict[Place, Sample]:
+        samples = {(number, index): self.trials[number][index] for number, index in self.errors}
+        return {place: each for place, each in samples.items() if not each.is_context}
 
     @functools.cached_property
     def _bare_tables(self) -> set[str]:
@@ -137,14 +149,6 @@ class Baseline:
     def _has_star(self, shape: Shape, change: SchemaChange) -> bool:
         return bool(_STAR.search(shape.text)) or any(self._qualifiers(shape, change, {"*"}))
 
-    def _is_of_the_replay(self, sample: Sample, error: Error, changes: Sequence[SchemaChange]) -> bool:
-        """No rollback resets a sequence, so a generated key may meet a test's own key only in the second replay."""
-        if error.code not in _DUPLICATE:
-            return error.code in _OUT_OF_IDS
-        return sample.is_widened or not any(
-            _bare(each.table) == sample.shape.written for each in changes if _is_key(each)
-        )
-
     def _masked(self, error: Error, sample: Sample, words: set[str]) -> str:
         """Keep only the quotes that are names: the server may cut or reformat a value, and a trigger may not quote."""
         known, text = words | _words_in(sample.shape.text), _VALUE_IN_ERROR.sub("?", error.text)
@@ -152,6 +156,9 @@ class Baseline:
             for value in sorted((each.strip("'\"") for each in statement.values), key=len, reverse=True):
                 if len(value) >= _MIN_SECRET and value in text and not _words_in(value) <= known:
                     text = re.sub(rf"(?<!\w){re.escape(value)}(?!\w)", "?", text)
+            if error.state.startswith(_OF_A_TRIGGER):  # it may show any part of a value
+                own = _words_in(" ".join(statement.values)) - known
+                text = "".join("?" if each.lower() in own else each for each in re.split(r"(\W+)", text))
         return name_of(_QUOTED.sub(lambda found: found[0] if _words_in(found[2]) <= known else "?", text))[:_MAX_QUOTED]
 
 
@@ -165,21 +172,49 @@ def is_transient(error: Error) -> bool:
     return error.code in _TRANSIENT
 
 
-def _is_key(change: SchemaChange) -> bool:
-    return change.detail.startswith("UNIQUE")
+def _is_new(error: Error, before: Error | None) -> bool:
+    """A statement may fail on the old schema for want of rows or parameter types. The server had found its names."""
+    return before is None or (error.code in _MISSING and before.code not in _MISSING)
 
 
-def _doubt(sample: Sample, error: Error, new: Mapping[str, Table], with_lookups: Collection[str]) -> str:
+def _is_of_the_replay(sample: Sample, error: Error, new: Mapping[str, Table], changes: Sequence[SchemaChange]) -> bool:
+    """No rollback resets a sequence, so a generated key may meet a test's own key only in the second replay."""
+    if error.code not in _DUPLICATE:
+        return error.code in _OUT_OF_IDS
+    written = sample.shape.written
+    has_new_key = any(_bare(each.table) == written and each.detail.startswith("UNIQUE") for each in changes)
+    has_own_values = sample.shape.verb == "INSERT" and any(
+        not any(table.columns[each].has_default for each in key.columns & table.columns.keys())
+        for name, table in new.items()
+        if _bare(name) == written
+        for key in table.constraints
+        if re.search(rf"""["'.]{re.escape(key.name)}["']$""", error.text)
+    )
+    return sample.is_widened or not (has_new_key or has_own_values)
+
+
+def _doubt(
+    sample: Sample,
+    error: Error,
+    new: Mapping[str, Table],
+    causes: Sequence[SchemaChange],
+    with_lookups: Mapping[str, bool],
+) -> str:
     """Return why the statement may work on real rows, or ""."""
     if is_transient(error):
         return "it timed out"
-    if sample.shape.written in with_lookups and not error.state.startswith(("42", "22", "21")):
-        return "a trigger reads rows that the replay lacks"
+    if "unrecognized configuration parameter" in error.text:
+        return "it needs a session setting that the replay lacks"
+    if (table := sample.shape.written) in with_lookups and not error.state.startswith(("42", "22", "21")):
+        # A trigger that runs after the write cannot fill the row.
+        is_of_the_row = any(_bare(each.table) == table for each in causes) and not error.state.startswith(_OF_A_TRIGGER)
+        if with_lookups[table] or not is_of_the_row:
+            return "a trigger reads rows that the replay lacks"
     if sample.is_widened:
         assigned = _words_in(sample.shape.text.lower().partition(" where ")[0])
         checks = (one for each in new.values() for one in each.constraints if one.kind == CHECK)
         columns = {one.lower() for each in checks if each.name in error.text for one in each.columns}
-        if columns - assigned or error.state.startswith(("P0", "45")):
+        if columns - assigned or error.state.startswith(_OF_A_TRIGGER):
             return "the error depends on the row that it updates"
     return ""
 

@@ -26,7 +26,9 @@ _MYSQL_OPTIONS = ("--force", "--skip-reconnect", "--loose-commands")  # MySQL 9 
 def on_old_schema(server: Server, database: str, tables: Mapping[str, Table], trials: Sequence[Trial]) -> Baseline:
     plain = Baseline(server.container.service, database, server.dialect, tables, trials, {})
     plain = dataclasses.replace(plain, errors=_errors(server, plain))
-    whole = dataclasses.replace(plain, trials=[*trials, *updates_of_a_row(plain.working(), server.dialect)])
+    whole = dataclasses.replace(
+        plain, trials=[*trials, *updates_of_a_row(plain.working(with_context=True), server.dialect)]
+    )
     return dataclasses.replace(whole, errors={**plain.errors, **_errors(server, whole, len(trials))})
 
 
@@ -36,8 +38,18 @@ def on_new_schema(
     errors = _errors(server, baseline)
     if sum(is_transient(each) for place, each in errors.items() if place not in baseline.errors) > _MAX_TIMEOUTS:
         raise Unreadable("several statements timed out: leave out the service that holds locks")
-    with_lookups = _names(server, WITH_LOOKUPS[server.dialect], baseline.database) if errors else ()
-    return baseline.failures(errors, tables, changes, with_lookups)
+    with_lookups = catalog.rows_of(server.query(WITH_LOOKUPS[server.dialect], baseline.database)) if errors else ()
+    return baseline.failures(errors, tables, changes, {name: bool(is_before) for name, is_before in with_lookups or ()})
+
+
+def only_planned(server: Server) -> set[str]:
+    """Return the tables whose writes the replay does not execute."""
+    return {name for name, can_be_copied in _without_rollback(server).items() if not can_be_copied}
+
+
+def _without_rollback(server: Server) -> dict[str, bool]:
+    rows = () if server.dialect == POSTGRES else catalog.rows_of(server.query(WITHOUT_ROLLBACK))
+    return {name: bool(can_be_copied) for name, can_be_copied in rows or ()}
 
 
 def _errors(server: Server, baseline: Baseline, start: int = 0) -> dict[Place, Error]:
@@ -45,7 +57,7 @@ def _errors(server: Server, baseline: Baseline, start: int = 0) -> dict[Place, E
     command, environment = server.command(database)
     command += ["-q", "-f", "-"] if is_postgres else [*_MYSQL_OPTIONS, f"--database={database}"]
     schemas = sorted({name.rpartition(".")[0] for name in baseline.tables} - {""})
-    without_rollback = () if is_postgres else _names(server, WITHOUT_ROLLBACK, database)
+    without_rollback = _without_rollback(server)
     errors: dict[Place, Error] = {}
     for batch in _batches(baseline.trials[start:]):
         script = Script(server.dialect, batch, schemas, without_rollback)
@@ -67,7 +79,3 @@ def _batches(trials: Sequence[Trial]) -> Iterator[Sequence[Trial]]:
         if size > _BATCH_BYTES or end == len(trials):
             yield trials[start:end]
             start, size = end, 0
-
-
-def _names(server: Server, query: str, database: str) -> set[str]:
-    return {name for (name,) in catalog.rows_of(server.query(query, database)) or ()}

@@ -16,7 +16,10 @@ from pytest_swarm.database.sql.shapes import Shape, Statement, before_word, stat
 from pytest_swarm.database.sql.suite_setup import Sent, classified, syntax_of
 
 _MAX_BYTES = 96 << 20
-"""An estimate of the memory. Beyond half of it, only new shapes are kept."""
+"""An estimate of the memory, beyond which no new shape is kept."""
+_MAX_BYTES_FOR_READS, _MAX_BYTES_FOR_WRITES = _MAX_BYTES // 4, _MAX_BYTES * 3 // 4
+"""Beyond these, a shape gets no further sample."""
+_MAX_FIXTURE_CHARACTERS = 100_000
 _SHAPE_BYTES, _POSITION_BYTES = 2000, 1000
 _MAX_POSITIONS = 100
 _EXAMINED_READS = 100
@@ -32,14 +35,27 @@ _WITHOUT_EFFECT = ("SELECT", "SHOW", "SET", "BEGIN", "START", "SAVEPOINT", "RELE
 _OF_A_DATABASE = re.compile(r"(?:CREATE|DROP) DATABASE (?:IF (?:NOT )?EXISTS )?[\"`]?([^\"` ]+)", re.IGNORECASE)
 _CURSOR = re.compile(r"^DECLARE\s.*?\sFOR\s", re.IGNORECASE | re.DOTALL)
 _COPY = re.compile(r"^COPY\s+([^\s(]+)\s*\(([^()]+)\)\s*(?:FROM|TO)\s.*", re.IGNORECASE | re.DOTALL)
-_OF_THE_SERVER = re.compile(
+_COPY_IN = re.compile(r"COPY [^()]+\([^()]+\) ?FROM ", re.IGNORECASE)
+_CLEANUP = re.compile(r"SELECT [\w.]*(?:truncate|clean|reset)\w*\(\??\)$", re.IGNORECASE)
+_LEFT_OUT = re.compile(
     r"\b(?:information_schema|performance_schema|pg_(?:attribute|class|constraint|index|namespace|type))\b"
-    r"|\b(?:setval|(?:pg_)?sleep\w*|pg_advisory_lock|get_lock|pg_\w+_backend|dblink\w*) ?\(|\bINTO (?:OUT|DUMP)FILE\b",
+    r"|\b(?:setval|pg_sleep\w*|sleep|pg_advisory_lock|get_lock|pg_\w+_backend|dblink\w*) ?\(|\bINTO (?:OUT|DUMP)FILE\b"
+    r"|^SELECT set_config ?\(|^SELECT EXISTS ?\(SELECT [*?] FROM [^ ()]+\)(?: AS \S+)?$",
     re.IGNORECASE,
 )
-"""Queries of the catalog, and those that wait or whose effect no rollback undoes."""
-_CONSTANT = r"""[\w."`]+ ?= ?(?:\w* ?\?(?:::[\w" \[\]]+?)?|NULL(?:::\w+)?|true|false|now\(\)|CURRENT_TIMESTAMP)"""
-_PLAIN_UPDATE = re.compile(rf"UPDATE \S+ SET (?:(?>{_CONSTANT} ?, ?))*{_CONSTANT}(?: WHERE |$)", re.IGNORECASE)
+"""Queries of the catalog, and those that wait or whose effect no rollback undoes.
+
+Also the query with which a cleanup, such as Laravel's, checks every table for rows, including those that no code uses.
+"""
+_TYPE = r"""(?:(?! (?:WHERE|FROM|RETURNING) )[\w". \[\]]|\(\?(?:, ?\?)?\))+"""
+_VALUE = (
+    rf"\w* ?\?|NULL|true|false|CURRENT_TIMESTAMP|\w+\(\??\)|ARRAY\[\??\]|CAST\((?:\?|NULL)(?:::)?{_TYPE}\)"
+    r"""|[\w."`]*version["`]? ?\+ ?\?"""  # optimistic locking
+)
+_ASSIGNMENT = rf"""[\w."`]+ ?= ?(?:{_VALUE})(?:::{_TYPE})*"""
+_PLAIN_UPDATE = re.compile(
+    rf"UPDATE \S+(?: AS)?(?: \w+)? SET (?>{_ASSIGNMENT} ?, ?)*{_ASSIGNMENT}(?: WHERE | RETURNING |$)", re.IGNORECASE
+)
 
 
 class Sample(NamedTuple):
@@ -49,7 +65,7 @@ class Sample(NamedTuple):
     is_widened: bool = False
     """Whether it is an UPDATE without its condition, which may thus meet a row that it was not meant for."""
     is_context: bool = False
-    """Whether it only supplies a row that the last statement of its trial may look up."""
+    """Whether it only supplies a row that another statement may look up or update."""
 
 
 Trial = tuple[Sample, ...]
@@ -94,6 +110,8 @@ class Samples:
         self._latest_rows: collections.deque[Sample] = collections.deque(maxlen=_SERIES_ROWS)
         self._lookups: list[Trial] = []
         """Each ends with a statement that may need the rows which were inserted before it."""
+        self._fixtures: dict[str, Sample] = {}
+        """The last INSERT of the suite's setup into each table."""
         self._bytes = 0
 
     def read(self, entries: Iterable[Entry], is_service: Callable[[str], bool]) -> None:
@@ -115,17 +133,21 @@ class Samples:
             self._note_effect(sent.database, statement.shape)
             if not is_setup:
                 self._add(sent, statement)
+            elif statement.shape.verb == "INSERT":
+                self._add_fixture(Sample(statement.shape, statement.text, sent.mode, is_context=True))
         self._end_series(list(self._open))
 
     def trials(self) -> list[Trial]:
         """Return each sample, and each series of rows that were in a table together: a unique index needs two."""
         samples = [one for kept in self._kept.values() for one in dict.fromkeys(kept.samples.values())]
         series = [one for each in self._series.values() for one in each]
-        return [*((each,) for each in samples), *series, *self._lookups]
+        return [*((each,) for each in (*samples, *self._fixtures.values())), *series, *self._lookups]
 
     def _replayable(self, sent: Sent) -> Statement:
         """Take the query out of a cursor or a COPY, and drop the name of a test's own schema or database."""
         text, shape, _ = sent.statement
+        if shape.verb == "COPY" and _COPY_IN.match(shape.text):
+            self.omitted["the log lacks the rows of COPY"] += 1
         if shape.verb in ("DECLARE", "COPY"):
             text = _COPY.sub(r"SELECT \2 FROM \1", _CURSOR.sub("", text))
         for qualifier, name in shape.sources:
@@ -136,7 +158,7 @@ class Samples:
         return next(statements_in(text, syntax_of(self._dialect, sent.mode)), sent.statement)
 
     def _note_effect(self, database: str, shape: Shape) -> None:
-        if shape.verb in _WITHOUT_EFFECT:
+        if shape.verb in _WITHOUT_EFFECT and not _CLEANUP.match(shape.text):
             return
         if shape.verb != "ROLLBACK":
             named = _OF_A_DATABASE.match(shape.text)
@@ -152,7 +174,7 @@ class Samples:
                 self.omitted[f"they begin with {shape.verb}"] += 1
             return
         if (kept := self._kept.get(shape)) is None:
-            if _is_of_the_server(shape):
+            if _is_left_out(shape):
                 return
             if self._bytes > _MAX_BYTES:
                 self.omitted["the tests sent too many different statements"] += 1
@@ -160,7 +182,10 @@ class Samples:
             kept = self._kept[shape] = _Kept([], {"first": Sample(shape, text, sent.mode)})
             self._bytes += _SHAPE_BYTES + 2 * len(text)
         kept.count += 1
-        if self._bytes > _MAX_BYTES // 2 or (shape.verb == "SELECT" and kept.count > _EXAMINED_READS):
+        if shape.verb == "SELECT" and (self._bytes > _MAX_BYTES_FOR_READS or kept.count > _EXAMINED_READS):
+            return
+        if self._bytes > _MAX_BYTES_FOR_WRITES:
+            self.omitted.update(["the tests wrote too many different values"] * (kept.count > 1))
             return
         if (missing := min(len(values), _MAX_POSITIONS) - len(kept.positions)) > 0:
             kept.positions += [_Position() for _ in range(missing)]
@@ -172,6 +197,12 @@ class Samples:
             self._bytes += _size(kept) - before
         if shape.inserts:
             self._add_row(sent, sample, kept.count)
+
+    def _add_fixture(self, sample: Sample) -> None:
+        table = sample.shape.written
+        if table in self._tables and len(sample.text) < _MAX_FIXTURE_CHARACTERS and self._bytes < _MAX_BYTES_FOR_READS:
+            self._bytes += len(sample.text) - (len(self._fixtures[table].text) if table in self._fixtures else 0)
+            self._fixtures[table] = sample
 
     def _add_row(self, sent: Sent, sample: Sample, count: int) -> None:
         shape = sample.shape
@@ -196,7 +227,7 @@ class Samples:
 
 def updates_of_a_row(working: Iterable[Sample], dialect: str) -> list[Trial]:
     """An UPDATE that finds no row violates nothing, so let each that sets only constants meet a row of the tests."""
-    samples = list(dict.fromkeys(working))
+    samples = sorted(dict.fromkeys(working), key=lambda each: each.is_context)
     rows = {each.shape.written: each for each in reversed(samples) if each.shape.verb == "INSERT"}
     trials = (
         (row, each._replace(text=before_word(each.text, "WHERE", syntax_of(dialect, each.mode)), is_widened=True))
@@ -207,8 +238,8 @@ def updates_of_a_row(working: Iterable[Sample], dialect: str) -> list[Trial]:
 
 
 @functools.lru_cache(256)
-def _is_of_the_server(shape: Shape) -> bool:
-    return _OF_THE_SERVER.search(shape.text) is not None
+def _is_left_out(shape: Shape) -> bool:
+    return _LEFT_OUT.search(shape.text) is not None
 
 
 def _size(kept: _Kept) -> int:

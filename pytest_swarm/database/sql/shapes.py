@@ -16,8 +16,11 @@ from pytest_swarm.database.logins import MYSQL, POSTGRES
 
 ANSI = "ansi"
 """The syntax of MySQL with ANSI_QUOTES."""
+WITHOUT_ESCAPES = "-without-escapes"
+"""Added to either syntax of MySQL for NO_BACKSLASH_ESCAPES."""
 
 _ESCAPED = r"{0}(?:[^{0}\\]++|\\.|{0}{0})*{0}?"
+_PLAIN = r"{0}(?:[^{0}]++|{0}{0})*{0}?"
 _NUMBER = r"-?\d[\w.]*+"
 _CACHED_SHAPES = 4096
 _CACHED_CHARACTERS = 8000
@@ -31,15 +34,23 @@ def _lexer(starts: str, plain: str, tokens: str) -> re.Pattern[str]:
     return re.compile(rf"({text})({tokens}|{_NUMBER}|--[^\n]*|/\*.*?(?:\*/|\Z)|;|\Z)", re.DOTALL)
 
 
-_SINGLE, _DOUBLE = _ESCAPED.format("'"), _ESCAPED.format('"')
+def _mysql_lexers(suffix: str, string: str) -> dict[str, re.Pattern[str]]:
+    single, double = string.format("'"), string.format('"')
+    return {
+        MYSQL + suffix: _lexer('`"#', "`[^`]*+`?", rf"{single}|{double}|#[^\n]*"),
+        ANSI + suffix: _lexer('`"#', '`[^`]*+`?|"[^"]*+"?', rf"{single}|#[^\n]*"),
+    }
+
+
+_SINGLE = _ESCAPED.format("'")
 _LEXERS = {
     POSTGRES: _lexer(
         '"$',
         r'"[^"]*+"?|(?<=\w)\$|\$(?!\d|\w*\$)',
         rf"(?<=\b[eE]){_SINGLE}|'(?:[^']++|'')*'?|\$\d++|(?P<tag>\$\w*\$).*?(?:(?P=tag)|\Z)",
     ),
-    MYSQL: _lexer('`"#', "`[^`]*+`?", rf"{_SINGLE}|{_DOUBLE}|#[^\n]*"),
-    ANSI: _lexer('`"#', '`[^`]*+`?|"[^"]*+"?', rf"{_SINGLE}|#[^\n]*"),
+    **_mysql_lexers("", _ESCAPED),
+    **_mysql_lexers(WITHOUT_ESCAPES, _PLAIN),
 }
 _COMMENTS = ("--", "/*", "#")
 _NAME = r'(?:"[^"]+"|`[^`]+`|[^\W\d][\w$]*+)'
@@ -53,7 +64,7 @@ _TARGET = re.compile(
 _LIST = re.compile(r"(\bIN ?\(|\[)(\?(?:::\w+)?)(?:, ?\2)+", re.IGNORECASE)
 _ROWS = re.compile(r"(\([^()]*+\))(?:, ?\1)+")
 _SAVEPOINT = re.compile(r'((?:RELEASE |ROLLBACK TO )?SAVEPOINT) [\w"`]+', re.IGNORECASE)
-_SUBQUERY = re.compile(r"\( ?SELECT ", re.IGNORECASE)
+_SUBQUERY = re.compile(r"\bSELECT ", re.IGNORECASE)
 _VERB = re.compile(r"[( ]*(\w*)")
 
 

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from pytest_swarm.database.logins import MYSQL
 from pytest_swarm.database.sql.log_formats import Entry
-from pytest_swarm.database.sql.shapes import ANSI, Shape, Statement, statements_in
+from pytest_swarm.database.sql.shapes import ANSI, WITHOUT_ESCAPES, Shape, Statement, statements_in
 
 _LOOKAHEAD_BYTES = 4 << 20
 _STATEMENT_BYTES = 200
@@ -72,7 +72,7 @@ class _Session:
 
 
 def syntax_of(dialect: str, mode: str) -> str:
-    return ANSI if "ANSI" in mode.upper() else dialect
+    return (ANSI if "ANSI" in mode.upper() else dialect) + WITHOUT_ESCAPES * ("NO_BACKSLASH_ESCAPES" in mode.upper())
 
 
 def classified(entries: Iterable[Entry], dialect: str) -> Iterator[tuple[Sent, bool]]:

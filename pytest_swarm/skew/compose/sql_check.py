@@ -107,10 +107,11 @@ class SqlCheck:
         (server, new), old = self._backend.schemas.server_now(name), self._servers[name][1]
         self._changed |= {(name, each) for each in {*old, *new} if old.get(each) != new.get(each)}
         changes = list(breaking_changes(name, old, new))
+        only_planned = replay.only_planned(server) if changes else ()
         for baseline in (each for each in self._baselines if each.service == name and each.judged):
             tables, own = new.get(baseline.database, {}), [one for one in changes if one.database == baseline.database]
             self._failures += replay.on_new_schema(server, baseline, tables, own)
-            self._uses |= {each: baseline.use_of(each, tables) for each in own}
+            self._uses |= {each: baseline.use_of(each, tables, only_planned) for each in own}
             self._is_replayed = True
 
     def _audit(self) -> StatementsAudit:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from pathlib import Path
 from typing import Any
 
@@ -110,6 +111,28 @@ def test_a_rare_value_is_among_the_samples() -> None:
     assert len(kept) < 20
 
 
+def test_many_reads_leave_room_for_the_writes_and_a_limit_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pytest_swarm.database.sql.samples._MAX_BYTES_FOR_READS", 0)
+    queries = [each.format(n) for each in ("SELECT a FROM t WHERE a = {}", "UPDATE t SET a = {}") for n in (1, 2)]
+    assert replayed(*queries) == [queries[0], *queries[2:]]
+
+    monkeypatch.setattr("pytest_swarm.database.sql.samples._MAX_BYTES_FOR_WRITES", 0)
+    assert sampled(*queries).omitted == {"the tests wrote too many different values": 1}
+
+
+def test_the_rows_of_a_copy_are_reported_as_omitted() -> None:
+    assert sampled("COPY t (a) FROM STDIN", "COPY t (a) TO STDOUT").omitted == {"the log lacks the rows of COPY": 1}
+
+
+def test_a_table_may_be_named_like_a_function_that_waits() -> None:
+    assert replayed(row := "INSERT INTO sleep_logs (a) VALUES (1)", "SELECT sleep(9)", "SELECT pg_sleep(9)") == [row]
+
+
+def test_a_statement_that_fails_on_the_old_schema_still_uses_its_columns() -> None:
+    old = dataclasses.replace(baseline("SELECT a FROM t"), errors={(0, 0): Error("42804", "42804", "wrong type")})
+    assert old.use_of(DROPPED, TABLES).statements == 1
+
+
 def test_only_rows_that_were_together_are_replayed_together() -> None:
     row = "INSERT INTO t VALUES (1)"
     assert replayed(row, row) == [row, f"{row}; {row}"]
@@ -146,7 +169,7 @@ def test_writes_to_the_applications_database_are_noticed() -> None:
 )
 def test_an_error_shows_names_but_no_values(error: str, shown: str) -> None:
     old = baseline("INSERT INTO t VALUES ('hunter2')")
-    (failure,) = old.failures({(0, 0): Error("1", "22000", error)}, TABLES, (), ())
+    (failure,) = old.failures({(0, 0): Error("1", "22000", error)}, TABLES, (), {})
     assert (failure.statement, failure.error) == ("INSERT INTO t VALUES (?)", shown)
 
 
