@@ -168,8 +168,8 @@ def versions_from(
         changed, names = changed_services(before, after), _names(old.base, before, after, request)
         if not (changed or request.images or request.updates or is_schema_change(request.migrate)):
             raise _nothing_to_release(names, new, before, after, changed)
-        for each in (old, new):  # a mount of both must not differ by the links
-            each.link_environments()
+        for checkout in (old, new):  # a mount of both must not differ by the links
+            checkout.link_environments()
         try:
             yield old, old_files, dataclasses.replace(request, to=tuple(new_files), names=names)
         except NoChange:  # the versions differ only in what the stack leaves out, such as a published port
