@@ -14,7 +14,7 @@ from pytest_swarm.database.servers import Server
 from pytest_swarm.database.sql.judge import Baseline, is_transient
 from pytest_swarm.database.sql.log_formats import END
 from pytest_swarm.database.sql.samples import Trial, updates_of_a_row
-from pytest_swarm.database.sql.scripts import WITH_LOOKUPS, WITHOUT_ROLLBACK, Error, Place, Script
+from pytest_swarm.database.sql.scripts import WITHOUT_ROLLBACK, Error, Place, Script, query_for_lookups
 from pytest_swarm.observers.container_access import Unreadable
 
 _BATCH_BYTES = 2 << 20
@@ -38,7 +38,8 @@ def on_new_schema(
     errors = _errors(server, baseline)
     if sum(is_transient(each) for place, each in errors.items() if place not in baseline.errors) > _MAX_TIMEOUTS:
         raise Unreadable("several statements timed out: leave out the service that holds locks")
-    with_lookups = catalog.rows_of(server.query(WITH_LOOKUPS[server.dialect], baseline.database)) if errors else ()
+    query = query_for_lookups(server.dialect, baseline.database)
+    with_lookups = catalog.rows_of(server.query(query, baseline.database)) if errors else ()
     return baseline.failures(errors, tables, changes, {name: bool(is_before) for name, is_before in with_lookups or ()})
 
 

@@ -53,7 +53,7 @@ WHERE e.transactions <> 'YES' AND t.table_schema NOT IN ('mysql', 'sys', 'inform
 GROUP BY t.table_name
 """
 """MySQL's tables without transactions, and whether a temporary copy of each would behave the same."""
-WITH_LOOKUPS = {
+_WITH_LOOKUPS = {
     POSTGRES: r"""
 WITH lookups AS (
   SELECT oid, proname FROM pg_proc
@@ -64,17 +64,14 @@ JOIN lookups l ON l.oid = p.oid OR strpos(lower(p.prosrc), lower(l.proname) || '
 """,
     MYSQL: """
 SELECT JSON_ARRAY(LOWER(event_object_table), MAX(action_timing = 'BEFORE')) FROM information_schema.triggers
-WHERE LOWER(action_statement) LIKE '%select%from%' OR EXISTS (
+WHERE HEX(trigger_schema) = '{database}' AND (LOWER(action_statement) LIKE '%select%from%' OR EXISTS (
   SELECT 1 FROM information_schema.routines WHERE routine_schema = trigger_schema
   AND LOWER(routine_definition) LIKE '%select%from%'
-  AND INSTR(HEX(LOWER(action_statement)), HEX(LOWER(CONCAT(routine_name, '(')))))
+  AND INSTR(HEX(LOWER(action_statement)), HEX(LOWER(CONCAT(routine_name, '('))))))
 GROUP BY event_object_table
 """,
 }
-"""The tables with a trigger that reads other rows, itself or through a function, and whether one runs before a write.
-
-MySQL's two texts may differ in their collations, so they are compared in hexadecimal.
-"""
+"""MySQL's texts may differ in their collations, so they are compared in hexadecimal."""
 
 Place = tuple[int, int]
 """The index of a trial, and of a statement in it."""
@@ -85,6 +82,11 @@ class Error(NamedTuple):
     state: str
     text: str
     """May quote values."""
+
+
+def query_for_lookups(dialect: str, database: str) -> str:
+    """Select the tables with a trigger that reads other rows, and whether one runs before a write."""
+    return _WITH_LOOKUPS[dialect].format(database=database.encode().hex().upper())
 
 
 class Script:
@@ -133,14 +135,13 @@ class Script:
 
     def errors_in(self, output: str) -> dict[Place, Error]:
         """Raises ValueError if the session or a copy could not be set up."""
-        errors: dict[Place, Error] = {}
+        first: dict[int, Error] = {}  # EXECUTE fails too after a failed PREPARE
         for found in _ERRORS[self._dialect].finditer(output):
-            line = int(found["line"])
-            if line <= self._preamble or (line in self._copying and found["code"] != _NO_TABLE):
-                raise ValueError(found["text"])
-            if line in self._places and found["code"] != _NO_ARGUMENTS:
-                errors.setdefault(self._places[line], Error(*found.group("code", "state", "text")))
-        return errors
+            first.setdefault(int(found["line"]), Error(*found.group("code", "state", "text")))
+        for line, error in first.items():
+            if line <= self._preamble or (line in self._copying and error.code != _NO_TABLE):
+                raise ValueError(error.text)
+        return {place: first[n] for n, place in self._places.items() if n in first and first[n].code != _NO_ARGUMENTS}
 
     def _hide_behind_copy(self, table: str) -> None:
         """A temporary table hides the one of the same name from this session, but cannot be created LIKE it."""
