@@ -20,9 +20,10 @@ from pytest_swarm.cluster.log_files import LogSource
 from pytest_swarm.host.engine_address import current_context, engine_address
 from pytest_swarm.host.engine_client import allow_slow_transfers, engine_errors
 from pytest_swarm.host.ownership import LABEL, Owner, OwnerState, owner_state
-from pytest_swarm.runtime.one_line import failure_line
+from pytest_swarm.runtime.one_line import failure_line, one_line
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.signals import defer_interrupts
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from pytest_swarm.skew.compose.files import File, archive_of, place_in_volume
 from pytest_swarm.stack.compose_program import compose_command
 from pytest_swarm.stack.translation import BadStack, Body
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
 
 PROJECT_LABEL = f"{LABEL}.skew"
 _CREATE_SECONDS = 300
+_REMOVAL_SECONDS = 30.0
 _SAME_CLOCK_SECONDS = 0.02
 
 
@@ -131,4 +133,19 @@ def owning(engine: Engine, progress: Progress) -> Iterator[None]:
         yield
     finally:
         with defer_interrupts(), progress.durations.of("removing the stack"):
-            remove_owned(engine.client, engine.owner)
+            _remove_project(engine)
+
+
+def _remove_project(engine: Engine) -> None:
+    """Repeat until nothing is left: after Compose has failed, the engine may still be creating its containers."""
+
+    def attempt() -> Done[None] | NotYet:
+        from docker.errors import APIError
+
+        try:
+            removed = remove_owned(engine.client, engine.owner)
+        except APIError as error:
+            return NotYet(one_line(error))
+        return NotYet(f"it still had {removed[0]}") if removed else Done(None)
+
+    wait_until(attempt, what="removing the stack", timeout=_REMOVAL_SECONDS)

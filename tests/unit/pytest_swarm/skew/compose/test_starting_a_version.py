@@ -7,12 +7,14 @@ import tarfile
 from unittest import mock
 
 import pytest
+from docker.errors import APIError
 
 from pytest_swarm.skew.compose.containers import Template
 from pytest_swarm.skew.compose.copies import ComposeCopy
-from pytest_swarm.skew.compose.engine import Engine
+from pytest_swarm.skew.compose.engine import Engine, owning
 from pytest_swarm.skew.compose.files import File
 from pytest_swarm.skew.core.backend import START_SECONDS, CopyFailed
+from pytest_swarm.stack.translation import BadStack
 
 
 @pytest.mark.parametrize(("script", "expected"), [("alembic upgrade head && uvicorn app", True), ("uvicorn", False)])
@@ -49,3 +51,17 @@ def test_a_file_inside_a_shared_volume_is_copied_once() -> None:
     everything = ["app/secrets.json", "app/run/key", "application.ini"]
     copied = [names(each.args[2]) for each in client.api.put_archive.call_args_list]
     assert copied == [everything, everything[1:], everything]
+
+
+def test_a_container_that_appears_during_the_cleanup_is_removed_and_hides_no_error() -> None:
+    client = mock.Mock(**{"api.networks.return_value": []})
+    attempts = [APIError("volume is in use"), ["container web"], []]
+
+    with (
+        mock.patch("pytest_swarm.skew.compose.engine.remove_owned", side_effect=attempts) as remove,
+        pytest.raises(BadStack, match="no such image"),
+        owning(Engine(client, {}), mock.MagicMock()),
+    ):
+        raise BadStack("no such image")
+
+    assert remove.call_count == len(attempts)
