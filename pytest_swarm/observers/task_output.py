@@ -61,5 +61,6 @@ def _parse(lines: Iterable[str]) -> list[LogLine]:
     for line in lines:
         if found := TIMESTAMP.match(line):
             with contextlib.suppress(ValueError):
-                parsed.append(LogLine(parse_timestamp(found[0].strip()), line[found.end() :]))
+                text = line[found.end() :].rstrip("\r")  # a service with `tty: true` ends its lines with CRLF
+                parsed.append(LogLine(parse_timestamp(found[0].strip()), text))
     return sorted(parsed, key=lambda each: each.time)

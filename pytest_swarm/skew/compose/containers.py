@@ -97,7 +97,7 @@ class Template:
         `volumes` name the anonymous volumes, by path. The engine runs the healthcheck only if it `is_monitored`.
         """
         api, config, name = self.engine.client.api, dict(self.details["Config"]), name or self.new_name()
-        config |= {"Cmd": list(command)} if command else {}
+        config |= {"Cmd": arguments_of(command, config["Entrypoint"] or ())} if command else {}
         # The command stays behind NONE, because it may name the database's user.
         disabled = {"Test": ["NONE", *(self.healthcheck.get("Test") or ())]}
         enabled = {**self.healthcheck, "Interval": round(self.health_interval * NANOSECONDS)}
@@ -133,6 +133,12 @@ class Template:
             options = {**(mount.get("VolumeOptions") or {}), "Labels": self.engine.labels}
             mounts[path] = {**mount, "Source": name, "VolumeOptions": options}
         return list(mounts.values())
+
+
+def arguments_of(command: Sequence[str], entrypoint: Sequence[str]) -> list[str]:
+    """A command may be written in full, as for --run-in, although the image's entrypoint is its first words."""
+    is_in_full = list(command[: len(entrypoint)]) == list(entrypoint)
+    return list(command[len(entrypoint) :] if is_in_full else command)
 
 
 @dataclasses.dataclass(frozen=True, eq=False)

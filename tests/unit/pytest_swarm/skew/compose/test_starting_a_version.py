@@ -9,7 +9,8 @@ from unittest import mock
 import pytest
 from docker.errors import APIError
 
-from pytest_swarm.skew.compose.containers import Template
+from pytest_swarm.observers.task_output import LogTail
+from pytest_swarm.skew.compose.containers import Template, arguments_of
 from pytest_swarm.skew.compose.copies import ComposeCopy
 from pytest_swarm.skew.compose.engine import Engine, owning
 from pytest_swarm.skew.compose.files import File
@@ -65,3 +66,22 @@ def test_a_container_that_appears_during_the_cleanup_is_removed_and_hides_no_err
         raise BadStack("no such image")
 
     assert remove.call_count == len(attempts)
+
+
+@pytest.mark.parametrize(
+    ("entrypoint", "command", "arguments"),
+    [
+        ("python manage.py", "python manage.py migrate", "migrate"),
+        ("python manage.py", "migrate", "migrate"),
+        ("python -m app", "python migrate.py", "python migrate.py"),
+        ("", "python manage.py migrate", "python manage.py migrate"),
+    ],
+)
+def test_a_command_does_not_repeat_the_entrypoint(entrypoint: str, command: str, arguments: str) -> None:
+    assert arguments_of(command.split(), entrypoint.split()) == arguments.split()
+
+
+def test_the_log_of_a_terminal_has_no_carriage_returns() -> None:
+    (tail := LogTail()).extend(["2026-12-28T23:26:28.340139496Z Unknown command\r"])
+
+    assert [each.text for each in tail.lines()] == ["Unknown command"]
