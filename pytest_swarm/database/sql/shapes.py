@@ -22,8 +22,8 @@ WITHOUT_ESCAPES = "-without-escapes"
 _ESCAPED = r"{0}(?:[^{0}\\]++|\\.|{0}{0})*{0}?"
 _PLAIN = r"{0}(?:[^{0}]++|{0}{0})*{0}?"
 _NUMBER = r"-?\d[\w.]*+"
-_CACHED_SHAPES = 4096
-_CACHED_CHARACTERS = 8000
+CACHED_SHAPES = 4096
+CACHED_CHARACTERS = 8000
 
 
 def _lexer(starts: str, plain: str, tokens: str) -> re.Pattern[str]:
@@ -120,7 +120,7 @@ def statements_in(query: str, syntax: str, parameters: Mapping[str, str] | None 
     """Split a query at its semicolons, drop its comments, and put the `parameters` in place of $1, $2 and so on."""
     # Each savepoint has its own name, which would push the other shapes out of the cache.
     query = savepoint[1] if (savepoint := _SAVEPOINT.fullmatch(query)) else query
-    tokens = _cached_tokens if parameters and len(query) < _CACHED_CHARACTERS else _tokens
+    tokens = _cached_tokens if parameters and len(query) < CACHED_CHARACTERS else _tokens
     pieces: list[str] = []
     values: list[str] = []
     piece = ""
@@ -130,7 +130,7 @@ def statements_in(query: str, syntax: str, parameters: Mapping[str, str] | None 
         if token in ("", ";"):
             if values or piece.strip():
                 masked = "?".join([*pieces, piece])
-                shape = _cached_shape(masked) if len(masked) < _CACHED_CHARACTERS else _shape(masked)
+                shape = _cached_shape(masked) if len(masked) < CACHED_CHARACTERS else _shape(masked)
                 yield Statement(("".join(map(str.__add__, pieces, values)) + piece).strip(), shape, values)
             pieces, values, piece = [], [], ""
         elif token == "NULL":
@@ -160,5 +160,5 @@ def _shape(masked: str) -> Shape:
     return Shape(_ROWS.sub(r"\1, ...", _LIST.sub(r"\1\2", " ".join(masked.split()))))
 
 
-_cached_tokens = functools.lru_cache(_CACHED_SHAPES // 2)(_tokens)
-_cached_shape = functools.lru_cache(_CACHED_SHAPES)(_shape)
+_cached_tokens = functools.lru_cache(CACHED_SHAPES // 2)(_tokens)
+_cached_shape = functools.lru_cache(CACHED_SHAPES)(_shape)

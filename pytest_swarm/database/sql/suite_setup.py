@@ -9,14 +9,22 @@ from __future__ import annotations
 import collections
 import dataclasses
 import enum
+import functools
 import re
-import weakref
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from pytest_swarm.database.logins import MYSQL
 from pytest_swarm.database.sql.log_formats import Entry
-from pytest_swarm.database.sql.shapes import ANSI, WITHOUT_ESCAPES, Shape, Statement, statements_in
+from pytest_swarm.database.sql.shapes import (
+    ANSI,
+    CACHED_CHARACTERS,
+    CACHED_SHAPES,
+    WITHOUT_ESCAPES,
+    Shape,
+    Statement,
+    statements_in,
+)
 
 _LOOKAHEAD_BYTES = 4 << 20
 _STATEMENT_BYTES = 200
@@ -33,15 +41,11 @@ _MODE = re.compile(r"SET (?!.*(?:GLOBAL|PERSIST|STATEMENT)).*\bsql_mode ?=", re.
 
 
 class _Role(enum.Enum):
-    OTHER = enum.auto()
     READS_HISTORY = enum.auto()
     WRITES_HISTORY = enum.auto()
     CHANGES_COLUMNS = enum.auto()
     CHANGES_TABLES = enum.auto()
     CLEANS = enum.auto()
-
-
-_roles: weakref.WeakKeyDictionary[Shape, _Role] = weakref.WeakKeyDictionary()
 
 
 class Sent(NamedTuple):
@@ -85,12 +89,12 @@ def classified(entries: Iterable[Entry], dialect: str) -> Iterator[tuple[Sent, b
         sessions[entry.session] = session  # the idlest comes first
         if len(sessions) > _MAX_SESSIONS:
             del sessions[next(iter(sessions))]
-        statements = list(statements_in(entry.query, syntax_of(dialect, session.mode), entry.parameters))
-        roles = [_role(each.shape) for each in statements]
+        syntax = syntax_of(dialect, session.mode) if session.mode else dialect
+        statements = list(statements_in(entry.query, syntax, entry.parameters))
         # This includes a script that empties the tables and loads fixtures, which may name every column.
-        is_setup = roles.count(_Role.OTHER) < len(roles)
-        for statement, role in zip(statements, roles, strict=True):
-            if role is not _Role.OTHER:
+        is_setup = any(map(_role, statements))
+        for statement in statements:
+            if is_setup and (role := _role(statement)):
                 _advance(session, role, sessions.values())
             elif dialect == MYSQL and _MODE.match(statement.shape.text):
                 session.mode = statement.text
@@ -118,13 +122,13 @@ def _advance(session: _Session, role: _Role, sessions: Iterable[_Session]) -> No
         session.is_building = role is not _Role.CLEANS
 
 
-def _role(shape: Shape) -> _Role:
-    if (role := _roles.get(shape)) is None:
-        role = _roles[shape] = _find_role(shape)
-    return role
+def _role(statement: Statement) -> _Role | None:
+    text = statement.shape.text
+    return _cached_role(text) if len(text) < CACHED_CHARACTERS else _find_role(text)
 
 
-def _find_role(shape: Shape) -> _Role:
+def _find_role(text: str) -> _Role | None:
+    shape = Shape(text)
     empties = shape.verb == "DELETE" and shape.text[len("DELETE FROM ") :] == shape.target
     if empties or shape.verb in ("TRUNCATE", "ROLLBACK"):
         return _Role.CLEANS
@@ -134,4 +138,7 @@ def _find_role(shape: Shape) -> _Role:
         return _Role.READS_HISTORY
     if _COLUMN_CHANGE.match(shape.text):
         return _Role.CHANGES_COLUMNS
-    return _Role.CHANGES_TABLES if _TABLE_CHANGE.match(shape.text) else _Role.OTHER
+    return _Role.CHANGES_TABLES if _TABLE_CHANGE.match(shape.text) else None
+
+
+_cached_role = functools.lru_cache(CACHED_SHAPES)(_find_role)
