@@ -8,6 +8,7 @@ from collections.abc import Callable
 
 import pytest
 
+from orchestrator.model.zero_loss import DEFAULT_DRAIN_IDLE_TIMEOUT_S
 from pytest_swarm import Load, LoadRun
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.providers.local import Cluster
@@ -123,11 +124,12 @@ def test_an_update_that_does_not_wait_for_the_proxy_is_as_short_as_without_it(
     web, _ = deploy_behind(replicas=3, env=NO_GRACEFUL_SHUTDOWN, labels={"swarm.drain-idle": "0s"})
 
     with proxy_load(web) as run:
-        took = seconds_of(update_twice, web) / 2
-        # Under the same load: on two cores it slows every step of an update.
-        without = seconds_of(update_twice, alone) / 2
+        # In turn and under the same load: on two cores it slows every step of an update.
+        pairs = [(seconds_of(change, web), seconds_of(change, alone)) for change in (update, force, force)]
         time.sleep(AFTERWARDS_SECONDS)
 
+    # A busy machine only adds time, whereas a wait for idle connections would delay each task of every update.
+    took, without = map(min, zip(*pairs, strict=True))
     print(f"an update: {without:.1f} s without a proxy, {took:.1f} s behind one, {run.explain()}")  # noqa: T201
     assert run.lost == 0, run.explain()
-    assert took < 1.3 * without
+    assert took < without + DEFAULT_DRAIN_IDLE_TIMEOUT_S, pairs
