@@ -6,6 +6,7 @@ import contextlib
 import dataclasses
 import functools
 import itertools
+import posixpath
 import time
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
@@ -141,6 +142,13 @@ def arguments_of(command: Sequence[str], entrypoint: Sequence[str]) -> list[str]
     return list(command[len(entrypoint) :] if is_in_full else command)
 
 
+def repeats_program(command: Sequence[str], entrypoint: Sequence[str]) -> bool:
+    """Whether a command passes the entrypoint's program to itself, as `./manage.py` behind `python manage.py` does."""
+    program = posixpath.basename(entrypoint[-1]) if entrypoint else ""
+    words = arguments_of(command, entrypoint)[: 2 if "." in program else 1]  # a script may follow its interpreter
+    return bool(program) and program in map(posixpath.basename, words)
+
+
 @dataclasses.dataclass(frozen=True, eq=False)
 class Task:
     """A container that has been started."""
@@ -211,7 +219,10 @@ class Task:
     def explain_exit(self, confidential: Collection[str]) -> str:
         log = self.log(0.0, confidential)
         line = relevant_line([each.text for each in log], log[0].redact) if log else ""
-        return line or f"exit code {self.exit_code()}"
+        line = line or f"exit code {self.exit_code()}"
+        if repeats_program(self.command, self.template.details["Config"]["Entrypoint"] or ()):
+            return f"{line}; the image's entrypoint already runs that program: pass only its arguments"
+        return line
 
     def wait_until_exited(self, timeout: float) -> int:
         """Return the exit code. Raises DeadlineExceeded."""

@@ -26,7 +26,10 @@ from pytest_swarm.skew.replay.suite import WHOLE
 from pytest_swarm.skew.replay.versions import Probe
 
 _REJECTIONS_SHOWN = 20
-_NO_TABLES = "the old version has no table there: run the tests on the application's server, and pass --migrate"
+_NO_TABLES = (
+    "the old version has no table there: run the tests on the application's server, and pass a --migrate that works "
+    "in the old version too"
+)
 
 
 def is_intact(backend: ComposeBackend, sql: SuiteSql) -> bool:

@@ -100,6 +100,12 @@ def test_a_late_line_is_found_but_background_noise_is_not_quoted() -> None:
     assert quotes([("/", 12)], {"shop:1": [*noise, (12.6, "ERROR late")]}) == {("/", "shop:1", "ERROR late")}
 
 
+def test_the_log_of_a_terminal_has_no_carriage_returns() -> None:
+    (tail := LogTail()).extend(["2026-12-28T23:26:28.340139496Z Unknown command\r"])
+
+    assert [each.text for each in tail.lines()] == ["Unknown command"]
+
+
 def test_only_the_end_of_a_long_log_is_kept() -> None:
     tail = LogTail()
     tail.extend(f"1970-01-01T00:00:{second:02d}.500000000Z {'x' * 1_000_000}" for second in range(10))

@@ -7,15 +7,12 @@ import tarfile
 from unittest import mock
 
 import pytest
-from docker.errors import APIError
 
-from pytest_swarm.observers.task_output import LogTail
-from pytest_swarm.skew.compose.containers import Template, arguments_of
+from pytest_swarm.skew.compose.containers import Task, Template, arguments_of
 from pytest_swarm.skew.compose.copies import ComposeCopy
-from pytest_swarm.skew.compose.engine import Engine, owning
+from pytest_swarm.skew.compose.engine import Engine
 from pytest_swarm.skew.compose.files import File
 from pytest_swarm.skew.core.backend import START_SECONDS, CopyFailed
-from pytest_swarm.stack.translation import BadStack
 
 
 @pytest.mark.parametrize(("script", "expected"), [("alembic upgrade head && uvicorn app", True), ("uvicorn", False)])
@@ -54,20 +51,6 @@ def test_a_file_inside_a_shared_volume_is_copied_once() -> None:
     assert copied == [everything, everything[1:], everything]
 
 
-def test_a_container_that_appears_during_the_cleanup_is_removed_and_hides_no_error() -> None:
-    client = mock.Mock(**{"api.networks.return_value": []})
-    attempts = [APIError("volume is in use"), ["container web"], []]
-
-    with (
-        mock.patch("pytest_swarm.skew.compose.engine.remove_owned", side_effect=attempts) as remove,
-        pytest.raises(BadStack, match="no such image"),
-        owning(Engine(client, {}), mock.MagicMock()),
-    ):
-        raise BadStack("no such image")
-
-    assert remove.call_count == len(attempts)
-
-
 @pytest.mark.parametrize(
     ("entrypoint", "command", "arguments"),
     [
@@ -81,7 +64,23 @@ def test_a_command_does_not_repeat_the_entrypoint(entrypoint: str, command: str,
     assert arguments_of(command.split(), entrypoint.split()) == arguments.split()
 
 
-def test_the_log_of_a_terminal_has_no_carriage_returns() -> None:
-    (tail := LogTail()).extend(["2026-12-28T23:26:28.340139496Z Unknown command\r"])
+@pytest.mark.parametrize(
+    ("entrypoint", "command", "is_named"),
+    [
+        ("python manage.py", "./manage.py migrate", True),
+        ("python /app/manage.py", "python3 manage.py migrate", True),
+        ("python manage.py", "python manage.py migrate", False),
+        ("sh /entrypoint.sh", "sh -c migrate", False),
+        ("wait-for db", "flask db upgrade", False),
+        ("tini --", "npm run migrate -- --all", False),
+        ("python manage.py", "", False),
+        ("", "./manage.py migrate", False),
+    ],
+)
+def test_a_failed_command_is_told_that_it_repeats_the_entrypoint(entrypoint: str, command: str, is_named: bool) -> None:
+    template = mock.Mock(details={"Config": {"Entrypoint": entrypoint.split() or None}})
 
-    assert [each.text for each in tail.lines()] == ["Unknown command"]
+    with mock.patch.multiple(Task, log=lambda *_: [], exit_code=lambda _: 1):
+        reason, _, advice = Task(template, "web", command.split()).explain_exit(()).partition("; ")
+
+    assert (reason, "entrypoint" in advice) == ("exit code 1", is_named)

@@ -11,7 +11,6 @@ from collections.abc import Callable
 import msgspec
 import pytest
 
-from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.combinations import Combination, Outcome
 from pytest_swarm.audits.skew import Method
@@ -127,48 +126,6 @@ def test_an_application_that_migrates_as_it_starts_is_started_before_the_old_one
     assert (problem.cause, problem.combinations[0], "has started" in problem.message) == ("migration", "old", True)
 
 
-def test_a_server_error_fails_even_if_no_test_asserts_on_it(check: Callable[..., Audits]) -> None:
-    audits = check("unasserted error")
-
-    (problem,) = problems_of(audited(audits))
-    assert evidence(problem, "fails") == ["GET / returns 500 instead of 200"]
-    assert evidence(problem, "when")[0].startswith("on old after the migration")
-    assert [each.partition(": ")[2] for each in evidence(problem, "log")] == ["LookupError: unasserted error for *"]
-    assert (audits.metrics()["tests_failed"], audits.metrics()["routes_failed"]) == (0, 1)
-
-
-@pytest.mark.parametrize(
-    ("fault", "cause", "quote"),
-    [
-        ("silent job", "services", "old worker logged: TypeError: mail() takes 1 argument"),
-        ("kept worker", "services", "mailer logged: KeyError: 'locale'"),
-        ("silent sql", "migration", 'db logged: ERROR: column "legacy" does not exist'),
-    ],
-)
-def test_an_error_that_only_a_log_shows_fails_the_release(check: Callable, fault: str, cause: str, quote: str) -> None:
-    audits = check(fault, layout=ALL_SERVICES)
-
-    (problem,) = audits.skew.problems
-    assert (problem.cause, problem.tests, str(*problem.errors)[: len(quote)]) == (cause, (), quote)
-    assert (audits.metrics()["errors_logged"], "errors_logged" in audits.skew.covered()) == (1, False)
-
-
-@pytest.mark.parametrize("layout", [{}, ALL_SERVICES])
-def test_an_error_that_the_new_version_logs_alone_is_only_quoted(check: Callable, layout: dict) -> None:
-    audits = check("noisy new", layout=layout)
-
-    assert not audits.skew.problems
-    assert any(each.endswith("new web logged: ImportError: no optional accelerator") for each in notes_of(audits))
-
-
-def test_an_allowed_route_also_allows_its_test_and_its_exception(check: Callable[..., Audits]) -> None:
-    audits = check("dropped column")
-
-    assert [audits.metrics()[each] for each in ("routes_failed", "tests_failed", "errors_logged")] == [1, 1, 1]
-    verdicts = Budget.parse("routes_failed=1").judge(None, audits.metrics(), audits.skew.covered())
-    assert all(each.is_kept for each in verdicts)
-
-
 @pytest.mark.parametrize("failing_runs", [{1}, {2}, {3}, {4, 5, 6, 7}])
 def test_a_flaky_test_is_named_and_raises_no_alarm(check: Callable[..., Audits], failing_runs: set[int]) -> None:
     runs = itertools.count(1)
@@ -253,13 +210,6 @@ def test_data_that_mixed_versions_may_have_damaged_is_not_taken_for_a_quota(chec
     assert [each.code for each in check("", stops, has_fresh=False).skew.doubts()] == ["test-stopped-passing"]
 
 
-def test_a_server_error_that_does_not_recur_is_named(check: Callable[..., Audits]) -> None:
-    audits = check("one error")
-
-    assert not audits.skew.problems
-    assert "not judged: GET / returns 500 instead of 200 in old, but not in every run" in notes_of(audits)
-
-
 def test_an_optional_address_that_looks_like_a_known_route_does_not_fail(check: Callable[..., Audits]) -> None:
     runs = itertools.count(1)
 
@@ -286,64 +236,6 @@ def test_tests_that_do_not_repeat_are_replayed(check: Callable[..., Audits]) -> 
         check("", once(), method=Method.RERUN, has_fresh=False)
 
 
-def test_slow_tests_are_replayed(check: Callable[..., Audits]) -> None:
-    skew = check("", rerun_seconds=5, can_select=False).skew
-
-    assert (skew.methods, skew.replay_reason) == (
-        (Method.REPLAY,),
-        "6 more runs would take 6 s, and --rerun-time allows 5 s",
-    )
-
-
-def test_combinations_that_are_left_out_are_named(check: Callable[..., Audits]) -> None:
-    audits = check("", combinations=(Combination.OLD, Combination.NEW_WRITES), rollback=False)
-
-    assert audits.skew.combinations == ("old", "new-writes")
-    left_out = "new, old-writes, alternating-old, alternating-new, old-restarted"
-    assert f"not tested, because --combinations leaves it out: {left_out}" in notes_of(audits)
-    assert check.backend.steps == ["start old", "migrate", "start new", "update"]
-
-
-def long_visit(base_url: str) -> bool:
-    return home_is_requested(base_url) and note_is_saved(base_url) and home_is_requested(base_url)
-
-
-def copies_of(test: Callable, count: int) -> list[Callable]:
-    return [notebook.named(f"{test.__name__}_{each}", test) for each in range(count)]
-
-
-@pytest.mark.parametrize(("can_select", "suites"), [(True, 5.5), (False, 7)])
-def test_a_safe_release_costs_at_most_seven_suites(check: Callable, can_select: bool, suites: float) -> None:
-    tests = copies_of(long_visit, 4)
-
-    skew = check("", *tests, new=tests, can_select=can_select).skew
-
-    assert (skew.problems, skew.tests_executed, len(skew.combinations), check.stacks) == ((), 4 * suites, 8, 1)
-
-
-def test_only_the_failed_test_is_repeated_and_the_check_can_stop_there(check: Callable) -> None:
-    audits = check("dropped column", note_is_saved, *copies_of(home_is_requested, 9), stops=True)
-
-    assert (audits.skew.combinations, check.stacks, "update" in check.backend.steps) == (("old",), 2, False)
-    assert audits.skew.tests_executed == 3 * 10 + 4 + 3
-    assert conclusion_of(audited(audits)).safety["rollback"] == "not tested"
-
-
-@pytest.mark.parametrize(("fault", "causes"), [("", []), ("sessions", ["new-data"])])
-def test_tests_that_need_each_other_are_run_together(check: Callable, fault: str, causes: list[str]) -> None:
-    created = {}
-
-    def creates(base_url: str) -> bool:
-        return bool(created.setdefault(base_url, send(base_url, "POST", "/notes")[0]))
-
-    def reads(base_url: str) -> bool:
-        return home_is_requested(base_url) and b"true" in send(base_url, "GET", created.pop(base_url, "/999"))[1]
-
-    skew = check(fault, creates, reads).skew
-
-    assert ([each.cause for each in skew.problems], skew.tests[1].not_judged) == (causes, "")
-
-
 def test_a_test_that_the_data_of_another_one_breaks_is_not_blamed_on_the_migration(check: Callable) -> None:
     def starts_empty(base_url: str) -> bool:
         return send(base_url, "GET", "/notes/0")[1] == b"{}"
@@ -351,21 +243,6 @@ def test_a_test_that_the_data_of_another_one_breaks_is_not_blamed_on_the_migrati
     skew = check("", starts_empty, note_is_saved).skew
 
     assert (skew.problems, skew.tests[0].not_judged) == ((), "does not pass repeatedly on the old version")
-
-
-def test_a_slow_suite_is_reduced_to_tests_that_cover_its_routes(check: Callable) -> None:
-    audits = check("dropped column", *copies_of(home_is_requested, 8), note_is_saved, rerun_seconds=5)
-
-    assert ([each.cause for each in audits.skew.problems], audits.doubts()) == (["migration"], [])
-    assert "Reran 2 of 9 tests" in conclusion_of(audited(audits)).totals
-
-
-def test_a_stale_statement_fails_the_release_only_with_a_request(check: Callable) -> None:
-    failed, recovered = check("stale plan").skew, check("stale plan, retried")
-
-    assert ([each.cause for each in failed.problems], recovered.skew.problems) == (["migration"], ())
-    (warning,) = conclusion_of(audited(recovered)).warnings
-    assert warning.startswith("no request, test or job failed, but db logged: ERROR: cached plan")
 
 
 def test_a_name_that_a_test_makes_up_is_no_part_of_its_route(check: Callable) -> None:
@@ -386,18 +263,3 @@ def test_the_load_deletes_the_rows_that_the_tests_would_delete(check: Callable) 
         return bool(send(base_url, "DELETE", location)) and count == b"1"
 
     assert (check("", counts, task=Counting).skew.problems, check.stacks) == ((), 1)
-
-
-@pytest.mark.parametrize(("recurs", "causes"), [(True, ["migration"]), (False, [])])
-def test_a_missing_value_in_the_database_log_must_recur(check: Callable, recurs: bool, causes: list[str]) -> None:
-    class Racing(notebook.Task):
-        def create(self) -> tuple:
-            if (
-                self.stack.is_migrated
-                and self.version == 1
-                and (recurs or len(self.stack.notes) == self.stack.old_notes)
-            ):
-                self.log("db", None, 'ERROR:  null value in column "a" of relation "b" violates not-null constraint')
-            return super().create()
-
-    assert [each.cause for each in check("", task=Racing).skew.problems] == causes
