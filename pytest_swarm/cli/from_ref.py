@@ -25,25 +25,13 @@ def with_versions(
     environment: Mapping[str, str] | None,
     reporter: Reporter,
     vet: Callable[[Sequence[Path]], None] = lambda _: None,
-    *,
-    are_default: bool = False,
 ) -> Iterator[CheckConfig]:
     """Yield the configuration with the Compose files and the tests of both versions. Raises BadStack."""
     if not config.from_ref:
         yield config
         return
     progress, notes = reporter.session.progress, reporter.console.notes
-    versions = versions_from(
-        config.from_ref,
-        config.files,
-        config.release,
-        client,
-        environment,
-        progress,
-        notes,
-        vet,
-        are_default=are_default,
-    )
+    versions = versions_from(config.from_ref, config.files, config.release, client, environment, progress, notes, vet)
     with versions as (checkout, old, release):
         reporter.names = release.names
         sources, folder = config.sources, checkout.path_of(Path.cwd() / "-").parent

@@ -49,10 +49,7 @@ def skew(config: CheckConfig, reporter: Reporter) -> int:
         files, release = resources.enter_context(chosen_stack(request, progress, reporter.console.notes))
         config = dataclasses.replace(config, files=files, release=release)
         vet = functools.partial(vet_ref, config.run_in, progress)
-        versions = with_versions(
-            config, engine.client, engine.environment, reporter, vet, are_default=not request.files
-        )
-        config = resources.enter_context(versions)
+        config = resources.enter_context(with_versions(config, engine.client, engine.environment, reporter, vet))
         measure = reporter.configure(f"{config.files[0].name}::skew")
         compose = ComposeConfig(
             config.files,

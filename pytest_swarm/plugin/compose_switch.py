@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
@@ -15,7 +16,7 @@ from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.session import Session
 from pytest_swarm.skew.compose.deployment import ComposeConfig, deployed
 from pytest_swarm.skew.compose.engine import connected
-from pytest_swarm.skew.compose.obstacles import StackRequest, chosen_stack
+from pytest_swarm.skew.compose.obstacles import StackRequest, chosen_stack, vet_ref
 from pytest_swarm.skew.core.switch import Switch
 from pytest_swarm.stack.changes import NothingToRelease
 from pytest_swarm.stack.git_ref import versions_from
@@ -80,15 +81,9 @@ class ComposeSwitch:
                 old: Sequence[Path]
                 old, release = started.enter_context(chosen_stack(request, progress, self._notes))
                 if from_ref:
+                    vet = functools.partial(vet_ref, request.run_in, progress)
                     both = versions_from(
-                        from_ref,
-                        old,
-                        release,
-                        engine.client,
-                        engine.environment,
-                        progress,
-                        progress,
-                        are_default=not named,
+                        from_ref, old, release, engine.client, engine.environment, progress, progress, vet
                     )
                     _, old, release = started.enter_context(both)
                 config = ComposeConfig(old, release, workload, through, seeds=seeds)

@@ -64,7 +64,7 @@ def chosen_stack(
         if unknown := [each for each in selection.without if each not in services]:  # the ref of --from may have them
             notes(f"--without names {', '.join(unknown)}, but the Compose file has {', '.join(services)}")
         require_no_obstacles(outlines, [*problems, *_entrance_problems(outlines[0], request)])
-        yield tuple(files), dataclasses.replace(request.release, to=tuple(to))
+        yield tuple(files), dataclasses.replace(request.release, to=tuple(to), has_default_files=not request.files)
 
 
 def vet_ref(run_in: str, progress: Callable[[str], None], files: Sequence[Path]) -> None:

@@ -8,7 +8,7 @@ import os
 import subprocess
 from pathlib import Path
 from typing import Any
-from unittest.mock import Mock, patch
+from unittest.mock import MagicMock, Mock, patch
 
 import pytest
 import yaml
@@ -85,6 +85,15 @@ def test_the_fixture_finds_the_file_and_selects_services(shop: Path) -> None:
         ComposeSwitch(cleanup, Mock()).serve(from_ref="main", without=["tool"])
 
 
+def test_the_fixture_names_an_obstacle_that_only_the_old_version_has(shop: Path) -> None:
+    commit(shop, {"compose.yml": COMPOSE.replace("services:\n", "services:\n  tool: {image: a, network_mode: host}\n")})
+    write(shop, {"compose.yml": COMPOSE})
+
+    expected = pytest.raises(pytest.fail.Exception, match="in the old version, service tool has `network_mode: host`")
+    with contextlib.ExitStack() as cleanup, expected:
+        ComposeSwitch(cleanup, MagicMock()).serve(from_ref="main")
+
+
 def test_a_stack_without_the_code_is_unproven(shop: Path, capsys: pytest.CaptureFixture[str]) -> None:
     commit(shop, {"compose.yml": COMPOSE.replace("./src", "./start.sh"), "start.sh": "#!/bin/sh"})
     write(shop, {"src/app.py": "new"})
@@ -118,7 +127,7 @@ def test_each_version_has_the_files_that_compose_finds_in_it(shop: Path, change:
     if change == "renamed":
         git(shop, "mv", "compose.yml", "compose.yaml")
 
-    found = versions_from("main", files_in(shop), ReleaseRequest(), Mock(), None, print, print, are_default=True)
+    found = versions_from("main", files_in(shop), ReleaseRequest(has_default_files=True), Mock(), None, print, print)
     with found as (_, files, release):
         names = [[one.name for one in each if one.name.startswith("compose")] for each in (files, release.to)]
 
