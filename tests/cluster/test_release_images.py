@@ -15,6 +15,7 @@ from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.skew.compose.engine import Engine, connected, owning
 from pytest_swarm.skew.compose.files import File, archive_of
 from pytest_swarm.skew.compose.project import Project, create_project
+from pytest_swarm.skew.compose.volumes import kept_volumes
 from pytest_swarm.stack.release_plan import ReleaseRequest
 from pytest_swarm.stack.translation import BadStack
 
@@ -62,8 +63,12 @@ def test_only_a_mount_over_changed_code_hides_it(engine: Engine, app: str, tmp_p
 
     project = project_of(engine, tmp_path, services, ReleaseRequest((f"{app}:2",)))
 
-    del mounts["harmless"]
+    del mounts["harmless"], mounts["anonymous"]
     assert project.same_code == tuple(SameCode(name, each.rpartition(":")[2]) for name, (each,) in mounts.items())
+    # An anonymous volume would hide the code too, if the new version inherited it.
+    volumes, notes = kept_volumes(project)
+    assert volumes[project.old["anonymous"]]["/app/src"] != volumes[project.new["anonymous"]]["/app/src"]
+    assert "/app/src of anonymous" in notes[0]
 
 
 def test_equal_images_count_only_with_equal_settings(engine: Engine, app: str, tmp_path: Path) -> None:
