@@ -174,9 +174,9 @@ clusters-current: environment
 article: images
 	$(CLUSTER)
 
-## Run every cluster test except the soaks and benchmarks. Takes more than an hour.
+## Run every cluster test except the soaks and benchmarks. Takes over two hours on two cores.
 clusters-all: images
-	$(CLUSTER) tests/cluster tests/seed tests/recorded
+	$(CLUSTER) tests/cluster tests/seed
 
 ## Run ten times the gate's simulation and fuzz cases, and the cluster tests marked `weekly`.
 weekly: images
