@@ -80,7 +80,7 @@ IN_SHOP = printf '\n%s\n' "\$$ $(1)" && (source .venv/bin/activate && cd $(SHOP)
 SKEW_SHOP = swarm-rollout skew compose.yml --image shop:$(1) --run 'pytest tests'
 
 .PHONY: help setup example example-breaking example-corrected example-images \
-  demo test checks parts $(PARTS) clusters $(CLUSTERS) clusters-current article clusters-all weekly soak $(SOAK) \
+  demo test checks parts $(PARTS) clusters $(CLUSTERS) clusters-current article clusters-all clusters-network weekly soak $(SOAK) \
   bench bench-publish bench-latency bench-parts bench-proxies bench-deploys bench-releases bench-mesh $(MESH) lint environment lock lock-lowest reference images package browser clean
 
 ## List the main targets.
@@ -176,7 +176,11 @@ article: images
 
 ## Run every cluster test except the soaks and benchmarks. Takes over two hours on two cores.
 clusters-all: images
-	$(CLUSTER) tests/cluster tests/seed
+	$(CLUSTER) -ra tests/cluster tests/seed
+
+## Run the data plane's tests, which clusters-all skips without root. Needs ip, nft and iptables.
+clusters-network: environment
+	$(ON_CLUSTERS) -ra tests/cluster/network
 
 ## Run ten times the gate's simulation and fuzz cases, and the cluster tests marked `weekly`.
 weekly: images

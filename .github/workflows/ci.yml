@@ -97,6 +97,21 @@ jobs:
             bench-report
           if-no-files-found: ignore
 
+  # These tests create network namespaces, so `all-clusters`, which is not root, skips them.
+  data-plane:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-latest
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v6
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.13"
+      - run: sudo apt-get update && sudo apt-get install -y iproute2 iptables nftables
+      - run: sudo modprobe br_netfilter
+      - run: make environment PYTHON=python3.13
+      - run: sudo make clusters-network
+
   # All dependencies are locked. This weekly job tests their latest versions.
   newest-versions:
     if: github.event_name == 'schedule'
