@@ -59,6 +59,10 @@ class Code(FindingKind):
     )
 
     NO_TASK_REPLACED = _UNPROVEN, "the update replaced no task: this image was already running"
+    NO_CHANGE_DURING_LOAD = (
+        _UNPROVEN,
+        "no change was detected during the load: make it inside the with block, or pass expect_change=False",
+    )
     SERVICE_NOT_REACHED = _UNPROVEN, "no request reached {service}; {advice}"
     STALE_UPSTREAMS = (
         _UNPROVEN,

@@ -67,7 +67,7 @@ class Ledger:
     broken_links: tuple[str, ...] = ()
     """Notes on assets that were already missing before the change. Requests for them are not counted."""
     untouched_until: float = -math.inf
-    """When the deploy began, in seconds since the epoch; earlier downtime is ignored. Set only for a URL target."""
+    """When the change could first begin, in seconds since the epoch; earlier downtime is ignored."""
     caveats: tuple[str, ...] = ()
     """Notes on response parts that were left unchecked, and on what browsers already rejected before the change."""
 

@@ -73,6 +73,16 @@ def route_findings(ledger: Ledger, operations: Iterable[Operation], route: Route
         yield Code.UPSTREAMS_UNKNOWN(service=service, proxy=route.proxy)
 
 
+def saw_change(ledger: Ledger, operations: Iterable[Operation], task_changes: Iterable[float]) -> bool:
+    """Whether anything changed after the warm-up. Tasks and versions also show a change that another client made."""
+    return (
+        # Scaling counts only by its task changes, because the service may already have had that many replicas.
+        any(not each.name.startswith("scale ") for each in operations)
+        or any(time > ledger.untouched_until for time in task_changes)
+        or len(ledger.versions) > 1
+    )
+
+
 def is_reached(ledger: Ledger, route: Route) -> bool | None:
     """Whether requests reached the service, by its log, its responses or its packet counts; None if unknown."""
     has_gateway_errors = any(entry.record.status in GATEWAY_STATUSES for entry in ledger.losses)

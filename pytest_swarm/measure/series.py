@@ -45,7 +45,9 @@ class Series:
             self._prepared = ContainerLauncher(self._swarm, "load1", files, self._configure("load1").results)
             self._prepared.prepare()
 
-    def add(self, service: Service, workload: LoadSettings, through: Service | None) -> Measurement[ServiceTarget]:
+    def add(
+        self, service: Service, workload: LoadSettings, through: Service | None, *, expect_change: bool = False
+    ) -> Measurement[ServiceTarget]:
         """Return the next measurement. Raises BadLoad."""
         require_locustfile(workload)
         workload = resolve_url(self._swarm, through or service, workload)
@@ -61,7 +63,8 @@ class Series:
         # The previous load's process would take CPU time from this one.
         self._close_targets()
         config = self._configure(f"load{len(self._targets) + 1}")
-        target = ServiceTarget(self._swarm, service, config.name, through, None if self._targets else self._prepared)
+        prepared = None if self._targets else self._prepared
+        target = ServiceTarget(self._swarm, service, config.name, through, prepared, expect_change=expect_change)
         self._targets.append(target)
         return Measurement(target, workload, config)
 

@@ -16,7 +16,7 @@ from pytest_swarm.analysis.guards import Expectations, LoadOutput
 from pytest_swarm.analysis.ledger import Ledger, balance
 from pytest_swarm.analysis.phases import Operation, images_in_service, split_into_phases, with_first_served
 from pytest_swarm.analysis.proxies import recognise, version_of
-from pytest_swarm.analysis.reachability import Route, route_findings
+from pytest_swarm.analysis.reachability import Route, route_findings, saw_change
 from pytest_swarm.analysis.stalls import migration_stalls
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
 from pytest_swarm.audits.collection import Audits
@@ -59,10 +59,20 @@ def cooldown_after(operations: Sequence[Operation], task_changes: Sequence[float
 
 
 class ServiceTarget:
-    """A service that receives requests directly, or `through` a proxy. `prepared` is a pre-started launcher."""
+    """A service that receives requests directly, or `through` a proxy. `prepared` is a pre-started launcher.
+
+    With `expect_change`, a run that meets a budget is unproven if nothing changed.
+    """
 
     def __init__(
-        self, swarm: Swarm, service: Service, name: str, through: Service | None, prepared: Launcher | None = None
+        self,
+        swarm: Swarm,
+        service: Service,
+        name: str,
+        through: Service | None,
+        prepared: Launcher | None = None,
+        *,
+        expect_change: bool = False,
     ) -> None:
         self.swarm = swarm
         self.service = service
@@ -71,6 +81,7 @@ class ServiceTarget:
         self.run_id = f"{name}-{secrets.token_hex(6)}"
         self._name = name
         self._prepared = prepared
+        self._expect_change = expect_change
         self._is_proxied = self.entrance is not service
         self._began = self._warmed_up = 0.0
         self._operations_end: int | None = None
@@ -88,6 +99,7 @@ class ServiceTarget:
         __tracebackhide__ = True
         swarm, service, progress = self.swarm, self.service, self.swarm.progress
         self._workload, self._results = workload, config.results
+        self._needs_change = self._expect_change and bool(config.budget.limits)
         self._new_generator(config, self.run_id)
         spec = service.inspect()["Spec"]
         self.policy = update_policy(spec)
@@ -127,6 +139,8 @@ class ServiceTarget:
         with self._timed("reading logs"):
             events = self._stop(output)
         observed = self._observe(output, events, route, change.audits.replay)
+        if self._needs_change and not saw_change(observed.ledger, observed.operations, self._task_changes()):
+            observed = dataclasses.replace(observed, findings_if_passing=[Code.NO_CHANGE_DURING_LOAD()])
         return dataclasses.replace(observed, findings=[*observed.findings, *self._save_logs()])
 
     def abort(self, error: BaseException) -> None:
@@ -142,6 +156,10 @@ class ServiceTarget:
 
     def _timed(self, step: str) -> contextlib.AbstractContextManager[None]:
         return self.swarm.progress.durations.of(f"{self._name}: {step}")
+
+    def _task_changes(self) -> list[float]:
+        """A test may change any of its services, such as the database behind the measured one."""
+        return [each.time for service in (self.service, *self.swarm.services) for each in service.transitions]
 
     def _new_generator(self, config: MeasureConfig, run_id: str) -> None:
         swarm, name, settings, files = self.swarm, self._name, self._workload, files_of(self.swarm, self._name)

@@ -60,14 +60,26 @@ class Load:
         self._fails_unproven = fails_unproven
         self.runs: list[LoadRun] = []
 
-    def __call__(self, service: Service, *, through: Service | None = None, **settings: Unpack[LoadOptions]) -> LoadRun:
-        """Prepare a load on the service, sent `through` a proxy if one is given. Raises BadLoad for bad settings."""
-        return prepare_run(self, service, parse_settings(settings), through)
+    def __call__(
+        self,
+        service: Service,
+        *,
+        through: Service | None = None,
+        expect_change: bool = True,
+        **settings: Unpack[LoadOptions],
+    ) -> LoadRun:
+        """Prepare a load on the service, sent `through` a proxy if one is given. Under a loss budget, the run is
+        unproven if nothing changes, unless `expect_change` is false. Raises BadLoad for bad settings.
+        """
+        return prepare_run(self, service, parse_settings(settings), through, expect_change=expect_change)
 
 
-def prepare_run(load: Load, service: Service, workload: LoadSettings, through: Service | None) -> LoadRun:
+def prepare_run(
+    load: Load, service: Service, workload: LoadSettings, through: Service | None, *, expect_change: bool = False
+) -> LoadRun:
     """As `load(service)`, with parsed settings. A method would become part of the public interface."""
-    load.runs.append(LoadRun(load._series.add(service, workload, through), fails_unproven=load._fails_unproven))
+    measurement = load._series.add(service, workload, through, expect_change=expect_change)
+    load.runs.append(LoadRun(measurement, fails_unproven=load._fails_unproven))
     return load.runs[-1]
 
 

@@ -23,7 +23,7 @@ FAKE_LOAD = """
     class Target:
         run_id, operations = "run", ()
 
-        def __init__(self, swarm, service, name, through, prepared):
+        def __init__(self, swarm, service, name, through, prepared, expect_change):
             self.swarm, self.service, self.entrance = swarm, service, service
 
         def start(self, workload, config):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Sequence
 from types import SimpleNamespace
 from typing import Any
@@ -11,7 +12,7 @@ import pytest
 from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.ledger import ClientRecord, Ledger, ServerEvent, balance
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
-from pytest_swarm.analysis.reachability import Arrivals, Route, is_reached, route_findings
+from pytest_swarm.analysis.reachability import Arrivals, Route, is_reached, route_findings, saw_change
 from pytest_swarm.observers.proxy_traffic import ArrivalCounter, packets_in
 from pytest_swarm.report.github import step_summary
 from pytest_swarm.report.junit import properties_of
@@ -48,6 +49,24 @@ def test_an_update_that_replaced_no_task_proves_nothing() -> None:
     assert found(Route("api"), SAME_AGAIN) == ["the update replaced no task: this image was already running"]
     assert found(Route("api")) == []
     assert found(Route("api"), Operation("scale 3 to 3", 2.0, 2.1)) == []
+
+
+@pytest.mark.parametrize(
+    ("operations", "task_changes", "last_version", "expected"),
+    [
+        pytest.param([], [0.5], "1", False, id="tasks started before the load"),
+        pytest.param([Operation("scale 3 to 3", 2.0, 2.1)], [], "1", False, id="same replicas"),
+        pytest.param([Operation("scale 3 to 2", 2.0, 2.1)], [2.2], "1", True, id="scaling"),
+        pytest.param([Operation("n2 paused", 0.0, 9.0, is_fault=True)], [], "1", True, id="fault"),
+        pytest.param([], [0.5, 3.0], "1", True, id="another client's update"),
+        pytest.param([], [], "2", True, id="reload in place"),
+    ],
+)
+def test_what_counts_as_a_change(operations, task_changes, last_version, expected) -> None:
+    records = [record(0, at=0.0, version="1"), record(1, at=10.0, version=last_version)]
+    ledger = balance(records, (), split_into_phases(0.0, 12.0, operations), len(records))
+
+    assert saw_change(dataclasses.replace(ledger, untouched_until=1.0), operations, task_changes) is expected
 
 
 @pytest.mark.parametrize(

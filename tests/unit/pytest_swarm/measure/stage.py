@@ -118,6 +118,7 @@ class Stage:
         monkeypatch: pytest.MonkeyPatch,
         budget: Budget | None = None,
         settings: LoadSettings | None = None,
+        expect_change: bool = False,
     ) -> None:
         self.actions: list[str] = []
         self.results = results
@@ -158,7 +159,7 @@ class Stage:
         monkeypatch.setattr(pytest_swarm.measure.service_target, "ConnectionFollower", lambda *args: nothing)
         monkeypatch.setattr(pytest_swarm.load.launcher, "ControlTarget", lambda *args: Target(self.actions))
         config = MeasureConfig("test", results, budget or Budget())
-        self.target = ServiceTarget(cluster, service, "load1", None)
+        self.target = ServiceTarget(cluster, service, "load1", None, expect_change=expect_change)
         self.run = LoadRun(Measurement(self.target, settings or LoadSettings(requests=1), config))
 
     def end(self, fate: str, control: str = "answered", status: int | None = None) -> None:

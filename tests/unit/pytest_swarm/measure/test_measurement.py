@@ -109,6 +109,21 @@ def test_a_run_within_its_budget_passes(tmp_path: Path, monkeypatch: pytest.Monk
     assert [verdict.is_kept for verdict in stage.run.verdicts] == [True, True]
 
 
+@pytest.mark.parametrize(
+    ("limits", "expect_change", "status"),
+    [({"lost": 0}, True, "unproven"), ({"lost": 0}, False, "passed"), ({}, True, "passed")],
+)
+def test_only_a_budget_needs_a_change(tmp_path, monkeypatch, recwarn, limits, expect_change, status) -> None:
+    stage = Stage(tmp_path, monkeypatch, Budget(limits), expect_change=expect_change)
+    stage.end("answered")
+
+    with stage.run:
+        pass
+
+    assert stage.run.result.status == status
+    assert any("no change was detected" in str(each.message) for each in recwarn) == (status == "unproven")
+
+
 def test_a_test_that_fails_by_itself_keeps_its_own_failure(stage: Stage) -> None:
     stage.end("refused")
 
