@@ -255,7 +255,7 @@ class Ledger:
         done = dict.fromkeys(operation for phase in self.phases for operation in phase.operations)
         changes = [operation for operation in done if not operation.is_fault]
         if not done:
-            return "while nothing was changed"
+            return "with no recorded operation"
         # A release's migrations belong to its update, and its rollback is another update.
         updates = [each for each in changes if not is_named(each, MIGRATION)]
         is_release = bool(updates) and all(is_named(each, "update", ROLLBACK) for each in updates)

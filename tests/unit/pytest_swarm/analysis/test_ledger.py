@@ -108,7 +108,7 @@ def test_a_loss_names_its_phase_and_the_slot_being_replaced() -> None:
 
 
 def test_zero_losses_are_printed_with_what_they_prove() -> None:
-    assert balance([record(1), record(2)], [], STEADY, 2).verdict() == ("0 of 2 lost while nothing was changed")
+    assert balance([record(1), record(2)], [], STEADY, 2).verdict() == ("0 of 2 lost with no recorded operation")
 
 
 def test_a_run_that_sent_nothing_proves_nothing() -> None:

@@ -43,7 +43,7 @@ def test_a_good_run_is_a_row() -> None:
     assert [cell.strip() for cell in header.split("|")][1:5] == ["", "test", "sent", "lost"]
     assert "✅" in row
     assert "test_it[a\\|b] load1" in row
-    assert "0 of 1 lost while nothing was changed" in row
+    assert "0 of 1 lost with no recorded operation" in row
     assert "<details" not in text
 
 
