@@ -8,6 +8,7 @@ import pytest
 
 from pytest_swarm import InvalidRun, Load
 from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.service_spec import with_replicas
 
 pytestmark = [pytest.mark.cluster, pytest.mark.loss_budget(lost=0)]
 
@@ -20,8 +21,7 @@ def test_a_budget_needs_a_change_during_the_load(deploy: Callable[..., Service],
     with load(web, requests=30, expect_change=False) as steady:
         pass
     with load(web, requests=None) as external:
-        version = web.inspect()["Version"]["Index"]
-        web.cluster.api.update_service(web.id, version, mode={"Replicated": {"Replicas": 3}}, fetch_current_spec=True)
+        web.reconfigure(lambda spec: with_replicas(spec, 3))  # like another client, this records no operation
 
     assert external.operations == []
     assert steady.result.status == external.result.status == "passed"
