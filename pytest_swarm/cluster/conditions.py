@@ -182,9 +182,12 @@ def describe_tasks(tasks: Sequence[ApiObject], *, with_nodes: bool = True) -> st
 
 
 def describe_nodes(nodes: Sequence[ApiObject]) -> str:
-    return ", ".join(
-        f"{node['Description']['Hostname']} {node['Status']['State']}/{node['Spec']['Availability']}" for node in nodes
-    )
+    descriptions = []
+    for node in nodes:
+        # A node that has just joined has not described itself yet.
+        name = (node.get("Description") or {}).get("Hostname") or node["ID"]
+        descriptions.append(f"{name} {node['Status']['State']}/{node['Spec']['Availability']}")
+    return ", ".join(descriptions)
 
 
 def describe_slot(task: ApiObject) -> str:

@@ -234,3 +234,9 @@ def test_a_task_from_before_its_node_started_cannot_run(state: str, at: str, nod
     result = no_stale_tasks([old], "a", 100.0)
 
     assert isinstance(result, Done) is noticed
+
+
+def test_a_node_that_has_not_described_itself_is_not_ready() -> None:
+    joining = {**node("n2", "unknown"), "ID": "abc", "Description": {}}
+
+    assert "abc unknown/active" in str(nodes_ready([node("n1", manager=True, leader=True), joining], 2, 1))
