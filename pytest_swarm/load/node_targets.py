@@ -2,6 +2,7 @@
 
 A host-mode port is open only on nodes with a task. Load balancers that use Docker's API (such as Traefik's swarm
 provider) follow the tasks, and so does the load: otherwise it would count requests to nodes that a task has left.
+That applies to new connections only: a keep-alive client uses an open one until the server closes it.
 """
 
 from __future__ import annotations

@@ -39,6 +39,20 @@ class BadLoad(ExpectedError, TypeError):
     """The settings of a load are invalid; the message explains how to fix them."""
 
 
+class RequestOptions(TypedDict, total=False):
+    """The keywords of `load()` that describe one request."""
+
+    path: str
+    url: str
+    port: int
+    scheme: Scheme
+    method: Method
+    headers: Mapping[str, str]
+    body: str | bytes
+    expect: int | str | Iterable[int]
+    read_timeout: float
+
+
 class LoadOptions(TypedDict, total=False):
     """The keywords of `load(...)`, which LoadSettings describes."""
 

@@ -34,11 +34,13 @@ from pytest_swarm.observers.held_connections import STREAMS, WEBSOCKETS, HeldCon
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.signals import handling_signals
-from swarm_loadgen.config import HELD_CLIENTS, STREAMS_FILE, WEBSOCKETS_FILE, UrlClients
+from swarm_loadgen.config import FIRST_VISIT_FILE, HELD_CLIENTS, STREAMS_FILE, WEBSOCKETS_FILE, UrlClients
 from swarm_loadgen.record import ClientRecord
 
 KEEP_ALIVE_EVERY = 4
 """Every fourth request uses a keep-alive connection. The others open new ones, which a closed port refuses."""
+_FIRST_VISIT_SECONDS = 15.0
+_POLL_SECONDS = 0.05
 _MEASURE_SECONDS = 2.0
 _RECOVERY_SECONDS = 1.0
 _STABILITY_TRIES = 6
@@ -185,10 +187,17 @@ class UrlTarget:
         else:
             time.sleep(_MEASURE_SECONDS)
         self._require_stability()
+        self._wait_for_first_visit()
         self._containers.start()
         if failure := self.generator.failure():
             raise LoadFailed(failure)
         self._console.progress.clear()
+
+    def _wait_for_first_visit(self) -> None:
+        """An asset that is first requested after the deploy has begun would blame the deploy for a broken link."""
+        deadline = time.monotonic() + _FIRST_VISIT_SECONDS
+        while (self._config.results / FIRST_VISIT_FILE).exists() and time.monotonic() < deadline:
+            time.sleep(_POLL_SECONDS)
 
     def _hold_streams(self) -> None:
         """The URL is an endless stream: keep some connections open, and probe it with new ones at a low rate."""

@@ -13,6 +13,7 @@ import gevent
 from swarm_loadgen.assessment import Response
 from swarm_loadgen.assets import Asset, PageAssets, find_assets
 from swarm_loadgen.browser_rules import integrity_rejection, media_type_rejection, redirect_rejection
+from swarm_loadgen.config import FIRST_VISIT_FILE
 from swarm_loadgen.content import BodyCache
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.reading_limits import MANY_ASSETS, MAX_PAGE_BYTES
@@ -39,6 +40,7 @@ class AssetLoader:
     def __init__(self, run: Run) -> None:
         self._run = run
         self._client = run.clients.new(for_assets=True)
+        self._first_visit = run.results / FIRST_VISIT_FILE
         self._is_busy = False
         self._next_visit = self._next_open_tab = 0.0
         self._open_tab: Sequence[Asset] | None = None
@@ -54,6 +56,8 @@ class AssetLoader:
         """Start to load the assets of a page, unless the last visit is too recent."""
         if not self._is_busy and time.monotonic() >= self._next_visit and response and _is_page(response):
             self._is_busy = True
+            if not self._visits:
+                self._first_visit.touch()
             gevent.spawn(self._visit, response)
 
     def _visit(self, response: Response) -> None:
@@ -73,6 +77,8 @@ class AssetLoader:
                 self._next_open_tab = time.monotonic() + _OPEN_TAB_PAUSE_SECONDS
             self._last_visit = {each.path: self._last_visit.get(each.path, 0) for each in (*page.assets, *old)}
         finally:
+            if self._visits == 1:
+                self._first_visit.unlink(missing_ok=True)
             self._next_visit = time.monotonic() + _VISIT_PAUSE_SECONDS
             self._is_busy = False
 

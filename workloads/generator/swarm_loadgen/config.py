@@ -21,6 +21,8 @@ HELD_CLIENTS = 10
 """The number of clients that hold a WebSocket or a stream open."""
 REQUESTS_FILE, CONTROL_FILE, SUMMARY_FILE = "requests.jsonl", "control.jsonl", "end.json"
 WEBSOCKETS_FILE, STREAMS_FILE = "websockets.jsonl", "streams.jsonl"
+FIRST_VISIT_FILE = "first-visit"
+"""Exists while the assets of the first page are being loaded."""
 OR_ADDRESS = "|"
 """Separates the IPv4 and the IPv6 address of one target: `127.0.0.1|::1:8080`."""
 _GRPC = re.compile(r"application/grpc(?:[+; ].*)?", re.IGNORECASE)

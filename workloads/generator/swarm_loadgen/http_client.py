@@ -12,7 +12,7 @@ import itertools
 import socket
 import struct
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple, cast
 
 from swarm_loadgen.assessment import Response, assess, assess_head, encode_like_body
@@ -27,6 +27,7 @@ from swarm_loadgen.request import Request
 from swarm_loadgen.server_text import safe_detail
 from swarm_loadgen.sockets import open_socket, start_tls, tls_context
 from swarm_loadgen.stalls import CLOCK
+from swarm_loadgen.targets import Target
 
 _SERVER_CLOSE_SECONDS = 1.0
 _EVENT_STREAM_SECONDS = 2.0
@@ -70,7 +71,8 @@ class SingleShotClient:
     def __init__(self, name: str, settings: Settings) -> None:
         self._settings = settings
         self._connection_names = connection_names(name)
-        self._open: dict[tuple[str, int], Connection] = {}
+        self._open: dict[Target, Connection] = {}
+        self._withdrawn: list[Target] = []  # no longer listed, but still connected
         self._cookies: CookieJar | None = None
         self.response: Response | None = None  # the most recent one
         self.is_streaming = False  # a response has started that may be endless
@@ -79,6 +81,18 @@ class SingleShotClient:
     def close(self) -> None:
         for key in list(self._open):
             self._drop(key)
+
+    def usable_targets(self, listed: Sequence[Target]) -> Sequence[Target]:
+        """Return the targets for the next request: the listed ones, or those of the open connections.
+
+        A real client does not learn that a task was withdrawn, and keeps its connection until the server closes it.
+        """
+        if any(target not in listed for target in self._open):
+            for target, connection in list(self._open.items()):
+                if connection.peer_has_closed():
+                    self._drop(target)
+        self._withdrawn = [target for target in self._open if target not in listed]
+        return sorted(self._open) if self._withdrawn else listed
 
     def prepare_for(self, request: Request) -> None:
         """Assess the following responses as responses to this request."""
@@ -141,7 +155,8 @@ class SingleShotClient:
 
     def _connection_for(self, host: str, port: int, record: ClientRecord) -> Connection:
         connection = self._open.get((host, port))
-        if connection is not None and connection.peer_has_closed():
+        # A withdrawn target has just been checked, and must not get a new connection.
+        if connection is not None and (host, port) not in self._withdrawn and connection.peer_has_closed():
             # Nothing of this request has been sent yet, so a fresh connection is not a retry.
             self._drop((host, port))
             connection = None

@@ -51,8 +51,8 @@ class Run:
         route, request = config.route, config.route.request
         self._config = config
         self._environment = environment
-        self._results = Path(config.results)
-        self._records = RecordFile(self._results / REQUESTS_FILE)
+        self.results = Path(config.results)
+        self._records = RecordFile(self.results / REQUESTS_FILE)
         timeouts = Settings(connect_timeout=config.connect_timeout, read_timeout=config.read_timeout)
         self._background: list[ControlProbe | HeldConnections] = [ControlProbe(config, timeouts)]
         self._targets = Targets(Path(config.targets_file))
@@ -67,7 +67,7 @@ class Run:
         # Reads have their own turns, so that they do not change which targets the load uses.
         reader = WriteReader(self.clients, Targets(Path(config.targets_file)), self._request_timeout)
         self._read_back = (
-            ReadBackRun(config.read_back, reader, self._routes.prefix, self._results) if config.read_back else None
+            ReadBackRun(config.read_back, reader, self._routes.prefix, self.results) if config.read_back else None
         )
         self.last_body_bytes = 0
         """The size of the last successful response, assets aside."""
@@ -126,7 +126,7 @@ class Run:
         url = f"{'wss' if self.request.scheme == 'https' else 'ws'}://{self._host}{options.websocket}"
         arguments = (url, self.request.headers, self._config.read_timeout, options)
         connect = functools.partial(open_websocket, self.clients.new(), self._targets, *arguments)
-        self._background.append(HeldConnections(connect, self._results / WEBSOCKETS_FILE))
+        self._background.append(HeldConnections(connect, self.results / WEBSOCKETS_FILE))
 
     def hold_streams(self) -> None:
         """Keep the route's endless response open until the run ends. Further requests read only its beginning."""
@@ -134,13 +134,13 @@ class Run:
 
         self.clients.is_streaming = True
         connect = functools.partial(open_stream, self.clients.new(), self._targets, self._config.route)
-        self._background.append(HeldConnections(connect, self._results / STREAMS_FILE))
+        self._background.append(HeldConnections(connect, self.results / STREAMS_FILE))
 
     def _attempt(self, client: SingleShotClient, number: int, route: Route, due: Moment | None) -> ClientRecord:
         """Send one request and return its record, even after an exception: without one, the run would never end."""
         began, request = due or Moment.now(), route.request
         try:
-            host, port = self._targets.next()
+            host, port = self._targets.next_of(client.usable_targets(self._targets.current()))
             client.prepare_for(request)
             with Deadline(self._request_timeout):
                 return client.send(
@@ -182,7 +182,7 @@ class Run:
         for each in self._background:
             each.stop()
         # The plugin continues from here, without waiting for Locust's reports.
-        write_summary(self._results, budget.total, budget.in_flight, started=budget.started, finished=budget.finished)
+        write_summary(self.results, budget.total, budget.in_flight, started=budget.started, finished=budget.finished)
         if self._read_back is not None:
             self._read_back.finish()
         # Locust's CSV needs time for the last figures.

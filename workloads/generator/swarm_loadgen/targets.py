@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import functools
 import itertools
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TypeVar
 
@@ -25,7 +25,9 @@ class Targets:
         self._turns = itertools.count()
 
     def next(self) -> Target:
-        targets = self.current()
+        return self.next_of(self.current())
+
+    def next_of(self, targets: Sequence[Target]) -> Target:
         return targets[next(self._turns) % len(targets)]
 
 

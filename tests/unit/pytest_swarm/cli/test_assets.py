@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import json
 import re
+import time
 from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
@@ -49,6 +50,9 @@ class Shop:
                 Path("served").touch()
             return 200, "text/plain", "x"
         self.turned_away[path] += 1
+        # The first request may belong to a page that had just been received; the second is the open tab's.
+        if self.turned_away["/app.1.js"] > 1:
+            Path("missed").touch()
         return page if path == "/app.2.js" else (404, "text/plain", "none")
 
 
@@ -87,9 +91,23 @@ def test_a_script_that_the_old_version_lacks_is_a_loss_of_its_own_kind(capfd: py
     assert "; the page's assets; no other host is contacted\n" in stderr
 
 
+def test_the_deploy_waits_until_the_first_pages_assets_are_known() -> None:
+    shop = Shop(late=0)
+
+    def with_slow_stylesheet(target: str) -> Reply:
+        if target == "/site.css" and not shop.turned_away:
+            time.sleep(3)
+        return shop(target)
+
+    status, run, _ = watch(with_slow_stylesheet, wait="sleep 1")
+
+    assert (status, run["lost"]) == (0, 0)
+    assert "already missing before the change, and not counted: /gone.png" in run["unproven"]
+
+
 def test_a_tab_that_was_left_open_lacks_the_old_script_permanently(capfd: pytest.CaptureFixture[str]) -> None:
     shop = Shop(late=0, forgets=True)
-    status, run, _ = watch(shop)
+    status, run, _ = watch(shop, wait=UNTIL_SERVED.replace("served", "missed"))
 
     gone = shop.turned_away["/app.1.js"]
     # Once a second, plus once for each old page that was just received.

@@ -42,13 +42,23 @@ def certificate(tmp_path: Path) -> Path:
 
 
 def watch(port: int, *options: str, path: str = "/cable?token=secret", scheme: str = "http") -> int:
-    """Watch a command that creates the file `begun` and then runs for a second."""
+    """Watch a command that creates the file `begun` and then runs for a second.
+
+    On a busy machine, it runs until `respond` has served enough new pages to prove the deploy.
+    """
     arguments = ["--after", "1s", "--rate", "20", "--websocket", path, *options]
-    return main(["watch", f"{scheme}://127.0.0.1:{port}/", *arguments, "--", "sh", "-c", "touch begun; sleep 1"])
+    has_served = '[ ! -e served ] || [ "$(wc -c <served)" -ge 12 ]'
+    script = f"touch begun; sleep 1; for _ in $(seq 200); do {has_served} && break; sleep 0.1; done"
+    return main(["watch", f"{scheme}://127.0.0.1:{port}/", *arguments, "--", "sh", "-c", script])
 
 
 def respond(path: str) -> Reply:
-    return (101, "", "") if path.startswith("/cable") else (200, "text/plain", f"version {1 + Path('begun').exists()}")
+    if path.startswith("/cable"):
+        return 101, "", ""
+    is_new = Path("begun").exists()
+    with Path("served").open("a") as served:
+        served.write("." if is_new else "")
+    return 200, "text/plain", "version 2" if is_new else "version 1"
 
 
 def once_begun(do: Callable[[], None]) -> threading.Thread:

@@ -197,3 +197,30 @@ def test_a_server_that_speaks_only_http2_is_known_by_its_first_frame(settings: b
     assert str(diagnose([outcome], has_locustfile=False)).startswith(
         f"127.0.0.1:{port} supports only HTTP/2, as gRPC does; use "
     )
+
+
+def test_a_keep_alive_connection_outlives_the_withdrawal_of_its_target() -> None:
+    """The client leaves the target only when the server closes the connection, and opens no other until then."""
+    client = SingleShotClient("u", Settings(keep_alive=True))
+    listed = [("127.0.0.2", 8080)]
+    with scripted_server(lambda request_id: "close" if request_id == "last" else "ok") as server:
+        withdrawn = ("127.0.0.1", server.port)
+        client.send("first", *withdrawn)
+
+        assert client.usable_targets([withdrawn, *listed]) == [withdrawn, *listed]
+        assert client.usable_targets(listed) == [withdrawn]
+        last = client.send("last", *withdrawn)
+        assert (last.request_class, last.reused) == ("closed-early", True)
+        assert client.usable_targets(listed) == listed
+
+
+def test_a_withdrawn_target_that_closed_an_idle_connection_gets_no_further_request() -> None:
+    def serve(connection: socket.socket) -> None:
+        read_until(connection, b"\r\n\r\n")
+        connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+
+    client = SingleShotClient("u", Settings(keep_alive=True))
+    with raw_server(serve) as port:
+        client.send("r1", "127.0.0.1", port)
+
+    assert client.usable_targets([("127.0.0.2", 8080)]) == [("127.0.0.2", 8080)]
