@@ -50,8 +50,9 @@ unexport PYTHONDONTWRITEBYTECODE
 
 # The gate (`make test`) runs in parallel parts of about equal duration, one for each group of folders. With xdist
 # alone, every worker would collect all tests, which takes a quarter longer.
-# The longest parts and those that mostly wait come first, so that no core is idle at the end.
-PARTS := parts-plugin parts-commands parts-load parts-api parts-whole parts-others parts-manager
+# The longest parts come first, so that no core is idle at the end. The last two time real processes, which stall for
+# seconds beside the clusters on a slow machine.
+PARTS := parts-plugin parts-load parts-api parts-whole parts-others parts-commands parts-manager
 # Linux may give all containers together the CPU share of one process. Beside all parts at normal priority, the clusters
 # would get a tenth of a core, and their updates would time out. So fewer parts run at once, and at a lower priority.
 CHECK_JOBS ?= 4
@@ -60,6 +61,7 @@ $(PARTS) lint: SHELL := nice -n 5 $(SHELL)
 COMMANDS := tests/unit/pytest_swarm/cli
 LOAD := $(addprefix tests/unit/,pytest_swarm/load pytest_swarm/measure pytest_swarm/test_ruler.py workloads)
 PLUGIN := tests/unit/pytest_swarm
+SHUTDOWN := tests/unit/pytest_swarm/shutdown
 API := tests/fuzz tests/unit/api tests/unit/executor tests/unit/raft
 MANAGER := $(addprefix tests/unit/,admission assignments control manager state)
 CLUSTERS := clusters-shared clusters-own
@@ -81,7 +83,7 @@ SKEW_SHOP = swarm-rollout skew compose.yml --image shop:$(1) --run 'pytest tests
 
 .PHONY: help setup example example-breaking example-corrected example-images \
   demo test checks parts $(PARTS) clusters $(CLUSTERS) clusters-current article clusters-all clusters-network weekly soak $(SOAK) \
-  bench bench-publish bench-latency bench-parts bench-proxies bench-deploys bench-releases bench-mesh $(MESH) lint environment lock lock-lowest reference images package browser clean
+  bench bench-publish bench-latency bench-parts bench-proxies bench-deploys bench-releases bench-shutdown bench-mesh $(MESH) lint environment lock lock-lowest reference images package browser clean
 
 ## List the main targets.
 help:
@@ -137,13 +139,13 @@ parts-load: environment
 	$(PYTEST) $(LOAD)
 
 parts-plugin: environment
-	$(PYTEST) $(PLUGIN) $(addprefix --ignore=, $(COMMANDS) $(LOAD))
+	$(PYTEST) $(PLUGIN) $(addprefix --ignore=, $(COMMANDS) $(LOAD) $(SHUTDOWN))
 
 parts-api: environment
 	$(PYTEST) -p schemathesis $(API)
 
 parts-manager: environment
-	$(PYTEST) $(MANAGER)
+	$(PYTEST) $(MANAGER) $(SHUTDOWN)
 
 parts-others: environment
 	$(PYTEST) tests/unit $(addprefix --ignore=, $(LOAD) $(PLUGIN) $(API) $(MANAGER))
@@ -264,6 +266,11 @@ bench-deploys: images
 # PAIR=wagtail checks only those pairs. REMARK adds a note about the machine to the page.
 bench-releases: images browser
 	.venv/bin/python -m tests.benchmarks.releases $(PAIR) --times $(TIMES) --remark '$(REMARK)'
+
+## Run the shutdown check on twelve real servers, faulty and corrected. Takes an hour, and needs micromamba.
+bench-shutdown: images
+	$(ON_CLUSTERS) -s -m benchmark --swarm-nodes=1 --swarm-engine=docker tests/benchmarks/shutdown/test_servers.py
+	$(ON_CLUSTERS) -s -m benchmark --swarm-nodes=3 --swarm-engine=orchestrator,docker tests/benchmarks/shutdown/test_cost.py
 
 ## Rewrite MESH.md: both orchestrators on a guest kernel with IPVS. Takes two hours.
 # PART=article measures only that part. An interrupted run keeps its results so far. REMARK adds a note about the

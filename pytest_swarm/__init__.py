@@ -17,11 +17,13 @@ if TYPE_CHECKING:
     from pytest_swarm.analysis.findings import RunFinding as RunFinding
     from pytest_swarm.analysis.ledger import Ledger as Ledger
     from pytest_swarm.analysis.phases import Operation as Operation
+    from pytest_swarm.audits.shutdown import ShutdownAudit as ShutdownAudit
     from pytest_swarm.cluster.conditions import OperationFailed as OperationFailed
     from pytest_swarm.cluster.node import Node as Node
     from pytest_swarm.cluster.service import Service as Service
     from pytest_swarm.cluster.service_spec import Healthcheck as Healthcheck
     from pytest_swarm.cluster.swarm import NoSuchService as NoSuchService
+    from pytest_swarm.cluster.swarm import ShutdownNotTested as ShutdownNotTested
     from pytest_swarm.dns.ledger import DnsLedger as DnsLedger
     from pytest_swarm.dns.watcher import DnsWatch as DnsWatch
     from pytest_swarm.faults.fault import Fault as Fault
@@ -58,11 +60,12 @@ _EXPORTS = {
     "analysis.findings": ("RunFinding",),
     "analysis.ledger": ("Ledger",),
     "analysis.phases": ("Operation",),
+    "audits.shutdown": ("ShutdownAudit",),
     "cluster.conditions": ("OperationFailed",),
     "cluster.node": ("Node",),
     "cluster.service": ("Service",),
     "cluster.service_spec": ("Healthcheck",),
-    "cluster.swarm": ("NoSuchService",),
+    "cluster.swarm": ("NoSuchService", "ShutdownNotTested"),
     "dns.ledger": ("DnsLedger",),
     "dns.watcher": ("DnsWatch",),
     "faults.fault": ("Fault", "NodeIsDown"),

@@ -139,6 +139,9 @@ class Options:
     fail_unproven: bool = _option(
         False, boolean, "", "fail a test whose load did not test the change; by default, the test only warns"
     )
+    no_shutdown_check: bool = _option(
+        False, boolean, "", "do not stop a task of the new version under load to test its graceful shutdown"
+    )
     save: str | None = _option(None, plain_name, "NAME", "save passing results as this baseline", group="baseline")
     compare: str | None = _option(None, plain_name, "NAME", "compare the results with this baseline", group="baseline")
     compare_fail: Mapping[str, Tolerance] = _option(

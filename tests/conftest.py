@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import dataclasses
 import gc
+import os
 
 import pytest
 
@@ -44,6 +46,20 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     for item in items:
         if any(item.get_closest_marker(marker) for marker in CLUSTER_MARKERS):
             item.add_marker(pytest.mark.filterwarnings(*UNCLOSED_SOCKET_FILTERS))
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Turn the shutdown check off for tests that are not about it: the sample service fails it on purpose.
+
+    SWARM_NO_SHUTDOWN_CHECK=0 turns it on for all, which must not change any result.
+    """
+    if "swarm" in getattr(item, "fixturenames", ()) and "SWARM_NO_SHUTDOWN_CHECK" not in os.environ:
+        from pytest_swarm.plugin.stash import session_of
+
+        session = session_of(item.config)
+        is_off = item.get_closest_marker("shutdown_check") is None
+        session.options = dataclasses.replace(session.options, no_shutdown_check=is_off)
 
 
 def pytest_collection_finish() -> None:

@@ -38,7 +38,7 @@ REST = "Few tests need these. Their docstrings explain them: use `help()` or you
 COMMON: dict[type, str] = {
     pytest_swarm.Cluster: """deploy deploy_stack service dns nodes leader node node_of client api load_images drain
         activate kill_task kill kill_leader wait_for_leader failover_seconds heal""",
-    pytest_swarm.Service: "update rollback scale remove tasks nodes logs inspect",
+    pytest_swarm.Service: "update rollback scale check_shutdown remove tasks nodes logs inspect",
     pytest_swarm.Load: "load",
     pytest_swarm.LoadRun: "lost duplicates versions longest_gap update_seconds writes gaps ledger result explain",
     pytest_swarm.Watch: "watch",
@@ -49,6 +49,7 @@ COMMON: dict[type, str] = {
     pytest_swarm.Record: "record",
     pytest_swarm.Recording: "base_url replay",
     pytest_swarm.Result: "status findings audits",
+    pytest_swarm.ShutdownAudit: "abandoned fault not_tested stops explain",
     pytest_swarm.Ledger: "sent lost losses counts kinds percentile",
     pytest_swarm.DnsLedger: "changes stale_seconds stale_answers wrong_answers incomplete_answers gaps explain",
     pytest_swarm.Fault: "node seconds heal",

@@ -8,7 +8,7 @@
 #         install: ./vendor/swarm-rollout # a copy of this project: see docs/ci.md
 #         tests: tests/rollout
 #         engine: docker # your production orchestrator
-#         loss-budget: lost=0,p99=2s
+#         loss-budget: lost=0,abandoned=0,p99=2s
 name: loss budget
 
 on:

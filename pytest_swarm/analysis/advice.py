@@ -6,23 +6,27 @@ To add a cause, add one member to `Cause`, a rule to `causes.py` or `version_ske
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from enum import Enum
 from typing import NamedTuple
 
-from pytest_swarm.analysis.healthchecks import compose_lines, default_check
-from pytest_swarm.analysis.proxies import NGINX, NGINX_FASTCGI, traefik_label
+from pytest_swarm.analysis import fixes
+from pytest_swarm.analysis.fixes import Fix
+from pytest_swarm.analysis.healthchecks import default_check
+from pytest_swarm.analysis.proxies import NGINX, NGINX_FASTCGI, TRAEFIK, traefik_label
 from pytest_swarm.analysis.service_facts import ServiceFacts
 from pytest_swarm.analysis.skew_causes import SkewCause
+from pytest_swarm.analysis.stops import Ending, Stop
 
-Advice = tuple[str, str]
-"""What to do, and the configuration lines for the compose file or the proxy."""
+Advice = tuple[str, Sequence[Fix]]
+"""What to do, and the settings for it."""
 
 
 class _Context(NamedTuple):
     facts: ServiceFacts
     max_latency: float
     stale_seconds: float
+    stop: Stop
 
 
 def _for_proxy(context: _Context) -> Advice:
@@ -37,34 +41,68 @@ def _for_proxy(context: _Context) -> Advice:
         )
     if context.stale_seconds:
         advice = f"{title} kept using a task for {context.stale_seconds:.1f} s after its shutdown began. {advice}"
+    if proxy is TRAEFIK:
+        return advice, [_traefik_fix(facts)]
     template = NGINX_FASTCGI.lines if proxy is NGINX and not facts.speaks_http else proxy.lines
-    return advice, template.format(
-        name=facts.name,
-        port=facts.target_port,
-        label=traefik_label(facts.proxy_version, facts.labels),
-        # With this label, Traefik drops a service that has no virtual IP.
-        endpoint="  endpoint_mode: vip\n" if facts.is_dnsrr else "",
-    )
+    return advice, [Fix(template.format(name=facts.name, port=facts.target_port))]
+
+
+def _traefik_fix(facts: ServiceFacts) -> Fix:
+    label = traefik_label(facts.proxy_version, facts.labels)
+    keyword = f'labels={{"{label}": "true"}}'
+    if not facts.is_dnsrr:
+        return Fix(TRAEFIK.lines.format(label=label, endpoint=""), keyword)
+    # With this label, Traefik drops a service that has no virtual IP.
+    return Fix(TRAEFIK.lines.format(label=label, endpoint="  endpoint_mode: vip\n"), f'endpoint_mode="vip", {keyword}')
+
+
+def _for_stale_address(context: _Context) -> Advice:
+    advice = "Make it resolve the name for each new connection, whatever the TTL, or connect to a virtual IP."
+    addresses = context.facts.stale_addresses
+    observed = [f"{stale.caller} kept connecting to a stopped task of {stale.callee}." for stale in addresses]
+    return " ".join([*dict.fromkeys(observed), advice]), []
 
 
 def _for_shutdown(context: _Context) -> Advice:
-    """Advise a longer grace period only if it is too short: most services exit before it ends."""
-    facts, server = context.facts, context.facts.server
+    """A longer grace period helps only a task that was killed while it was finishing its requests."""
+    task = context.stop.facts
+    ending = context.stop.ending
     needed = math.ceil(2 * context.max_latency)
-    lines = [f"stop_grace_period: {needed}s"] if needed > facts.grace_seconds else []
-    if server is not None and (server.signal != facts.stop_signal or server.setting):
-        advice = f"{server.title} shuts down gracefully only on {server.signal}"
-        if server.setting:
-            advice += f", with {server.setting.format(seconds=needed)}"
-        if server.signal != facts.stop_signal:
-            lines.insert(0, f"stop_signal: {server.signal}")
-        return f"{advice}{':' if lines else '.'}", "\n".join(lines)
-    advice = f"Make the service shut down gracefully on {facts.stop_signal}"
-    if facts.is_behind_shell:
-        advice = f"A shell starts the service and does not forward {facts.stop_signal}: use `exec` there. {advice}"
-    if lines:
-        return f"{advice}, and raise its grace period:", lines[0]
-    return f"{advice}; its stop_grace_period of {facts.grace_seconds:g} s is long enough.", ""
+    observed = _describe_ending(context.stop)
+    if task.is_behind_shell:
+        return f"{observed}A shell starts the service and does not forward {task.signal}: use `exec` there.", []
+    has_wrong_signal = task.server is not None and task.server.signal != task.signal
+    if ending is Ending.KILLED_FINISHING and not has_wrong_signal:
+        return f"{observed}It was still finishing requests, so raise that period:", [fixes.stop_grace_period(needed)]
+    if task.server is not None and (has_wrong_signal or task.server.setting):
+        advice = f"{observed}{task.server.title} shuts down gracefully only on {task.server.signal}"
+        if task.server.setting:
+            advice += f", with {task.server.setting.format(seconds=needed)}"
+        return (f"{advice}:", [fixes.stop_signal(task.server.signal)]) if has_wrong_signal else (f"{advice}.", [])
+    advice = f"{observed}Make the service shut down gracefully on {task.signal}"
+    if ending is Ending.KILLED_SERVING:
+        return f"{advice}: stop accepting requests, also on keep-alive connections, and then exit.", []
+    return (
+        f"{advice}. If it has a handler, run the server as the main process, without a launcher such as npm,"
+        f" and set its own shutdown timeout to at least {needed} s."
+    ), []
+
+
+def _describe_ending(stop: Stop) -> str:
+    """Return a sentence with a trailing space, or nothing if the exit was not observed."""
+    if stop.ending is Ending.UNKNOWN:
+        return ""
+    grace_period = f"its grace period of {stop.facts.grace_seconds:g} s"
+    if stop.ending is Ending.EXITED:
+        return f"The task exited with code {stop.facts.exit_code} before the end of {grace_period}. "
+    return f"The task was killed (exit code {stop.facts.exit_code}) at the end of {grace_period}. "
+
+
+def _for_errors_while_stopping(context: _Context) -> Advice:
+    return (
+        f"On {context.stop.facts.signal}, first close the listener and finish the in-flight requests."
+        " Only then close what they need, such as database pools."
+    ), []
 
 
 def _for_one_replica(context: _Context) -> Advice:
@@ -73,27 +111,26 @@ def _for_one_replica(context: _Context) -> Advice:
         advice += ", with ports of `mode: ingress`: two tasks cannot bind the same host port"
     if context.facts.shares_data:
         advice += ", if two tasks can safely share its volumes"
-    return _update_config(context, advice, "order: start-first")
+    return _update_config(context, advice, fixes.update_config("order", "start-first"))
 
 
-def _update_config(context: _Context, advice: str, setting: str) -> Advice:
+def _update_config(context: _Context, advice: str, fix: Fix) -> Advice:
     """Add a healthcheck if the orchestrator would otherwise stop the old task before the new one listens."""
-    lines = f"deploy:\n  update_config:\n    {setting}"
     if context.facts.has_healthcheck or context.facts.awaits_listening:
-        return f"{advice}:", lines
+        return f"{advice}:", [fix]
     healthcheck_advice, healthcheck = _healthcheck(context)
-    return f"{advice}. {healthcheck_advice}", f"{lines}\n{healthcheck}".strip()
+    return f"{advice}. {healthcheck_advice}", [fix, *healthcheck]
 
 
 def _healthcheck(context: _Context, advice: str = "Add a healthcheck") -> Advice:
     facts = context.facts
     if facts.check is None:
         check = default_check(facts.target_port, speaks_http=facts.speaks_http)
-        return f"{advice} (the image needs {check[0]}):", compose_lines(check)
+        return f"{advice} (the image needs {check[0]}):", [fixes.healthcheck(check)]
     if not facts.check:
         problem = f"No program in the image can reach 127.0.0.1:{facts.target_port}"
-        return f"{advice}. {problem}: install curl, or make the service listen on that address.", ""
-    return f"{advice}:", compose_lines(facts.check)
+        return f"{advice}. {problem}: install curl, or make the service listen on that address.", []
+    return f"{advice}:", [fixes.healthcheck(facts.check)]
 
 
 class Cause(Enum):
@@ -146,7 +183,7 @@ class Cause(Enum):
         "all replicas were stopped before the next ones served",
         "all-replicas-stopped",
         "all replicas were stopped before their replacements were ready",
-        lambda context: _update_config(context, "Replace one task at a time", "parallelism: 1"),
+        lambda context: _update_config(context, "Replace one task at a time", fixes.update_config("parallelism", 1)),
     )
     NO_TASK_LEFT = (
         "the service had no task left",
@@ -160,11 +197,23 @@ class Cause(Enum):
         "the proxy sent requests to a stopped task",
         _for_proxy,
     )
+    STALE_ADDRESS = (
+        "a caller kept the address of a stopped task",
+        "stale-address",
+        "a caller kept the address of a stopped task",
+        _for_stale_address,
+    )
     STOPPED_BUSY = (
         "a task was stopped with requests in hand",
         "stopped-in-flight",
         "a task was stopped with in-flight requests",
         _for_shutdown,
+    )
+    ERRORS_WHILE_STOPPING = (
+        "a task returned errors while it was stopping",
+        "errors-while-stopping",
+        "a task returned errors while it was stopping",
+        _for_errors_while_stopping,
     )
     CLOSED_IDLE = (
         "a kept connection was closed just when a request was sent on it",
@@ -236,7 +285,7 @@ class Cause(Enum):
         "the service had too much to do while its tasks were replaced",
         "overloaded",
         "the service was overloaded while its tasks were replaced",
-        "Keep more tasks serving, with `order: start-first` or a lower `parallelism`. If database connections ran out,"
+        "Keep more tasks serving, with the order start-first or a lower parallelism. If database connections ran out,"
         " reserve some for the additional tasks.",
     )
     OWN_FAILURE = (
@@ -256,10 +305,18 @@ class Cause(Enum):
 VERSION_SKEW_CAUSES = frozenset(cause for cause in Cause if cause.skew)
 QUOTING_CAUSES = VERSION_SKEW_CAUSES | {Cause.DURING_MIGRATION, Cause.OVERLOADED, Cause.OWN_FAILURE, Cause.UNEXPLAINED}
 """The first failed response of these explains the others, so the finding quotes it."""
+STOP_CAUSES = frozenset({Cause.STOPPED_BUSY, Cause.ERRORS_WHILE_STOPPING, Cause.CLOSED_IDLE})
+"""These losses belong to the version whose task stopped."""
 
 
-def advice_for_cause(cause: Cause, facts: ServiceFacts, max_latency: float, stale_seconds: float = 0.0) -> Advice:
-    """Return the advice. `stale_seconds` is how long a proxy kept using a task after its shutdown began."""
+def advice_for_cause(
+    cause: Cause, facts: ServiceFacts, max_latency: float, stale_seconds: float = 0.0, stop: Stop | None = None
+) -> tuple[str, str]:
+    """Return the advice, and its settings in the service's form.
+
+    `stale_seconds` is how long a proxy kept using a task after its shutdown began.
+    """
     if isinstance(cause.advice, str):
         return cause.advice, ""
-    return cause.advice(_Context(facts, max_latency, stale_seconds))
+    advice, settings = cause.advice(_Context(facts, max_latency, stale_seconds, stop or Stop()))
+    return advice, fixes.render(settings, facts.form)

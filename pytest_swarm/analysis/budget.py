@@ -58,7 +58,9 @@ def _of_streams(unit: Unit, read: Callable[[WebSockets], float]) -> _Metric:
 
 LOCK_KEY, LOCK_SECONDS = "migration_lock", 10.0
 """The longest wait of a request for a migration's lock, and its implied limit."""
+ABANDONED_KEY = "abandoned"
 AUDIT_KEYS = {
+    ABANDONED_KEY: "only the fixture `load` and `check` test the shutdown",
     "routes_failed": "no visit was replayed",
     "assets_missing": "no visit was replayed",
     "tests_failed": "no tests were rerun",

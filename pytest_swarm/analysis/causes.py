@@ -8,15 +8,18 @@ import textwrap
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
+from http import HTTPStatus
 
-from pytest_swarm.analysis.advice import QUOTING_CAUSES, advice_for_cause
+from pytest_swarm.analysis.advice import QUOTING_CAUSES, STOP_CAUSES, advice_for_cause
 from pytest_swarm.analysis.advice import Cause as Cause
 from pytest_swarm.analysis.entry import Entry
+from pytest_swarm.analysis.fixes import Form
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.proxies import NGINX
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.analysis.service_facts import ServiceFacts as ServiceFacts
+from pytest_swarm.analysis.stops import Stop, stop_behind
 from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, TaskLifetime
 from pytest_swarm.analysis.version_skew import describe_first_failure, is_migration, skew_causes, version_changes
 from swarm_loadgen.record import ANSWERED, CLOSED_EARLY, HTTP_ERROR, REFUSED, RESET, TIMED_OUT, TRUNCATED
@@ -40,9 +43,14 @@ class Finding:
     requests: tuple[str, ...]
     advice: str
     lines: str = ""
+    """The settings of the advice, for a Compose file or the proxy."""
     first: str = ""
     """Describes the first failed response, if that explains the others."""
     losses: Sequence[Entry] = dataclasses.field(default=(), repr=False, compare=False)
+    own_lines: str = ""
+    """The same settings in the form in which this service is defined, such as keywords of `deploy`."""
+    stopped_images: tuple[str, ...] = ()
+    """For losses at a stop, the images of the tasks that stopped."""
 
     @property
     def code(self) -> str:
@@ -52,9 +60,14 @@ class Finding:
     def message(self) -> str:
         return self.cause.message
 
+    @property
+    def config(self) -> str:
+        """The lines to show to the user."""
+        return self.own_lines or self.lines
+
     def __str__(self) -> str:
         text = " ".join(filter(None, [f"{self.count} lost because {self.message}.", self.first, self.advice]))
-        return f"{text}\n{textwrap.indent(self.lines, '    ')}" if self.lines else text
+        return f"{text}\n{textwrap.indent(self.config, '    ')}" if self.config else text
 
 
 @dataclasses.dataclass(frozen=True)
@@ -66,11 +79,19 @@ class _Run:
     success_times: Sequence[float]
     """When each successful request was sent, in ascending order."""
     skew_causes: Mapping[str, Cause]
+    cold_until: Mapping[str, float]
+    """For each task that lost requests before the change, when its first successful one was sent."""
 
     def is_starting(self, task: TaskLifetime, moment: float) -> bool:
         """Whether the task is so new that it may not be listening yet."""
         predates_change = task.started < self.change_started <= moment
         return not predates_change and task.started - task.near <= moment <= task.started + _MAX_STARTUP_SECONDS
+
+    def is_still_cold(self, task: TaskLifetime, moment: float) -> bool:
+        """Whether a task from just before the change has only failed so far, although the service works later."""
+        has_only_failed = moment < self.cold_until.get(task.task, -math.inf)
+        is_new = moment <= task.started + _MAX_STARTUP_SECONDS
+        return has_only_failed and is_new and self.next_success(moment) < math.inf
 
     def next_success(self, moment: float) -> float:
         index = bisect_left(self.success_times, moment)
@@ -95,6 +116,7 @@ def find_causes(
         change_started=min((each.started for phase in ledger.phases for each in phase.operations), default=math.inf),
         success_times=sorted(record.scheduled for record in successes),
         skew_causes=skew_causes(ledger, lives, facts),
+        cold_until=_cold_until(ledger),
     )
     losses: dict[Cause, list[Entry]] = defaultdict(list)
     for entry in ledger.losses:
@@ -102,21 +124,32 @@ def find_causes(
             known = (replayed or {}).get((entry.record.method, entry.record.path, entry.record.status))
             losses[known or _cause_of(entry, run)].append(entry)
     changes = list(version_changes(ledger, lives))
+    in_compose = dataclasses.replace(facts, form=Form.COMPOSE)
     findings = []
     for cause, entries in sorted(losses.items(), key=lambda item: -len(item[1])):
         # An interrupted request would have taken at least as long as it ran.
         interrupted = [entry.record for entry in entries if cause is Cause.STOPPED_BUSY]
         max_latency = max((record.seconds for record in (*successes, *interrupted)), default=1.0)
-        advice, lines = advice_for_cause(
-            cause, facts, max_latency, max(_since_last_stop(each, lives) for each in entries)
-        )
+        stale_seconds = max(_since_last_stop(entry, lives) for entry in entries)
+        stop = stop_behind(entries, lives, facts.stops) if cause in STOP_CAUSES else Stop()
+        advice, own_lines = advice_for_cause(cause, facts, max_latency, stale_seconds, stop)
+        _, lines = advice_for_cause(cause, in_compose, max_latency, stale_seconds, stop)
         requests = tuple(entry.record.request_id for entry in entries[:_EXAMPLES])
         # The copies of a check start after the migration, so the time of their first clash would point to it.
         is_of_copies = cause is Cause.VERSIONS_CLASH and cause in (replayed or {}).values()
         is_quoted = cause in QUOTING_CAUSES and not is_of_copies
         first = describe_first_failure(entries, changes) if is_quoted else ""
-        findings.append(Finding(cause, len(entries), requests, advice, lines, first, entries))
+        findings.append(Finding(cause, len(entries), requests, advice, lines, first, entries, own_lines, stop.images))
     return tuple(findings)
+
+
+def _cold_until(ledger: Ledger) -> Mapping[str, float]:
+    until = {task_id: math.inf for entry in ledger.losses if entry.was_lost_before for task_id in entry.task_ids}
+    successes = (entry for entry in ledger.entries if entry.request_class == ANSWERED)
+    for entry in successes:
+        for task_id in until.keys() & entry.task_ids:
+            until[task_id] = min(until[task_id], entry.record.scheduled)
+    return until
 
 
 def _since_last_stop(entry: Entry, tasks: Sequence[TaskLifetime]) -> float:
@@ -143,6 +176,8 @@ def _cause_of(entry: Entry, run: _Run) -> Cause:
     faults = [operation for operation in operations if operation.is_fault]
     if any(operation.killed for operation in operations):
         return Cause.NODE_DIED
+    if not faults and _met_stale_address(entry, run):
+        return Cause.STALE_ADDRESS
     # A migration replaces no task, so no rule about starting and stopping tasks applies to it.
     is_migrating = any(map(is_migration, operations)) and all(map(is_migration, entry.phase.operations))
     if (cause := run.skew_causes.get(entry.record.request_id)) and not faults:
@@ -168,13 +203,41 @@ def _cause_of(entry: Entry, run: _Run) -> Cause:
         return Cause.OWN_FAILURE
     if was_refused and facts.order == "stop-first" and facts.is_replaced_at_once and _no_task_is_ready(run, ended):
         return _replicas_stopped(facts)
+    if any(run.is_still_cold(task, began) for task in known):
+        return _not_ready(facts)
     has_exited = any(began - NEAR_SECONDS <= task.finished <= ended + task.near for task in candidates)
     # Managers may learn of the exit late.
     is_stopping = any(task.stop_requested <= ended + task.near for task in known)
     if entry.request_class in _INTERRUPTED and not was_refused and (has_exited or is_stopping):
-        was_idle = entry.record.reused and entry.is_logged and not entry.received
-        return Cause.CLOSED_IDLE if was_idle else Cause.STOPPED_BUSY
+        return _cause_at_stop(entry, facts)
     return _not_ready(facts) if is_starting else Cause.UNEXPLAINED
+
+
+def _cause_at_stop(entry: Entry, facts: ServiceFacts) -> Cause:
+    # The HTTP ingress also returns 502 for a request that its task dropped.
+    is_gateway_error = entry.record.status == HTTPStatus.BAD_GATEWAY or _is_from_proxy(entry, facts)
+    if entry.request_class == HTTP_ERROR and entry.record.status is not None and not is_gateway_error:
+        return Cause.ERRORS_WHILE_STOPPING
+    was_idle = entry.record.reused and entry.is_logged and not entry.received
+    return Cause.CLOSED_IDLE if was_idle else Cause.STOPPED_BUSY
+
+
+def _is_from_proxy(entry: Entry, facts: ServiceFacts) -> bool:
+    return facts.is_proxied and entry.record.status in GATEWAY_STATUSES
+
+
+def _met_stale_address(entry: Entry, run: _Run) -> bool:
+    """Whether the request failed in a caller while that was connecting to a stopped task.
+
+    Refused attempts leave no trace, so the address counts as used until a request succeeds after the last known one.
+    """
+    record = entry.record
+    if record.stage == "connect" or _is_from_proxy(entry, run.facts):
+        return False
+    return any(
+        address.since <= record.finished and record.scheduled < run.next_success(address.until + NEAR_SECONDS)
+        for address in run.facts.stale_addresses
+    )
 
 
 def _was_not_accepted(entry: Entry, tasks: Sequence[TaskLifetime]) -> bool:

@@ -21,6 +21,7 @@ _LINE = re.compile(
     r"\bsrc=(?P<endpoint>\S+) dst="
 )
 _MAX_SKEW_SECONDS = 2.0  # between the times that a node and a client record for one connection, on a busy machine
+_UNANSWERED_SECONDS = 120  # the kernel's nf_conntrack_tcp_timeout_syn_sent
 _POLL_LAG_SECONDS = 1.0  # the delay until the start or exit of a task is observed
 
 
@@ -79,6 +80,15 @@ def parse_flow(line: str, node: str) -> Flow | None:
     """Parse a line of `conntrack -E -o timestamp`."""
     track = parse_track(line)
     return Flow(track.time, node, track.client_port, track.endpoint) if track and track.time is not None else None
+
+
+def last_attempts(table: str, now: float) -> dict[str, float]:
+    """Parse `conntrack -L --state SYN_SENT`; return when each address last left a connection attempt unanswered."""
+    attempts: dict[str, float] = {}
+    for track in filter(None, map(parse_track, table.splitlines())):
+        moment = now - (_UNANSWERED_SECONDS - track.seconds)
+        attempts[track.asked] = max(moment, attempts.get(track.asked, moment))
+    return attempts
 
 
 def trace(

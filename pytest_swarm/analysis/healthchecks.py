@@ -11,6 +11,8 @@ from collections.abc import Iterator, Sequence
 
 PROGRAMS = ("curl", "wget", "python3", "node", "php")
 """Programs that can send an HTTP request, shortest command first."""
+START_PERIOD_MINUTES = 2
+"""A long start period costs nothing: the first success ends it."""
 _HOST = "127.0.0.1"
 _NEEDS_NO_QUOTING = re.compile(r"[\w/.~-]+", re.ASCII)
 
@@ -33,9 +35,9 @@ def candidate_checks(port: int, path: str) -> Iterator[Command]:
 
 
 def compose_lines(check: Command) -> str:
-    """Format a check for a compose file. The long start period costs nothing: the first success ends it."""
+    """Format a check for a compose file."""
     test = json.dumps(["CMD", *check]).replace("$", "$$")  # Compose interpolates a single dollar sign.
-    return f"healthcheck:\n  test: {test}\n  interval: 1s\n  start_period: 2m"
+    return f"healthcheck:\n  test: {test}\n  interval: 1s\n  start_period: {START_PERIOD_MINUTES}m"
 
 
 def _http_check(program: str, url: str) -> Command:

@@ -45,6 +45,7 @@ _DESCRIPTIONS = {
     "http-error-bad-certificate": "invalid certificate",
     "http-error-headers-too-large": "response headers over the limit of 256 KiB",
     "http-error-not-http": "invalid HTTP response",
+    "http-error-reported": "failure reported by the Locust file",
     "http-error-without-text": "response without the expected text",
     "http-error-missing-file": "asset not found",
     "http-error-missing-old-file": "asset of the previous page not found",
@@ -77,11 +78,18 @@ def kind_of(record: ClientRecord, *, was_finished: bool) -> str:
     return f"{record.request_class}-{suffix}"
 
 
+def is_reported(record: ClientRecord) -> bool:
+    """Whether a Locust file, which may speak any protocol, reported a failure without an HTTP response."""
+    return record.request_class == HTTP_ERROR and record.status is None and record.reused is None
+
+
 def _http_error(record: ClientRecord) -> str:
     if record.error == names.HEADERS_TOO_LARGE:
         return names.HEADERS_TOO_LARGE
     if record.status is None:
-        return "bad-certificate" if record.error == names.BAD_CERTIFICATE else "not-http"
+        if record.error == names.BAD_CERTIFICATE:
+            return "bad-certificate"
+        return "reported" if is_reported(record) else "not-http"
     if record.error and (record.error.startswith(GRPC_STATUS) or record.error in _ERRORS_WITH_A_KIND):
         return record.error
     # Any other response with a success status is lost only because it reports no version.

@@ -9,7 +9,7 @@ from collections.abc import Iterable, Sequence
 
 from pytest_swarm.analysis.changes import common_path
 from pytest_swarm.analysis.entry import Entry
-from pytest_swarm.analysis.kinds import format_times
+from pytest_swarm.analysis.kinds import format_times, is_reported
 from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.record import ERROR_PAGE, REJECTED, ClientRecord
 
@@ -65,6 +65,6 @@ def _group(entries: Sequence[Entry]) -> LossGroup:
 
 
 def _evidence(record: ClientRecord) -> str:
-    if record.error in _FOUND_BY_ANALYSIS:
+    if record.error in _FOUND_BY_ANALYSIS or is_reported(record):
         return record.detail or ""
     return record.shape.first_words if record.shape else ""

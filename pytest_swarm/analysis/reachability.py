@@ -45,6 +45,8 @@ class Route:
     has_locustfile: bool = False
     reads_back: bool = False
     """Whether writes are read back, which tests a worker that no request reaches."""
+    has_stale_address: bool = False
+    """Whether requests were lost because a caller sent them to a stopped task, so that the new ones got none."""
 
 
 def route_findings(ledger: Ledger, operations: Iterable[Operation], route: Route) -> Iterator[RunFinding]:
@@ -86,6 +88,6 @@ def saw_change(ledger: Ledger, operations: Iterable[Operation], task_changes: It
 def is_reached(ledger: Ledger, route: Route) -> bool | None:
     """Whether requests reached the service, by its log, its responses or its packet counts; None if unknown."""
     has_gateway_errors = any(entry.record.status in GATEWAY_STATUSES for entry in ledger.losses)
-    if not route.proxy or ledger.is_logged or len(ledger.versions) > 1 or has_gateway_errors:
+    if not route.proxy or ledger.is_logged or len(ledger.versions) > 1 or has_gateway_errors or route.has_stale_address:
         return True
     return None if route.arrivals is None else not route.arrivals.are_too_few

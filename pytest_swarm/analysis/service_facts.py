@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import dataclasses
 import re
+from collections.abc import Mapping, Sequence
 
+from pytest_swarm.analysis.fixes import Form
 from pytest_swarm.analysis.healthchecks import Command
 from pytest_swarm.analysis.proxies import Proxy
 
@@ -33,6 +35,7 @@ _SERVERS = {
     "apache2": _APACHE,
     "httpd": _APACHE,
     "haproxy": Server("haproxy", "SIGUSR1"),
+    "unicorn": Server("unicorn", "SIGQUIT"),
     "lighttpd": Server("lighttpd", "SIGINT"),
 }
 _PROGRAM = re.compile(
@@ -45,6 +48,32 @@ def server_named(program: str) -> Server | None:
     """Identify a server by its executable, such as `php-fpm8.2` or `apache2-foreground`."""
     found = _PROGRAM.fullmatch(program)
     return _SERVERS[found[1]] if found else None
+
+
+@dataclasses.dataclass(frozen=True)
+class StopFacts:
+    """How one task was stopped. Its version may differ in all of this from the one that runs at the end."""
+
+    image: str = ""
+    signal: str = "SIGTERM"
+    grace_seconds: float = 10.0
+    server: Server | None = None
+    is_behind_shell: bool = False
+    """Whether the main process is a shell, which does not forward the signal."""
+    exit_code: int | None = None
+    """None if the task was deleted before its exit was observed."""
+
+
+@dataclasses.dataclass(frozen=True)
+class StaleAddress:
+    """One service kept connecting to a stopped task of another. Times are seconds since the epoch."""
+
+    caller: str
+    callee: str
+    since: float
+    """When the task was withdrawn."""
+    until: float
+    """The last connection attempt that got no response."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -62,7 +91,7 @@ class ServiceFacts:
     """Whether the proxy still used stale upstreams at the end, so that its responses prove nothing about new tasks."""
     name: str = "web"
     """The service's DNS name on its networks."""
-    grace_seconds: float = 10.0
+    form: Form = Form.COMPOSE
     listens: bool = True
     """Whether all tasks were listening when the load ended, as far as is known."""
     labels: frozenset[str] = frozenset()
@@ -77,18 +106,14 @@ class ServiceFacts:
     """Whether ports are published in host mode, so that two tasks on a node would conflict."""
     check: Command | None = None
     """A healthcheck that passed in a running task; empty if none passed, None if none was tried."""
-    stop_signal: str = "SIGTERM"
-    server: Server | None = None
+    speaks_http: bool = True
     has_session: bool = False
     """Whether the requests carry a session."""
-    is_behind_shell: bool = False
-    """Whether PID 1 of the containers is a shell, which does not forward signals."""
+    stops: Mapping[str, StopFacts] = dataclasses.field(default_factory=dict)
+    """The tasks that were stopped during the load, by id."""
+    stale_addresses: Sequence[StaleAddress] = ()
 
     @property
     def is_replaced_at_once(self) -> bool:
         """Whether an update replaces all tasks together. A global service has 0 `replicas`."""
         return not self.parallelism or 0 < self.replicas <= self.parallelism
-
-    @property
-    def speaks_http(self) -> bool:
-        return self.server is not PHP_FPM  # PHP-FPM speaks FastCGI.

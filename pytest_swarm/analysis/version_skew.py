@@ -60,6 +60,7 @@ class _Sample(NamedTuple):
     moment: float
     has_failed: bool
     candidates: Sequence[TaskLifetime]
+    ended: float
 
 
 class _Hypothesis(NamedTuple):
@@ -68,6 +69,8 @@ class _Hypothesis(NamedTuple):
     fails: Callable[[TaskLifetime, float], bool]
     rate: float | None = None
     """The failure rate while `fails` holds; by default, the observed rate."""
+    applies_at_end: bool = False
+    """Whether `fails` gets the time when a request ended, instead of when it was sent."""
 
 
 def skew_causes(ledger: Ledger, tasks: Sequence[TaskLifetime], facts: ServiceFacts) -> Mapping[str, Cause]:
@@ -150,7 +153,10 @@ def _by_endpoint(ledger: Ledger, change: VersionChange, facts: ServiceFacts) -> 
 def _most_likely_cause(entries: Sequence[Entry], change: VersionChange) -> Cause | None:
     """Return None if warm-up or shutdown explains the failures equally well."""
     tasks, step = [*change.old, *change.new], math.ceil(len(entries) / _MAX_SAMPLES)
-    samples = [_Sample(each.record.scheduled, each.is_lost, _candidates(each, tasks)) for each in entries[::step]]
+    samples = [
+        _Sample(entry.record.scheduled, entry.is_lost, _candidates(entry, tasks), entry.record.finished)
+        for entry in entries[::step]
+    ]
     failures = [each.moment for each in samples if each.has_failed]
     if not failures:
         return None
@@ -240,7 +246,8 @@ def _hypotheses(change: VersionChange, first_failure: float, last_failure: float
     yield _Hypothesis(previous_fails, lambda task, _: task.task in old)
     if last_failure < last:
         yield _Hypothesis(Cause.OWN_FAILURE, lambda _, moment: first_failure <= moment <= last_failure, _MAX_RATE)
-    yield _Hypothesis(None, lambda task, moment: moment >= task.stop_requested - task.near)
+    # A stop also fails slow requests that were sent long before it.
+    yield _Hypothesis(None, lambda task, moment: moment >= task.stop_requested - task.near, applies_at_end=True)
     # A warm-up looks like a broken version until some task has outlived it.
     age = last - min(task.started for task in change.new)
     warm_ups = [seconds for seconds in _WARM_UP_SECONDS if seconds < age]
@@ -248,6 +255,8 @@ def _hypotheses(change: VersionChange, first_failure: float, last_failure: float
         # No other task shows how long the warm-up takes.
         warm_ups.append(observed)
     yield from (_warm_up(new, seconds, first_failure) for seconds in warm_ups)
+    # The old tasks warm up during the load too, if they were deployed just before it.
+    yield from (_warm_up(old | new, seconds, first_failure) for seconds in warm_ups)
 
 
 def _warm_up(task_ids: Collection[str], seconds: float, since: float) -> _Hypothesis:
@@ -255,12 +264,17 @@ def _warm_up(task_ids: Collection[str], seconds: float, since: float) -> _Hypoth
 
 
 def _log_likelihood(samples: Sequence[_Sample], hypothesis: _Hypothesis) -> float:
-    # For each sample, the share of its candidate tasks that the hypothesis expects to fail.
-    shares = [sum(hypothesis.fails(task, moment) for task in tasks) / len(tasks) for moment, _, tasks in samples]
+    shares = [_failing_share(sample, hypothesis) for sample in samples]
     observed_rate = sum(each.has_failed for each in samples) / max(sum(shares), 1.0)
     rate = hypothesis.rate or min(max(observed_rate, _MIN_RATE), _MAX_RATE)
     chances = (rate * share + _BACKGROUND_RATE * (1 - share) for share in shares)
     return sum(math.log(p if each.has_failed else 1 - p) for each, p in zip(samples, chances, strict=True))
+
+
+def _failing_share(sample: _Sample, hypothesis: _Hypothesis) -> float:
+    """Return the share of the sample's candidate tasks that the hypothesis expects to fail."""
+    moment = sample.ended if hypothesis.applies_at_end else sample.moment
+    return sum(hypothesis.fails(task, moment) for task in sample.candidates) / len(sample.candidates)
 
 
 def _candidates(entry: Entry, tasks: Sequence[TaskLifetime]) -> Sequence[TaskLifetime]:

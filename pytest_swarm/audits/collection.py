@@ -12,6 +12,7 @@ from pytest_swarm.audits.proof import missing_evidence, missing_of_release
 from pytest_swarm.audits.release import ReleaseAudit
 from pytest_swarm.audits.replay import ReplayAudit
 from pytest_swarm.audits.services import ServicesAudit
+from pytest_swarm.audits.shutdown import ShutdownAudit
 from pytest_swarm.audits.skew import SkewAudit
 from pytest_swarm.audits.statements import StatementsAudit
 from pytest_swarm.audits.writes import WritesAudit
@@ -30,6 +31,7 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
     writes: WritesAudit | None = None
     schema: SchemaAudit | None = None
     orchestration: OrchestrationAudit | None = None
+    shutdown: ShutdownAudit | None = None
 
     def present(self) -> dict[str, Audit]:
         """Return the audits that ran, by name."""

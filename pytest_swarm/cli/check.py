@@ -14,6 +14,8 @@ from pytest_swarm.load.generator import InvalidRun, LoadFailed, Overloaded
 from pytest_swarm.load.node_targets import resolve_url
 from pytest_swarm.load.proxy_route import wait_for_route
 from pytest_swarm.measure.release_change import ReleaseChange, ReleaseSteps
+from pytest_swarm.measure.result import Result
+from pytest_swarm.measure.shutdown import ShutdownAfterLoads
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.skew.core.check import Check
 from pytest_swarm.skew.core.control import establish, record
@@ -39,8 +41,20 @@ def _measure(deployment: Deployment, config: CheckConfig, reporter: Reporter) ->
         return reporter.unproven(message_of(error, config.dialect))
     except (InvalidRun, LoadFailed) as error:
         return reporter.invalid("\n".join([message_of(error, config.dialect), *getattr(error, "__notes__", ())]))
+    result = _with_shutdown(result, deployment, reporter)
     reporter.console.notes(service.kept_connections(began), deployment.hint)
     return reporter.record(result, exit_status(result, if_invalid=FAILED))
+
+
+def _with_shutdown(result: Result, deployment: Deployment, reporter: Reporter) -> Result:
+    check = ShutdownAfterLoads(
+        deployment.swarm,
+        obstacle="the release failed" if result.change.failure else "",
+        is_turned_off=reporter.session.options.no_shutdown_check,
+        spares_tasks=reporter.session.options.keep != "never",
+        starts_copies=True,
+    )
+    return check.add_to(result, deployment.service, deployment.through or deployment.service)
 
 
 @contextlib.contextmanager

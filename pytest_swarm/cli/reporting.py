@@ -65,7 +65,9 @@ class Reporter:
 
     def configure(self, scenario: str, name: str = "load1") -> MeasureConfig:
         self._results = results_directory(self._report_dir, scenario, name)
-        return MeasureConfig(scenario, self._results, self.session.options.loss_budget, name, names=self.names)
+        budget = self.session.options.loss_budget
+        tests_shutdown = self._command == "check"
+        return MeasureConfig(scenario, self._results, budget, name, names=self.names, tests_shutdown=tests_shutdown)
 
     def record(self, result: Result, status: int) -> int:
         """Add the command's only result, and print its verdict. Return the exit status, which a baseline may change."""

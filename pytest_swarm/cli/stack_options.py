@@ -10,6 +10,7 @@ from pytest_swarm.cli.arguments import (
     Commands,
     add_engine_option,
     add_examples,
+    add_option,
     add_options,
     add_report_options,
     count,
@@ -38,11 +39,13 @@ def add_stack_commands(commands: Commands) -> None:
         "swarm-rollout check compose.yml --image shop:2 --rollback",
         "swarm-rollout check --context staging --update shop_web=shop:2 --restore",
     )
-    add = _add_stack_options(check).add_argument
+    check_options = _add_stack_options(check)
+    add = check_options.add_argument
     _add_release_options(add)
     add("--stack", default="", metavar="NAME", help="on an existing swarm, the stack that --image applies to")
     add("--hold", type=duration, default=0.0, metavar="TIME", help="pause the update halfway for this long")
     add("--rollback", action="store_true", help="afterwards, roll back to the old images under the same load")
+    add_option(check_options, "no_shutdown_check")
     add_replay_options(check, can_rerun=True)
     _add_load_options(check)
     add_report_options(check)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
 from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.audits.shutdown import ShutdownAudit
 from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.node import Node
 
@@ -46,6 +47,8 @@ class SwarmAccess(Protocol):
     def node_ids(self) -> dict[str, str]: ...
 
     def forget(self, service: object) -> None: ...
+
+    def _check_shutdown(self, service: Any, request: Mapping[str, Any]) -> ShutdownAudit: ...
 
 
 class ClusterAccess(SwarmAccess, Protocol):

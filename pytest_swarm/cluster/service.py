@@ -5,11 +5,12 @@ from __future__ import annotations
 import contextlib
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator
-from typing import Any
+from typing import Any, Unpack
 
 from pytest_swarm.analysis.exceptions import SEARCHED_LINES, excerpt
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.audits.shutdown import ShutdownAudit
 from pytest_swarm.cluster import conditions, service_spec
 from pytest_swarm.cluster.access import SwarmAccess
 from pytest_swarm.cluster.conditions import AT_REST, ROLLED_BACK, UPDATED, OperationFailed, is_running
@@ -23,6 +24,7 @@ from pytest_swarm.cluster.task_failures import permanent_failure
 from pytest_swarm.cluster.task_logs import LogReader, healthcheck_output, last_lines, plain_log
 from pytest_swarm.cluster.update_limits import keep_alive_hint, longest_drain, longest_start, longest_update
 from pytest_swarm.host.engine_client import API_TIMEOUT_SECONDS, SERVICE_LABEL, engine_errors
+from pytest_swarm.load.settings import RequestOptions
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
@@ -135,6 +137,15 @@ class Service:
         """Set the number of replicas, and wait until exactly that many are running."""
         name = f"scale {conditions.replicas_of(self.inspect())} to {replicas}"
         return self._apply(name, lambda spec: service_spec.with_replicas(spec, replicas), None, timeout)
+
+    def check_shutdown(self, **request: Unpack[RequestOptions]) -> ShutdownAudit:
+        """Stop a task with its own signal and grace period while it serves this request (default: `GET /`), and return
+        what it abandoned, and why. `port` may be a published port or the container's. Waits until the task is replaced.
+
+        Raises BadLoad for bad settings, and ShutdownNotTested if the task does not serve the request, or if the swarm
+        is an existing one.
+        """
+        return self.cluster._check_shutdown(self, request)
 
     def remove(self, *, timeout: float = CONVERGE_SECONDS) -> None:
         """Remove the service, and wait until its containers are gone from every node."""

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from pytest_swarm.analysis.phases import Operation, Replacement
 from pytest_swarm.audits.orchestration import OrchestrationAudit
+from pytest_swarm.audits.shutdown import ShutdownAudit
 from pytest_swarm.cluster.access import SwarmNode
 from pytest_swarm.cluster.conditions import AT_REST, is_running, node_is_empty, slot_of
 from pytest_swarm.cluster.engines import Engine
@@ -25,11 +26,16 @@ if TYPE_CHECKING:
     from docker.models.networks import Network
 
 __tracebackhide__ = is_expected
+ON_EXISTING_SWARM = "the check stops a task, so it runs only on a disposable cluster"
 N = TypeVar("N", bound=SwarmNode)
 
 
 class NoSuchService(ExpectedError, ValueError):
     """The swarm has no service with that name. The message lists the services that exist."""
+
+
+class ShutdownNotTested(ExpectedError):
+    """The shutdown of a service could not be tested. The message gives the reason."""
 
 
 def node_named(nodes: Sequence[N], name: str | SwarmNode) -> N:
@@ -73,6 +79,7 @@ class Swarm(abc.ABC):
         """Values supplied by the user that are masked in messages and archives."""
         self._log_archive = LogArchive()
         self._orchestration = OrchestrationAudit()
+        self._shutdown_checks: list[ShutdownAudit] = []
         self._services: list[Service] = []
 
     @property
@@ -159,6 +166,9 @@ class Swarm(abc.ABC):
         self.operations.append(operation)
         return operation
 
+    def _check_shutdown(self, service: Service, request: Mapping[str, Any]) -> ShutdownAudit:
+        raise ShutdownNotTested(f"the shutdown of {service.name} was not tested: {ON_EXISTING_SWARM}")
+
     def _registry_auth(self, spec: Mapping[str, Any]) -> str | None:
         """Return the credentials for the service's image: none, because the nodes of a local cluster pull nothing."""
         return None
@@ -184,6 +194,12 @@ class Swarm(abc.ABC):
 def log_archive_of(swarm: Swarm) -> LogArchive:
     """Return the logs that were read so far. An attribute would become part of the public interface."""
     return swarm._log_archive
+
+
+def shutdown_checks_of(swarm: Swarm) -> list[ShutdownAudit]:
+    """Return the results of `Service.check_shutdown` that no report has taken yet."""
+    # A project may override the fixture `swarm` with something else.
+    return getattr(swarm, "_shutdown_checks", [])
 
 
 def orchestration_of(swarm: Swarm) -> OrchestrationAudit:

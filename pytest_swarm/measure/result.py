@@ -9,7 +9,7 @@ from pathlib import Path
 from msgspec import structs
 
 from pytest_swarm.analysis import loss_groups
-from pytest_swarm.analysis.budget import Budget, Verdict
+from pytest_swarm.analysis.budget import ABANDONED_KEY, Budget, Verdict
 from pytest_swarm.analysis.causes import Finding
 from pytest_swarm.analysis.findings import Code, RunFinding, Severity
 from pytest_swarm.analysis.guards import Control, Expectations, blind_spots, not_judged, verdict, violations
@@ -44,6 +44,8 @@ class MeasureConfig:
     name: str = "load1"
     location: Location = ("", 0)
     names: VersionNames | None = None
+    tests_shutdown: bool = False
+    """Whether the shutdown check follows, which then judges the key `abandoned`."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -82,7 +84,8 @@ class Result:
     address: str = ""
     """The URL of a watched deploy, without its query."""
     audits: Audits = dataclasses.field(default_factory=Audits)
-    """The further checks: `release`, `replay`, `skew`, `services`, `writes`, `schema` and `orchestration`, or None."""
+    """The further checks, each None if it did not run: `release`, `replay`, `skew`, `services`, `writes`, `schema`,
+    `orchestration` and, once the test has ended, `shutdown`."""
     measures_update: bool = True
     """False for `swarm-rollout skew`, whose ledger has only the requests during the migration."""
 
@@ -149,6 +152,8 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
     if audits.release is not None:
         findings = [audits.release.explaining(each) for each in findings]
     verdicts = tuple(config.budget.judge(ledger, audits.metrics(), audits.skew.covered() if audits.skew else ()))
+    if config.tests_shutdown:
+        verdicts = tuple(limit for limit in verdicts if limit.key != ABANDONED_KEY)
     minor = [each for each in findings if each.severity not in (Severity.INVALID, Severity.UNPROVEN)]
     if change.cut_short:
         # Other reasons, such as a phase without requests, are only consequences of the early end.

@@ -9,9 +9,10 @@ import time
 from collections.abc import Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 
-from pytest_swarm.analysis.causes import Finding, find_causes
+from pytest_swarm.analysis.causes import Cause, Finding, find_causes
 from pytest_swarm.analysis.entry import ServerEvent
 from pytest_swarm.analysis.findings import Code, RunFinding
+from pytest_swarm.analysis.fixes import Form
 from pytest_swarm.analysis.guards import Expectations, LoadOutput
 from pytest_swarm.analysis.ledger import Ledger, balance
 from pytest_swarm.analysis.phases import Operation, images_in_service, split_into_phases, with_first_served
@@ -39,7 +40,9 @@ from pytest_swarm.measure.stack_watch import StackWatch
 from pytest_swarm.observers.connections import ConnectionFollower
 from pytest_swarm.observers.proxy_traffic import ArrivalCounter, wait_for_stale_upstreams
 from pytest_swarm.observers.server_log import LogCollector, first_served
-from pytest_swarm.observers.service_inspection import add_container_facts, facts_from_spec
+from pytest_swarm.observers.service_inspection import add_container_facts, facts_from_spec, form_of
+from pytest_swarm.observers.stale_addresses import find_stale_addresses
+from pytest_swarm.observers.stopped_tasks import StoppedTasks
 from swarm_loadgen.record import ANSWERED
 
 _MIN_COOLDOWN_SECONDS = 1.0
@@ -103,7 +106,9 @@ class ServiceTarget:
         self._new_generator(config, self.run_id)
         spec = service.inspect()["Spec"]
         self.policy = update_policy(spec)
-        self._facts = facts_from_spec(spec, swarm.engine, is_proxied=self._is_proxied)
+        facts = facts_from_spec(spec, swarm.engine, is_proxied=self._is_proxied)
+        self._facts = dataclasses.replace(facts, form=form_of(swarm, spec))
+        self._stopped_tasks = StoppedTasks(swarm)
         self._logs = LogCollector(swarm.nodes if has_local_network(swarm) else (), service.id)
         self.stack = StackWatch(swarm, service, spec)
         # Behind a proxy, the client's connections end at the proxy.
@@ -194,6 +199,7 @@ class ServiceTarget:
 
     def _start_observers(self) -> None:
         self._observers.enter_context(self.stack.watching())
+        self._observers.enter_context(self.service.observer.follow(self._stopped_tasks.on_tasks))
         # The log collector and the connection follower each call every node's API, so they start in parallel.
         with ThreadPoolExecutor(1, self._name) as threads:
             logs = threads.submit(self._logs.start)
@@ -270,6 +276,11 @@ class ServiceTarget:
         # The wait for the first response is latency, not downtime, unless a fault was already active.
         untouched_until = min([self._warmed_up, *(each.started for each in operations)])
         ledger = dataclasses.replace(ledger, untouched_until=untouched_until)
+        causes = self._causes(ledger, route, replay)
+        if any(finding.cause is Cause.STALE_ADDRESS for finding in causes):
+            # `deploy` uses DNS round robin only on request, so the missing IPVS is not to blame there.
+            lacks_virtual_ip = route.lacks_virtual_ip and self._facts.form is not Form.DEPLOY
+            route = dataclasses.replace(route, has_stale_address=True, lacks_virtual_ip=lacks_virtual_ip)
         findings = [*route_findings(ledger, operations, route), *self._lowered]
         if ledger.lost == ledger.sent > 0:
             reason = diagnose([each.record for each in ledger.entries], has_locustfile=workload.locustfile is not None)
@@ -286,7 +297,6 @@ class ServiceTarget:
         engine, version = self.swarm.engine.name, self.swarm.docker_version
         title = engine_named(engine).title_on(version)
         info = ServiceInfo(engine, deployment.image, deployment.replicas, self.policy, version, title)
-        causes = self._causes(ledger, route, replay)
         audits = self.stack.audits(ledger, self._warmed_up, operations, self._logs)
         findings += migration_stalls(ledger, audits.metrics())
         audits = audits.merged(Audits(orchestration=orchestration_of(self.swarm).since(self._earlier_orchestration)))
@@ -305,6 +315,9 @@ class ServiceTarget:
             )
         has_cookies = any(each.shape and each.shape.had_cookies for each in records)
         has_session = has_cookies or "authorization" in map(str.lower, self._workload.headers)
-        facts = dataclasses.replace(facts, has_session=has_session)
+        facts = dataclasses.replace(facts, has_session=has_session, stops=self._stopped_tasks.facts())
+        # A known proxy has its own rules and advice.
+        callers = [self.service, self.entrance] if self._is_proxied and facts.proxy is None else [self.service]
+        facts = dataclasses.replace(facts, stale_addresses=find_stale_addresses(self.swarm, callers, self._began))
         facts = add_container_facts(facts, self.swarm, self.service, self._workload.path)
         return find_causes(ledger, lifetimes_of(self.service.transitions), facts, replay.causes() if replay else None)

@@ -7,12 +7,14 @@ import dataclasses
 import re
 import signal
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from typing import TYPE_CHECKING, Any
 
+from pytest_swarm.analysis.fixes import Form
 from pytest_swarm.analysis.healthchecks import Command, candidate_checks
-from pytest_swarm.analysis.service_facts import INITS, SHELLS, ServiceFacts, server_named
+from pytest_swarm.analysis.service_facts import INITS, PHP_FPM, SHELLS, Server, ServiceFacts, StopFacts, server_named
 from pytest_swarm.cluster.conditions import is_running
+from pytest_swarm.cluster.image_names import tag_or_digest
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL, image_of, stop_grace_seconds, update_policy
 from pytest_swarm.host.engine_client import engine_errors
 from pytest_swarm.load.launcher import has_local_network
@@ -48,7 +50,6 @@ def facts_from_spec(spec: Mapping[str, Any], engine: Engine, *, is_proxied: bool
         is_proxied=is_proxied,
         # Within a stack, other services use the name from the compose file.
         name=str(spec.get("Name") or "web").removeprefix(f"{labels.get(NAMESPACE_LABEL, '')}_"),
-        grace_seconds=stop_grace_seconds(spec),
         labels=frozenset(labels),
         is_dnsrr=endpoint.get("Mode") == "dnsrr",
         awaits_listening=engine.name == "orchestrator" and labels.get("swarm.readiness") != "off",
@@ -56,16 +57,21 @@ def facts_from_spec(spec: Mapping[str, Any], engine: Engine, *, is_proxied: bool
         # If the engine supports only host mode, the user did not choose it.
         has_host_ports=engine.publish_mode() != "host" and any(port.get("PublishMode") == "host" for port in ports),
     )
-    return with_declared(facts, spec, {})
+    return _with_healthcheck(facts, spec, {})
 
 
-def with_declared(facts: ServiceFacts, spec: Mapping[str, Any], image: Mapping[str, Any]) -> ServiceFacts:
-    """Add the healthcheck and the stop signal, from the specification or else from the image."""
+def form_of(cluster: Swarm, spec: Mapping[str, Any]) -> Form:
+    """Only a local cluster has `deploy`, and a service outside a stack is taken to come from it."""
+    is_of_stack = NAMESPACE_LABEL in (spec.get("Labels") or {})
+    return Form.DEPLOY if has_local_network(cluster) and not is_of_stack else Form.COMPOSE
+
+
+def _with_healthcheck(facts: ServiceFacts, spec: Mapping[str, Any], image: Mapping[str, Any]) -> ServiceFacts:
+    """Add whether there is a healthcheck, from the specification or else from the image."""
     container = (spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}
-    tests = [(each.get("Healthcheck") or {}).get("Test") for each in (container, image)]
+    tests = [(source.get("Healthcheck") or {}).get("Test") for source in (container, image)]
     test = next(filter(None, tests), ["NONE"])
-    stop_signal = container.get("StopSignal") or image.get("StopSignal") or "SIGTERM"
-    return dataclasses.replace(facts, has_healthcheck=test[0] != "NONE", stop_signal=signal_name(stop_signal))
+    return dataclasses.replace(facts, has_healthcheck=test[0] != "NONE")
 
 
 def signal_name(given: str) -> str:
@@ -82,9 +88,11 @@ def add_container_facts(facts: ServiceFacts, cluster: Swarm, service: Service, p
         spec = service.inspect()["Spec"]
         if not has_local_network(cluster):
             image = cluster.api.inspect_image(image_of(spec))["Config"]
-            return _with_command(with_declared(facts, spec, image), spec, image)
+            server = _server_of_command(spec["TaskTemplate"]["ContainerSpec"], image)
+            return _with_server(_with_healthcheck(facts, spec, image), server)
         if running := [task for task in service.tasks() if is_running(task)]:
-            facts = _with_process(facts, spec, cluster, running[0])
+            facts = _with_healthcheck(facts, spec, _container_config(cluster, running[0]))
+            facts = _with_server(facts, _server_of_process(*_main_process(cluster, running[0])))
             if not service.published_ports:
                 ports = [listening_ports(read_proc(cluster, task, "net/tcp", "net/tcp6")) for task in running]
                 port = min(set().union(*ports), default=facts.target_port)
@@ -96,9 +104,30 @@ def add_container_facts(facts: ServiceFacts, cluster: Swarm, service: Service, p
     return facts
 
 
-def _with_command(facts: ServiceFacts, spec: Mapping[str, Any], image: Mapping[str, Any]) -> ServiceFacts:
-    """Identify the server from the container's command."""
-    container = spec["TaskTemplate"]["ContainerSpec"]
+def _with_server(facts: ServiceFacts, server: Server | None) -> ServiceFacts:
+    return dataclasses.replace(facts, speaks_http=server is not PHP_FPM)  # PHP-FPM speaks FastCGI.
+
+
+def declared_stop(task: Mapping[str, Any], image: Mapping[str, Any]) -> StopFacts:
+    """Return how a task is stopped, according to its specification and the configuration of its image."""
+    container = task["Spec"]["ContainerSpec"]
+    return StopFacts(
+        image=tag_or_digest(container["Image"]),
+        signal=signal_name(container.get("StopSignal") or image.get("StopSignal") or "SIGTERM"),
+        grace_seconds=stop_grace_seconds({"TaskTemplate": task["Spec"]}),
+        server=_server_of_command(container, image),
+    )
+
+
+def inspected_stop(cluster: Cluster, task: Mapping[str, Any]) -> StopFacts:
+    """Return how a running task is stopped, according to its container and its main process."""
+    program, caught = _main_process(cluster, task)
+    facts = declared_stop(task, _container_config(cluster, task))
+    is_behind_shell = program in SHELLS and facts.signal not in caught
+    return dataclasses.replace(facts, server=_server_of_process(program, caught), is_behind_shell=is_behind_shell)
+
+
+def _server_of_command(container: Mapping[str, Any], image: Mapping[str, Any]) -> Server | None:
     entrypoint = container.get("Command") or image.get("Entrypoint") or []
     argv = [*entrypoint, *(container.get("Args") or ([] if container.get("Command") else image.get("Cmd")) or [])]
     commands = [word for before, word in zip(["", *argv], argv, strict=False) if _BEFORE_COMMAND.fullmatch(before)]
@@ -106,24 +135,28 @@ def _with_command(facts: ServiceFacts, spec: Mapping[str, Any], image: Mapping[s
     programs = [word.removeprefix("exec ").partition(" ")[0].rpartition("/")[2] for word in commands]
     # `httpd` is ambiguous: BusyBox has one too.
     servers = [server_named(program) for program in programs if program != "httpd"]
-    return dataclasses.replace(facts, server=next(filter(None, servers), None))
+    return next(filter(None, servers), None)
 
 
-def _with_process(
-    facts: ServiceFacts, spec: Mapping[str, Any], cluster: Cluster, task: Mapping[str, Any]
-) -> ServiceFacts:
-    """Identify the container's main process, and whether it handles the stop signal."""
-    node, status = cluster.node_of(task), task["Status"]["ContainerStatus"]
-    # The container's configuration includes the image's.
-    facts = with_declared(facts, spec, node.client.api.inspect_container(status["ContainerID"])["Config"])
+def _server_of_process(program: str, caught: Set[str]) -> Server | None:
+    server = server_named(program)
+    return server if server and server.signal in caught else None
+
+
+def _container_config(cluster: Cluster, task: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the container's configuration, which includes the image's."""
+    container = task["Status"]["ContainerStatus"]["ContainerID"]
+    return dict(cluster.node_of(task).client.api.inspect_container(container)["Config"])
+
+
+def _main_process(cluster: Cluster, task: Mapping[str, Any]) -> tuple[str, set[str]]:
+    """Return the program that receives the stop signal, and the signals that it handles."""
     program, caught = process_of(read_proc(cluster, task, "status", "cmdline"))
-    if program in INITS:
-        child = int(read_proc(cluster, task, f"task/{status['PID']}/children").split()[0])
-        program, caught = process_of(read_proc(cluster, task, "status", "cmdline", pid=child))
-    named = server_named(program)
-    server = named if named and named.signal in caught else None
-    is_behind_shell = program in SHELLS and facts.stop_signal not in caught
-    return dataclasses.replace(facts, server=server, is_behind_shell=is_behind_shell)
+    if program not in INITS:
+        return program, caught
+    pid = task["Status"]["ContainerStatus"]["PID"]
+    child = int(read_proc(cluster, task, f"task/{pid}/children").split()[0])
+    return process_of(read_proc(cluster, task, "status", "cmdline", pid=child))
 
 
 def process_of(text: str) -> tuple[str, set[str]]:

@@ -141,7 +141,16 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None, None, None]:
-    yield
+    __tracebackhide__ = True
+    shutdown = item.stash.get(markers.SHUTDOWN_KEY, None)
+    try:
+        yield
+    except Exception as error:
+        if shutdown is not None:
+            shutdown.after_failure(error)
+        raise
+    if shutdown is not None:
+        shutdown.after_pass()
     item.stash[markers.HAS_PASSED_KEY] = True
     markers.require_completed_load(item)
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, TypeGuard, TypeVar, cast
@@ -13,7 +12,16 @@ import pytest
 
 from pytest_swarm.host.engine_client import connect_host, docker_host_warning
 from pytest_swarm.plugin.errors import as_failure
-from pytest_swarm.plugin.markers import CONTROL, HAS_PASSED_KEY, LOADS_KEY, VERSION_SKEW, marked_budget
+from pytest_swarm.plugin.markers import (
+    CONTROL,
+    HAS_PASSED_KEY,
+    LOADS_KEY,
+    SHUTDOWN_KEY,
+    VERSION_SKEW,
+    budget_of,
+    ended_runs,
+    location_of,
+)
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.report.junit import properties_of
 from pytest_swarm.runtime.signals import sigterm_as_interrupt
@@ -22,6 +30,7 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded
 if TYPE_CHECKING:
     import docker
 
+    from pytest_swarm.cluster.service import Service
     from pytest_swarm.cluster.swarm import Swarm
     from pytest_swarm.measure.result import MeasureConfig
     from pytest_swarm.plugin.compose_switch import ComposeSwitch
@@ -163,10 +172,10 @@ def load(request: pytest.FixtureRequest, swarm: Swarm) -> Iterator[Load]:
 
     session = session_of(request.config)
     root = session.report_dir or swarm.directory / "results"
-    with contextlib.closing(Series(swarm, lambda name: _configure(request, root, name))) as series:
+    with contextlib.closing(Series(swarm, lambda name: _configure(request, root, name, tests_shutdown=True))) as series:
         if _is_local(swarm):
             series.prepare()
-        yield from _recording(request, Load(series, fails_unproven=session.options.fail_unproven))
+        yield _recording(request, Load(series, fails_unproven=session.options.fail_unproven))
 
 
 @pytest.fixture
@@ -179,7 +188,7 @@ def watch(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFacto
     root = session.report_dir or tmp_path_factory.mktemp("swarm")
     with sigterm_as_interrupt(), contextlib.ExitStack() as cleanup:
         fixture = Watch(lambda name: _configure(request, root, name), Console(session.progress), cleanup)
-        yield from _recording(request, fixture)
+        yield _recording(request, fixture)
 
 
 @pytest.fixture
@@ -234,26 +243,19 @@ def _swarm_version_routing(request: pytest.FixtureRequest) -> Iterator[None]:
         yield
 
 
-def _configure(request: pytest.FixtureRequest, root: Path, name: str) -> MeasureConfig:
+def _configure(request: pytest.FixtureRequest, root: Path, name: str, *, tests_shutdown: bool = False) -> MeasureConfig:
     from pytest_swarm.measure.measurement import results_directory
     from pytest_swarm.measure.result import MeasureConfig
 
     item = request.node
-    budget, marked = session_of(request.config).options.loss_budget, marked_budget(item)
-    # GitHub's annotations need the path within the checkout.
-    path = os.path.relpath(item.path, os.environ.get("GITHUB_WORKSPACE") or os.getcwd())
-    location = path, (item.location[1] or 0) + 1
     results = results_directory(root.resolve(), item.nodeid, name)
-    return MeasureConfig(item.nodeid, results, budget if marked is None else marked.over(budget), name, location)
+    return MeasureConfig(item.nodeid, results, budget_of(item), name, location_of(item), tests_shutdown=tests_shutdown)
 
 
-def _recording(request: pytest.FixtureRequest, fixture: Measuring) -> Iterator[Measuring]:
-    """Yield the fixture, and add its figures to the test's report afterwards."""
+def _recording(request: pytest.FixtureRequest, fixture: Measuring) -> Measuring:
+    """Return the fixture, whose runs are reported after the test."""
     request.node.stash.setdefault(LOADS_KEY, []).append(fixture)
-    yield fixture
-    results = [run.result for run in fixture.runs if run.has_ended]
-    # Not record_property: under `-W error`, its warning about the JUnit family fails the test.
-    request.node.user_properties.extend(properties_of(results))
+    return fixture
 
 
 @pytest.fixture(autouse=True)
@@ -262,7 +264,9 @@ def _swarm_isolation(request: pytest.FixtureRequest) -> Iterator[None]:
     try:
         yield from _isolate(request)
     finally:
-        runs = [run for fixture in request.node.stash.get(LOADS_KEY, []) for run in fixture.runs if run.has_ended]
+        runs = ended_runs(request.node)
+        # Not record_property: under `-W error`, its warning about the JUnit family fails the test.
+        request.node.user_properties.extend(properties_of(run.result for run in runs))
         # Read the operations again: a fault that outlasted its run got its end time only when it was healed.
         results = (dataclasses.replace(run.result, operations=tuple(run.operations)) for run in runs)
         session_of(request.config).runs.extend(results)
@@ -278,6 +282,8 @@ def _isolate(request: pytest.FixtureRequest) -> Iterator[None]:
     if "swarm" not in request.fixturenames:
         yield
         return
+    from pytest_swarm.plugin.shutdown import ShutdownAfterTest
+
     cluster: Cluster | ExistingSwarm = request.getfixturevalue("swarm")
     session = session_of(request.config)
     with as_failure(session):
@@ -286,11 +292,21 @@ def _isolate(request: pytest.FixtureRequest) -> Iterator[None]:
             # Wait for daemons that crashed in an earlier test. Ignore a timeout: this test may not need them.
             with contextlib.suppress(DeadlineExceeded):
                 cluster.wait_answering()
+        item = request.node
+        shutdown = ShutdownAfterTest(item, cluster, before, lambda: ended_runs(item), lambda: budget_of(item))
+        item.stash[SHUTDOWN_KEY] = shutdown
         yield
-        if session.another_test_follows:
-            cluster.reset(keep=before)
-        else:
-            cluster.heal(wait=False)
+        try:
+            shutdown.after_teardown()
+        finally:
+            _restore(cluster, session.another_test_follows, before)
+
+
+def _restore(cluster: Cluster | ExistingSwarm, another_test_follows: bool, lasting: set[Service]) -> None:
+    if another_test_follows:
+        cluster.reset(keep=lasting)
+    else:
+        cluster.heal(wait=False)
 
 
 def _is_local(swarm: Swarm) -> TypeGuard[Cluster]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import warnings
 from types import TracebackType
 from typing import Unpack
@@ -27,6 +28,7 @@ class LoadRun(Run):
     def __init__(self, measurement: Measurement[ServiceTarget], *, fails_unproven: bool = False) -> None:
         super().__init__(measurement)
         self._fails_unproven = fails_unproven
+        self._with_block: TracebackType | None = None  # where pytest shows a failure of the shutdown check
         self._target = measurement.target
         self.cluster: Swarm = self._target.swarm
         self.service: Service = self._target.service
@@ -35,11 +37,13 @@ class LoadRun(Run):
 
     def __exit__(self, kind: object, error: BaseException | None, trace: TracebackType | None) -> None:
         __tracebackhide__ = True
+        caller = sys._getframe(1)
+        self._with_block = TracebackType(None, caller, caller.f_lasti, caller.f_lineno)
         super().__exit__(kind, error, trace)
         if self.gaps and self._fails_unproven:
             raise InvalidRun(self.explain())
         if self.gaps:
-            _warn(f"{self.name} is {self.verdict}; --swarm-fail-unproven makes this a failure", self.location)
+            warn(f"{self.name} is {self.verdict}; --swarm-fail-unproven makes this a failure", self.location)
 
     @property
     def policy(self) -> UpdatePolicy:
@@ -83,7 +87,7 @@ def prepare_run(
     return load.runs[-1]
 
 
-def _warn(message: str, location: Location) -> None:
+def warn(message: str, location: Location) -> None:
     """Warn, but never raise: a suite with `-W error` must keep passing unless it opts in."""
     try:
         warnings.warn_explicit(message, pytest.PytestWarning, *location)

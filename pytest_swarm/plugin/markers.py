@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
 import pytest
 
-from pytest_swarm.analysis.budget import BadBudget, Budget
+from pytest_swarm.analysis.budget import ABANDONED_KEY, BadBudget, Budget
+from pytest_swarm.plugin.stash import session_of
 
 if TYPE_CHECKING:
     from pytest_swarm.plugin.load import Load
+    from pytest_swarm.plugin.run import Run
+    from pytest_swarm.plugin.shutdown import ShutdownAfterTest
     from pytest_swarm.plugin.watch import Watch
 
 LOSS_BUDGET = "loss_budget"
@@ -32,6 +36,7 @@ LAST_REQUESTS_KEY: pytest.StashKey[Callable[[], list[str]]] = pytest.StashKey()
 """Returns the last requests of a test that is marked `version_skew`."""
 LOADS_KEY: pytest.StashKey[list[Load | Watch]] = pytest.StashKey()
 """The `load` and `watch` fixtures that a test uses."""
+SHUTDOWN_KEY: pytest.StashKey[ShutdownAfterTest] = pytest.StashKey()
 
 
 def register(config: pytest.Config) -> None:
@@ -53,9 +58,30 @@ def marked_budget(item: pytest.Item) -> Budget | None:
     return budget
 
 
+def budget_of(item: pytest.Item) -> Budget:
+    """Return a test's budget: that of the session, with the limits of its markers."""
+    of_session = session_of(item.config).options.loss_budget
+    marked = marked_budget(item)
+    return of_session if marked is None else marked.over(of_session)
+
+
+def location_of(item: pytest.Item) -> tuple[str, int]:
+    """Return a test's file and line. GitHub's annotations need the path within the checkout."""
+    path = os.path.relpath(item.path, os.environ.get("GITHUB_WORKSPACE") or os.getcwd())
+    return path, (item.location[1] or 0) + 1
+
+
+def ended_runs(item: pytest.Item) -> list[Run]:
+    """Return the runs of a test's `load` and `watch` that have a result."""
+    return [run for fixture in item.stash.get(LOADS_KEY, []) for run in fixture.runs if run.has_ended]
+
+
 def require_completed_load(item: pytest.Item) -> None:
     """Fail a test whose budget was never applied: it would pass without having measured anything."""
-    has_ended = any(run.has_ended for fixture in item.stash.get(LOADS_KEY, []) for run in fixture.runs)
-    if marked_budget(item) is not None and not has_ended:
+    marked = marked_budget(item)
+    if marked is None or ended_runs(item):
+        return
+    shutdown = item.stash.get(SHUTDOWN_KEY, None)
+    if set(marked.limits) != {ABANDONED_KEY} or shutdown is None or not shutdown.explicit_checks:
         message = f"the marker {LOSS_BUDGET} of {item.name} was not applied: no run of `load` or `watch` completed"
         pytest.fail(message, pytrace=False)

@@ -33,6 +33,7 @@ class Run:
         self._measurement = measurement
         self._invalid = invalid  # the statuses that raise InvalidRun
         self._result: Result | None = None
+        self._breach: BudgetBroken | None = None
         self._outcome = ChangeOutcome()
         config = measurement.config
         self.scenario: str = config.scenario
@@ -74,7 +75,8 @@ class Run:
         if result.status in self._invalid:
             raise InvalidRun(self.explain())
         if result.broken:
-            raise BudgetBroken(breach_report(result.broken, self.explain()))
+            self._breach = BudgetBroken(breach_report(result.broken, self.explain()))
+            raise self._breach
 
     @property
     def has_ended(self) -> bool:

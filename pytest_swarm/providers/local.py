@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 from msgspec import structs
 
 from pytest_swarm.audits.orchestration import DnsCounts
+from pytest_swarm.audits.shutdown import ShutdownAudit
 from pytest_swarm.cluster.access import SwarmNode
 from pytest_swarm.cluster.boot import Booted, BootPlan, boot, wait_until_ready
 from pytest_swarm.cluster.cleanup import owned_resources
@@ -37,6 +38,8 @@ from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from pytest_swarm.shutdown.check import check_running_version
+from pytest_swarm.shutdown.traffic import traffic_of_keywords
 from pytest_swarm.stack.compose_files import BadStack, find_file, resolve
 from pytest_swarm.stack.plan import plan_stack, stack_name
 from pytest_swarm.stack.provisioning import image_sources
@@ -202,6 +205,13 @@ class Cluster(Swarm, FaultMethods):
         plan = plan_stack(name, resolve(paths, self.progress), self.engine.publish_mode())
         self.load_images(image_sources(self.host, plan))
         return deploy(self, plan, timeout)
+
+    def _check_shutdown(self, service: Service, request: Mapping[str, Any]) -> ShutdownAudit:
+        port = request.get("port") or next(iter(service.published_ports), 80)
+        traffic = traffic_of_keywords(request, service.deployment.publish, f"{self.nodes[0].address}:{port}")
+        audit = check_running_version(self, service, traffic)
+        self._shutdown_checks.append(audit)
+        return audit
 
     def _free_name(self) -> str:
         numbers = itertools.count(len(self._services) + 1)

@@ -18,6 +18,7 @@ from swarm_loadgen.masking import printable
 
 if TYPE_CHECKING:
     from pytest_swarm.audits.replay import ReplayAudit
+    from pytest_swarm.audits.shutdown import ShutdownAudit
     from pytest_swarm.audits.skew import SkewAudit
     from pytest_swarm.audits.statements import StatementsAudit
     from pytest_swarm.measure.result import Result
@@ -38,6 +39,15 @@ def properties_of(results: Iterable[Result]) -> Iterator[tuple[str, object]]:
         yield f"{prefix}.proves", "no" if run.messages(Severity.INVALID, Severity.UNPROVEN) else "yes"
         yield f"{prefix}.budget", "broken" if run.broken else "kept" if run.verdicts else "none"
         yield f"{prefix}.verdict", run.verdict()
+        if run.audits.shutdown is not None:
+            yield f"{prefix}.shutdown", run.audits.shutdown.headline
+
+
+def shutdown_properties(audits: Iterable[ShutdownAudit]) -> Iterator[tuple[str, object]]:
+    """Yield the properties of the calls of `Service.check_shutdown`, such as `shutdown1.abandoned`."""
+    for number, audit in enumerate(audits, 1):
+        yield f"shutdown{number}.abandoned", audit.abandoned
+        yield f"shutdown{number}.verdict", audit.headline
 
 
 def write_junit(path: Path, command: str, name: str, run: Result, failure: str) -> None:

@@ -12,6 +12,7 @@ from msgspec import UNSET, Meta, Struct, UnsetType, field
 
 from pytest_swarm.analysis.ledger import TaskCounts
 from pytest_swarm.audits.collection import Audits
+from pytest_swarm.audits.shutdown import ShutdownAudit
 from pytest_swarm.verdict.model import Conclusion, Problem
 
 # Increase it whenever a reader of the old format would misread the new one.
@@ -332,6 +333,13 @@ class FailureSummary(_Part):
     digest: Annotated[str, about("What to read first: each manager's view and the ends of the logs.")]
 
 
+class ShutdownSummary(_Part):
+    """One call of `Service.check_shutdown`."""
+
+    test: Annotated[str, about("The full node id.")]
+    result: ShutdownAudit
+
+
 class Summary(_Part):
     """The results of one session. Counts are integers; durations are seconds, timestamps seconds since the epoch."""
 
@@ -345,6 +353,7 @@ class Summary(_Part):
     runs: list[RunSummary]
     failures: Annotated[list[FailureSummary], about("The archives of failed tests' clusters.")]
     conclusion: Annotated[Conclusion | UnsetType, about("Only if there is nothing to release, and so no run.")] = UNSET
+    shutdowns: Annotated[list[ShutdownSummary] | UnsetType, about("Omitted if there are none.")] = UNSET
 
 
 class Overview(Struct):
@@ -378,4 +387,4 @@ class Outcome(_Part):
     def is_empty(self) -> bool:
         """Whether there is no cluster, load or failure to report."""
         summary = self.summary
-        return not (summary.clusters or summary.runs or summary.failures or self.not_archived)
+        return not (summary.clusters or summary.runs or summary.shutdowns or summary.failures or self.not_archived)

@@ -40,6 +40,9 @@ def summary_lines(summary: Summary) -> Iterator[str]:
     for run in summary.runs:
         yield "\n" + _wrap(f"{run.scenario} {run.load}" + (f" ({run.policy.order})" if run.policy else ""))
         yield from run_lines(run)
+    for check in summary.shutdowns or ():
+        yield "\n" + _wrap(f"{check.test} check_shutdown")
+        yield check.result.explain()
 
 
 def overview_lines(overview: Overview) -> list[str]:

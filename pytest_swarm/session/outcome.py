@@ -30,6 +30,7 @@ def summarize(session: Session) -> Summary:
             for run in session.runs
         ],
         failures=[summarize_failure(archive) for archive in session.failure_archives],
+        shutdowns=list(session.shutdowns) or msgspec.UNSET,
     )
 
 
@@ -84,6 +85,7 @@ def joined(outcomes: Sequence[Outcome]) -> Outcome:
         clusters=[cluster for each in outcomes for cluster in each.summary.clusters],
         runs=[msgspec.structs.replace(run, scenario=names[run.test]) for run in runs],
         failures=[failure for each in outcomes for failure in each.summary.failures],
+        shutdowns=[check for outcome in outcomes for check in outcome.summary.shutdowns or ()] or msgspec.UNSET,
     )
     lists = [name for name in Outcome.__struct_fields__ if name != "summary"]
     return Outcome(summary, **{name: [item for each in outcomes for item in getattr(each, name)] for name in lists})

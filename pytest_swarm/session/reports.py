@@ -44,7 +44,8 @@ def write_reports(
     errors: list[OSError] = []
     if has_figures:
         yield from summary_lines(summary)
-    if (summary.clusters or summary.runs or summary.conclusion) and session.options.report_dir is not None:
+    has_results = summary.clusters or summary.runs or summary.shutdowns or summary.conclusion
+    if has_results and session.options.report_dir is not None:
         with _collecting(errors):
             paths = _write_files(outcome, session.options.report_dir, overview)
             yield from (f"written: {path}" for path in paths if has_paths)
@@ -88,7 +89,7 @@ def _write_files(outcome: Outcome, directory: Path, overview: Overview | None) -
     if not outcome.summary.runs:
         remove_reports(directory)
     yield write_summary(directory, outcome.summary)
-    if outcome.summary.runs or outcome.summary.conclusion:
+    if outcome.summary.runs or outcome.summary.conclusion or outcome.summary.shutdowns:
         # Jinja is imported only if there is a page to write.
         from pytest_swarm.report.page import write_page
 

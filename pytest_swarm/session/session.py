@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pytest_swarm.analysis.baseline import Comparison, Figures, compare, with_full_names
+from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.host.entry_point import UsageError
 from pytest_swarm.host.writable import write_problem
 from pytest_swarm.options import Options
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
     from pytest_swarm.measure.result import Result
     from pytest_swarm.providers.local import Cluster
     from pytest_swarm.report.failure_archive import FailureArchive
-    from pytest_swarm.report.model import Outcome
+    from pytest_swarm.report.model import Outcome, ShutdownSummary
 
 
 @dataclasses.dataclass
@@ -33,6 +34,8 @@ class Session:
     clusters: dict[str, Cluster] = dataclasses.field(default_factory=dict)
     """The cluster that was booted last, by its engine."""
     runs: list[Result] = dataclasses.field(default_factory=list)
+    shutdowns: list[ShutdownSummary] = dataclasses.field(default_factory=list)
+    """The results of `Service.check_shutdown`."""
     figures: dict[str, Figures] = dataclasses.field(default_factory=dict)
     """The metrics of each valid run, by its test and its name."""
     tests_with_loads: set[str] = dataclasses.field(default_factory=set)
@@ -70,7 +73,8 @@ class Session:
 
     def expects(self, run: Result) -> bool:
         """Whether the run's test has caught `BudgetBroken`, which every valid run over its budget raises."""
-        return bool(run.broken) and run.status != "invalid" and run.config.scenario in self.passed_tests
+        is_caught = any(verdict.key != ABANDONED_KEY for verdict in run.broken)
+        return is_caught and run.status != "invalid" and run.config.scenario in self.passed_tests
 
     def wants_to_keep_cluster(self) -> bool:
         keep = self.options.keep

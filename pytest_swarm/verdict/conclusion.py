@@ -22,6 +22,7 @@ from pytest_swarm.verdict.accepted import acceptance_lines, has_accepted
 from pytest_swarm.verdict.model import Conclusion, Problem, Safety, Step, Word
 from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.problems import OVER_BUDGET, problems_of, unexplained_changes
+from pytest_swarm.verdict.shutdown_problems import shutdown_facts, shutdown_notes, shutdown_warnings
 from pytest_swarm.verdict.skew_problems import step_of
 from pytest_swarm.verdict.stack_problems import WRITES_DISTURBED, WRITES_LOST
 from pytest_swarm.verdict.statement_problems import ONLY_SQL, replayed
@@ -141,6 +142,7 @@ def _facts(run: Measured) -> Iterator[str]:
     if writes := run.audits.writes:
         yield f"writes: {', '.join(writes.counts())}"
     yield from run.audits.orchestration.facts() if run.audits.orchestration else ()
+    yield from shutdown_facts(run)
     yield from clients.held_lines(run.ledger)
     if waits := [each.record.held_seconds or 0.0 for each in run.ledger.held]:
         yield f"{counted(len(waits), 'request')} waited for a task, the longest {format_figure(max(waits), 'seconds')}"
@@ -166,6 +168,7 @@ def _warnings(run: Measured, dialect: Dialect) -> Iterator[str]:
         yield from (each.message.render(dialect) for each in run.audits.missing_evidence())
     if run.status is Status.PASSED and run.audits.skew and run.audits.release:
         yield from untested_services(run.audits.release)
+    yield from shutdown_warnings(run)
     changes = unexplained_changes(run)
     for change in changes[:_CHANGES_SHOWN]:
         is_ambiguous = len({(each.service, each.database) for each in changes}) > 1
@@ -191,6 +194,7 @@ def _notes(run: Measured, dialect: Dialect) -> Iterator[str]:
         yield scope.ONE_PAGE
     if audits.writes and audits.writes.may_show_only_acceptance:
         yield _ONLY_ACCEPTED.render(dialect)
+    yield from shutdown_notes(run)
     notes = [each for each in run.findings if each.severity is Severity.NOTE and each.kind not in _WARNINGS]
     yield from (each.message.render(dialect) for each in notes if each.kind not in _USUAL)
     if deploy.is_watched(run):

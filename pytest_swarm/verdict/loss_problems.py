@@ -18,7 +18,7 @@ from pytest_swarm.audits.release import ReleaseCode
 from pytest_swarm.verdict.drafts import Draft, Logged, Rank, Route
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
-from pytest_swarm.verdict.wording import Versions, capitalized
+from pytest_swarm.verdict.wording import Versions, capitalized, listed
 from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.record import HTTP_ERROR, MISSING_OLD_ASSET, SIGNED_OUT
 
@@ -43,9 +43,11 @@ _ERRORS = (
 _SIGNED_OUT = Cause.SESSION_UNKNOWN.code, "The deploy signed users out", str(Cause.SESSION_UNKNOWN.advice)
 _MISSING_ASSET = Cause.FILE_UNKNOWN.code, capitalized(Cause.FILE_UNKNOWN.message), str(Cause.FILE_UNKNOWN.advice)
 _NOT_DIAGNOSED = "not-diagnosed", "Requests were lost, and this run does not show why", ""
+_NOT_READY = {Cause.NOT_LISTENING.code, Cause.HEALTHY_TOO_EARLY.code}
 _OF_A_REPLACEMENT = {
-    *(each.code for each in (Cause.ONE_REPLICA, Cause.ALL_REPLICAS, Cause.PROXY, Cause.OVERLOADED)),
-    *(each.code for each in (Cause.STOPPED_BUSY, Cause.CLOSED_IDLE, Cause.NOT_LISTENING, Cause.HEALTHY_TOO_EARLY)),
+    *_NOT_READY,
+    *(cause.code for cause in (Cause.ONE_REPLICA, Cause.ALL_REPLICAS, Cause.OVERLOADED)),
+    *(cause.code for cause in (Cause.PROXY, Cause.STALE_ADDRESS)),
 }
 
 
@@ -61,6 +63,7 @@ def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:
     doubts = [each.kind for each in run.findings if each.severity is Severity.UNPROVEN]
     is_diagnosed = run.change.failure or all(isinstance(kind, ReleaseCode) for kind in doubts)
     drafts = [each for finding in (run.causes if is_diagnosed else ()) for each in _of_finding(finding)]
+    _add_first_warm_up(drafts, run)
     explained = {id(entry) for each in drafts for entry in each.losses}
     rest = [each for each in run.ledger.losses if id(each) not in explained]
     drafts += _by_appearance(rest, is_watched=run.service is None)
@@ -79,11 +82,21 @@ def _of_finding(finding: Finding) -> Iterator[Draft]:
         by_route[_route(each) if finding.cause in VERSION_SKEW_CAUSES else None].append(each)
     for route, entries in by_route.items():
         draft = draft_of_cause(finding.cause)
-        draft.fix, draft.config, draft.losses = finding.advice, finding.lines, entries
+        draft.fix, draft.config, draft.losses = finding.advice, finding.config, entries
         draft.routes = {route} if route else set()
         # Only this sentence names the version.
         draft.add("first", finding.first.partition(", ")[2].removesuffix(".") if not route else "")
         yield draft
+
+
+def _add_first_warm_up(drafts: Sequence[Draft], run: Measured) -> None:
+    """The first tasks get traffic too early as well, if a load starts right after their deploy."""
+    for draft in drafts:
+        if draft.code in _NOT_READY:
+            kinds = {entry.kind for entry in draft.losses}
+            early = [entry for entry in run.ledger.losses if entry.was_lost_before and entry.kind in kinds]
+            draft.losses = [*early, *draft.losses]
+            return
 
 
 def _route(entry: Entry) -> Route:
@@ -130,10 +143,21 @@ def describe_losses(draft: Draft, run: Measured) -> None:
     rest = sum(each.count for each in groups[_GROUPS_SHOWN:])
     draft.add("lost", *(each.line(began) for each in groups[:_GROUPS_SHOWN]), f"{rest} more" if rest else "")
     draft.add("lost", f"{assets[0].how}, {format_times(len(assets))}" if assets else "")
-    draft.add("version", _affected_version(draft, len(assets)))
+    draft.add("version", _stopped_version(draft, run) or _affected_version(draft, len(assets)))
     if run.service is not None and any(not each.is_fault for each in run.operations):
         times = Counter(describe_moment(each.record.finished, run.operations) for each in draft.losses)
         draft.add("when", ", ".join(f"{count} {when}" if len(times) > 1 else when for when, count in times.items()))
+
+
+def _stopped_version(draft: Draft, run: Measured) -> str:
+    """Name the version whose tasks stopped: an update stops the old one, and a rollback the new one."""
+    versions = Versions.of(run)
+    images = [image for finding in run.causes if finding.code == draft.code for image in finding.stopped_images]
+    names = list(dict.fromkeys(versions.age(image) or image for image in images))
+    if not names:
+        return ""
+    whose = "its" if len(names) == 1 else "their"
+    return f"{listed(names)}: {whose} tasks lost these requests as they stopped"
 
 
 def _affected_version(draft: Draft, old_assets: int) -> str:

@@ -18,6 +18,7 @@ from pytest_swarm.verdict.migration_problems import explain_by_rows, with_lock
 from pytest_swarm.verdict.model import Evidence, Problem, Step
 from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.schema_problems import explain_by_schema
+from pytest_swarm.verdict.shutdown_problems import credit_new_version, shutdown_drafts
 from pytest_swarm.verdict.skew_problems import skew_drafts
 from pytest_swarm.verdict.stack_problems import crash_drafts, with_failed_step, write_drafts
 from pytest_swarm.verdict.statement_problems import statement_drafts
@@ -81,11 +82,13 @@ def _symptoms(run: Measured, versions: Versions) -> list[Draft]:
     losses = loss_drafts(run, versions)
     drafts = [*skew_drafts(run.audits, versions), *losses, *crash_drafts(run, versions)]
     drafts = [*statement_drafts(run.audits.statements), *drafts]
-    return with_failed_step(run, merge([*drafts, *write_drafts(run.audits.writes)], _changes(run)))
+    return with_failed_step(run, merge([*drafts, *write_drafts(run)], _changes(run)))
 
 
 def _drafts(run: Measured, versions: Versions, dialect: Dialect) -> list[Draft]:
     drafts = with_lock(run, _symptoms(run, versions))
+    credit_new_version(run, drafts)
+    drafts = [*drafts, *shutdown_drafts(run)]
     has_migration = bool(run.audits.release and run.audits.release.migrations)
     for draft in drafts:
         explain_by_schema(draft, _changes(run), has_migration=has_migration)

@@ -9,7 +9,6 @@ from pytest_swarm.analysis.exceptions import relevant_line
 from pytest_swarm.analysis.phases import MIGRATION, ROLLBACK, is_named
 from pytest_swarm.analysis.skew_causes import SkewCause
 from pytest_swarm.audits.services import VERBS, ServiceFailure
-from pytest_swarm.audits.writes import WritesAudit
 from pytest_swarm.verdict.drafts import Draft, Logged, Rank
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
@@ -34,6 +33,10 @@ Celery:  task_acks_late and task_reject_on_worker_lost; with Redis, a killed wor
          jobs return only after visibility_timeout (1 hour)
 Sidekiq: stop_grace_period above its timeout (-t, 25 s), after which it requeues its jobs
 RQ:      a killed worker's job is repeated only with retry=Retry(...)"""
+_BACKGROUND_FIX = (
+    "A stopped task drops the work that continues after its response: on the stop signal, wait for that work before "
+    "exiting, or hand it to a durable queue."
+)
 _STORAGE_FIX = (
     "The change dropped stored data: look for a migration on a copy of the database, a restored backup, or data in "
     "memory or in a container's own file system."
@@ -110,7 +113,8 @@ def _failed_step(run: Measured) -> Draft:
     return draft
 
 
-def write_drafts(writes: WritesAudit | None) -> Iterator[Draft]:
+def write_drafts(run: Measured) -> Iterator[Draft]:
+    writes = run.audits.writes
     if writes is None or not (headline := writes.headline()):
         return
     draft = Draft(
@@ -127,5 +131,21 @@ def write_drafts(writes: WritesAudit | None) -> Iterator[Draft]:
         draft.add("lost", f"{fates}, such as {', '.join(writes.lost_markers)}")
         draft.add("when", f"sent {first:+.1f} s to {last:+.1f} s from the start of the change")
         is_of_jobs = writes.is_asynchronous and never > writes.vanished
-        draft.fix, draft.config = (_JOB_FIX, _JOB_SETTINGS) if is_of_jobs else (_STORAGE_FIX, "")
+        if not is_of_jobs:
+            draft.fix = _STORAGE_FIX
+        elif _replaced_no_worker(run):
+            draft.title = f"Background work was dropped: {headline}"
+            draft.fix = _BACKGROUND_FIX
+        else:
+            draft.fix = _JOB_FIX
+            draft.config = _JOB_SETTINGS
     yield draft
+
+
+def _replaced_no_worker(run: Measured) -> bool:
+    """Whether every new task served requests, which a worker does not."""
+    if run.audits.release and len(run.audits.release.services) > 1:
+        return False  # Its operations list the tasks of one service only.
+    started = {replacement.task for operation in run.operations for replacement in operation.replacements}
+    serving = {task_id for entry in run.ledger.entries for task_id in entry.task_ids}
+    return bool(started) and started <= serving

@@ -16,7 +16,7 @@ PLUGIN_LAYERS = (
     ("options", "host"),
     ("images",),
     ("cluster",),
-    ("faults", "dns", "stack"),
+    ("faults", "dns", "shutdown", "stack"),
     ("providers",),
     ("load",),
     ("observers", "verdict"),
@@ -36,8 +36,10 @@ ROW_OF = {part: row for row, parts in enumerate(PLUGIN_LAYERS) for part in parts
 
 
 def part_of(module: str) -> str:
-    """The result of the schema comparison is an audit like the others, which the verdict reads."""
+    """The result of the schema comparison is an audit like the others, and a request's settings are options."""
     names = module.split(".")[1:]
+    if names[0] == "load" and names[-1] in ("settings", "validation", "url", "routes", "read_back"):
+        return "options"
     return "audits" if names[:2] == ["database", "audit"] else ".".join(names[: 2 if names[0] == "skew" else 1])
 
 
@@ -49,7 +51,7 @@ def plugin_sources() -> list[Path]:
 
 def test_each_part_of_the_plugin_imports_only_lower_layers() -> None:
     def is_allowed(module: str, imported: str) -> bool:
-        if not imported.startswith("pytest_swarm."):
+        if not imported.startswith("pytest_swarm.") or module.startswith(f"{imported}."):
             return True
         own, other = part_of(module), part_of(imported)
         return own == other or ROW_OF[other] < ROW_OF[own]

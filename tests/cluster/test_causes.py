@@ -101,6 +101,19 @@ def test_the_advice_prevents_the_loss(
     assert run.lost == 0, run.explain()
 
 
+def test_a_longer_grace_period_is_advised_for_a_task_that_was_killed_while_finishing(run_with: RunWith) -> None:
+    """The requests outlast the grace period, and the 2 s for which Docker delays the signal."""
+    env = {"BLOCK_SECONDS": "4", "GRACEFUL": "1"}
+
+    run = run_with(update, env=env, replicas=2, labels=UNDRAINED, stop_grace_period=1.0)
+
+    (finding,) = [finding for finding in run.causes if finding.cause is Cause.STOPPED_BUSY]
+    assert finding.stopped_images == (f"{IMAGE}:1",)
+    assert "killed (exit code 137)" in finding.advice
+    assert finding.lines.startswith("stop_grace_period: ")
+    assert "stop_grace_period=" in run.explain()
+
+
 def test_a_dead_node_is_reported_as_the_cause(swarm: Cluster, run_with: RunWith) -> None:
     def kill_one(_: Service) -> None:
         with swarm.kill(swarm.nodes[-1]):

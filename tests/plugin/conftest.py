@@ -13,6 +13,7 @@ import pytest
 
 # Inner runs patch these modules. If only the first run imported them, later ones would patch a stale copy.
 import pytest_swarm.plugin.load
+import pytest_swarm.plugin.shutdown
 import pytest_swarm.session.clusters  # noqa: F401
 from tests import forked
 

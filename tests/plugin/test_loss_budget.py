@@ -16,8 +16,12 @@ FAKE_LOAD = """
     from pytest_swarm.analysis.ledger import balance
     from pytest_swarm.analysis.phases import split_into_phases
     from pytest_swarm.cluster.log_archive import LogArchive
-    from pytest_swarm.measure import series
+    from pytest_swarm.measure import series, shutdown
     from pytest_swarm.measure.result import Observation
+
+
+    class Changed:
+        pass
 
 
     class Target:
@@ -47,6 +51,13 @@ FAKE_LOAD = """
             directory=directory, services=[], reset=nothing, heal=nothing, engine=engine, confidential=set(),
             _log_archive=LogArchive(), progress=print,
         )
+
+
+    @pytest.fixture(scope="session", autouse=True)
+    def fake_changes():
+        with pytest.MonkeyPatch.context() as monkeypatch:
+            monkeypatch.setattr(shutdown, "_changed", lambda service, result: isinstance(service, Changed))
+            yield monkeypatch
 
 
     @pytest.fixture(autouse=True)

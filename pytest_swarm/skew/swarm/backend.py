@@ -10,6 +10,7 @@ from pytest_swarm.audits.release import ReleaseAudit
 from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.service_copy import has_writable_volume
 from pytest_swarm.cluster.service_spec import Spec, image_of, update_policy
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.load.settings import LoadSettings
@@ -21,7 +22,6 @@ from pytest_swarm.skew.core.plan import Layout
 from pytest_swarm.skew.replay.suite import Suite, SuiteRun, run_suite
 from pytest_swarm.skew.replay.versions import LogLine, Version, public_origin, upstream_at
 from pytest_swarm.skew.swarm.copies import RequestPath, SwarmCopy, find_request_path
-from pytest_swarm.skew.swarm.copy_specs import has_writable_volume
 from pytest_swarm.skew.swarm.worker_copies import new_workers
 from pytest_swarm.stack.release_plan import repository_of
 

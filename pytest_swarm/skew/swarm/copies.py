@@ -19,6 +19,7 @@ from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.leftovers import STACK_LABELS
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.service_copy import copy_spec, has_writable_volume
 from pytest_swarm.cluster.service_spec import Spec
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.cluster.swarm_logs import Logged, keep_log
@@ -96,7 +97,7 @@ def find_request_path(
         services = [entrance]
         for service in (each for each in stack if each is not entrance):
             # Behind an unchanged proxy, there may be further stateless ones.
-            is_between = entrance.name not in new_specs and not copy_specs.has_writable_volume(specs[service.name])
+            is_between = entrance.name not in new_specs and not has_writable_volume(specs[service.name])
             task = next(filter(is_running, service.tasks()), None)
             if task is not None and (service.name in new_specs or is_between):
                 container = _Container.of(cluster, task)
@@ -137,9 +138,7 @@ class SwarmCopy:
         try:
             for service in self._path.services:
                 ports = {self._port: target} if service is entrance else {}
-                spec = copy_specs.copy_spec(
-                    self._specs[service.name], f"copy{self._port}", node_of(service), STACK_LABELS, ports
-                )
+                spec = copy_spec(self._specs[service.name], f"copy{self._port}", node_of(service), STACK_LABELS, ports)
                 self.ids[service.name] = cluster.create_service(spec)
         except api_errors(StopIteration, DeadlineExceeded) as error:
             raise CopyFailed(f"a copy of {self._name} cannot be created: {one_line(error)}") from None

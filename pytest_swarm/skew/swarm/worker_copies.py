@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.cluster.leftovers import STACK_LABELS
+from pytest_swarm.cluster.service_copy import copy_spec
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.cluster.swarm_logs import Logged, keep_log
@@ -14,7 +15,6 @@ from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.skew.core.backend import START_SECONDS, CopyFailed
 from pytest_swarm.skew.swarm.copies import node_of
-from pytest_swarm.skew.swarm.copy_specs import copy_spec
 from pytest_swarm.stack.release import ServiceChange
 
 

@@ -10,10 +10,20 @@ import yaml
 
 from pytest_swarm.analysis.advice import Cause, advice_for_cause
 from pytest_swarm.analysis.causes import Finding
-from pytest_swarm.analysis.service_facts import ServiceFacts, server_named
+from pytest_swarm.analysis.fixes import Form
+from pytest_swarm.analysis.proxies import TRAEFIK
+from pytest_swarm.analysis.service_facts import ServiceFacts, StopFacts, server_named
 from pytest_swarm.analysis.skew_causes import SkewCause
+from pytest_swarm.analysis.stops import Ending, Stop
 
 FACTS = ServiceFacts(replicas=1, order="stop-first", has_healthcheck=False, target_port=8080, name="api")
+DEPLOYED = dataclasses.replace(FACTS, form=Form.DEPLOY)
+
+
+def shutdown_advice(
+    task: StopFacts, ending: Ending = Ending.EXITED, slowest: float = 2.0, facts: ServiceFacts = FACTS
+) -> tuple[str, str]:
+    return advice_for_cause(Cause.STOPPED_BUSY, facts, slowest, stop=Stop(task, ending))
 
 
 @pytest.mark.parametrize("cause", Cause)
@@ -40,17 +50,21 @@ def test_a_loss_from_version_skew_has_the_wording_of_the_catalogue() -> None:
 
 
 @pytest.mark.parametrize(
-    ("grace", "slowest", "lines"),
-    [(10.0, 5.2, "stop_grace_period: 11s"), (10.0, 4.0, ""), (60.0, 5.2, ""), (60.0, 40.0, "stop_grace_period: 80s")],
+    ("ending", "exit_code", "phrase", "lines"),
+    [
+        (Ending.KILLED_FINISHING, 137, "killed (exit code 137) at the end of", "stop_grace_period: 22s"),
+        (Ending.KILLED_SERVING, 137, "stop accepting requests, also on keep-alive connections", ""),
+        (Ending.EXITED, 1, "exited with code 1 before the end of its grace period of 10 s", ""),
+        (Ending.UNKNOWN, None, "Make the service shut down gracefully on SIGTERM", ""),
+    ],
 )
-def test_a_longer_grace_period_is_advised_only_if_the_current_one_is_too_short(
-    grace: float, slowest: float, lines: str
+def test_a_longer_grace_period_is_advised_only_for_a_task_that_was_killed_while_finishing(
+    ending: Ending, exit_code: int | None, phrase: str, lines: str
 ) -> None:
-    advice, advised = advice_for_cause(Cause.STOPPED_BUSY, dataclasses.replace(FACTS, grace_seconds=grace), slowest)
+    advice, advised = shutdown_advice(StopFacts(exit_code=exit_code), ending, slowest=11.0)
 
+    assert phrase in advice
     assert advised == lines
-    assert ("and raise its grace period" in advice) == bool(lines)
-    assert (f"its stop_grace_period of {grace:g} s is long enough" in advice) == (not lines)
 
 
 @pytest.mark.parametrize(
@@ -77,30 +91,51 @@ def test_a_longer_grace_period_is_advised_only_if_the_current_one_is_too_short(
 def test_a_server_is_advised_its_graceful_shutdown_signal(
     program: str, stop_signal: str, advised: dict[str, str] | None
 ) -> None:
-    facts = dataclasses.replace(FACTS, server=server_named(program), stop_signal=stop_signal)
-
-    advice, lines = advice_for_cause(Cause.STOPPED_BUSY, facts, 2.0)
+    advice, lines = shutdown_advice(StopFacts(server=server_named(program), signal=stop_signal), slowest=8.0)
 
     assert yaml.safe_load(lines) == advised
     assert (advised or {"stop_signal": stop_signal})["stop_signal"] in advice
-    _, lines = advice_for_cause(Cause.STOPPED_BUSY, facts, 8.0)
-    assert yaml.safe_load(lines) == {**(advised or {}), "stop_grace_period": "16s"}
 
 
 @pytest.mark.parametrize("stop_signal", ["SIGTERM", "SIGQUIT"])
 def test_php_fpm_needs_a_setting_beside_the_signal(stop_signal: str) -> None:
     """Without it, its workers get SIGTERM right after SIGQUIT."""
-    facts = dataclasses.replace(FACTS, server=server_named("php-fpm"), stop_signal=stop_signal)
-
-    advice, _ = advice_for_cause(Cause.STOPPED_BUSY, facts, 2.0)
+    advice, _ = shutdown_advice(StopFacts(server=server_named("php-fpm"), signal=stop_signal))
 
     assert "`process_control_timeout = 4s` under [global]" in advice
 
 
 def test_a_service_behind_a_shell_never_receives_sigterm() -> None:
-    advice, _ = advice_for_cause(Cause.STOPPED_BUSY, dataclasses.replace(FACTS, is_behind_shell=True), 2.0)
+    advice, lines = shutdown_advice(StopFacts(is_behind_shell=True, exit_code=137), Ending.KILLED_SERVING)
 
-    assert advice.startswith("A shell starts the service and does not forward SIGTERM: use `exec` there.")
+    assert advice.endswith("A shell starts the service and does not forward SIGTERM: use `exec` there.")
+    assert not lines
+
+
+def test_a_service_from_deploy_gets_a_keyword_or_else_a_dockerfile_line() -> None:
+    _, lines = shutdown_advice(StopFacts(exit_code=137), Ending.KILLED_FINISHING, 10.0, DEPLOYED)
+    assert lines == "# in swarm.deploy()\nstop_grace_period=20"
+
+    _, lines = shutdown_advice(StopFacts(server=server_named("apache2")), facts=DEPLOYED)
+    assert lines == "# in the Dockerfile\nSTOPSIGNAL SIGWINCH"
+
+
+@pytest.mark.parametrize(
+    ("cause", "keywords"),
+    [
+        (Cause.ONE_REPLICA, 'order="start-first", healthcheck=Healthcheck(["CMD", "true"], start_period=120)'),
+        (Cause.ALL_REPLICAS, 'parallelism=1, healthcheck=Healthcheck(["CMD", "true"], start_period=120)'),
+        (Cause.PROXY, 'endpoint_mode="vip", labels={"traefik.docker.lbswarm": "true"}'),
+    ],
+)
+def test_the_other_settings_are_keywords_of_deploy_too(cause: Cause, keywords: str) -> None:
+    facts = dataclasses.replace(DEPLOYED, check=("true",), proxy=TRAEFIK, is_dnsrr=True)
+
+    assert advice_for_cause(cause, facts, 1.0)[1] == f"# in swarm.deploy()\n{keywords}"
+
+
+def test_the_configuration_of_a_proxy_has_one_form() -> None:
+    assert advice_for_cause(Cause.PROXY, DEPLOYED, 1.0) == advice_for_cause(Cause.PROXY, FACTS, 1.0)
 
 
 def test_start_first_is_advised_with_a_healthcheck_unless_readiness_is_already_awaited() -> None:

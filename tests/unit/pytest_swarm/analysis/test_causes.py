@@ -10,9 +10,11 @@ import pytest
 
 from pytest_swarm.analysis.causes import Cause, ServiceFacts, find_causes
 from pytest_swarm.analysis.connection_tracking import TaskPlace
+from pytest_swarm.analysis.fixes import Form
 from pytest_swarm.analysis.ledger import ClientRecord, balance
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
 from pytest_swarm.analysis.proxies import NGINX, TRAEFIK, Proxy
+from pytest_swarm.analysis.service_facts import StaleAddress, StopFacts
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime, Transition, lifetimes_of
 from swarm_loadgen.record import Shape
 from tests.unit.pytest_swarm.books import finished, received, record
@@ -156,6 +158,8 @@ def test_a_transition_that_is_observed_late_may_have_happened_earlier() -> None:
     ("loss", "operation", "lives", "facts", "cause", "lines"),
     [
         (lost("closed-early", 24.8), UPDATE, (OLD, NEW, OTHER), TWO, Cause.STOPPED_BUSY, ""),
+        (lost("http-error", 24.8, status=502), UPDATE, (OLD, NEW, OTHER), TWO, Cause.STOPPED_BUSY, ""),
+        (lost("http-error", 24.8, status=503), UPDATE, (OLD, NEW, OTHER), TWO, Cause.ERRORS_WHILE_STOPPING, ""),
         (lost("refused", 27.0, "connect"), UPDATE, (OLD, NEW, OTHER), TWO, Cause.NOT_LISTENING, "127.0.0.1:8000/"),
         (
             lost("http-error", 28.0, status=500),
@@ -321,6 +325,98 @@ def test_a_version_that_breaks_the_other_is_named_with_its_first_failure() -> No
         'First failure, 6.5 s after the update began: / from shop:1, status 500, "no such column: name".'
     )
     assert "Expand and contract" in finding.advice
+
+
+@pytest.mark.parametrize(
+    ("status", "cause"), [(503, Cause.ERRORS_WHILE_STOPPING), (None, Cause.STOPPED_BUSY)], ids=["HTTP", "TCP"]
+)
+def test_slow_requests_that_fail_at_a_stop_are_no_version_skew(status: int | None, cause: Cause) -> None:
+    """They were sent seconds before their task was told to stop. A Locust file reports a cut session without status."""
+    lives = [
+        TaskLifetime(1, -60.0, 23.5, stop_requested=21.0, task="old1"),
+        TaskLifetime(2, -60.0, 30.5, stop_requested=28.0, task="old2"),
+        TaskLifetime(1, 27.5, math.inf, task="new1"),
+        TaskLifetime(2, 34.5, math.inf, task="new2"),
+    ]
+    records, led_to = [], {}
+    for number in range(150):
+        at = number / 3
+        serving = [life for life in lives if life.started <= at < life.stop_requested]
+        life = serving[number % len(serving)]
+        seconds = min(6.0, life.stop_requested + 2.0 - at)
+        response = record(number, "http-error" if seconds < 6.0 else "answered", at=at, seconds=seconds)
+        records.append(dataclasses.replace(response, stage="done", status=status if seconds < 6.0 else 200))
+        led_to[response.request_id] = TaskPlace(f"web.{life.slot}.{life.task}", "n1", "", frozenset(), 0.0)
+    update = dataclasses.replace(UPDATE, images=("shop:1", "shop:2"))
+    ledger = balance(records, [], split_into_phases(0.0, 60.0, [update]), 150, led_to)
+
+    assert [finding.cause for finding in find_causes(ledger, lives, TWO)] == [cause]
+
+
+@pytest.mark.parametrize(
+    ("task", "seconds", "is_too_short"),
+    [
+        (StopFacts("shop:1", exit_code=137), 10.5, True),
+        (StopFacts("shop:1", exit_code=137), 3.0, False),
+        (StopFacts("shop:1", exit_code=137, is_behind_shell=True), 10.5, False),
+        (StopFacts("shop:1", exit_code=137, grace_seconds=60.0), 61.0, False),
+        (StopFacts("shop:1", exit_code=0), 10.5, False),
+    ],
+    ids=["finishing", "accepted after the signal", "a shell", "out of memory", "exited"],
+)
+def test_the_task_that_stopped_decides_the_advice(task: StopFacts, seconds: float, is_too_short: bool) -> None:
+    """The rollback stops a task of the other version, which loses nothing."""
+    lives = [
+        TaskLifetime(1, -60.0, 33.0, stop_requested=21.0, task="old"),
+        TaskLifetime(1, 34.0, 39.0, stop_requested=37.0, task="new"),
+    ]
+    stops = {"old": task, "new": StopFacts("shop:2", exit_code=0)}
+    loss = dataclasses.replace(record(1, "closed-early", at=33.0 - seconds, seconds=seconds), stage="head")
+    ledger = balance([loss], [], split_into_phases(-30.0, 50.0, [UPDATE]), 1)
+
+    (finding,) = find_causes(ledger, lives, dataclasses.replace(TWO, stops=stops, form=Form.DEPLOY))
+
+    assert finding.stopped_images == ("shop:1",)
+    assert finding.lines == ("stop_grace_period: 21s" if is_too_short else "")
+    assert str(finding).endswith("stop_grace_period=21") is is_too_short
+
+
+@pytest.mark.parametrize("is_proxied", [False, True], ids=["load(web)", "load(backend, through=web)"])
+@pytest.mark.parametrize(("at", "is_stale"), [(22.0, False), (30.0, True), (44.0, True), (48.0, False)])
+def test_a_stale_address_explains_the_losses_while_it_was_used(is_proxied: bool, at: float, is_stale: bool) -> None:
+    stale = StaleAddress("web", "backend", since=24.0, until=35.0)
+    facts = dataclasses.replace(TWO, is_proxied=is_proxied, stale_addresses=[stale])
+    records = [record(1, at=45.0), lost("http-error", at, "done", 500)]
+    ledger = balance(records, [], split_into_phases(0.0, 50.0, [UPDATE]), 2)
+
+    (finding,) = find_causes(ledger, (OLD, NEW) if is_proxied else (OTHER,), facts)
+
+    assert (finding.cause is Cause.STALE_ADDRESS) is is_stale
+    assert finding.advice.startswith("web kept connecting to a stopped task of backend.") is is_stale
+
+
+def test_a_warm_up_is_recognised_although_the_old_tasks_had_one_during_the_load() -> None:
+    lives = [
+        TaskLifetime(1, 15.0, 23.0, stop_requested=21.0, task="old1"),
+        TaskLifetime(2, 15.0, 27.0, stop_requested=25.0, task="old2"),
+        TaskLifetime(1, 24.5, math.inf, task="new1"),
+        TaskLifetime(2, 28.5, math.inf, task="new2"),
+    ]
+    records, led_to = [], {}
+    for number in range(500):
+        at = 15.5 + number / 20
+        serving = [life for life in lives if life.started <= at < life.stop_requested]
+        life = serving[number % len(serving)]
+        is_cold = at < life.started + (6.0 if life.task == "old2" else 3.0)
+        response = record(number, "http-error" if is_cold else "answered", at=at, seconds=0.02)
+        records.append(dataclasses.replace(response, stage="done", status=503 if is_cold else 200))
+        led_to[response.request_id] = TaskPlace(f"web.{life.slot}.{life.task}", "n1", "", frozenset(), 0.0)
+    update = dataclasses.replace(UPDATE, images=("shop:1", "shop:2"))
+    ledger = balance(records, [], split_into_phases(15.5, 41.0, [update]), 500, led_to)
+
+    findings = find_causes(ledger, lives, dataclasses.replace(TWO, has_healthcheck=True))
+
+    assert [finding.cause for finding in findings] == [Cause.HEALTHY_TOO_EARLY]
 
 
 def test_losses_are_grouped_not_listed() -> None:

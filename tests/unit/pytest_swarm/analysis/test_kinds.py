@@ -41,6 +41,7 @@ STEADY = split_into_phases(0.0, 10.0, [])
         ("http-error", {"status": 503}, "http-error-503"),
         ("http-error", {"status": 200}, "http-error-unversioned"),
         ("http-error", {"status": None}, "http-error-not-http"),
+        ("http-error", {"status": None, "reused": None}, "http-error-reported"),
         ("http-error", {"status": None, "error": "SSLCertVerificationError"}, "http-error-bad-certificate"),
         ("answered", {"status": 200}, "answered"),
         ("unsent", {"stage": "connect"}, "unsent"),

@@ -12,7 +12,6 @@ from pytest_swarm.analysis.causes import Cause, ServiceFacts, find_causes
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.analysis.proxies import CADDY, HAPROXY, NGINX, TRAEFIK, Proxy, recognise, version_of
-from pytest_swarm.analysis.service_facts import PHP_FPM
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 from tests.unit.pytest_swarm.books import record
 
@@ -117,7 +116,7 @@ def test_traefik_needs_a_virtual_ip() -> None:
 
 def test_nginx_keeps_its_protocol() -> None:
     facts = ServiceFacts(
-        2, "stop-first", has_healthcheck=True, proxy=NGINX, server=PHP_FPM, name="app", target_port=9000
+        2, "stop-first", has_healthcheck=True, proxy=NGINX, speaks_http=False, name="app", target_port=9000
     )
 
     _, lines = advice_for_cause(Cause.PROXY, facts, 1.0)

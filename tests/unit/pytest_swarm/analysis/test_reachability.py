@@ -210,3 +210,10 @@ def test_on_an_existing_swarm_nothing_is_counted() -> None:
     counter.start()
 
     assert counter.finish([]) is None
+
+
+def test_a_caller_with_a_stale_address_explains_why_the_new_tasks_get_no_requests() -> None:
+    route = Route("api", proxy="web", arrivals=TOO_FEW)
+
+    assert found(route) == [UNREACHED]
+    assert found(dataclasses.replace(route, has_stale_address=True)) == []

@@ -9,6 +9,7 @@ import re
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest import mock
 from xml.etree import ElementTree
 
 import pytest
@@ -64,8 +65,9 @@ def run_check(outcome: Result | Exception, *options: str) -> tuple[int, Reporter
     args = arguments(*options)
     config, session_options = check_config(args)
     reporter = Reporter("check", session_options, Console(Progress(None)), args.junitxml, config.dialect)
-    service = SimpleNamespace(kept_connections=lambda since: "")
+    service = mock.Mock(kept_connections=lambda since: "", transitions=())
     deployed: Any = SimpleNamespace(service=service, measure=measure, release=None, hint="", is_restored=True)
+    deployed.swarm, deployed.through = SimpleNamespace(services=()), None
     return check(contextlib.nullcontext(deployed), config, reporter), reporter
 
 

@@ -8,12 +8,16 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.analysis.service_facts import PHP_FPM, ServiceFacts, server_named
+from pytest_swarm.analysis.fixes import Form
+from pytest_swarm.analysis.service_facts import ServiceFacts, server_named
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.observers.listening_ports import listening_ports
 from pytest_swarm.observers.service_inspection import (
     add_container_facts,
+    declared_stop,
     facts_from_spec,
+    form_of,
+    inspected_stop,
     process_of,
     signal_name,
 )
@@ -28,6 +32,7 @@ SOCKETS = """  sl  local_address rem_address   st tx_queue rx_queue tr tm->when 
 """
 TASK = {
     "DesiredState": "running",
+    "Spec": {"ContainerSpec": {"Image": "shop:1"}},
     "Status": {"State": "running", "ContainerStatus": {"PID": 7, "ContainerID": "c"}},
 }
 NGINX = "Name:\tnginx\nSigCgt:\t0000000018016a07\nnginx: master process nginx -g daemon off;"
@@ -111,11 +116,12 @@ def test_the_healthcheck_and_the_stop_signal_may_be_those_of_the_image() -> None
     """The engine writes them into the container."""
     config = {"Healthcheck": {"Test": ["CMD", "true"]}, "StopSignal": "SIGQUIT"}
 
-    facts = add_container_facts(FACTS, *swarm_of(Container((), "", config), {7: NGINX}))
+    cluster, service = swarm_of(Container((), "", config), {7: NGINX})
 
-    assert (facts.has_healthcheck, facts.stop_signal) == (True, "SIGQUIT")
-    assert facts.server is server_named("nginx")
-    assert not facts.is_behind_shell
+    stop = inspected_stop(cluster, TASK)
+
+    assert add_container_facts(FACTS, cluster, service).has_healthcheck
+    assert (stop.signal, stop.server, stop.is_behind_shell) == ("SIGQUIT", server_named("nginx"), False)
 
 
 @pytest.mark.parametrize(
@@ -129,16 +135,17 @@ def test_the_healthcheck_and_the_stop_signal_may_be_those_of_the_image() -> None
     ids=["a script", "a script that catches SIGTERM", "a script below tini", "nginx"],
 )
 def test_a_shell_that_forwards_no_signal_is_detected(processes: dict[int, str], is_behind_shell: bool) -> None:
-    facts = add_container_facts(FACTS, *swarm_of(Container((), "", {}), processes))
+    cluster, _ = swarm_of(Container((), "", {}), processes)
 
-    assert facts.is_behind_shell is is_behind_shell
+    assert inspected_stop(cluster, TASK).is_behind_shell is is_behind_shell
 
 
 def test_a_server_that_does_not_catch_its_stop_signal_is_another_program() -> None:
     """BusyBox's `httpd` has Apache's name."""
     busybox = {7: "SigCgt:\t0000000000000000\nhttpd\0-f\0"}
+    cluster, _ = swarm_of(Container((), "", {}), busybox)
 
-    assert add_container_facts(FACTS, *swarm_of(Container((), "", {}), busybox)).server is None
+    assert inspected_stop(cluster, TASK).server is None
 
 
 def test_a_process_is_read_from_the_kernels_files() -> None:
@@ -159,7 +166,7 @@ def test_nothing_is_run_in_the_containers_of_others() -> None:
 
     facts = add_container_facts(FACTS, SimpleNamespace(network=None, api=api), service)
 
-    assert facts == dataclasses.replace(FACTS, stop_signal="SIGQUIT", server=PHP_FPM)
+    assert facts == dataclasses.replace(FACTS, speaks_http=False)
 
 
 @pytest.mark.parametrize(
@@ -174,10 +181,7 @@ def test_nothing_is_run_in_the_containers_of_others() -> None:
     ],
 )
 def test_a_server_is_known_by_the_command_that_starts_it(command: list[str], server: str | None) -> None:
-    api = SimpleNamespace(inspect_image=lambda name: {"Config": {"Entrypoint": command}})
-    _, service = swarm_of(Container((), "", {}), {})
-
-    facts = add_container_facts(FACTS, SimpleNamespace(network=None, api=api), service)
+    facts = declared_stop(TASK, {"Entrypoint": command})
 
     assert facts.server is (server_named(server) if server else None)
 
@@ -191,14 +195,14 @@ def test_the_specification_shows_what_start_first_needs() -> None:
     spec: dict[str, Any] = {
         "Name": "shop_db",
         "Labels": {"com.docker.stack.namespace": "shop", "traefik.docker.network": "edge"},
-        "TaskTemplate": {"ContainerSpec": {"Mounts": [{"Type": "volume", "Target": "/data"}], "StopSignal": "INT"}},
+        "TaskTemplate": {"ContainerSpec": {"Mounts": [{"Type": "volume", "Target": "/data"}]}},
         "EndpointSpec": {"Mode": "dnsrr", "Ports": [{"TargetPort": 5000, "PublishMode": "host"}]},
         "Mode": {"Replicated": {"Replicas": 1}},
     }
 
     facts = facts_from_spec(spec, engine_named("orchestrator"), is_proxied=False)
 
-    assert (facts.name, facts.target_port, facts.stop_signal) == ("db", 5000, "SIGINT")
+    assert (facts.name, facts.target_port) == ("db", 5000)
     assert facts.shares_data
     assert facts.has_host_ports
     assert facts.is_dnsrr
@@ -207,3 +211,16 @@ def test_the_specification_shows_what_start_first_needs() -> None:
     spec["Labels"]["swarm.readiness"] = "off"
     assert not facts_from_spec(spec, engine_named("orchestrator"), is_proxied=False).awaits_listening
     assert not facts_from_spec(spec, engine_named("docker"), is_proxied=False).awaits_listening
+
+
+@pytest.mark.parametrize(
+    ("network", "labels", "form"),
+    [("net", {}, Form.DEPLOY), ("net", {"com.docker.stack.namespace": "shop"}, Form.COMPOSE), (None, {}, Form.COMPOSE)],
+    ids=["deploy", "a stack", "an existing swarm"],
+)
+def test_the_form_of_a_fix_follows_the_origin_of_the_service(
+    network: str | None, labels: dict[str, str], form: Form
+) -> None:
+    cluster: Any = SimpleNamespace(network=network)
+
+    assert form_of(cluster, {"Labels": labels}) is form

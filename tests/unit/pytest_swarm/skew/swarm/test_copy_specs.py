@@ -1,4 +1,4 @@
-from pytest_swarm.skew.swarm import copy_specs
+from pytest_swarm.cluster.service_copy import copy_spec
 
 
 def test_a_copy_cannot_be_discovered() -> None:
@@ -8,7 +8,7 @@ def test_a_copy_cannot_be_discovered() -> None:
     }
     spec = {"Name": "w" * 63, "Labels": {"traefik.enable": "true"}, "TaskTemplate": template}
 
-    copy = copy_specs.copy_spec(spec, "copy1", "node", {}, {})
+    copy = copy_spec(spec, "copy1", "node", {}, {})
 
     assert len(copy["Name"]) == 63
     assert "traefik" not in str(copy)

@@ -1,0 +1,137 @@
+"""Tests the shutdown of the version that a load has rolled out, and adds that to the load's result."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Collection
+
+from msgspec import structs
+
+from pytest_swarm.analysis.budget import ABANDONED_KEY, Verdict
+from pytest_swarm.analysis.task_lifetimes import lifetimes_of
+from pytest_swarm.audits.shutdown import ShutdownAudit
+from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.service_spec import Spec
+from pytest_swarm.cluster.swarm import ON_EXISTING_SWARM, Swarm
+from pytest_swarm.load.launcher import has_local_network
+from pytest_swarm.measure.result import Result
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.shutdown.check import ShutdownCheck, Subject, check_errors
+from pytest_swarm.shutdown.traffic import Traffic, traffic_of_load
+
+_START_SECONDS = 2.0
+"""The tasks have already served the load."""
+
+
+@dataclasses.dataclass
+class ShutdownAfterLoads:
+    """Tests each version once, after all loads of a test or a command have ended."""
+
+    swarm: Swarm
+    obstacle: str = ""
+    """Why no task may be stopped."""
+    is_turned_off: bool = False
+    lasting: Collection[Service] = ()
+    """The services that are still used afterwards, whose tasks must keep running."""
+    spares_tasks: bool = False
+    """Whether the tasks may still be inspected, so that copies stand in for them unless the budget needs the check."""
+    starts_copies: bool = False
+    """Whether a version that no longer runs is started again even if the budget does not need it."""
+    _audits: list[tuple[Spec, Traffic, ShutdownAudit]] = dataclasses.field(default_factory=list)
+
+    def add_to(self, result: Result, measured: Service, entrance: Service) -> Result:
+        """Return the result with the audit, and with the verdict on `abandoned` if its budget has that key."""
+        limit = result.config.budget.limits.get(ABANDONED_KEY)
+        changed = [service for service in dict.fromkeys([measured, *self.swarm.services]) if _changed(service, result)]
+        if limit is None and (self.is_turned_off or not changed):
+            return result
+        service = changed[0] if changed else measured
+        audit = self._audit(result, service, measured, entrance, is_required=limit is not None)
+        audit = structs.replace(audit, other_services=tuple(other.name for other in changed[1:]))
+        verdicts = result.verdicts
+        if limit is not None:
+            verdicts += (Verdict(ABANDONED_KEY, limit, audit.metrics().get(ABANDONED_KEY), audit.not_tested),)
+        return dataclasses.replace(result, verdicts=verdicts, audits=structs.replace(result.audits, shutdown=audit))
+
+    def _audit(
+        self, result: Result, service: Service, measured: Service, entrance: Service, *, is_required: bool
+    ) -> ShutdownAudit:
+        if reason := self._obstacle_for(service, is_required=is_required):
+            return ShutdownAudit(service=service.name, not_tested=reason)
+        try:
+            old, spec = _versions(service, result)
+        except check_errors() as error:
+            return ShutdownAudit(service=service.name, not_tested=one_line(error))
+        port = result.settings.port or next(iter(entrance.published_ports), 80)
+        traffic = traffic_of_load(
+            result.settings,
+            service.deployment.publish if service is entrance else None,
+            f"{self.swarm.nodes[0].address}:{port}",
+            result.ledger.percentile(100) or 0.0,
+            is_measured=service is measured,
+        )
+        subject = Subject(
+            service,
+            spec,
+            may_stop_tasks=service not in self.lasting and (is_required or not self.spares_tasks),
+            may_begin_with_copy=is_required or self.starts_copies or self.spares_tasks,
+            start_seconds=_START_SECONDS,
+        )
+        audit = self._check(subject, traffic)
+        has_lost_at_stops = any(cause.stopped_images for cause in result.causes)
+        if old is not None and result.broken and has_lost_at_stops and audit.is_own_request and audit.fault is None:
+            # A correct server can lose a request at its stop too, so the losses alone do not show a faulty old version.
+            of_old = self._check(dataclasses.replace(subject, spec=old, may_begin_with_copy=True), traffic)
+            return structs.replace(audit, fault_of_old=of_old.fault)
+        return audit
+
+    def _check(self, subject: Subject, traffic: Traffic) -> ShutdownAudit:
+        for earlier_spec, earlier_traffic, audit in self._audits:
+            if earlier_spec == subject.spec and earlier_traffic.routes == traffic.routes:
+                return audit
+        audit = ShutdownCheck(self.swarm, subject, traffic).run()
+        self._audits.append((subject.spec, traffic, audit))
+        return audit
+
+    def _obstacle_for(self, service: Service, *, is_required: bool) -> str:
+        if self.is_turned_off:
+            return "the shutdown check is turned off"
+        if not has_local_network(self.swarm):
+            return ON_EXISTING_SWARM
+        if service not in self.swarm.services:
+            return "the service was removed before the end of the test"
+        if service in self.lasting and not is_required:
+            return "the service outlives the test; with the budget key abandoned, a copy of it is tested"
+        return self.obstacle
+
+
+def _changed(service: Service, result: Result) -> bool:
+    """Whether tasks started or stopped during the load, other than because of a fault."""
+    if service.is_declared_one_shot or (result.operations and all(step.is_fault for step in result.operations)):
+        return False
+    began, ended = _span(result)
+    tasks = lifetimes_of(service.transitions)
+    return any(began <= moment <= ended for task in tasks for moment in (task.started, task.finished))
+
+
+def _span(result: Result) -> tuple[float, float]:
+    """Return the time from the end of the warm-up until the end of the load or of its last operation."""
+    ledger = result.ledger
+    ends = [phase.finished for phase in ledger.phases]
+    ends += [step.finished for step in result.operations if not step.is_fault]
+    return max(ledger.began, ledger.untouched_until), max(ends, default=ledger.began)
+
+
+def _versions(service: Service, result: Result) -> tuple[Spec | None, Spec]:
+    """Return the old version, if it differs, and the last one that the load introduced, even after a rollback."""
+    spec = service.inspect()["Spec"]
+    templates = {task["ID"]: task["Spec"] for task in service.tasks()}
+    began, ended = _span(result)
+    ran = [task for task in lifetimes_of(service.transitions) if task.task in templates and task.finished > began]
+    old = [templates[task.task] for task in ran if task.started < began]
+    started = [templates[task.task] for task in ran if began <= task.started <= ended]
+    old_containers = [template["ContainerSpec"] for template in old]
+    new = [template for template in started if template["ContainerSpec"] not in old_containers]
+    candidates = new or started or old or [spec["TaskTemplate"]]
+    old_spec = {**spec, "TaskTemplate": old[-1]} if old and new else None
+    return old_spec, {**spec, "TaskTemplate": candidates[-1]}

@@ -1,0 +1,115 @@
+"""Runs the shutdown check for a test, as late as possible, so that the test cannot observe it.
+
+That is after the teardown of its fixtures. Only a check that decides or explains a failure runs as soon as the test's
+function has ended, because pytest reports any later failure as an error.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+
+import pytest
+
+from pytest_swarm.analysis.budget import ABANDONED_KEY, Budget, Verdict, breach_report
+from pytest_swarm.audits.shutdown import ShutdownAudit
+from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.swarm import Swarm, shutdown_checks_of
+from pytest_swarm.measure.shutdown import ShutdownAfterLoads
+from pytest_swarm.plugin.load import LoadRun, warn
+from pytest_swarm.plugin.run import BudgetBroken, Run
+from pytest_swarm.plugin.stash import session_of
+from pytest_swarm.report.junit import shutdown_properties
+from pytest_swarm.report.model import ShutdownSummary
+
+
+class ShutdownAfterTest:
+    """The shutdown checks of one test. The `lasting` services belong to fixtures with a wider scope."""
+
+    def __init__(
+        self,
+        item: pytest.Item,
+        swarm: Swarm,
+        lasting: Collection[Service],
+        runs: Callable[[], list[Run]],
+        budget: Callable[[], Budget],
+    ) -> None:
+        self._item = item
+        self._session = session_of(item.config)
+        self._swarm = swarm
+        self._runs = runs
+        self._budget = budget
+        self._check = ShutdownAfterLoads(swarm, is_turned_off=self._session.options.no_shutdown_check, lasting=lasting)
+        self._checked: list[LoadRun] = []
+        self._has_passed = False
+
+    @property
+    def explicit_checks(self) -> list[ShutdownAudit]:
+        """The results of `Service.check_shutdown` in this test and its fixtures."""
+        return shutdown_checks_of(self._swarm)
+
+    def after_pass(self) -> None:
+        """Apply the budget key `abandoned`. Raises BudgetBroken."""
+        __tracebackhide__ = True
+        for run in self._pending():
+            if ABANDONED_KEY in run.budget.limits:
+                self._add_result(run)
+        _require_kept(self._checked)
+        for audit in self.explicit_checks:
+            verdict = self._verdict_on(audit)
+            if verdict is not None and not verdict.is_kept:
+                pytest.fail(breach_report([verdict], audit.explain()), pytrace=False)
+        self._has_passed = True
+
+    def after_failure(self, error: Exception) -> None:
+        """If stopping tasks broke a load's budget, add to the error whether the new version would do the same."""
+        self._check.spares_tasks = True
+        for run in self._pending():
+            has_lost_at_stops = any(cause.stopped_images for cause in run.causes)
+            if run._breach is error and (has_lost_at_stops or ABANDONED_KEY in run.budget.limits):
+                self._add_result(run)
+                error.args = (breach_report(run.broken, run.explain()),)
+
+    def after_teardown(self) -> None:
+        """Test the loads that are left, and report the results of `Service.check_shutdown`.
+
+        Raises BudgetBroken for a load that ended in the teardown of a fixture.
+        """
+        __tracebackhide__ = True
+        if not self._has_passed:
+            self._check.obstacle = "the test did not pass"
+        elif not self._session.another_test_follows and self._session.wants_to_keep_cluster():
+            self._check.obstacle = "the cluster is kept, with the test's services as they are"
+        runs = self._pending()
+        for run in runs:
+            self._add_result(run)
+            audit = run.result.audits.shutdown
+            if audit is not None and audit.fault is not None and ABANDONED_KEY not in run.budget.limits:
+                warn(f"{audit.explain()}\nThe budget key abandoned=0 makes this a failure.", run.location)
+        self._report_explicit_checks()
+        if self._has_passed:
+            _require_kept(runs)
+
+    def _pending(self) -> list[LoadRun]:
+        return [run for run in self._runs() if isinstance(run, LoadRun) and run not in self._checked]
+
+    def _add_result(self, run: LoadRun) -> None:
+        self._checked.append(run)
+        run._result = self._check.add_to(run.result, run.service, run.entrance)
+        run.verdicts = list(run.result.verdicts)
+
+    def _verdict_on(self, audit: ShutdownAudit) -> Verdict | None:
+        limit = self._budget().limits.get(ABANDONED_KEY)
+        return None if limit is None else Verdict(ABANDONED_KEY, limit, audit.abandoned)
+
+    def _report_explicit_checks(self) -> None:
+        audits = self.explicit_checks
+        self._item.user_properties.extend(shutdown_properties(audits))
+        self._session.shutdowns += [ShutdownSummary(test=self._item.nodeid, result=audit) for audit in audits]
+        audits.clear()
+
+
+def _require_kept(runs: list[LoadRun]) -> None:
+    __tracebackhide__ = True
+    for run in runs:
+        if broken := [verdict for verdict in run.broken if verdict.key == ABANDONED_KEY]:
+            raise BudgetBroken(breach_report(broken, run.explain())).with_traceback(run._with_block)

@@ -1,0 +1,73 @@
+"""What the shutdown check adds to a verdict: a problem under the budget key `abandoned`, otherwise a warning. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from pytest_swarm.analysis.advice import Cause
+from pytest_swarm.analysis.budget import ABANDONED_KEY
+from pytest_swarm.verdict.drafts import Draft, Rank
+from pytest_swarm.verdict.model import Step
+from pytest_swarm.verdict.outcome import Measured
+from pytest_swarm.verdict.wording import capitalized
+
+_FIXED_BY_A_SHUTDOWN = (Cause.STOPPED_BUSY.code, Cause.ERRORS_WHILE_STOPPING.code)
+_RELEASE_IS_THE_FIX = (
+    "This release is the fix: the new version shuts down correctly, so these losses are the old version's last. Allow "
+    "them for this release."
+)
+
+
+def shutdown_drafts(run: Measured) -> Iterator[Draft]:
+    audit = run.audits.shutdown
+    if audit is None or audit.fault is None or not _is_limited(run):
+        return
+    draft = Draft(Rank.LOSSES, audit.fault.code, capitalized(audit.headline), audit.fault.fix, audit.fault.config)
+    for label, text in audit.evidence():
+        draft.add(label, text)
+    draft.keys = {ABANDONED_KEY}
+    draft.steps = {Step.ROLLOUT}
+    yield draft
+
+
+def credit_new_version(run: Measured, drafts: Sequence[Draft]) -> None:
+    """Replace the fix for requests that the old version lost as it stopped, if the new one does not need it."""
+    audit = run.audits.shutdown
+    if audit is None or audit.fault_of_old is None:
+        return
+    for draft in drafts:
+        if draft.code in _FIXED_BY_A_SHUTDOWN:
+            draft.add("seen", f"only in the old version, {audit.fault_of_old.title}")
+            draft.fix = _RELEASE_IS_THE_FIX
+            draft.config = ""
+
+
+def shutdown_warnings(run: Measured) -> Iterator[str]:
+    audit = run.audits.shutdown
+    if audit is None:
+        return
+    yield from audit.caveats()
+    if audit.fault is not None and not _is_limited(run):
+        yield f"{audit.headline} ({audit.abandoned} abandoned; {audit.stops[0]}); the budget abandoned=0 fails on this"
+        settings = [line for line in audit.fault.config.splitlines() if not line.startswith("#")]
+        yield f"to fix the shutdown: {audit.fault.fix} {' and '.join(settings)}"
+        yield audit.fault.cost
+
+
+def shutdown_facts(run: Measured) -> Iterator[str]:
+    audit = run.audits.shutdown
+    if audit is not None and not audit.not_tested and audit.fault is None:
+        yield audit.headline
+
+
+def shutdown_notes(run: Measured) -> Iterator[str]:
+    audit = run.audits.shutdown
+    if audit is None:
+        return
+    if audit.not_tested and not _is_limited(run):
+        yield audit.headline
+    yield from audit.limits()
+
+
+def _is_limited(run: Measured) -> bool:
+    return any(verdict.key == ABANDONED_KEY for verdict in run.verdicts)

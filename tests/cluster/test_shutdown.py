@@ -1,0 +1,139 @@
+"""The shutdown check on a real cluster. The sample service exits at once on SIGTERM, unless GRACEFUL=1."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from pytest_swarm import Cluster, Healthcheck, Load, LoadRun, Service, ShutdownAudit, ShutdownNotTested
+from pytest_swarm.cluster.service_spec import with_container
+from pytest_swarm.measure.shutdown import ShutdownAfterLoads
+from tests.cluster.conftest import COMMAND, NEXT_IMAGE, QUICK
+
+pytestmark = pytest.mark.cluster
+
+GRACEFUL = {**QUICK, "GRACEFUL": "1"}
+PYTHON = ["/usr/bin/python3", "-ISBc"]
+FORWARDER = """
+import socket, sys, threading
+def pipe(source, target):
+    while data := source.recv(65536):
+        target.sendall(data)
+    target.shutdown(socket.SHUT_WR)
+listener = socket.create_server(("", 8080))
+while True:
+    client = listener.accept()[0]
+    upstream = socket.create_connection((b"web", 8080))
+    for ends in ((client, upstream), (upstream, client)):
+        threading.Thread(target=pipe, args=ends, daemon=True).start()
+"""
+EXITS_ON_SECOND_SIGNAL = """
+import os, signal, socket, threading, time
+def serve(client):
+    time.sleep(8 if b"/slow" in client.recv(4096) else 0)
+    client.sendall(b"HTTP/1.1 200 OK\\r\\nContent-Length: 0\\r\\nConnection: close\\r\\n\\r\\n")
+    client.close()
+def stop(*_):
+    signal.signal(signal.SIGTERM, lambda *_: os._exit(143))
+    listener.close()
+listener = socket.create_server(("", 8080))
+signal.signal(signal.SIGTERM, stop)
+try:
+    while True:
+        threading.Thread(target=serve, args=(listener.accept()[0],)).start()
+except OSError:
+    while threading.active_count() > 1:
+        time.sleep(0.05)
+"""
+
+
+def running_tasks(service: Service) -> set[str]:
+    return {task["ID"] for task in service.tasks() if task["Status"]["State"] == "running"}
+
+
+def audit_after(run: LoadRun, check: ShutdownAfterLoads) -> ShutdownAudit:
+    return check.add_to(run.result, run.service, run.entrance).audits.shutdown
+
+
+@pytest.mark.gate
+def test_a_service_that_exits_at_once_is_found_and_keeps_its_replicas(deploy: Callable[..., Service]) -> None:
+    web = deploy(replicas=2, env=QUICK)
+
+    result = web.check_shutdown()
+
+    assert result.fault.code == "exits-at-once", result.explain()
+    assert [(stop.signal, stop.exit_code, stop.abandoned > 0) for stop in result.stops] == [("SIGTERM", 143, True)] * 2
+    assert len(running_tasks(web)) == 2
+
+
+@pytest.mark.shutdown_check
+@pytest.mark.loss_budget(lost=0, abandoned=0)
+def test_a_graceful_service_meets_the_budget(deploy: Callable[..., Service], load: Load) -> None:
+    web = deploy(replicas=2, env=GRACEFUL, healthcheck=Healthcheck(["CMD", *COMMAND, "--check"], start_period=30))
+
+    with load(web, rate=20):
+        web.update(image=NEXT_IMAGE)
+
+
+def test_the_new_version_is_tested_although_it_was_rolled_back(
+    swarm: Cluster, deploy: Callable[..., Service], load: Load
+) -> None:
+    web = deploy(replicas=2, env=GRACEFUL)
+    with load(web, rate=5) as run:
+        web.put_back(with_container(web.inspect()["Spec"], Image=NEXT_IMAGE, Env=["BLOCK_SECONDS=0.2"]))
+        web.rollback()
+    tasks = running_tasks(web)
+
+    assert "no task runs this version" in audit_after(run, ShutdownAfterLoads(swarm)).not_tested
+    audit = audit_after(run, ShutdownAfterLoads(swarm, starts_copies=True))
+
+    assert (audit.image, audit.fault.code) == (NEXT_IMAGE, "exits-at-once")
+    assert running_tasks(web) == tasks
+    assert [service["Spec"]["Name"] for service in swarm.api.services()] == ["web"]
+
+
+def test_a_service_without_a_published_port_is_tested_behind_its_proxy(swarm: Cluster, load: Load) -> None:
+    network = swarm.api.create_network("behind", driver="overlay")["Id"]
+    try:
+        private = {"networks": [network], "endpoint_mode": "dnsrr", "publish": {}}
+        web = swarm.deploy("docker-swarm-test:1", name="web", command=COMMAND, replicas=2, env=QUICK, **private)
+        proxy = swarm.deploy(NEXT_IMAGE, command=[*PYTHON, FORWARDER], replicas=1, networks=[network])
+        with load(web, through=proxy, rate=5, path="/cart") as run:
+            web.scale(3)
+
+        audit = audit_after(run, ShutdownAfterLoads(swarm))
+
+        assert (audit.service, audit.request, audit.fault.code) == ("web", "GET /cart", "exits-at-once")
+    finally:
+        swarm.reset()
+        swarm.api.remove_network(network)
+
+
+def test_a_load_without_a_change_stops_nothing(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
+    web = deploy(replicas=1, env=QUICK)
+    with load(web, requests=20) as run:
+        pass
+
+    assert audit_after(run, ShutdownAfterLoads(swarm)) is None
+
+
+def test_a_healthcheck_that_fails_during_the_stop_is_no_finding(swarm: Cluster) -> None:
+    """The orchestrator did not begin this stop, so it signals the unhealthy task again. A real stop has one signal."""
+    healthcheck = Healthcheck(["CMD", *COMMAND, "--check"], interval=0.5, retries=2, start_period=30)
+    web = swarm.deploy(NEXT_IMAGE, command=[*PYTHON, EXITS_ON_SECOND_SIGNAL], replicas=1, healthcheck=healthcheck)
+
+    result = web.check_shutdown(path="/slow")
+
+    assert [(stop.abandoned, stop.exit_code) for stop in result.stops] == [(0, 0)]
+
+
+def test_a_task_that_does_not_speak_http_is_not_stopped(swarm: Cluster) -> None:
+    source = "import socket\nlistener = socket.create_server(('', 8080))\nwhile True: listener.accept()[0].close()"
+    web = swarm.deploy(NEXT_IMAGE, command=[*PYTHON, source], replicas=1, stop_grace_period=0.1)
+    tasks = running_tasks(web)
+
+    with pytest.raises(ShutdownNotTested, match="no complete HTTP response on port 8080"):
+        web.check_shutdown()
+
+    assert running_tasks(web) == tasks

@@ -1,0 +1,210 @@
+"""When a test's shutdown check runs, and what its result does to the test. The stops are fabricated."""
+
+from __future__ import annotations
+
+import json
+from xml.etree import ElementTree
+
+import pytest
+
+from tests.plugin.test_loss_budget import FAKE_LOAD, NO_REWRITING
+
+FAKE_CHECK = """
+    from pytest_swarm.audits.shutdown import ShutdownAudit, ShutdownFault, TaskStop
+
+
+    class Service(Changed):
+        name, published_ports, deployment = "web", [80], SimpleNamespace(publish={80: 80})
+
+        def __init__(self, swarm, abandoned):
+            self.swarm, self.abandoned, self.stops = swarm, abandoned, 0
+            swarm.services.append(self)
+
+        def audit(self):
+            self.stops += 1
+            counts = {"abandoned": self.abandoned, "completed": 0, "rejected": 0}
+            stop = TaskStop(signal="SIGTERM", exit_seconds=0.0, exit_code=143, was_killed=False, **counts)
+            fault = ShutdownFault(code="c", title="it exits", seen="", cost="", fix="Wait:", config="STOPSIGNAL X")
+            found = {"abandoned": self.abandoned, "fault": fault} if self.abandoned else {}
+            return ShutdownAudit(service="web", image="app:2", request="GET /", stops=(stop,), **found)
+
+        def check_shutdown(self):
+            self.swarm._shutdown_checks.append(self.audit())
+
+
+    @pytest.fixture(scope="session", autouse=True)
+    def fake_check(fake_changes):
+        monkeypatch = fake_changes
+        monkeypatch.setattr(shutdown, "_versions", lambda service, result: (None, {}))
+        check = lambda swarm, subject, traffic: SimpleNamespace(run=subject.service.audit)
+        monkeypatch.setattr(shutdown, "ShutdownCheck", check)
+
+
+    @pytest.fixture(scope="session")
+    def deploy(swarm):
+        swarm.network, swarm.nodes = "network", [SimpleNamespace(address="n1")]
+        swarm._shutdown_checks = []
+        return lambda abandoned: Service(swarm, abandoned)
+"""
+UPDATE = """
+    import pytest
+
+    {marker}
+    def test_update(deploy, load):
+        with load(deploy({abandoned})):
+            pass
+"""
+LIMITED = "@pytest.mark.loss_budget(abandoned=0)"
+
+
+@pytest.fixture
+def run(pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch):
+    for variable in ("GITHUB_ACTIONS", "GITHUB_STEP_SUMMARY", "GITHUB_WORKSPACE", "SWARM_NO_SHUTDOWN_CHECK"):
+        monkeypatch.delenv(variable, raising=False)
+    pytester.makeconftest(FAKE_LOAD + FAKE_CHECK)
+
+    def run_source(source: str, *arguments: str) -> pytest.RunResult:
+        pytester.makepyfile(source)
+        return pytester.runpytest_inprocess(
+            NO_REWRITING, "--swarm-report-dir=report", "--junitxml=junit.xml", *arguments
+        )
+
+    return run_source
+
+
+def summary_of(pytester: pytest.Pytester) -> dict:
+    return json.loads((pytester.path / "report/summary.json").read_text())
+
+
+def properties_of(pytester: pytest.Pytester) -> dict[str, str]:
+    found = ElementTree.parse(pytester.path / "junit.xml").iter("property")
+    return {element.get("name"): element.get("value") for element in found}
+
+
+def test_a_finding_is_a_warning_in_every_report_even_if_warnings_are_errors(run, pytester: pytest.Pytester) -> None:
+    result = run(UPDATE.format(marker="", abandoned=3), "-W", "error")
+
+    result.assert_outcomes(passed=1, warnings=1)
+    result.stdout.fnmatch_lines(["*PytestWarning: the shutdown of app:2 abandons requests: it exits", "*STOPSIGNAL X"])
+    (load,) = summary_of(pytester)["runs"]
+    assert (load["status"], load["problems"], load["audits"]["shutdown"]["abandoned"]) == ("passed", [], 3)
+    assert properties_of(pytester)["swarm.load1.abandoned"] == "3"
+    assert "STOPSIGNAL X" in (pytester.path / "report/report.html").read_text()
+
+
+def test_the_budget_key_makes_a_finding_a_failure(run, pytester: pytest.Pytester) -> None:
+    result = run(UPDATE.format(marker=LIMITED, abandoned=3))
+
+    result.assert_outcomes(failed=1)
+    result.stdout.fnmatch_lines(
+        ["> *with load(deploy(3)):", "E *BudgetBroken: *abandoned: allowed 0, seen 3", "E *STOPSIGNAL X"]
+    )
+    (load,) = summary_of(pytester)["runs"]
+    assert (load["status"], [problem["code"] for problem in load["problems"]]) == ("over-budget", ["c"])
+
+
+def test_a_pass_says_what_it_did_not_test(run) -> None:
+    result = run(UPDATE.format(marker=LIMITED, abandoned=0))
+
+    result.assert_outcomes(passed=1)
+    assert "background work" in " ".join(result.stdout.str().split())
+
+
+def test_the_option_turns_the_check_off_and_the_budget_key_then_fails(run, pytester: pytest.Pytester) -> None:
+    run(UPDATE.format(marker="", abandoned=3), "--swarm-no-shutdown-check").assert_outcomes(passed=1, warnings=0)
+    assert "audits" not in summary_of(pytester)["runs"][0]
+
+    result = run(UPDATE.format(marker=LIMITED, abandoned=0), "--swarm-no-shutdown-check")
+
+    result.assert_outcomes(failed=1)
+    result.stdout.fnmatch_lines(["E *abandoned: allowed 0, not measured: the shutdown check is turned off"])
+
+
+def test_nothing_that_a_test_can_observe_is_stopped(run, pytester: pytest.Pytester) -> None:
+    source = """
+        import pytest
+
+        @pytest.fixture(scope="module")
+        def lasting(deploy):
+            return deploy(0)
+
+        @pytest.fixture
+        def own(deploy, swarm):
+            yield (web := deploy(0))
+            assert web.stops == 0
+
+        def test_lasting(lasting, load):
+            with load(lasting):
+                pass
+
+        def test_own(lasting, own, load):
+            assert lasting.stops == 0
+            with load(own):
+                pass
+
+        def test_failing(deploy, load):
+            with load(deploy(0)):
+                pass
+            assert False
+
+        def test_kept(deploy, load):
+            with load(deploy(0)):
+                pass
+    """
+
+    run(source, "--swarm-keep=always").assert_outcomes(passed=3, failed=1)
+
+    reasons = [load["audits"]["shutdown"]["not_tested"] for load in summary_of(pytester)["runs"]]
+    assert [reason[:20] for reason in reasons] == [
+        "the service outlives",
+        "",
+        "the test did not pas",
+        "the cluster is kept,",
+    ]
+
+
+def test_an_existing_swarm_is_never_stopped(run) -> None:
+    source = UPDATE.format(marker=LIMITED, abandoned=0).replace("load):", "load, swarm):\n        swarm.network = None")
+
+    run(source).stdout.fnmatch_lines(["E *not measured: * only on a disposable cluster"])
+
+
+@pytest.mark.parametrize(("abandoned", "outcome"), [(0, "passed"), (2, "failed")])
+def test_the_marker_applies_to_an_explicit_check(run, pytester: pytest.Pytester, abandoned: int, outcome: str) -> None:
+    source = f"import pytest\n{LIMITED}\ndef test_image(deploy):\n    deploy({abandoned}).check_shutdown()"
+
+    result = run(source)
+
+    result.assert_outcomes(**{outcome: 1})
+    result.stdout.fnmatch_lines(["*::test_image check_shutdown", "the shutdown of app:2 *"])
+    assert [check["result"]["abandoned"] for check in summary_of(pytester)["shutdowns"]] == [abandoned]
+    assert properties_of(pytester)["shutdown1.abandoned"] == str(abandoned)
+    assert "1 shutdown check" in (pytester.path / "report/report.html").read_text()
+
+
+def test_an_explicit_check_does_not_stand_in_for_a_load(run) -> None:
+    source = (
+        "import pytest\n@pytest.mark.loss_budget(lost=0, abandoned=0)\ndef test_it(deploy): deploy(0).check_shutdown()"
+    )
+
+    run(source).stdout.fnmatch_lines(["*loss_budget of test_it was not applied*"])
+
+
+def test_the_budget_key_applies_to_a_load_that_a_fixture_holds(run) -> None:
+    source = """
+        import pytest
+
+        @pytest.fixture
+        def loaded(deploy, load):
+            with load(deploy(3)):
+                yield
+
+        def test_update(loaded):
+            pass
+    """
+
+    result = run(source, "--swarm-loss-budget=abandoned=0")
+
+    result.assert_outcomes(passed=1, errors=1)
+    result.stdout.fnmatch_lines(["E *abandoned: allowed 0, seen 3"])
+    result.stdout.no_fnmatch_line("*expected by the test*")

@@ -1,0 +1,118 @@
+"""Which version of which service is tested after a load, and what the verdict then says."""
+
+from __future__ import annotations
+
+import dataclasses
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_swarm import Result, ShutdownAudit
+from pytest_swarm.analysis.causes import Cause, Finding
+from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.audits.shutdown import ShutdownFault, TaskStop
+from pytest_swarm.measure import shutdown
+from tests.unit.pytest_swarm.rollouts import STARTED, books, load_run
+
+FAULT = ShutdownFault(code="exits-at-once", title="the server exits", seen="", cost="", fix="Wait.")
+STOP = TaskStop(signal="SIGTERM", exit_seconds=0.1, exit_code=0, was_killed=False, abandoned=0, completed=9, rejected=0)
+BEFORE, DURING, LATER = STARTED - 10, STARTED + 3, STARTED + 60
+
+
+class FakeService:
+    """Runs one task after another: each is an image, and when it started."""
+
+    is_declared_one_shot = False
+    published_ports = (80,)
+    deployment = SimpleNamespace(publish={80: 80})
+
+    def __init__(self, name: str, *history: tuple[str, float]) -> None:
+        self.name = name
+        self.transitions = []
+        self._tasks = []
+        for number, (image, started) in enumerate(history):
+            self._tasks.append({"ID": str(number), "Spec": {"ContainerSpec": {"Image": image}}})
+            if number:
+                self.transitions.append(Transition(started, str(number - 1), 1, "n1", "shutdown", "shutdown"))
+            self.transitions.append(Transition(started, str(number), 1, "n1", "running", "running"))
+
+    def tasks(self) -> list[dict]:
+        return self._tasks
+
+    def inspect(self) -> dict:
+        return {"Spec": {"TaskTemplate": self._tasks[-1]["Spec"]}}
+
+
+@pytest.fixture
+def faulty(monkeypatch: pytest.MonkeyPatch) -> set[str]:
+    """The images whose fabricated check fails."""
+    images: set[str] = set()
+
+    def check(swarm: object, subject, traffic: object) -> SimpleNamespace:
+        image = subject.spec["TaskTemplate"]["ContainerSpec"]["Image"]
+        found = {"fault": FAULT, "abandoned": 1} if image in images else {}
+        audit = ShutdownAudit(service=subject.service.name, image=image, is_own_request=True, stops=(STOP,), **found)
+        return SimpleNamespace(run=lambda: audit)
+
+    monkeypatch.setattr(shutdown, "ShutdownCheck", check)
+    return images
+
+
+def update(fates: dict[int, str] | None = None) -> Result:
+    ledger, operation = books(60, fates)
+    return load_run(ledger, [operation])
+
+
+def checked(result: Result, measured: FakeService, *others: FakeService) -> Result:
+    swarm = SimpleNamespace(services=[*others, measured], network="network", nodes=[SimpleNamespace(address="n1")])
+    return shutdown.ShutdownAfterLoads(swarm).add_to(result, measured, measured)
+
+
+@pytest.mark.parametrize(
+    ("history", "tested"),
+    [
+        ([("web:2", DURING)], "web:2"),
+        ([("web:2", DURING), ("web:1", DURING + 1)], "web:2"),
+        ([("web:2", DURING), ("web:3", LATER)], "web:2"),
+        ([("web:1", DURING)], "web:1"),
+    ],
+    ids=["update", "rolled back", "updated again later", "forced update"],
+)
+def test_the_version_that_the_load_introduced_is_tested(faulty: set[str], history: list, tested: str) -> None:
+    web = FakeService("web", ("web:1", BEFORE), *history)
+
+    assert checked(update(), web).audits.shutdown.image == tested
+
+
+def test_nothing_is_tested_without_a_change_or_after_a_mere_fault(faulty: set[str]) -> None:
+    killed = dataclasses.replace(update().operations[0], is_fault=True)
+    restarted = FakeService("web", ("web:1", BEFORE), ("web:1", DURING))
+
+    assert checked(update(), FakeService("web", ("web:1", BEFORE))).audits.shutdown is None
+    assert checked(dataclasses.replace(update(), operations=(killed,)), restarted).audits.shutdown is None
+
+
+def test_a_changed_backend_is_tested_unless_the_measured_service_changed_too(faulty: set[str]) -> None:
+    api = FakeService("api", ("api:1", BEFORE), ("api:2", DURING))
+
+    alone = checked(update(), FakeService("web", ("web:1", BEFORE)), api).audits.shutdown
+    both = checked(update(), FakeService("web", ("web:1", BEFORE), ("web:2", DURING)), api).audits.shutdown
+
+    assert (alone.image, alone.other_services) == ("api:2", ())
+    assert (both.image, both.other_services) == ("web:2", ("api",))
+
+
+@pytest.mark.parametrize(("images", "is_the_fix"), [({"web:1"}, True), ({"web:1", "web:2"}, False), (set(), False)])
+def test_a_release_is_the_fix_if_only_the_old_version_fails(faulty: set[str], images: set, is_the_fix: bool) -> None:
+    faulty |= images
+    result = update({30: "closed-early"})
+    cause = Finding(
+        Cause.STOPPED_BUSY, 1, (), "Stop gracefully.", losses=result.ledger.losses, stopped_images=("web:1",)
+    )
+    web = FakeService("web", ("web:1", BEFORE), ("web:2", DURING))
+
+    result = checked(dataclasses.replace(result, causes=(cause,)), web)
+
+    assert ("This release is the fix" in result.explain()) is is_the_fix
+    assert ("Stop gracefully." in result.explain()) is not is_the_fix
+    assert result.status == "over-budget"

@@ -1,0 +1,58 @@
+"""A problem of lost requests or writes names the right version, and only the causes that apply."""
+
+from __future__ import annotations
+
+import dataclasses
+
+import pytest
+from msgspec import structs
+
+from pytest_swarm.analysis.advice import Cause
+from pytest_swarm.analysis.connection_tracking import TaskPlace
+from pytest_swarm.analysis.phases import Replacement
+from pytest_swarm.audits.collection import Audits
+from pytest_swarm.audits.writes import WritesAudit
+from pytest_swarm.verdict.problems import problems_of
+from tests.unit.pytest_swarm.verdict.releases import UPDATE, release
+
+
+@pytest.mark.parametrize(
+    ("images", "version"), [(("shop:1",), "old"), (("shop:2",), "new"), (("shop:1", "shop:2"), "old and new")]
+)
+def test_a_loss_at_a_stop_names_the_version_that_stopped(images: tuple[str, ...], version: str) -> None:
+    run = release(Audits(), (Cause.STOPPED_BUSY, range(160, 165)))
+    finding = dataclasses.replace(run.causes[0], stopped_images=images, lines="a: 1", own_lines="a=1")
+
+    (problem,) = problems_of(dataclasses.replace(run, causes=(finding,)))
+
+    assert [line.text.partition(":")[0] for line in problem.evidence if line.label == "version"] == [version]
+    assert problem.config == "a=1"
+
+
+@pytest.mark.parametrize(
+    ("cause", "problems"),
+    [
+        (Cause.HEALTHY_TOO_EARLY, [("healthy-too-early", 8)]),
+        (Cause.STOPPED_BUSY, [("stopped-in-flight", 5), ("lost-before", 3)]),
+    ],
+)
+def test_the_warm_up_of_the_first_tasks_is_not_a_second_problem(cause: Cause, problems: list[tuple[str, int]]) -> None:
+    run = release(Audits(), (cause, range(160, 165)), (cause, range(3)))
+
+    found = problems_of(dataclasses.replace(run, causes=run.causes[:1]))
+
+    assert [(problem.code, problem.lost) for problem in found] == problems
+
+
+@pytest.mark.parametrize(("new_task", "has_worker"), [("serving", False), ("worker", True)])
+def test_queues_are_mentioned_only_if_a_worker_was_replaced(new_task: str, has_worker: bool) -> None:
+    writes = WritesAudit(timeout_seconds=8, acknowledged=9, lost=2, is_asynchronous=True, lost_between=(1.0, 2.0))
+    update = dataclasses.replace(UPDATE, replacements=(Replacement("slot 1", 0.0, 1.0, new_task),))
+    run = release(operations=[update])
+    place = TaskPlace("web.1.serving", "n1", "shop:2", frozenset(), 0.0)
+    ledger = dataclasses.replace(run.ledger, entries=(structs.replace(run.ledger.entries[0], led_to=place),))
+
+    (problem,) = problems_of(dataclasses.replace(run, ledger=ledger, audits=Audits(writes=writes)))
+
+    assert ("Celery" in problem.config) is has_worker
+    assert problem.title.startswith("Stored data is wrong" if has_worker else "Background work was dropped")
