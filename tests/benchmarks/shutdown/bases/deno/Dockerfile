@@ -1,0 +1,3 @@
+FROM releases-base:1
+COPY conda /opt/conda
+ENV DENO_DIR=/tmp/deno DENO_NO_UPDATE_CHECK=1

@@ -1,0 +1,9 @@
+FROM shutdown-base:go-sdk AS build
+COPY routes.go .
+COPY corrected.main.go main.go
+RUN go build -o server main.go routes.go
+
+FROM releases-base:1
+COPY --from=build /app/server .
+USER app
+CMD ["./server"]

@@ -1,0 +1,2 @@
+./server &
+exec haproxy -W -db -f haproxy.cfg

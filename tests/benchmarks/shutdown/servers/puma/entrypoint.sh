@@ -1,0 +1,5 @@
+#!/bin/sh
+set -e
+mkdir -p /data/pids
+rm -f /data/pids/server.pid
+"$@"

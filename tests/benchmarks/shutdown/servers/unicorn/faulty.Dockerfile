@@ -1,0 +1,4 @@
+FROM shutdown-base:ruby
+COPY config.ru unicorn.rb ./
+USER app
+CMD ["unicorn", "--env", "production", "--config-file", "unicorn.rb"]
