@@ -52,7 +52,7 @@ unexport PYTHONDONTWRITEBYTECODE
 # alone, every worker would collect all tests, which takes a quarter longer.
 # The longest parts come first, so that no core is idle at the end. The last two time real processes, which stall for
 # seconds beside the clusters on a slow machine.
-PARTS := parts-plugin parts-load parts-api parts-whole parts-others parts-commands parts-manager
+PARTS := parts-skew parts-plugin parts-load parts-api parts-whole parts-others parts-commands parts-manager
 # Linux may give all containers together the CPU share of one process. Beside all parts at normal priority, the clusters
 # would get a tenth of a core, and their updates would time out. So fewer parts run at once, and at a lower priority.
 CHECK_JOBS ?= 4
@@ -61,6 +61,7 @@ $(PARTS) lint: SHELL := nice -n 5 $(SHELL)
 COMMANDS := tests/unit/pytest_swarm/cli
 LOAD := $(addprefix tests/unit/,pytest_swarm/load pytest_swarm/measure pytest_swarm/test_ruler.py workloads)
 PLUGIN := tests/unit/pytest_swarm
+SKEW := tests/unit/pytest_swarm/skew
 SHUTDOWN := tests/unit/pytest_swarm/shutdown
 API := tests/fuzz tests/unit/api tests/unit/executor tests/unit/raft
 MANAGER := $(addprefix tests/unit/,admission assignments control manager state)
@@ -139,7 +140,10 @@ parts-load: environment
 	$(PYTEST) $(LOAD)
 
 parts-plugin: environment
-	$(PYTEST) $(PLUGIN) $(addprefix --ignore=, $(COMMANDS) $(LOAD) $(SHUTDOWN))
+	$(PYTEST) $(PLUGIN) $(addprefix --ignore=, $(COMMANDS) $(LOAD) $(SKEW) $(SHUTDOWN))
+
+parts-skew: environment
+	$(PYTEST) $(SKEW)
 
 parts-api: environment
 	$(PYTEST) -p schemathesis $(API)

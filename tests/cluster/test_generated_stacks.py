@@ -127,7 +127,7 @@ def repository(swarm_host: docker.DockerClient, swarm_images: Mapping[str, Path]
 
 def cases() -> Iterator[object]:
     for seed in range(56):
-        marks = [pytest.mark.gate] if seed == 0 else [pytest.mark.soak] * (seed >= 2 * len(OBSTACLES))
+        marks = [pytest.mark.weekly] if seed == 0 else [pytest.mark.soak] * (seed >= 2 * len(OBSTACLES))
         yield pytest.param(SetUp.of(seed), id="-".join([str(seed), *SetUp.of(seed)]), marks=marks)
 
 
