@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from pytest_swarm.cluster.conditions import OperationFailed as OperationFailed
     from pytest_swarm.cluster.node import Node as Node
     from pytest_swarm.cluster.service import Service as Service
-    from pytest_swarm.cluster.service_spec import Healthcheck as Healthcheck
+    from pytest_swarm.cluster.service_options import Healthcheck as Healthcheck
     from pytest_swarm.cluster.swarm import NoSuchService as NoSuchService
     from pytest_swarm.cluster.swarm import ShutdownNotTested as ShutdownNotTested
     from pytest_swarm.dns.ledger import DnsLedger as DnsLedger
@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from pytest_swarm.providers.existing import Refused as Refused
     from pytest_swarm.providers.local import Cluster as Cluster
     from pytest_swarm.runtime.errors import SwarmError as SwarmError
+    from pytest_swarm.runtime.values import BadArgument as BadArgument
     from pytest_swarm.runtime.waiting import DeadlineExceeded as DeadlineExceeded
     from pytest_swarm.skew.replay.recording import NothingRecorded as NothingRecorded
     from pytest_swarm.stack.compose_files import BadStack as BadStack
@@ -64,7 +65,7 @@ _EXPORTS = {
     "cluster.conditions": ("OperationFailed",),
     "cluster.node": ("Node",),
     "cluster.service": ("Service",),
-    "cluster.service_spec": ("Healthcheck",),
+    "cluster.service_options": ("Healthcheck",),
     "cluster.swarm": ("NoSuchService", "ShutdownNotTested"),
     "dns.ledger": ("DnsLedger",),
     "dns.watcher": ("DnsWatch",),
@@ -83,6 +84,7 @@ _EXPORTS = {
     "providers.local": ("Cluster",),
     "skew.replay.recording": ("NothingRecorded",),
     "runtime.errors": ("SwarmError",),
+    "runtime.values": ("BadArgument",),
     "runtime.waiting": ("DeadlineExceeded",),
     "stack.compose_files": ("BadStack",),
     "stack.release": ("MigrationFailed", "Release"),

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest_swarm
+from pytest_swarm.cluster.service_options import ServiceOptions
 from pytest_swarm.load.settings import LoadOptions, LoadSettings
 from pytest_swarm.plugin import fixtures
 from tests import command_reference
@@ -27,7 +28,9 @@ INTRODUCTION = """\
 # Reference
 
 This page begins with what most tests need, and ends with [the rest of the API](#the-rest-of-the-api). Fixtures need no
-import; import the classes as in `from pytest_swarm import Cluster`. Times are in seconds.
+import; import the classes as in `from pytest_swarm import Cluster`. Times are in seconds. An argument may also be
+a duration such as `"30s"`, one item for a list, or `KEY=VALUE` texts for a dict. A method raises `BadArgument` (a load:
+`BadLoad`) at once for any other type, and for a misspelt keyword.
 Other pages list [every option of the commands](reference-commands.md) and [the checks' rules](reference-rules.md).
 
 Everything on this page keeps working in later versions, and so do the options, commands, labels, routes and file
@@ -36,8 +39,8 @@ formats that the manual names. Other names in modules are internal and may chang
 REST = "Few tests need these. Their docstrings explain them: use `help()` or your editor."
 
 COMMON: dict[type, str] = {
-    pytest_swarm.Cluster: """deploy deploy_stack service dns nodes leader node node_of client api load_images drain
-        activate kill_task kill kill_leader wait_for_leader failover_seconds heal""",
+    pytest_swarm.Cluster: """deploy create_network deploy_stack service dns nodes leader node node_of client api
+        load_images drain activate kill_task kill kill_leader wait_for_leader failover_seconds heal""",
     pytest_swarm.Service: "update rollback scale check_shutdown remove tasks nodes logs inspect",
     pytest_swarm.Load: "load",
     pytest_swarm.LoadRun: "lost duplicates versions longest_gap update_seconds writes gaps ledger result explain",
@@ -106,6 +109,11 @@ def _common(each: type) -> Iterator[str]:
     yield f"## {each.__name__}"
     yield _first_paragraph(_definition(each))
     yield "\n".join(_item(*members[name]) for name in COMMON[each].split())
+    if each is pytest_swarm.Cluster:
+        yield "### Service settings"
+        yield f"`deploy` and `Service.update` take these keywords. {_first_paragraph(_definition(ServiceOptions))}"
+        rows = (f"| `{ast.unparse(field.target)}` | {text} |" for field, text in _fields(_definition(ServiceOptions)))
+        yield "\n".join(["| keyword | description |", "|---|---|", *rows])
     if each is pytest_swarm.Load:
         declared = (_declared(field) for field, _ in _fields(_definition(LoadSettings)))
         settings = ", ".join(f"`{each}`" for each in declared if each.partition(":")[0] in LoadOptions.__annotations__)

@@ -6,17 +6,15 @@ Limits are inclusive. Nothing is ever rounded in favour of a run.
 from __future__ import annotations
 
 import dataclasses
-import math
 import re
 from collections.abc import Callable, Container, Iterable, Mapping
 from decimal import ROUND_UP, Context
 from typing import Any, Literal
 
-import durationpy
-
 from pytest_swarm.analysis.held_connections import WebSockets
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.runtime.errors import SwarmError
+from pytest_swarm.runtime.values import parse_number, parse_seconds, short_repr
 from swarm_loadgen.record import LOST_CLASSES
 
 Unit = Literal["count", "ratio", "seconds"]
@@ -75,7 +73,7 @@ AUDIT_KEYS = {
 }
 """The keys that audits measure, each with the reason why a run may lack it."""
 _NO_LOG = "the service does not log its requests"
-_NO_WEBSOCKETS = "no WebSocket was opened: add --websocket"
+_NO_WEBSOCKETS = "no WebSocket was opened: add websocket= or --websocket"
 _METRICS: Mapping[str, _Metric] = {
     "lost": _Metric("count", lambda ledger: ledger.lost),
     "duplicates": _Metric("count", lambda ledger: ledger.duplicates if ledger.is_logged else None, _NO_LOG),
@@ -87,8 +85,10 @@ _METRICS: Mapping[str, _Metric] = {
     **{name.replace("-", "_"): _class_count(name) for name in LOST_CLASSES},
     "changed": _Metric("count", lambda ledger: ledger.changed),
     "websockets_cut": _of_websockets("count", lambda websockets: len(websockets.cuts)),
+    "websockets_dropped": _of_websockets("count", lambda websockets: websockets.dropped),
     "websocket_gap": _of_websockets("seconds", lambda websockets: websockets.longest_gap),
     "streams_cut": _of_streams("count", lambda streams: len(streams.cuts)),
+    "streams_dropped": _of_streams("count", lambda streams: streams.dropped),
     "stream_gap": _of_streams("seconds", lambda streams: streams.longest_gap),
     **{
         key: _Metric("seconds" if key in ("failover", LOCK_KEY) else "count", lambda _: None, missing)
@@ -201,20 +201,6 @@ def breach_report(broken: Iterable[Verdict], explanation: str) -> str:
     return f"the loss budget is broken: {'; '.join(map(str, broken))}\n{explanation}"
 
 
-def parse_seconds(value: object) -> float:
-    """Parse a number of seconds, or a Go duration such as `1m30s`. Raises ValueError."""
-    try:
-        seconds = _parse_number(value)
-    except ValueError:
-        try:
-            seconds = durationpy.from_str(value).total_seconds() if isinstance(value, str) else math.nan
-        except durationpy.DurationError:
-            seconds = math.nan
-    if not 0 <= seconds < math.inf:
-        raise ValueError("not a duration")
-    return seconds
-
-
 def _key(name: str) -> str:
     """Normalise a key: a class may be written with a hyphen, as in `http-error`."""
     key = name.replace("-", "_")
@@ -234,13 +220,7 @@ def read_limit(name: str, value: object) -> float:
     try:
         return {"count": _parse_count, "ratio": _parse_ratio, "seconds": parse_seconds}[unit](value)
     except ValueError:
-        raise BadBudget(f"{name} is {value!r}: expected {_EXAMPLES[unit]}") from None
-
-
-def _parse_number(value: object) -> float:
-    if isinstance(value, bool) or not isinstance(value, int | float | str):
-        raise ValueError("not a number")
-    return float(value)
+        raise BadBudget(f"{name} is {short_repr(value)}: expected {_EXAMPLES[unit]}") from None
 
 
 def _parse_count(value: object) -> float:
@@ -250,7 +230,7 @@ def _parse_count(value: object) -> float:
 
 
 def _parse_ratio(value: object) -> float:
-    if not 0 <= (ratio := _parse_number(value)) <= 1:
+    if not 0 <= (ratio := parse_number(value)) <= 1:
         raise ValueError("not a ratio")
     return ratio
 

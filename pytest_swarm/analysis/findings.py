@@ -58,10 +58,14 @@ class Code(FindingKind):
         "long as the change",
     )
 
-    NO_TASK_REPLACED = _UNPROVEN, "the update replaced no task: this image was already running"
+    NO_TASK_REPLACED = _UNPROVEN, "the update replaced no task: this image and these settings were already running"
     NO_CHANGE_DURING_LOAD = (
         _UNPROVEN,
         "no change was detected during the load: make it inside the with block, or pass expect_change=False",
+    )
+    STILL_UPDATING = (
+        _UNPROVEN,
+        "{service} was still updating when the load ended: wait for it inside the with block, as update() does",
     )
     SERVICE_NOT_REACHED = _UNPROVEN, "no request reached {service}; {advice}"
     STALE_UPSTREAMS = (

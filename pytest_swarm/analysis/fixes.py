@@ -25,24 +25,20 @@ class Fix:
     lines: str
     """For the Compose file."""
     keyword: str = ""
-    dockerfile: str = ""
-    """For a setting that `deploy` has no keyword for."""
 
 
 def render(fixes: Sequence[Fix], form: Form) -> str:
     """Return the lines that the user adds."""
     if form is Form.COMPOSE:
         return "\n".join(fix.lines for fix in fixes)
-    lines = [fix.lines for fix in fixes if not (fix.keyword or fix.dockerfile)]
+    lines = [fix.lines for fix in fixes if not fix.keyword]
     if keywords := [fix.keyword for fix in fixes if fix.keyword]:
         lines += ["# in swarm.deploy()", ", ".join(keywords)]
-    if instructions := [fix.dockerfile for fix in fixes if fix.dockerfile]:
-        lines += ["# in the Dockerfile", *instructions]
     return "\n".join(lines)
 
 
 def stop_signal(name: str) -> Fix:
-    return Fix(f"stop_signal: {name}", dockerfile=f"STOPSIGNAL {name}")
+    return Fix(f"stop_signal: {name}", keyword=f"stop_signal={json.dumps(name)}")
 
 
 def stop_grace_period(seconds: int) -> Fix:

@@ -25,6 +25,11 @@ class Cut:
     reconnected: bool
     age: float = 0.0
 
+    @property
+    def is_clean(self) -> bool:
+        """Whether the server sent a close frame, or ended the stream's response."""
+        return self.how.startswith("closed") or self.how == "ended"
+
     def resembles(self, other: Cut) -> bool:
         """Whether both had the same client, kind and age, and lasted briefly (until a reconnect or the run ended)."""
         is_brief = all(each.seconds < _BRIEF_SECONDS for each in (self, other))
@@ -44,6 +49,11 @@ class WebSockets:
     @property
     def clients_cut(self) -> int:
         return len({cut.client for cut in self.cuts})
+
+    @property
+    def dropped(self) -> int:
+        """The number of disconnects that were no clean close."""
+        return sum(not cut.is_clean for cut in self.cuts)
 
     @property
     def kinds(self) -> Mapping[str, int]:

@@ -11,7 +11,7 @@ from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.bench.scenarios import Event, Scenario, Traffic
 from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_spec import Healthcheck, Spec
+from pytest_swarm.cluster.service_options import Healthcheck, Spec
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.images.sample_service import COMMAND, NAME
 from pytest_swarm.load.settings import LoadOptions

@@ -8,9 +8,10 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeAlias, TypeVar
 
-from pytest_swarm.analysis.budget import BadBudget, parse_seconds
+from pytest_swarm.analysis.budget import BadBudget
 from pytest_swarm.host.entry_point import UsageError
 from pytest_swarm.options import DECLARATIONS, ENGINES, Options, build_options, positive
+from pytest_swarm.runtime.values import parse_seconds
 
 T = TypeVar("T")
 Commands: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"

@@ -135,7 +135,7 @@ def _names(values: list[str]) -> tuple[str, ...]:
 
 def _seed(command: str) -> tuple[str, ...]:
     try:
-        words = parse_command(command, "--seed")
+        words = parse_command(command, "seed")
     except BadStack as error:
         raise UsageError(*error.args) from None
     if not words:

@@ -56,7 +56,8 @@ def watch(args: argparse.Namespace, progress: Progress) -> int:
     given = {field.name: getattr(args, field.name) for field in dataclasses.fields(WatchOptions)}
     try:
         options = WatchOptions(**{name: value for name, value in given.items() if value is not None})
-        workload = url_workload(request_keywords(args), options)
+        held = {name: getattr(args, name) for name in ("websocket", "websocket_message", "websocket_heartbeat")}
+        workload = url_workload(request_keywords(args) | held, options)
     except BadLoad as error:
         raise UsageError(*error.args) from None
     sources = sources_from(args, workload, is_disposable=False)
@@ -132,7 +133,7 @@ def _announce(workload: LoadSettings, options: WatchOptions, undo: str, console:
     assert destination is not None
     rate = f"{fixed:g}" if fixed else f"{rate_selection.FIRST_RATE:g} to {rate_selection.HIGHEST_RATE:g}"
     where = f" at {destination.host}:{destination.port}" if destination.has_explicit_host else ""
-    extras = f"; {HELD_CLIENTS} WebSockets to {options.websocket.partition('?')[0]}" if options.websocket else ""
+    extras = f"; {HELD_CLIENTS} WebSockets to {workload.websocket.partition('?')[0]}" if workload.websocket else ""
     extras += "; the page's assets" if workload.assets else ""
     routes = len(set(workload.routes))
     what = f"{routes} recorded routes of" if routes else workload.method

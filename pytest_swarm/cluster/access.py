@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.audits.shutdown import ShutdownAudit
 from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.node import Node
+from pytest_swarm.cluster.service_options import Spec
 
 if TYPE_CHECKING:
     import docker
@@ -47,6 +48,8 @@ class SwarmAccess(Protocol):
     def node_ids(self) -> dict[str, str]: ...
 
     def forget(self, service: object) -> None: ...
+
+    def _configuring(self, spec: Spec, options: Mapping[str, Any]) -> Callable[[Spec], Spec]: ...
 
     def _check_shutdown(self, service: Any, request: Mapping[str, Any]) -> ShutdownAudit: ...
 

@@ -8,6 +8,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from pytest_swarm.cluster.image_names import satisfies
+from pytest_swarm.cluster.service_spec import differ, replaces_tasks
 from pytest_swarm.runtime.errors import ExpectedError, is_expected
 from pytest_swarm.runtime.waiting import Done, NotYet
 
@@ -137,6 +138,13 @@ def revision_of(template: ApiObject) -> tuple[object, int]:
     return template["ContainerSpec"], int(template.get("ForceUpdate") or 0)
 
 
+def tasks_unlike(wanted: ApiObject, current: ApiObject, tasks: Sequence[ApiObject]) -> list[str]:
+    """Return the IDs of the tasks that were made from the `current` specification, if the `wanted` one differs."""
+    if not replaces_tasks(wanted, current):
+        return []
+    return [task["ID"] for task in tasks if not differ(task["Spec"], current["TaskTemplate"])]
+
+
 def nodes_down(nodes: Sequence[ApiObject]) -> frozenset[str]:
     return frozenset(node["ID"] for node in nodes if node["Status"]["State"] == "down")
 
@@ -153,6 +161,14 @@ def update_state(service: ApiObject) -> str:
 def is_updating(service: ApiObject) -> bool:
     """Whether an update or a rollback is in progress."""
     return update_state(service) in _IN_PROGRESS
+
+
+def was_updating_at(service: ApiObject, moment: float) -> bool:
+    """Whether the service's last update, which has completed, was in progress at this Unix time."""
+    status = service.get("UpdateStatus") or {}
+    if not (status.get("StartedAt") and status.get("CompletedAt")):
+        return False
+    return parse_timestamp(status["StartedAt"]) < moment < parse_timestamp(status["CompletedAt"])
 
 
 def replicas_of(service: ApiObject) -> int:

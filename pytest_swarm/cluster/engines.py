@@ -7,6 +7,7 @@ import dataclasses
 import functools
 import re
 import subprocess
+from collections.abc import Sequence
 from pathlib import Path
 
 from pytest_swarm.cluster.service_spec import PublishMode as PublishMode
@@ -88,6 +89,15 @@ def can_load_ipvs() -> bool:
 def missing_ipvs_reason() -> str:
     """Return why IPVS is unavailable, with the remedy if there is one."""
     return "IPVS is not loaded (sudo modprobe ip_vs)" if can_load_ipvs() else "this kernel has no IPVS"
+
+
+def host_mode_note(publishing: Sequence[str]) -> str:
+    """Say how services differ without IPVS. `publishing` are those with a published port."""
+    ports = f": {' and '.join(publishing)} publishes in host mode" if publishing else ""
+    return (
+        f"{missing_ipvs_reason()}, so Docker's routing mesh is unavailable{ports}; a proxy that resolves a name only "
+        "once loses requests here that it would not lose on your servers"
+    )
 
 
 def _modprobe(*options: str) -> bool:

@@ -43,7 +43,7 @@ if [ -e stack-made ]; then xargs -0 rm -rf <stack-made || exit; fi
 rm -f stack-filled stack-made
 """
 Labels = Mapping[str, str | None]  # None stands for an absent label
-_Removals = list[tuple[Callable[[str], object], str]]  # a function that removes a resource, and the resource's ID
+Removals = list[tuple[Callable[[str], object], str]]  # a function that removes a resource, and the resource's ID
 
 
 def with_stack_labels(original: Mapping[str, Any]) -> dict[str, Any]:
@@ -102,7 +102,7 @@ def _clear_swarm(api: Any, original_labels: Mapping[str, Labels]) -> None:
     """Remove the swarm-wide resources and restore the node labels."""
     filters = {"label": SERVICE_LABEL}
 
-    def resources() -> _Removals:
+    def resources() -> Removals:
         return [
             *((api.remove_network, each["Id"]) for each in api.networks(filters=filters)),
             *((api.remove_secret, each["ID"]) for each in api.secrets(filters=filters)),
@@ -115,7 +115,7 @@ def _clear_swarm(api: Any, original_labels: Mapping[str, Labels]) -> None:
         labels = {name: value for name, value in merged.items() if value is not None}
         api.update_node(node_id, node["Version"]["Index"], {**node["Spec"], "Labels": labels})
 
-    _remove_all("networks, secrets and configs", resources)
+    remove_all("networks, secrets and configs", resources)
     for each in original_labels.items():
         submit(functools.partial(restore_labels, *each), what="change of a node's labels", timeout=REMOVAL_SECONDS)
 
@@ -124,22 +124,27 @@ def _clear_node(node: Node, remaining_services: set[str]) -> None:
     """Remove the containers of removed services from a node, then their volumes and paths."""
     api = node.client.api
 
-    def containers() -> _Removals:
+    def containers() -> Removals:
         # No client needs a graceful shutdown here, and the swarm would take seconds to remove them.
         remove = functools.partial(api.remove_container, force=True, v=True)
         found = api.containers(all=True, filters={"label": SERVICE_ID_LABEL})
         return [(remove, each["Id"]) for each in found if each["Labels"][SERVICE_ID_LABEL] not in remaining_services]
 
-    def volumes() -> _Removals:
+    def volumes() -> Removals:
         found = api.volumes(filters={"label": SERVICE_LABEL})["Volumes"] or ()
         return [(api.remove_volume, each["Name"]) for each in found]
 
-    _remove_all(f"containers on {node.name}", containers)
-    _remove_all(f"volumes on {node.name}", volumes)
+    remove_all(f"containers on {node.name}", containers)
+    remove_all(f"volumes on {node.name}", volumes)
+    remove_paths(node)
+
+
+def remove_paths(node: Node) -> None:
+    """Remove the bind-mounted files and folders that were copied to a node, or created there."""
     node.run_command(["sh", "-c", _REMOVE_PATHS])
 
 
-def _remove_all(what: str, find: Callable[[], _Removals]) -> None:
+def remove_all(what: str, find: Callable[[], Removals]) -> None:
     """Retry until `find` returns nothing: removing a resource that was just in use fails, or takes effect later."""
     from docker.errors import APIError
 
@@ -153,4 +158,4 @@ def _remove_all(what: str, find: Callable[[], _Removals]) -> None:
                 reason = str(error.explanation)
         return NotYet(reason or f"{len(left)} are left") if left else Done(None)
 
-    wait_until(attempt, what=f"the removal of the last stack's {what}", timeout=REMOVAL_SECONDS)
+    wait_until(attempt, what=f"the removal of the {what}", timeout=REMOVAL_SECONDS)

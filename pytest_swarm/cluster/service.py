@@ -18,15 +18,18 @@ from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.hold import Hold
 from pytest_swarm.cluster.image_names import version_names
 from pytest_swarm.cluster.observer import TaskObserver, replacements
-from pytest_swarm.cluster.service_spec import Deployment, Spec, pinned_image_of, with_image
+from pytest_swarm.cluster.service_options import ServiceOptions, read_options
+from pytest_swarm.cluster.service_spec import Deployment, Replicas, Spec, pinned_image_of, with_image
 from pytest_swarm.cluster.submission import api_errors, send_spec, submit
 from pytest_swarm.cluster.task_failures import permanent_failure
 from pytest_swarm.cluster.task_logs import LogReader, healthcheck_output, last_lines, plain_log
 from pytest_swarm.cluster.update_limits import keep_alive_hint, longest_drain, longest_start, longest_update
 from pytest_swarm.host.engine_client import API_TIMEOUT_SECONDS, SERVICE_LABEL, engine_errors
 from pytest_swarm.load.settings import RequestOptions
+from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.values import BadArgument, Duration
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
 __tracebackhide__ = is_expected
@@ -36,6 +39,7 @@ _POLL_SECONDS = 0.2
 _TASK_POLL_SECONDS = 1.0  # during an update: listing the tasks more often would slow it down
 
 
+@reads_arguments
 class Service:
     """A swarm service. Methods that change its tasks wait until it has converged, and return the `Operation`."""
 
@@ -83,47 +87,68 @@ class Service:
         return last_lines(self.cluster.api, self.id, lines)
 
     def update(
-        self, image: str | None = None, *, force: bool = False, hold: float = 0.0, timeout: float = CONVERGE_SECONDS
+        self,
+        image: str | None = None,
+        *,
+        force: bool = False,
+        hold: Duration = 0.0,
+        timeout: Duration = CONVERGE_SECONDS,
+        **settings: Unpack[ServiceOptions],
     ) -> Operation:
-        """Roll out `image`, or with `force` replace the tasks unchanged, and wait until the service has converged.
-        With `hold`, the update pauses halfway for that many seconds while both versions serve requests.
+        """Roll out `image` or other settings, or with `force` replace the tasks unchanged, and wait until the service
+        has converged. With `hold`, the update pauses halfway for that many seconds while both versions serve requests.
 
         Raises DeadlineExceeded after `timeout` seconds, and OperationFailed if the update is paused or rolled back.
         """
-        if image is None and not force:
-            raise ValueError("update needs an image=, or force=True to replace the tasks as they are")
-        if hold and image is not None:
-            return self._update_with_hold(image, hold, timeout)
-        superseded = [task["ID"] for task in self.tasks()] if force else []
+        options = read_options("update", settings, ("image", "force", "hold", "timeout"))
+        if not (image or options or force):
+            raise BadArgument("update needs an image= or another setting, or force=True to replace the tasks unchanged")
+        configure: Callable[[Spec], Spec] = dict
+        replaces_all = force
+        if options:
+            before = submit(self.inspect, what="a lookup", timeout=CONVERGE_SECONDS)["Spec"]
+            configure = self.cluster._configuring(before, options)
+            # A swarm would move only the tasks that break new constraints, and does not say which.
+            force = force or service_spec.constraints_of(before) != service_spec.constraints_of(configure(before))
+            replaces_all = force or service_spec.replaces_tasks(before, configure(before))
 
         def change(spec: Spec) -> Spec:
-            changed = with_image(spec, image) if image is not None else spec
+            changed = with_image(configure(spec), image) if image else configure(spec)
             return service_spec.with_forced_update(changed) if force else changed
 
-        return self._apply("update", change, image, timeout, superseded=superseded)
+        # The image alone does not tell the old tasks from the new ones.
+        superseded = [task["ID"] for task in self.tasks()] if replaces_all else []
+        if hold and (image or superseded):
+            return self._update_with_hold(change, image, superseded, hold, timeout)
+        return self._apply("update", change, image or None, timeout, superseded=superseded)
 
-    def rollback(self, *, timeout: float = CONVERGE_SECONDS) -> Operation:
+    def rollback(self, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
         """Roll back the service's last change, and wait until the service has converged.
 
         Raises DeadlineExceeded after `timeout` seconds, OperationFailed if the rollback is paused, and
         docker.errors.APIError if the service has no previous specification.
         """
-        if (before := self.spec_before_hold) is not None:
-            # An update with a hold sends two specifications, so the swarm's PreviousSpec already has the new image.
-            return self._apply("rollback", lambda _: before, pinned_image_of(before), timeout)
-        previous = self.inspect().get("PreviousSpec")
+        current = self.inspect()
+        # An update with a hold sends two specifications, so the swarm's PreviousSpec already has the new settings.
+        held = self.spec_before_hold
+        previous = held or current.get("PreviousSpec")
         image = pinned_image_of(previous) if previous is not None else None
-        return self._apply("rollback", None, image, timeout, ends=ROLLED_BACK)
+        superseded = []
+        if previous is not None and image == pinned_image_of(current["Spec"]):
+            superseded = conditions.tasks_unlike(previous, current["Spec"], self.tasks())
+        if held is not None:
+            return self._apply("rollback", lambda _: held, image, timeout, superseded=superseded)
+        return self._apply("rollback", None, image, timeout, ends=ROLLED_BACK, superseded=superseded)
 
-    def reconfigure(self, change: Callable[[Spec], Spec], *, timeout: float = CONVERGE_SECONDS) -> None:
-        """Apply `change` to the specification without waiting for tasks, for settings such as the update policy."""
+    def reconfigure(self, change: Callable[[Spec], Spec], *, timeout: Duration = CONVERGE_SECONDS) -> None:
+        """Apply `change` to the specification, and do not wait for the tasks. `update` changes settings and waits."""
         submit(lambda: self._send(self.inspect(), change), what=f"change of service {self.name}", timeout=timeout)
 
-    def put_back(self, spec: Spec, *, timeout: float = CONVERGE_SECONDS) -> Operation:
+    def put_back(self, spec: Spec, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
         """Restore an earlier specification in full, and wait until the service has converged."""
         return self._apply("restore", lambda _: dict(spec), pinned_image_of(spec), timeout, ends=AT_REST)
 
-    def take_back(self, before: Spec, changed: Spec, *, timeout: float = CONVERGE_SECONDS) -> Operation:
+    def take_back(self, before: Spec, changed: Spec, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
         """Revert the change from specification `before` to `changed`, keeping later changes by other clients.
 
         Raises ChangedSince, and changes nothing, if another client has changed the same field.
@@ -133,7 +158,7 @@ class Service:
             "restore", lambda spec: service_spec.reverted(spec, before, changed), image, timeout, AT_REST
         )
 
-    def scale(self, replicas: int, *, timeout: float = CONVERGE_SECONDS) -> Operation:
+    def scale(self, replicas: Replicas, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
         """Set the number of replicas, and wait until exactly that many are running."""
         name = f"scale {conditions.replicas_of(self.inspect())} to {replicas}"
         return self._apply(name, lambda spec: service_spec.with_replicas(spec, replicas), None, timeout)
@@ -147,12 +172,12 @@ class Service:
         """
         return self.cluster._check_shutdown(self, request)
 
-    def remove(self, *, timeout: float = CONVERGE_SECONDS) -> None:
+    def remove(self, *, timeout: Duration = CONVERGE_SECONDS) -> None:
         """Remove the service, and wait until its containers are gone from every node."""
         self.request_removal(timeout)
         self.wait_removed(timeout)
 
-    def request_removal(self, timeout: float = CONVERGE_SECONDS) -> None:
+    def request_removal(self, timeout: Duration = CONVERGE_SECONDS) -> None:
         """Remove the service, without waiting for its containers."""
         from docker.errors import NotFound
 
@@ -162,7 +187,7 @@ class Service:
             self._is_removed = True
         self.cluster.forget(self)
 
-    def wait_removed(self, timeout: float = CONVERGE_SECONDS) -> None:
+    def wait_removed(self, timeout: Duration = CONVERGE_SECONDS) -> None:
         """Wait until the containers are gone from every node, if `request_removal` has removed the service."""
         if self._is_removed:
             wait_until(self._containers_gone, what=f"removal of {self.name}", timeout=timeout)
@@ -175,7 +200,7 @@ class Service:
         self,
         image: str | None = None,
         superseded: Collection[str] = (),
-        timeout: float | None = None,
+        timeout: Duration | None = None,
         *,
         ends: Collection[str] = UPDATED,
         to_complete: bool = False,
@@ -238,18 +263,26 @@ class Service:
             return ""
         return keep_alive_hint(spec, longest_drain(self.transitions, since, time.time()))
 
-    def _update_with_hold(self, image: str, seconds: float, timeout: float) -> Operation:
+    def _update_with_hold(
+        self,
+        change: Callable[[Spec], Spec],
+        image: str | None,
+        superseded: Collection[str],
+        seconds: float,
+        timeout: float,
+    ) -> Operation:
         before: Spec = self.inspect()["Spec"]
-        hold = Hold(self, lambda spec: with_image(spec, image), image)
+        hold = Hold(self, change, image or pinned_image_of(before), superseded)
         if not hold.half:
-            raise ValueError(f"hold needs two tasks or more, and {self.name} has {hold.tasks}: add replicas")
+            raise BadArgument(f"hold needs two tasks or more, and {self.name} has {hold.tasks}: add replicas")
 
         def hold_then_resume() -> None:
             hold.wait_halfway(timeout)
             time.sleep(seconds)
             hold.resume(timeout)
 
-        operation = self._apply("update", hold.begin(seconds + timeout), image, timeout, after_submit=hold_then_resume)
+        begin = hold.begin(seconds + timeout)
+        operation = self._apply("update", begin, image, timeout, superseded=superseded, after_submit=hold_then_resume)
         self.spec_before_hold = before
         return operation
 

@@ -4,32 +4,31 @@ from __future__ import annotations
 
 import dataclasses
 from collections.abc import Mapping, Sequence
-from typing import Any, Literal
+from typing import Annotated, Any, Literal, TypeAlias
+
+from pytest_swarm.cluster.service_options import (
+    NANOSECONDS,
+    Healthcheck,
+    Order,
+    ServiceOptions,
+    lookup,
+    nanoseconds,
+    with_options,
+)
+from pytest_swarm.cluster.service_options import Spec as Spec
+from pytest_swarm.runtime.values import integer_between
 
 PublishMode = Literal["ingress", "host"]
-Order = Literal["stop-first", "start-first"]
 EndpointMode = Literal["vip", "dnsrr"]
-Spec = dict[str, Any]
+Replicas: TypeAlias = Annotated[int, integer_between(0, 10_000)]
 
-_NANOSECONDS = 1_000_000_000
 _DEFAULT_GRACE_SECONDS = 10.0
 NAMESPACE_LABEL = "com.docker.stack.namespace"  # the name of a service's stack, which prefixes the service's name
 
 
 @dataclasses.dataclass(frozen=True)
-class Healthcheck:
-    """A container healthcheck. `test` has Docker's format, such as `["CMD", "curl", "-f", URL]`; times are seconds."""
-
-    test: Sequence[str]
-    interval: float = 1.0
-    timeout: float = 5.0
-    retries: int = 3
-    start_period: float = 0.0
-
-
-@dataclasses.dataclass(frozen=True)
 class Deployment:
-    """The arguments of `deploy`. Times are seconds; None leaves the choice to the orchestrator."""
+    """The main arguments of `deploy`. Times are seconds; None leaves the choice to the orchestrator."""
 
     image: str
     name: str
@@ -50,6 +49,8 @@ class Deployment:
     healthcheck: Healthcheck | None = None
     networks: Sequence[str] = ()
     endpoint_mode: EndpointMode = "vip"
+    lacks_ipvs: bool = False
+    """Whether DNS round robin stands in for the virtual IP."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -75,8 +76,8 @@ def update_policy(spec: Mapping[str, Any]) -> UpdatePolicy:
     return UpdatePolicy(
         order=config.get("Order") or "stop-first",
         parallelism=config.get("Parallelism", 0),
-        delay_seconds=config.get("Delay", 0) / _NANOSECONDS,
-        monitor_seconds=config.get("Monitor", 0) / _NANOSECONDS,
+        delay_seconds=config.get("Delay", 0) / NANOSECONDS,
+        monitor_seconds=config.get("Monitor", 0) / NANOSECONDS,
         failure_action=config.get("FailureAction") or "pause",
         max_failure_ratio=config.get("MaxFailureRatio", 0.0),
     )
@@ -85,61 +86,24 @@ def update_policy(spec: Mapping[str, Any]) -> UpdatePolicy:
 def stop_grace_seconds(spec: Mapping[str, Any]) -> float:
     container = (spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}
     given = container.get("StopGracePeriod")
-    return _DEFAULT_GRACE_SECONDS if given is None else given / _NANOSECONDS
+    return _DEFAULT_GRACE_SECONDS if given is None else given / NANOSECONDS
 
 
 def service_spec(deployment: Deployment) -> Spec:
     """Build the body of `POST /services/create`."""
-    container = {
-        "Image": deployment.image,
-        "Env": [f"{name}={value}" for name, value in deployment.env.items()],
-        "Command": None if deployment.command is None else list(deployment.command),
-        "Args": None if deployment.args is None else list(deployment.args),
-        "StopGracePeriod": _nanoseconds(deployment.stop_grace_period),
-        "Healthcheck": _healthcheck(deployment.healthcheck) if deployment.healthcheck else None,
-    }
-    update = {
-        "Parallelism": deployment.parallelism,
-        "Delay": _nanoseconds(deployment.delay),
-        "Order": deployment.order,
-        "FailureAction": "pause",
-        "Monitor": _nanoseconds(deployment.monitor),
-    }
     ports = [
         {"Protocol": "tcp", "PublishedPort": published, "TargetPort": target, "PublishMode": deployment.publish_mode}
         for published, target in deployment.publish.items()
     ]
-    template = {
-        "ContainerSpec": _without_none(container),
-        "Placement": {"Constraints": list(deployment.constraints)},
-        "Networks": [{"Target": network} for network in deployment.networks] or None,
-    }
-    return {
+    spec = {
         "Name": deployment.name,
-        "Labels": dict(deployment.labels),
-        "TaskTemplate": _without_none(template),
+        "TaskTemplate": {"ContainerSpec": {"Image": deployment.image}},
         "Mode": {"Replicated": {"Replicas": deployment.replicas}},
-        "UpdateConfig": _without_none(update),
+        "UpdateConfig": {"FailureAction": "pause"},
         "EndpointSpec": {"Mode": deployment.endpoint_mode, "Ports": ports},
     }
-
-
-def _healthcheck(check: Healthcheck) -> Spec:
-    return {
-        "Test": list(check.test),
-        "Interval": _nanoseconds(check.interval),
-        "Timeout": _nanoseconds(check.timeout),
-        "Retries": check.retries,
-        "StartPeriod": _nanoseconds(check.start_period),
-    }
-
-
-def _without_none(spec: Spec) -> Spec:
-    return {key: value for key, value in spec.items() if value is not None}
-
-
-def _nanoseconds(seconds: float | None) -> int | None:
-    return None if seconds is None else round(seconds * _NANOSECONDS)
+    options = {name: value for name, value in vars(deployment).items() if name in ServiceOptions.__annotations__}
+    return with_options(spec, options, {})
 
 
 def deployment_of(spec: Mapping[str, Any]) -> Deployment:
@@ -179,6 +143,38 @@ def with_container(spec: Mapping[str, Any], **fields: object) -> Spec:
     return {**spec, "TaskTemplate": {**template, "ContainerSpec": {**template["ContainerSpec"], **fields}}}
 
 
+def replaces_tasks(old: Mapping[str, Any], new: Mapping[str, Any]) -> bool:
+    """Whether a swarm replaces every task for this change."""
+    return differ(old["TaskTemplate"], new["TaskTemplate"]) or ports_of(old) != ports_of(new)
+
+
+def differ(template: Mapping[str, Any], other: Mapping[str, Any]) -> bool:
+    """Compare two task templates, apart from their placement: a task that satisfies a new one stays."""
+    # For these two, false and 0 are not the default.
+    for path in ("ContainerSpec.Init", "ContainerSpec.StopGracePeriod"):
+        if lookup(template, path) != lookup(other, path):
+            return True
+    return bool(without_empty({**template, "Placement": None}) != without_empty({**other, "Placement": None}))
+
+
+def constraints_of(spec: Mapping[str, Any]) -> list[str]:
+    return list(lookup(spec, "TaskTemplate.Placement.Constraints") or ())
+
+
+def ports_of(spec: Mapping[str, Any]) -> set[tuple[object, ...]]:
+    return {
+        (port["TargetPort"], port.get("PublishedPort") or 0, port.get("Protocol"), port.get("PublishMode"))
+        for port in lookup(spec, "EndpointSpec.Ports") or ()
+    }
+
+
+def without_empty(value: Any) -> Any:
+    """Drop the empty values, which a manager may omit."""
+    if not isinstance(value, Mapping):
+        return value
+    return {key: kept for key, item in value.items() if (kept := without_empty(item))}
+
+
 class ChangedSince(Exception):
     """Another client has changed a field that was to be reverted."""
 
@@ -213,7 +209,7 @@ def with_forced_update(spec: Mapping[str, Any]) -> Spec:
 
 def with_policy(spec: Mapping[str, Any], order: str | None, parallelism: int, pause: float = 0.0) -> Spec:
     """Set the update policy, which replaces no task. None keeps the order; `pause` is the delay between batches."""
-    config = {**(spec.get("UpdateConfig") or {}), "Parallelism": parallelism, "Delay": _nanoseconds(pause)}
+    config = {**(spec.get("UpdateConfig") or {}), "Parallelism": parallelism, "Delay": nanoseconds(pause)}
     return {**spec, "UpdateConfig": {**config, "Order": order} if order else config}
 
 

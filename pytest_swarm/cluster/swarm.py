@@ -6,7 +6,7 @@ import abc
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, TypeAlias, TypeVar
 
 from pytest_swarm.analysis.phases import Operation, Replacement
 from pytest_swarm.audits.orchestration import OrchestrationAudit
@@ -16,10 +16,13 @@ from pytest_swarm.cluster.conditions import AT_REST, is_running, node_is_empty, 
 from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.log_archive import LogArchive
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
+from pytest_swarm.cluster.service_options import COMPOSE_FIELDS, Spec, with_options
 from pytest_swarm.cluster.service_spec import deployment_of
 from pytest_swarm.cluster.submission import create_from_spec, submit
+from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import ExpectedError, is_expected
 from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.runtime.values import BadArgument, Duration, invalid, short_repr, wrong_type
 from pytest_swarm.runtime.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -38,12 +41,21 @@ class ShutdownNotTested(ExpectedError):
     """The shutdown of a service could not be tested. The message gives the reason."""
 
 
+def _read_task(name: str, value: object) -> Mapping[str, Any]:
+    if not (isinstance(value, Mapping) and {"ID", "DesiredState", "Status"} <= value.keys()):
+        raise wrong_type(name, value, "a task from service.tasks()")
+    return value
+
+
+Task: TypeAlias = Annotated[Mapping[str, Any], _read_task]
+
+
 def node_named(nodes: Sequence[N], name: str | SwarmNode) -> N:
     wanted = name if isinstance(name, str) else name.name
     for node in nodes:
         if node.name == wanted:
             return node
-    raise ValueError(f"there is no node {wanted!r}; the nodes are {', '.join(each.name for each in nodes)}")
+    raise BadArgument(f"there is no node {short_repr(wanted)}; the nodes are {', '.join(node.name for node in nodes)}")
 
 
 def try_all(message: str, steps: Iterable[Callable[[], object]]) -> None:
@@ -58,6 +70,7 @@ def try_all(message: str, steps: Iterable[Callable[[], object]]) -> None:
         raise ExceptionGroup(message, errors)
 
 
+@reads_arguments
 class Swarm(abc.ABC):
     """The base class of local clusters and existing swarms."""
 
@@ -103,7 +116,7 @@ class Swarm(abc.ABC):
             found = self.api.inspect_service(name)
         except NotFound:
             names = ", ".join(sorted(each["Spec"]["Name"] for each in self.api.services())) or "none"
-            raise NoSuchService(f"there is no service {name!r}; there are: {names}") from None
+            raise NoSuchService(f"there is no service {short_repr(name)}; there are: {names}") from None
         service = self._service_type(self, found["ID"], deployment_of(found["Spec"]))
         self._services.append(service)
         return service
@@ -128,14 +141,14 @@ class Swarm(abc.ABC):
         """Return the swarm's node IDs by node name."""
         return {name: node["ID"] for name, node in self._inspect_nodes().items()}
 
-    def node_of(self, task: Mapping[str, Any]) -> SwarmNode:
+    def node_of(self, task: Task) -> SwarmNode:
         """Return the node of a task from `service.tasks()`. Raises ValueError if the task has none."""
         for name, node_id in self.node_ids().items():
             if node_id == task.get("NodeID"):
                 return self.node(name)
-        raise ValueError(f"task {task['ID']} is on no node of the swarm")
+        raise BadArgument(f"task {task['ID']} is on no node of the swarm")
 
-    def drain(self, name: str | SwarmNode, *, timeout: float = CONVERGE_SECONDS) -> Operation:
+    def drain(self, name: str | SwarmNode, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
         """Drain a node, and wait until it has no tasks and every service has converged on the other nodes."""
         name = self.node(name).name
         started = time.time()
@@ -147,14 +160,14 @@ class Swarm(abc.ABC):
         self.operations.append(operation)
         return operation
 
-    def activate(self, name: str, *, timeout: float = CONVERGE_SECONDS) -> None:
+    def activate(self, name: str, *, timeout: Duration = CONVERGE_SECONDS) -> None:
         """Make a drained node available for tasks again."""
         self._set_availability(name, "active", timeout)
 
-    def kill_task(self, task: Mapping[str, Any], *, timeout: float = CONVERGE_SECONDS) -> Operation:
+    def kill_task(self, task: Task, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
         """Kill the container of a running task from `service.tasks()`, and wait until the task is replaced."""
         if not is_running(task):
-            raise ValueError(f"task {task['ID']} is not running: its state is {task['Status']['State']}")
+            raise BadArgument(f"task {task['ID']} is not running: its state is {task['Status']['State']}")
         service = self.service(task["ServiceID"])
         client = self.node_of(task).client
         started = time.time()
@@ -165,6 +178,27 @@ class Swarm(abc.ABC):
         operation = Operation(f"task of {service.name} killed", started, replaced.finished, (replaced,), is_fault=True)
         self.operations.append(operation)
         return operation
+
+    def _configuring(self, spec: Spec, options: Mapping[str, Any]) -> Callable[[Spec], Spec]:
+        """Provide what the settings of the service `spec` need, and return the change that sets them."""
+        for name in options.keys() & COMPOSE_FIELDS.keys():
+            raise BadArgument(f"{name} can be changed only on a local cluster: on an existing swarm, use reconfigure()")
+        resolved = self._with_network_ids(options)
+        return lambda current: with_options(current, resolved, {})
+
+    def _with_network_ids(self, options: Mapping[str, Any]) -> Mapping[str, Any]:
+        """A stored specification names its networks by ID, so names would look like a change."""
+        if not options.get("networks"):
+            return options
+        networks = submit(self.api.networks, what="a lookup", timeout=CONVERGE_SECONDS)
+        ids = {network["Name"]: network["Id"] for network in networks if network["Scope"] == "swarm"}
+        known = {network[key] for network in networks for key in ("Name", "Id")}
+        for name in options["networks"]:
+            if name not in known and not any(network_id.startswith(name) for network_id in ids.values()):
+                raise invalid(
+                    "networks", "has {given}, which does not exist: use create_network()", given=short_repr(name)
+                )
+        return {**options, "networks": [ids.get(name, name) for name in options["networks"]]}
 
     def _check_shutdown(self, service: Service, request: Mapping[str, Any]) -> ShutdownAudit:
         raise ShutdownNotTested(f"the shutdown of {service.name} was not tested: {ON_EXISTING_SWARM}")

@@ -5,6 +5,8 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
+from pytest_swarm.runtime.values import BadArgument
+
 # A separate table leaves the orchestrator's rules, and therefore the data path, unchanged.
 TABLE = "inet swarm_faults"
 _RANDOM_RANGE = 1_000_000
@@ -28,16 +30,16 @@ class Cut:
 
 
 def partition_cuts(a: Sequence[str], b: Sequence[str], *, one_way: bool) -> tuple[Cut, ...]:
-    """Drop all packets from `a` to `b`, and back unless `one_way`. Raises ValueError for empty or overlapping sides."""
+    """Drop all packets from `a` to `b`, and back unless `one_way`. Raises BadArgument for invalid sides."""
     _require_sides(a, b)
     forward = Cut(tuple(a), tuple(b))
     return (forward,) if one_way else (forward, Cut(tuple(b), tuple(a)))
 
 
 def drop_cuts(percent: float, a: Sequence[str], b: Sequence[str]) -> tuple[Cut, ...]:
-    """Drop `percent` of the packets between `a` and `b`, in both directions. Raises ValueError for invalid input."""
+    """Drop `percent` of the packets between `a` and `b`, in both directions. Raises BadArgument for invalid input."""
     if not _MIN_PERCENT <= percent <= 100.0:
-        raise ValueError(f"percent must be at least {_MIN_PERCENT:g} and at most 100, not {percent:g}")
+        raise BadArgument(f"percent must be at least {_MIN_PERCENT:g} and at most 100, not {percent:g}")
     _require_sides(a, b)
     return Cut(tuple(a), tuple(b), percent), Cut(tuple(b), tuple(a), percent)
 
@@ -77,9 +79,9 @@ def usable_managers(managers: Sequence[str], down: Collection[str], cuts: Iterab
 
 def _require_sides(a: Sequence[str], b: Sequence[str]) -> None:
     if not a or not b:
-        raise ValueError("each side needs a node")
+        raise BadArgument("each side needs a node")
     if both := [name for name in a if name in b]:
-        raise ValueError(f"{', '.join(both)} cannot be on both sides")
+        raise BadArgument(f"{', '.join(both)} cannot be on both sides")
 
 
 def _verdict(cut: Cut) -> str:

@@ -9,15 +9,16 @@ import dataclasses
 import re
 import subprocess
 import tempfile
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.host.engine_address import engine_environment
 from pytest_swarm.host.ownership import LABEL
 from pytest_swarm.images.legacy_builder import first_difference
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.program import run_program
+from swarm_loadgen.masking import Mask, is_secret_name, printable
 
 if TYPE_CHECKING:
     import docker
@@ -32,6 +33,9 @@ _UNAVAILABLE = (
     (r"client version \S+ is too (new|old)", "buildx and the Docker Engine have no common API version: upgrade both"),
 )
 """What `docker build` prints when BuildKit is unavailable, and the cause and fix to report."""
+_COLOR = re.compile(r"\x1b\[[0-9;]*m")
+_QUOTED_LINES = 10
+_MAX_LINE_LENGTH = 300
 _ONLY_IN_BUILDKIT = re.compile(r"BuildKit|unknown flag", re.IGNORECASE)
 
 
@@ -51,7 +55,7 @@ class Build:
 
 
 class BuildFailed(Exception):
-    """The image could not be built. The message is one line."""
+    """The image could not be built. The message is one line, followed by the end of the failed step's output."""
 
 
 class _NoBuildKit(Exception):
@@ -106,7 +110,32 @@ def _with_buildkit(build: Build, variables: Mapping[str, str]) -> str:
     for pattern, cause in _UNAVAILABLE:
         if re.search(pattern, reason):
             raise _NoBuildKit(cause)
-    raise BuildFailed(f"building {build.file} failed: {one_line(reason) or f'exit status {result.returncode}'}")
+    raise _failure(build, one_line(reason) or f"exit status {result.returncode}", _failed_step(output))
+
+
+def _failed_step(output: str) -> list[str]:
+    """Return what the failed step printed. BuildKit prefixes each line with the step's number and the time."""
+    failed = re.search(r"^#(\d+) ERROR", output, re.MULTILINE)
+    return re.findall(rf"^#{failed[1]} \d+\.\d+ (.*)", output, re.MULTILINE) if failed else []
+
+
+def _last_legacy_step(log: Iterable[Mapping[str, Any]]) -> list[str]:
+    lines: list[str] = []
+    for line in "".join(message.get("stream", "") for message in log).splitlines():
+        if re.match(r"Step \d+/\d+ : ", line):
+            lines = []
+        elif not re.match(r" ---> |Removing intermediate container", line):
+            lines.append(line)
+    return lines
+
+
+def _failure(build: Build, reason: str, output: Sequence[str]) -> BuildFailed:
+    """Build arguments are masked, because one may be a token."""
+    mask = Mask.of(value for name, value in build.args.items() if is_secret_name(name))
+    texts = (printable(mask(_COLOR.sub("", line))).strip()[:_MAX_LINE_LENGTH] for line in output)
+    lines = [text for text in texts if text][-_QUOTED_LINES:]
+    message = f"building {build.file} failed: {reason}"
+    return BuildFailed("\n    ".join([f"{message}\nThe step's output ends:", *lines]) if lines else message)
 
 
 def _with_legacy_builder(build: Build, host: docker.DockerClient, cause: str) -> Image:
@@ -135,5 +164,5 @@ def _with_legacy_builder(build: Build, host: docker.DockerClient, cause: str) ->
     except (APIError, BuildError, TypeError) as error:
         if _ONLY_IN_BUILDKIT.search(reason := one_line(error)):
             raise needs_buildkit(reason.partition(". ")[0]) from None
-        raise BuildFailed(f"building {build.file} failed: {reason}") from error
+        raise _failure(build, reason, _last_legacy_step(getattr(error, "build_log", ()))) from error
     return image

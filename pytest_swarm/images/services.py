@@ -23,6 +23,7 @@ from pytest_swarm.host.folders import staging_folder
 from pytest_swarm.host.ownership import Owner
 from pytest_swarm.images.building import Build as Build
 from pytest_swarm.images.building import BuildFailed, build_image
+from pytest_swarm.runtime.arguments import read
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import cancellable_pool
@@ -74,6 +75,7 @@ def as_archives(
 
 def find_images(images: Mapping[str, Source], host: docker.DockerClient, progress: Progress) -> dict[str, Found]:
     """Locate or build each image. Raises BadImage for the first unavailable one."""
+    images = read("swarm_images", images, Mapping[str, Source])
     return {name: _find(name, source, host, progress) for name, source in images.items()}
 
 
@@ -195,6 +197,8 @@ def _find(name: str, source: Source, host: docker.DockerClient, progress: Progre
     _split_tag(name)
     if isinstance(source, str):
         return _local_image(name, source, host)
+    if isinstance(source, Path) and source.is_file() and "dockerfile" in source.name.lower().split("."):
+        source = Build(source.parent, source.name)
     if isinstance(source, Build) or source.is_dir():
         try:
             return build_image(name, source if isinstance(source, Build) else Build(source), host, progress)

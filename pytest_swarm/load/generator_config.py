@@ -7,7 +7,7 @@ import importlib.metadata
 from pytest_swarm.load.node_targets import FILE_NAME
 from pytest_swarm.load.routes import distinct_routes
 from pytest_swarm.load.settings import LoadSettings
-from swarm_loadgen.config import ClosedLoad, Config, OpenLoad, ReadBack, Route, UrlClients, UserLocustfile
+from swarm_loadgen.config import ClosedLoad, Config, HeldClients, OpenLoad, ReadBack, Route, UrlClients, UserLocustfile
 
 STOP_FILE = "stop"
 END_FILE = "change-ended"
@@ -57,6 +57,7 @@ def build_config(
         order=[numbers[each] for each in settings.routes],
         masked=list(settings.masked),
         read_back=_read_back(settings, files),
+        held=HeldClients(settings.websocket, settings.websocket_message, settings.websocket_heartbeat, settings.stream),
     )
 
 

@@ -18,9 +18,10 @@ from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.host.writable import write_atomically
-from pytest_swarm.load.settings import BadLoad, LoadSettings, Targets
+from pytest_swarm.load.settings import TARGET_CHOICES, BadLoad, LoadSettings, Targets
 from pytest_swarm.load.url import Destination
 from pytest_swarm.runtime.messages import Message
+from pytest_swarm.runtime.values import unexpected
 
 FILE_NAME = "targets"
 """The file of HOST:PORT targets. It is written atomically, because the load generator reads it at any time."""
@@ -80,6 +81,15 @@ class NodeTargets:
             if self._path is not None and targets != self.current:
                 write_atomically(self._path, ",".join(targets))
                 self.current = targets
+
+
+def require_nodes(cluster: Swarm, names: Sequence[str]) -> None:
+    """Raise BadLoad unless each name is a node's."""
+    known = [node.name for node in cluster.nodes]
+    for name in names:
+        if name not in known:
+            choices = ", ".join([*TARGET_CHOICES, *known])
+            raise BadLoad(*unexpected("targets", name, f"one of {choices}").args)
 
 
 def resolve_url(cluster: Swarm, entrance: Service, settings: LoadSettings) -> LoadSettings:

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import math
 from typing import Any
 
-from pytest_swarm.analysis.budget import parse_seconds
-from pytest_swarm.load.validation import check_path, check_text, invalid, unexpected
+from pytest_swarm.load.validation import check_path, check_text
 from pytest_swarm.runtime.messages import Message
+from pytest_swarm.runtime.values import invalid, read_seconds, unexpected
 from swarm_loadgen import write_record
 from swarm_loadgen.markers import PLACEHOLDER
 from swarm_loadgen.read_rules import FIELD
@@ -59,10 +58,7 @@ def trial_failure(trial: Trial, template: str, timeout: float) -> Message:
 
 
 def _timeout(value: object) -> float:
-    try:
-        seconds = parse_seconds(value)
-    except ValueError:
-        seconds = math.nan
+    seconds = read_seconds("read_back_timeout", value)
     if not _MIN_SECONDS <= seconds <= _MAX_SECONDS:
         raise unexpected("read_back_timeout", value, f"{_MIN_SECONDS:g} to {_MAX_SECONDS:g} seconds")
     return seconds

@@ -2,23 +2,35 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import math
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Any, Literal, TypedDict
+from typing import Annotated, Any, Literal, TypedDict, cast
 
 from pytest_swarm.analysis.classification import Rules
 from pytest_swarm.load import read_back, validation
 from pytest_swarm.load.routes import RouteSettings, check_routes, distinct_routes
 from pytest_swarm.load.url import Destination, destination, read_connect_to, read_url
-from pytest_swarm.load.validation import invalid
+from pytest_swarm.runtime.arguments import annotations_of, read, read_keywords
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.messages import Message
+from pytest_swarm.runtime.values import (
+    BadArgument,
+    Duration,
+    Port,
+    integer_between,
+    invalid,
+    read_choice,
+    read_path,
+    unexpected,
+)
 from swarm_loadgen.config import METHODS_WITH_BODY, READABLE_ENCODINGS, Method
 from swarm_loadgen.request import SUCCESS_STATUSES, Request
 
 Targets = Literal["one-node", "all-nodes", "task-nodes"] | tuple[str, ...]
+TARGET_CHOICES = ("one-node", "all-nodes", "task-nodes")
 Scheme = Literal["http", "https"]
 
 MAX_LOAD_SECONDS = 3600.0
@@ -31,12 +43,27 @@ _WITH_LOCUSTFILE = (
     *("locustfile", "users", "duration", "targets", "port", "scheme", "read_timeout", "minimum_rate", "status_only"),
     *_LOCUSTFILE_ONLY,
 )
-_INTEGERS = ("users", "requests", "body_bytes", "first_source_port")
-_FLOATS = (*_OPEN_ONLY, "deadline", "failure_pause", "body_seconds", "connect_timeout", "read_timeout")
+_READ_LATER = (
+    *("path", "url", "connect_to", "cacert", "headers", "body", "expect", "contains", "until"),
+    *_LOCUSTFILE_ONLY,
+)
+"""The keywords whose type does not say enough, and that have parsers of their own."""
+_HELD = ("websocket", "stream")
 
 
 class BadLoad(ExpectedError, TypeError):
     """The settings of a load are invalid; the message explains how to fix them."""
+
+
+def _read_targets(name: str, value: object) -> Targets:
+    """Any other text is the name of a node."""
+    if isinstance(value, str):
+        with contextlib.suppress(BadArgument):
+            return cast(Targets, read_choice(name, value, TARGET_CHOICES))
+    names: tuple[str, ...] = read(name, value, Sequence[str])
+    if not names:
+        raise unexpected(name, value, f"node names, or one of {', '.join(TARGET_CHOICES)}")
+    return names
 
 
 class RequestOptions(TypedDict, total=False):
@@ -50,49 +77,58 @@ class RequestOptions(TypedDict, total=False):
     headers: Mapping[str, str]
     body: str | bytes
     expect: int | str | Iterable[int]
-    read_timeout: float
+    read_timeout: Duration
 
 
-class LoadOptions(TypedDict, total=False):
-    """The keywords of `load(...)`, which LoadSettings describes."""
+class SharedOptions(TypedDict, total=False):
+    """The keywords of both `load()` and `watch()`."""
 
-    users: int
-    requests: int | None
     rate: float | None
-    duration: float | None
-    late_after: float
-    targets: Targets
-    keep_alive: bool
     method: Method
-    path: str
-    body_bytes: int
-    body_seconds: float
-    connect_timeout: float
-    read_timeout: float
-    deadline: float
-    cookies: bool
-    assets: bool
-    failure_pause: float
-    first_source_port: int | None
-    minimum_rate: float
-    locustfile: str | Path | None
-    port: int | None
-    scheme: Scheme
-    expect: int | str | Iterable[int]
     headers: Mapping[str, str]
     body: str | bytes | None
-    url: str | None
+    body_bytes: Annotated[int, integer_between(0, 2**31)]
+    body_seconds: Duration
+    cookies: bool
+    assets: bool
     connect_to: str | Sequence[str]
     insecure: bool
     cacert: str | None
+    expect: int | str | Iterable[int]
     contains: str | None
     until: str | None
     status_only: bool
     read_back: str | None
     read_back_contains: str | None
-    read_back_timeout: float
-    env: Mapping[str, str]
-    options: Sequence[str]
+    read_back_timeout: Duration
+    websocket: str | None
+    websocket_message: str | None
+    websocket_heartbeat: str | None
+
+
+class LoadOptions(SharedOptions, total=False):
+    """The keywords of `load(...)`, which LoadSettings describes."""
+
+    users: Annotated[int, integer_between(1, 100_000)]
+    requests: Annotated[int, integer_between(1, 10**9)] | None
+    duration: Duration | None
+    late_after: Duration
+    deadline: Duration
+    failure_pause: Duration
+    minimum_rate: float
+    targets: Annotated[Targets | Sequence[str], _read_targets]
+    url: str | None
+    scheme: Scheme
+    port: Port | None
+    path: str
+    first_source_port: Port | None
+    connect_timeout: Duration
+    read_timeout: Duration
+    keep_alive: bool
+    stream: str | None
+    locustfile: Annotated[str | Path, read_path] | None
+    env: Mapping[str, str | float] | Sequence[str]
+    options: str | Sequence[str]
     tags: Sequence[str]
     exclude_tags: Sequence[str]
 
@@ -134,6 +170,9 @@ class LoadSettings:
     With `cookies`, each client has a cookie jar. With `assets`, an open load also requests the scripts, styles and
     images of a page, up to five times a second.
 
+    Beside the requests, ten clients hold a WebSocket open at the path `websocket`, and ten an event stream at `stream`.
+    Each WebSocket sends `websocket_message` when it connects, and `websocket_heartbeat` every five seconds.
+
     `targets` selects the nodes, which get requests in turn: one-node (the first), all-nodes, task-nodes (those that run
     a task, according to the managers), or node names. For host-mode ports, nodes without a task are always skipped. A
     locustfile uses only the first target.
@@ -174,6 +213,10 @@ class LoadSettings:
     read_back: str | None = dataclasses.field(default=None, repr=False)
     read_back_contains: str | None = None
     read_back_timeout: float = 30.0
+    websocket: str = dataclasses.field(default="", repr=False)
+    websocket_message: str = dataclasses.field(default="", repr=False)
+    websocket_heartbeat: str = dataclasses.field(default="", repr=False)
+    stream: str = dataclasses.field(default="", repr=False)
     locustfile: Path | None = None
     env: Mapping[str, str] = dataclasses.field(default_factory=dict, repr=False)
     options: Sequence[str] = dataclasses.field(default=(), repr=False)
@@ -247,29 +290,29 @@ class LoadSettings:
 def parse_settings(keywords: Mapping[str, Any]) -> LoadSettings:
     """Validate the keywords of a load. Raises BadLoad."""
     try:
-        return _parse(dict(keywords))
+        return _parse(keywords)
     except ValueError as error:
         raise BadLoad(error.args[0] if isinstance(error.args[0], Message) else str(error)) from None
 
 
-def _parse(values: dict[str, Any]) -> LoadSettings:
-    known = LoadOptions.__annotations__
-    if unknown := [name for name in values if name not in known]:
-        raise ValueError(f"a load has no setting {unknown[0]!r}; it has {', '.join(known)}")
-    has_locustfile = values.get("locustfile") is not None
+def _parse(keywords: Mapping[str, Any]) -> LoadSettings:
+    annotations = {**annotations_of(LoadOptions), **dict.fromkeys(_READ_LATER, Any)}
+    read_keywords("a load", keywords, dict.fromkeys(annotations, Any))
+    has_locustfile = keywords.get("locustfile") is not None
+    # None selects the default, except that it makes a closed load open-ended, as a locustfile is anyway.
+    given = {name: value for name, value in keywords.items() if value is not None}
+    if "requests" in keywords and not has_locustfile:
+        given["requests"] = keywords["requests"]
+    values = read_keywords("a load", given, annotations)
     if has_locustfile and (extra := [name for name in values if name not in _WITH_LOCUSTFILE]):
         raise invalid("locustfile", "defines its own requests: remove {extra}", extra=_names(extra))
-    for name in (*_INTEGERS, *_FLOATS):
-        if values.get(name) is not None:
-            values[name] = validation.read_number(name, values[name], int if name in _INTEGERS else float)
-        elif name != "requests":
-            # None selects the default.
-            values.pop(name, None)
     _read_request(values)
     if has_locustfile:
         return _locustfile_load(values)
     if extra := [name for name in _LOCUSTFILE_ONLY if values.get(name)]:
         raise invalid("locustfile", "is missing: add {use.locustfile}, or remove {extra}", extra=_names(extra))
+    for name in _LOCUSTFILE_ONLY:
+        values.pop(name, None)
     has_body = values.get("body") is not None or values.get("method") in METHODS_WITH_BODY
     if not has_body and (extra := [name for name in ("body_bytes", "body_seconds") if values.get(name)]):
         raise invalid("body", "is missing: add it or {use.method:'POST'}, or remove {extra}", extra=_names(extra))
@@ -288,7 +331,7 @@ def _open_load(values: Mapping[str, Any]) -> LoadSettings:
         raise invalid("rate", problem, extra=_names(extra))
     rate, duration = values.get("rate"), values.get("duration")
     if not rate or rate < 0:
-        raise validation.unexpected("rate", rate, "a number above 0 for an open load")
+        raise unexpected("rate", rate, "a number above 0 for an open load")
     _check_duration(duration)
     settings = LoadSettings(**values, users=0, requests=None, deadline=MAX_LOAD_SECONDS)
     if duration is None:
@@ -300,7 +343,6 @@ def _open_load(values: Mapping[str, Any]) -> LoadSettings:
 
 def _locustfile_load(values: dict[str, Any]) -> LoadSettings:
     _check_duration(values.get("duration"))
-    values["locustfile"] = Path(values["locustfile"])
     values["env"] = validation.read_environment(values.get("env") or {})
     values["options"] = validation.read_options(values.get("options") or ())
     values |= {name: validation.read_tags(name, values[name]) for name in ("tags", "exclude_tags") if values.get(name)}
@@ -310,7 +352,7 @@ def _locustfile_load(values: dict[str, Any]) -> LoadSettings:
 
 def _check_duration(duration: float | None) -> None:
     if duration is not None and duration <= 0:
-        raise validation.unexpected("duration", duration, "a number above 0, or None")
+        raise unexpected("duration", duration, "a number above 0, or None")
 
 
 def _read_request(values: dict[str, Any]) -> None:
@@ -338,8 +380,11 @@ def _read_request(values: dict[str, Any]) -> None:
     _read_url(values)
     validation.check_path(values.get("path", "/"))
     read_back.read_keywords(values)
-    validation.check_choice("method", method, validation.METHODS)
-    validation.check_choice("scheme", values.get("scheme", "http"), validation.SCHEMES)
+    for name in _HELD:
+        if values.get(name):
+            validation.check_path(values[name], name=name)
+    if not values.get("websocket") and (values.get("websocket_message") or values.get("websocket_heartbeat")):
+        raise invalid("websocket_message", "and {name.websocket_heartbeat} need {use.websocket}")
     if values.get("scheme") == "https" and values.get("first_source_port") is not None:
         raise invalid("first_source_port", "does not work with TLS: remove it, or use {use.scheme:'http'}")
 

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import re
 import urllib.parse
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from pytest_swarm.load.validation import invalid, unexpected
+from pytest_swarm.runtime.arguments import read
+from pytest_swarm.runtime.values import invalid, unexpected
 from swarm_loadgen.placeholders import redact_url
 
 DEFAULT_PORTS = {"http": 80, "https": 443}
@@ -15,6 +16,7 @@ _HOST = re.compile(r"[A-Za-z0-9._-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\]")
 _RULE_HOST = r"(\[[^\]]*\]|[^:\[\]]*)"
 _CONNECT_TO = re.compile(rf"{_RULE_HOST}:([0-9]*):{_RULE_HOST}:([0-9]*)")
 _MAX_PORT = 65535
+_MAX_LENGTH = 10_000
 _EXAMPLE = "one such as https://shop.example/orders"
 
 
@@ -46,6 +48,8 @@ def read_url(url: object) -> Url:
     """Parse a URL. The default scheme is HTTP."""
     if not isinstance(url, str):
         raise unexpected("url", url, _EXAMPLE)
+    if len(url) > _MAX_LENGTH:
+        raise invalid("url", f"is too long: expected at most {_MAX_LENGTH} characters")
     prefix = "" if "://" in url else "http://"
     error = unexpected("url", redact_url(prefix + url).removeprefix(prefix), _EXAMPLE)
     try:
@@ -67,9 +71,9 @@ def read_url(url: object) -> Url:
 
 def read_connect_to(value: object) -> tuple[str, ...]:
     """Return one or several rules of the form HOST1:PORT1:HOST2:PORT2."""
-    rules = tuple(value) if isinstance(value, Iterable) and not isinstance(value, str) else (value,)
+    rules: tuple[str, ...] = read("connect_to", value, Sequence[str])
     for rule in rules:
-        match = _CONNECT_TO.fullmatch(rule) if isinstance(rule, str) else None
+        match = _CONNECT_TO.fullmatch(rule) if len(rule) <= _MAX_LENGTH else None
         if not match or not all(1 <= int(port or 1) <= _MAX_PORT for port in (match[2], match[4])):
             raise unexpected("connect_to", rule, "HOST1:PORT1:HOST2:PORT2, such as shop.example:443::8443")
     return rules

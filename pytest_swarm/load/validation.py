@@ -1,13 +1,14 @@
-"""Validates single keywords of `load()`. Each function raises a ValueError with a one-line Message. Pure."""
+"""Validates single keywords of `load()`. Each function raises BadArgument. Pure."""
 
 from __future__ import annotations
 
 import itertools
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, get_args
 
-from pytest_swarm.runtime.messages import Message
+from pytest_swarm.runtime.arguments import read, read_command
+from pytest_swarm.runtime.values import invalid, short_repr, unexpected, wrong_type
 from swarm_loadgen.config import Method
 
 METHODS = get_args(Method)
@@ -46,42 +47,24 @@ _RESERVED_OPTIONS = {
 }
 
 
-def invalid(setting: str, problem: str, /, **params: object) -> ValueError:
-    """Return an error whose message is the setting's name and `problem`, a template. User text goes into `params`."""
-    return ValueError(Message(f"{{name.{setting}}} {problem}", **params))
-
-
-def unexpected(setting: str, value: object, expected: str) -> ValueError:
-    return invalid(setting, "is {value}: expected {expected}", value=_short_repr(value), expected=expected)
-
-
-def check_choice(name: str, value: object, choices: tuple[str, ...]) -> None:
-    if value not in choices:
-        raise unexpected(name, value, f"one of {', '.join(choices)}")
-
-
 def check_path(path: object, *, name: str = "path") -> None:
     """Accept only a path that is valid in a request line."""
-    if not isinstance(path, str) or len(path) > _MAX_TEXT_LENGTH or not _PATH.fullmatch(path):
+    if not isinstance(path, str):
+        raise wrong_type(name, path, "a path such as '/orders'")
+    if len(path) > _MAX_TEXT_LENGTH or not _PATH.fullmatch(path):
         # A query may contain a secret.
-        before, mark, _ = str(path).partition("?")
+        before, mark, _ = path.partition("?")
         expected = f"at most {_MAX_TEXT_LENGTH} characters that begin with '/', "
         expected += "with spaces and non-ASCII characters percent-encoded (urllib.parse.quote)"
         raise unexpected(name, f"{before}?..." if mark else path, expected)
-
-
-def read_number(name: str, value: object, kind: type[int | float]) -> float:
-    """Return the value as a built-in number, which the generator's configuration can hold."""
-    try:
-        return value if isinstance(value, int | float) and type(value) in (int, kind) else kind(str(value))
-    except ValueError:
-        raise unexpected(name, value, "an integer" if kind is int else "a number") from None
 
 
 def read_statuses(expect: object) -> frozenset[int]:
     """Parse the expected statuses: `200`, `(200, 404)`, `range(200, 400)` or `"200-299,404"`."""
     error = unexpected("expect", expect, "statuses such as 200, (200, 307) or '200-399'")
     if isinstance(expect, str):
+        if len(expect) > _MAX_TEXT_LENGTH:
+            raise error
         matches = [_STATUS_RANGE.fullmatch(part.strip()) for part in expect.split(",")]
         ranges = [range(int(each[1]), int(each[2] or each[1]) + 1) if each else () for each in matches]
         if not all(ranges):
@@ -97,7 +80,7 @@ def read_statuses(expect: object) -> frozenset[int]:
 def read_body(body: object) -> bytes:
     """Return the body as bytes. Text is sent as UTF-8."""
     if isinstance(body, str):
-        body = body.encode()
+        body = body.encode(errors="replace")
     if not isinstance(body, bytes):
         raise invalid("body", "is a {kind}: expected text or bytes, for JSON json.dumps(...)", kind=type(body).__name__)
     if len(body) > _MAX_BODY_BYTES:
@@ -108,15 +91,16 @@ def read_body(body: object) -> bytes:
 def read_headers(headers: object) -> Mapping[str, str]:
     if not isinstance(headers, Mapping):
         raise invalid("headers", "is a {kind}: expected {{'Accept': 'text/html'}}", kind=type(headers).__name__)
+    texts = [text for text in (*headers, *headers.values()) if isinstance(text, str)]
+    _check_length("headers", texts, _MAX_HEADER_BYTES)
     for key, value in headers.items():
         if not isinstance(key, str) or not _HEADER_NAME.fullmatch(key):
-            raise invalid("headers", "has the name {key}: expected letters, digits and '-'", key=_short_repr(key))
+            raise invalid("headers", "has the name {key}: expected letters, digits and '-'", key=short_repr(key))
         if advice := RESERVED_HEADERS.get(key.lower()):
             raise invalid("headers", "has {key}: " + advice, key=key)
         if not isinstance(value, str) or not _HEADER_VALUE.fullmatch(value):
             # The value may be a secret.
             raise invalid("headers", "has a value for {key} that cannot be sent: expected one line of text", key=key)
-    _check_length("headers", [*headers, *headers.values()], _MAX_HEADER_BYTES)
     return dict(headers)
 
 
@@ -141,27 +125,19 @@ def read_certificates(cacert: object) -> str:
 
 
 def read_environment(env: object) -> Mapping[str, str]:
-    if not isinstance(env, Mapping):
-        raise invalid("env", "is a {kind}: expected {{'SHOP': '7'}}", kind=type(env).__name__)
-    for key, value in env.items():
-        if not isinstance(key, str) or not _VARIABLE.fullmatch(key):
-            raise invalid("env", "has the name {key}: expected letters, digits and '_'", key=_short_repr(key))
+    variables: dict[str, str] = read("env", env, Mapping[str, str])
+    for key in variables:
+        if not _VARIABLE.fullmatch(key):
+            raise invalid("env", "has the name {key}: expected letters, digits and '_'", key=short_repr(key))
         if key in _RESERVED_VARIABLES:
             raise invalid("env", "has {key}: remove it, the load sets this variable", key=key)
-        if not isinstance(value, str) or "\x00" in value:
-            # The value may be a secret.
-            raise invalid("env", "has a value for {key} that is not text: expected {{'{key}': '...'}}", key=key)
-    _check_length("env", [*env, *env.values()])
-    return dict(env)
+    _check_length("env", [*variables, *variables.values()])
+    return variables
 
 
 def read_options(options: object) -> tuple[str, ...]:
     """Return command-line options for Locust or for the user's file."""
-    if isinstance(options, str) or not isinstance(options, Iterable):
-        raise invalid("options", "is not a list: expected separate arguments, ['--shop', '7']")
-    arguments = tuple(options)
-    if not all(isinstance(each, str) and "\x00" not in each for each in arguments):
-        raise invalid("options", "has an argument that is not text: expected strings, ['--shop', '7']")
+    arguments = read_command("options", options)
     for option in (each.partition("=")[0] for each in arguments):
         for names, advice in _RESERVED_OPTIONS.items():
             if option in names:
@@ -171,8 +147,8 @@ def read_options(options: object) -> tuple[str, ...]:
 
 
 def read_tags(name: str, value: object) -> tuple[str, ...]:
-    tags = (value,) if isinstance(value, str) else tuple(value) if isinstance(value, Iterable) else ()
-    if not tags or not all(isinstance(tag, str) and _TAG.fullmatch(tag) for tag in tags):
+    tags: tuple[str, ...] = read(name, value, Sequence[str])
+    if not tags or not all(_TAG.fullmatch(tag) for tag in tags):
         raise invalid(name, "is empty or has an invalid tag: expected 'checkout' or ('checkout', 'search')")
     _check_length(name, tags)
     return tags
@@ -181,8 +157,3 @@ def read_tags(name: str, value: object) -> tuple[str, ...]:
 def _check_length(name: str, texts: Iterable[str], limit: int = _MAX_ARGUMENT_BYTES) -> None:
     if sum(map(len, texts)) > limit:
         raise invalid(name, f"is too long: expected at most {limit} characters in total")
-
-
-def _short_repr(value: object) -> str:
-    text = repr(value)
-    return text if len(text) <= 100 else f"{text[:100]}..."

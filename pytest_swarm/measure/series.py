@@ -8,7 +8,7 @@ from pytest_swarm.cluster.confidential import secret_values
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.swarm import Swarm, log_archive_of
 from pytest_swarm.load.launcher import ContainerLauncher, copy_generator, files_of, has_local_network
-from pytest_swarm.load.node_targets import published_port, resolve_url
+from pytest_swarm.load.node_targets import published_port, require_nodes, resolve_url
 from pytest_swarm.load.routes import distinct_routes
 from pytest_swarm.load.settings import BadLoad, LoadSettings
 from pytest_swarm.load.validation import read_body
@@ -32,17 +32,17 @@ class Series:
     ) -> None:
         log_archive_of(swarm).clear()  # of an earlier test
         self._notes = notes or swarm.progress
-        self._swarm = swarm
+        self.swarm = swarm
         self._configure = configure
         self._targets: list[ServiceTarget] = []
         self._prepared: ContainerLauncher | None = None
 
     def prepare(self) -> None:
         """Start the container of the first load now, because importing Locust takes seconds."""
-        if has_local_network(self._swarm):
-            files = files_of(self._swarm, "load1")
+        if has_local_network(self.swarm):
+            files = files_of(self.swarm, "load1")
             copy_generator(files)
-            self._prepared = ContainerLauncher(self._swarm, "load1", files, self._configure("load1").results)
+            self._prepared = ContainerLauncher(self.swarm, "load1", files, self._configure("load1").results)
             self._prepared.prepare()
 
     def add(
@@ -50,13 +50,15 @@ class Series:
     ) -> Measurement[ServiceTarget]:
         """Return the next measurement. Raises BadLoad."""
         require_locustfile(workload)
-        workload = resolve_url(self._swarm, through or service, workload)
+        if isinstance(workload.targets, tuple):
+            require_nodes(self.swarm, workload.targets)
+        workload = resolve_url(self.swarm, through or service, workload)
         published_port(through or service, workload.port)
         body = None if workload.body is None else read_body(workload.body)
         sent = request_values(workload.headers, body, workload.path)
         in_read = request_values({}, None, workload.read_back or "")
         in_routes = routes.secret_values([each.as_route(workload.request) for each in distinct_routes(workload.routes)])
-        self._swarm.confidential.update(sent, in_routes, in_read, secret_values(workload.env.items()))
+        self.swarm.confidential.update(sent, in_routes, in_read, secret_values(workload.env.items()))
         if workload.locustfile is not None:
             # A custom locustfile runs in a fresh Locust process, as it would anywhere else.
             self._stop_prepared()
@@ -64,7 +66,7 @@ class Series:
         self._close_targets()
         config = self._configure(f"load{len(self._targets) + 1}")
         prepared = None if self._targets else self._prepared
-        target = ServiceTarget(self._swarm, service, config.name, through, prepared, expect_change=expect_change)
+        target = ServiceTarget(self.swarm, service, config.name, through, prepared, expect_change=expect_change)
         self._targets.append(target)
         return Measurement(target, workload, config)
 
@@ -73,9 +75,9 @@ class Series:
             self._close_targets()
         finally:
             self._stop_prepared()
-        if not self._targets and self._swarm.services and has_local_network(self._swarm):
+        if not self._targets and self.swarm.services and has_local_network(self.swarm):
             results = self._configure("load1").results
-            failures = save_logs_of(self._swarm, self._swarm.services, results)
+            failures = save_logs_of(self.swarm, self.swarm.services, results)
             for note in notes_on_logs(results, failures):
                 self._notes(note)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import math
 import secrets
 import time
 from collections.abc import Sequence
@@ -22,9 +23,11 @@ from pytest_swarm.analysis.stalls import migration_stalls
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.replay import ReplayAudit
+from pytest_swarm.cluster.conditions import is_updating, was_updating_at
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import update_policy
+from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm, orchestration_of
 from pytest_swarm.load.first_responses import diagnose
 from pytest_swarm.load.generator import AFTER_SECONDS, LoadGenerator, Overloaded, user_folder
@@ -38,6 +41,7 @@ from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observatio
 from pytest_swarm.measure.saved_logs import save_logs
 from pytest_swarm.measure.stack_watch import StackWatch
 from pytest_swarm.observers.connections import ConnectionFollower
+from pytest_swarm.observers.held_connections import STREAMS, WEBSOCKETS, HeldConnections, add_disconnects
 from pytest_swarm.observers.proxy_traffic import ArrivalCounter, wait_for_stale_upstreams
 from pytest_swarm.observers.server_log import LogCollector, first_served
 from pytest_swarm.observers.service_inspection import add_container_facts, facts_from_spec, form_of
@@ -124,6 +128,9 @@ class ServiceTarget:
                 self._generator.start()
                 if workload.on_overload != "continue" and workload.rate is not None and workload.is_open_ended:
                     self._avoid_overload(config)
+                for held, path in zip(self._held, (workload.websocket, workload.stream), strict=True):
+                    if path:
+                        held.wait(path)
         except BaseException as error:
             self._discard(error)
             raise
@@ -141,10 +148,13 @@ class ServiceTarget:
         except BaseException as error:
             self._discard(error)
             raise
+        unfinished = self._unfinished_updates(output)
         with self._timed("reading logs"):
             events = self._stop(output)
         observed = self._observe(output, events, route, change.audits.replay)
-        if self._needs_change and not saw_change(observed.ledger, observed.operations, self._task_changes()):
+        if unfinished:
+            observed = dataclasses.replace(observed, findings_if_passing=unfinished)
+        elif self._needs_change and not saw_change(observed.ledger, observed.operations, self._task_changes()):
             observed = dataclasses.replace(observed, findings_if_passing=[Code.NO_CHANGE_DURING_LOAD()])
         return dataclasses.replace(observed, findings=[*observed.findings, *self._save_logs()])
 
@@ -174,6 +184,7 @@ class ServiceTarget:
         self._generator = LoadGenerator(
             targets, launcher, files, settings, run_id, config.results, is_prepared=prepared is not None
         )
+        self._held = [HeldConnections(kind, config.results) for kind in (WEBSOCKETS, STREAMS)]
         self._status = LiveStatus(
             self._generator.reader,
             lambda: self.service.transitions,
@@ -223,16 +234,35 @@ class ServiceTarget:
         arrivals.start()
         is_stale = wait_for_stale_upstreams(swarm, service, self._generator)
         output = self._generator.finish()
-        is_dnsrr = service.deployment.endpoint_mode == "dnsrr"
         return output, Route(
             name,
             self.entrance.name,
             arrivals.finish(output.records),
             has_stale_upstreams=is_stale,
-            lacks_virtual_ip=is_local and is_dnsrr and swarm.engine.publish_mode() == "host",
+            lacks_virtual_ip=is_local and self._lacks_virtual_ip(),
             has_locustfile=self._workload.locustfile is not None,
             reads_back=self._workload.read_back is not None,
         )
+
+    def _lacks_virtual_ip(self) -> bool:
+        """Whether the service uses DNS round robin only because this kernel has no IPVS."""
+        deployment = self.service.deployment
+        if self._facts.form is Form.DEPLOY:
+            return deployment.lacks_ipvs
+        return deployment.endpoint_mode == "dnsrr" and self.swarm.engine.publish_mode() == "host"
+
+    def _unfinished_updates(self, output: LoadOutput) -> list[RunFinding]:
+        """Find the updates that outlasted the load, including those that the test did not wait for."""
+        ended = max((record.finished for record in output.records), default=math.inf)
+        is_awaited = any(not operation.is_fault and operation.finished > ended for operation in self.operations)
+        findings = []
+        for service in dict.fromkeys([self.service, *self.swarm.services]):
+            # The service may be removed, and a fault may keep the managers from responding.
+            with contextlib.suppress(*api_errors()):
+                state = service.inspect()
+                if is_updating(state) or (not is_awaited and was_updating_at(state, ended)):
+                    findings.append(Code.STILL_UPDATING(service=service.name))
+        return findings
 
     def _save_logs(self) -> list[RunFinding]:
         with self._timed("saving logs"):
@@ -276,12 +306,11 @@ class ServiceTarget:
         # The wait for the first response is latency, not downtime, unless a fault was already active.
         untouched_until = min([self._warmed_up, *(each.started for each in operations)])
         ledger = dataclasses.replace(ledger, untouched_until=untouched_until)
+        ledger, early_cuts = add_disconnects(ledger, self._held, 0.0, finished)
         causes = self._causes(ledger, route, replay)
         if any(finding.cause is Cause.STALE_ADDRESS for finding in causes):
-            # `deploy` uses DNS round robin only on request, so the missing IPVS is not to blame there.
-            lacks_virtual_ip = route.lacks_virtual_ip and self._facts.form is not Form.DEPLOY
-            route = dataclasses.replace(route, has_stale_address=True, lacks_virtual_ip=lacks_virtual_ip)
-        findings = [*route_findings(ledger, operations, route), *self._lowered]
+            route = dataclasses.replace(route, has_stale_address=True)
+        findings = [*route_findings(ledger, operations, route), *self._lowered, *early_cuts]
         if ledger.lost == ledger.sent > 0:
             reason = diagnose([each.record for each in ledger.entries], has_locustfile=workload.locustfile is not None)
             findings.insert(0, Code.ALL_FAILED(reason=reason))

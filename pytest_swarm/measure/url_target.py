@@ -14,9 +14,7 @@ from pathlib import Path
 
 from pytest_swarm.analysis import undo
 from pytest_swarm.analysis.budget import Verdict
-from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.guards import Expectations, LoadOutput
-from pytest_swarm.analysis.held_connections import WebSockets
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
 from pytest_swarm.analysis.url_findings import deploy_evidence, earlier_losses, until_next_request
@@ -30,11 +28,11 @@ from pytest_swarm.measure.measurement import clear_results
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation
 from pytest_swarm.measure.url_workload import WatchOptions, address_of, fixed_rate, main_requests
 from pytest_swarm.observers.container_events import ContainerEvents
-from pytest_swarm.observers.held_connections import STREAMS, WEBSOCKETS, HeldConnections
+from pytest_swarm.observers.held_connections import STREAMS, WEBSOCKETS, HeldConnections, add_disconnects
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.signals import handling_signals
-from swarm_loadgen.config import FIRST_VISIT_FILE, HELD_CLIENTS, STREAMS_FILE, WEBSOCKETS_FILE, UrlClients
+from swarm_loadgen.config import FIRST_VISIT_FILE, HELD_CLIENTS, UrlClients
 from swarm_loadgen.record import ClientRecord
 
 KEEP_ALIVE_EVERY = 4
@@ -156,15 +154,15 @@ class UrlTarget:
             raise InvalidRun(Message(preconditions.REDIRECTS, url=address_of(workload), location=location))
 
     def _launch(self, workload: LoadSettings) -> None:
-        options, results, destination = self.options, self._config.results, workload.destination
+        results = self._config.results
+        destination = workload.destination
         assert destination is not None
         files = Path(self._resources.enter_context(tempfile.TemporaryDirectory(prefix="swarm-watch-")))
         self._rate_file = files / "rate"
         self._set_rate(self._fixed_rate or rate_selection.FIRST_RATE)
         self.workload = dataclasses.replace(workload, rate=self._rate)
         host = HostTarget(destination.host, destination.port)
-        websocket = (options.websocket, options.websocket_message, options.websocket_heartbeat)
-        clients = UrlClients(str(self._rate_file), KEEP_ALIVE_EVERY, *websocket)
+        clients = UrlClients(str(self._rate_file), KEEP_ALIVE_EVERY)
         launcher, run_id = ProcessLauncher(files / "load", results, None), f"watch-{secrets.token_hex(6)}"
         self.generator = LoadGenerator(
             host, launcher, files / "load", self.workload, run_id, results, url_clients=clients
@@ -172,14 +170,14 @@ class UrlTarget:
         self._resources.callback(self.generator.stop)
         self._containers = ContainerEvents(files / "containers.jsonl", host.address, destination.port)
         self._resources.callback(self._containers.stop)
-        self._websockets = HeldConnections(WEBSOCKETS, results / WEBSOCKETS_FILE)
-        self._streams = HeldConnections(STREAMS, results / STREAMS_FILE)
+        self._websockets = HeldConnections(WEBSOCKETS, results)
+        self._streams = HeldConnections(STREAMS, results)
         self._console.progress("waiting for the first responses")
         self.generator.start()
 
     def _measure_baseline(self) -> None:
-        if self.options.websocket:
-            self._websockets.wait(self.options.websocket)
+        if self.workload.websocket:
+            self._websockets.wait(self.workload.websocket)
         if self._streams.exist:
             self._hold_streams()
         elif self._fixed_rate is None:
@@ -273,16 +271,9 @@ class UrlTarget:
         phases = split_into_phases(started, ended, operations)
         ledger = balance(records, [], phases, requested, rules=self.workload.rules, strict_versions=False)
         findings = list(earlier_losses(ledger, began))
-        held: dict[str, WebSockets] = {}
-        for each in (self._websockets, self._streams):
-            if each.exist:
-                whole_run = each.read(ended).without_periodic(began).since(self._since)
-                held[each.kind] = whole_run.since(began)
-                if count := len(whole_run.cuts) - len(held[each.kind].cuts):
-                    findings.append(Code.CUT_BEFORE(connections=each.kind, count=count))
-        ledger = dataclasses.replace(
-            ledger, websockets=held.get(WEBSOCKETS), streams=held.get(STREAMS), untouched_until=began
-        )
+        ledger = dataclasses.replace(ledger, untouched_until=began)
+        ledger, early_cuts = add_disconnects(ledger, (self._websockets, self._streams), self._since, ended)
+        findings += early_cuts
         pages = main_requests(records, self.workload)
         return Observation(
             dataclasses.replace(self.workload, rate=self._rate),

@@ -9,7 +9,6 @@ from typing import Any
 from pytest_swarm.load import rate_selection
 from pytest_swarm.load.settings import BadLoad, LoadSettings, parse_settings
 from pytest_swarm.load.url import read_url
-from pytest_swarm.load.validation import check_path
 from pytest_swarm.runtime.messages import Message
 from swarm_loadgen.config import SAFE_METHODS
 from swarm_loadgen.record import ClientRecord
@@ -29,9 +28,6 @@ class WatchOptions:
     """Requests per second; by default, the URL's latency decides."""
     after: float = 5.0
     timeout: float = 10.0
-    websocket: str = ""
-    websocket_message: str = ""
-    websocket_heartbeat: str = ""
 
     def __post_init__(self) -> None:
         if self.rate is not None and not MIN_RATE <= self.rate <= MAX_RATE:
@@ -39,13 +35,6 @@ class WatchOptions:
             raise BadLoad(Message(template, rate=self.rate, low=MIN_RATE, high=MAX_RATE))
         if not (self.after >= MIN_SECONDS and self.timeout >= MIN_SECONDS):
             raise BadLoad(Message("{name.after} and {name.timeout} must be at least {low} s", low=MIN_SECONDS))
-        if self.websocket:
-            try:
-                check_path(self.websocket, name="websocket")
-            except ValueError as error:
-                raise BadLoad(*error.args) from None
-        elif self.websocket_message or self.websocket_heartbeat:
-            raise BadLoad(Message("{name.websocket_message} and {name.websocket_heartbeat} need {use.websocket}"))
 
 
 def url_workload(request: Mapping[str, Any], options: WatchOptions) -> LoadSettings:

@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import json
+from collections.abc import Iterable
 from pathlib import Path
 
+from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.held_connections import WebSockets, websockets_of
+from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.load.generator import InvalidRun
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
-from swarm_loadgen.config import HELD_CLIENTS
-from swarm_loadgen.record import NOT_OPENED, WebSocketEvent
+from swarm_loadgen.config import HELD_CLIENTS, STREAMS_FILE, WEBSOCKETS_FILE
+from swarm_loadgen.record import NOT_OPENED, OPENED, WebSocketEvent
 
 WEBSOCKETS, STREAMS = "WebSockets", "streams"
+_FILES = {WEBSOCKETS: WEBSOCKETS_FILE, STREAMS: STREAMS_FILE}
 _OPEN_SECONDS = 30.0
 _WRONG_ORIGIN_STATUSES = (403, 404)
 
@@ -21,10 +26,10 @@ _WRONG_ORIGIN_STATUSES = (403, 404)
 class HeldConnections:
     """The connections of one `kind` (WEBSOCKETS or STREAMS), read from the generator's file of events."""
 
-    def __init__(self, kind: str, file: Path) -> None:
+    def __init__(self, kind: str, results: Path) -> None:
         self.kind = kind
-        self._file = file
-        file.unlink(missing_ok=True)
+        self._file = results / _FILES[kind]
+        self._file.unlink(missing_ok=True)
 
     @property
     def exist(self) -> bool:
@@ -36,6 +41,8 @@ class HeldConnections:
         if failed is None:
             return
         template = "no stream could be opened: {path} {how}; the server accepts fewer than {clients} streams"
+        if self.kind == STREAMS and not any(event.event == OPENED for event in self._events()):
+            template = "no stream could be opened: {path} {how}"
         if self.kind == WEBSOCKETS:
             template = "no WebSocket could be opened: {path} {how}; use another {use.websocket}"
             if failed.status in _WRONG_ORIGIN_STATUSES:
@@ -60,3 +67,20 @@ class HeldConnections:
                 with contextlib.suppress(ValueError):
                     events.append(WebSocketEvent(**json.loads(line)))
         return events
+
+
+def add_disconnects(
+    ledger: Ledger, connections: Iterable[HeldConnections], since: float, ended: float
+) -> tuple[Ledger, list[RunFinding]]:
+    """Return the ledger with the disconnects during the change, and findings for those between `since` and it."""
+    began = ledger.untouched_until
+    during_change: dict[str, WebSockets] = {}
+    findings = []
+    for held in connections:
+        if held.exist:
+            whole_run = held.read(ended).without_periodic(began).since(since)
+            during_change[held.kind] = whole_run.since(began)
+            if count := len(whole_run.cuts) - len(during_change[held.kind].cuts):
+                findings.append(Code.CUT_BEFORE(connections=held.kind, count=count))
+    ledger = dataclasses.replace(ledger, websockets=during_change.get(WEBSOCKETS), streams=during_change.get(STREAMS))
+    return ledger, findings

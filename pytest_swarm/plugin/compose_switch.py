@@ -11,6 +11,7 @@ import pytest
 
 from pytest_swarm.load.settings import parse_settings
 from pytest_swarm.plugin.errors import as_failure
+from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.session import Session
@@ -42,6 +43,7 @@ def _several(values: str | Path | Sequence[str | Path]) -> tuple[str, ...]:
     return tuple(map(str, [values] if isinstance(values, str | Path) else values))
 
 
+@reads_arguments
 class ComposeSwitch:
     """The `compose_switch` fixture: runs both versions of a Compose file for the tests marked `version_skew`."""
 

@@ -109,7 +109,7 @@ def swarm(
     swarm_node_image: str,
     swarm_images: Mapping[str, Path | str],
 ) -> Iterator[Cluster | ExistingSwarm]:
-    """A running swarm cluster (see --swarm-nodes). The services that a test deploys are removed after it.
+    """A running swarm cluster (see --swarm-nodes). What a test deploys and creates is removed after it.
 
     With --swarm-context or --swarm-host, this is an `ExistingSwarm`.
     """
@@ -295,7 +295,8 @@ def _isolate(request: pytest.FixtureRequest) -> Iterator[None]:
         item = request.node
         shutdown = ShutdownAfterTest(item, cluster, before, lambda: ended_runs(item), lambda: budget_of(item))
         item.stash[SHUTDOWN_KEY] = shutdown
-        yield
+        with cluster._resources.during_test() if _is_local(cluster) else contextlib.nullcontext():
+            yield
         try:
             shutdown.after_teardown()
         finally:

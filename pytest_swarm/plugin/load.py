@@ -20,6 +20,7 @@ from pytest_swarm.measure.result import Location
 from pytest_swarm.measure.series import Series
 from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.plugin.run import Run
+from pytest_swarm.runtime.arguments import reads_arguments
 
 
 class LoadRun(Run):
@@ -56,6 +57,7 @@ class LoadRun(Run):
         return self._target.operations
 
 
+@reads_arguments
 class Load:
     """The `load` fixture: call it with a service to get a run."""
 
@@ -66,16 +68,19 @@ class Load:
 
     def __call__(
         self,
-        service: Service,
+        service: Service | str,
         *,
-        through: Service | None = None,
+        through: Service | str | None = None,
         expect_change: bool = True,
         **settings: Unpack[LoadOptions],
     ) -> LoadRun:
-        """Prepare a load on the service, sent `through` a proxy if one is given. Under a loss budget, the run is
-        unproven if nothing changes, unless `expect_change` is false. Raises BadLoad for bad settings.
+        """Prepare a load on a service or its name, sent `through` a proxy if one is given. Under a loss budget, the
+        run is unproven if nothing changes, unless `expect_change` is false. Raises BadLoad for bad settings.
         """
-        return prepare_run(self, service, parse_settings(settings), through, expect_change=expect_change)
+        workload = parse_settings(settings)
+        measured = self._series.swarm.service(service) if isinstance(service, str) else service
+        proxy = self._series.swarm.service(through) if isinstance(through, str) else through
+        return prepare_run(self, measured, workload, proxy, expect_change=expect_change)
 
 
 def prepare_run(

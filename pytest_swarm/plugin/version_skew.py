@@ -20,7 +20,9 @@ from pytest_swarm.plugin.load import Load, LoadRun, prepare_run
 from pytest_swarm.plugin.markers import CONTROL, HAS_PASSED_KEY, LAST_REQUESTS_KEY, VERSION_SKEW
 from pytest_swarm.plugin.run import apply_change
 from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.values import Duration
 from pytest_swarm.skew.core.check import Check
 from pytest_swarm.skew.core.control import Visit, establish, recording
 from pytest_swarm.skew.core.plan import Choices
@@ -35,6 +37,7 @@ __tracebackhide__ = is_expected
 _DEFAULT_RATE = 20.0
 
 
+@reads_arguments
 class Recording:
     """A visit to the old version. Inside the `with` block, send requests to `base_url` with any HTTP client."""
 
@@ -63,7 +66,7 @@ class Recording:
         self._proxy.close()
         self._seconds += time.monotonic()
 
-    def replay(self, *, hold: float = 0.0, rollback: bool = False) -> LoadRun:
+    def replay(self, *, hold: Duration = 0.0, rollback: bool = False) -> LoadRun:
         """Apply the release with the recording as its load, and replay it against each combination of versions.
 
         `run.result.audits.replay` has the matrix. Raises NothingRecorded, and the errors of `load` and the release.
@@ -82,6 +85,7 @@ class Recording:
         self._stages.close()
 
 
+@reads_arguments
 class Record:
     """The `record` fixture: call it with a prepared release to get a recording."""
 
@@ -102,6 +106,7 @@ class Record:
         return self._cleanup.enter_context(contextlib.closing(recording))
 
 
+@reads_arguments
 class VersionSwitch:
     """The `version_switch` fixture: sends the requests of tests marked `version_skew` to the chosen versions."""
 

@@ -5,27 +5,27 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 from collections.abc import Callable
-from typing import Any
+from typing import Any, Unpack
 
-from pytest_swarm.analysis.budget import parse_seconds
-from pytest_swarm.load.settings import BadLoad, LoadOptions, LoadSettings
-from pytest_swarm.load.validation import read_number, unexpected
+from pytest_swarm.load.settings import BadLoad, LoadSettings, SharedOptions
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import MeasureConfig, Status
 from pytest_swarm.measure.url_target import UrlTarget
 from pytest_swarm.measure.url_workload import WatchOptions, url_workload
 from pytest_swarm.plugin.run import Run
+from pytest_swarm.runtime.arguments import annotations_of, read_keywords, reads_arguments
 from pytest_swarm.runtime.console import Console
-
-_OPTIONS = [field.name for field in dataclasses.fields(WatchOptions)]
-_ONLY_FOR_LOAD = (
-    *("users", "requests", "duration", "deadline", "late_after", "minimum_rate", "failure_pause", "keep_alive"),
-    *("url", "scheme", "port", "path", "targets", "first_source_port", "connect_timeout", "read_timeout"),
-    *("locustfile", "env", "options", "tags", "exclude_tags"),
-)
-_KEYWORDS = [name for name in dict.fromkeys([*_OPTIONS, *LoadOptions.__annotations__]) if name not in _ONLY_FOR_LOAD]
+from pytest_swarm.runtime.values import Duration
 
 
+class WatchKeywords(SharedOptions, total=False):
+    """The keywords of `watch(...)`."""
+
+    after: Duration | None
+    timeout: Duration | None
+
+
+@reads_arguments
 class Watch:
     """The `watch` fixture: call it with a URL to get a run."""
 
@@ -37,13 +37,13 @@ class Watch:
         self._cleanup = cleanup
         self.runs: list[Run] = []
 
-    def __call__(self, url: str, **settings: Any) -> Run:
+    def __call__(self, url: str, **settings: Unpack[WatchKeywords]) -> Run:
         """Prepare a load on the URL, with the request keywords of `load()` and the options of `swarm-rollout watch`.
         The run raises InvalidRun if it is invalid or unproven.
         """
         __tracebackhide__ = True
         try:
-            options, workload = _parse(url, settings)
+            options, workload = _parse(url, dict(settings))
         except (BadLoad, ValueError) as error:
             raise BadLoad(*error.args) from None
         target = self._cleanup.enter_context(contextlib.closing(UrlTarget(options, self._console)))
@@ -54,15 +54,9 @@ class Watch:
 
 
 def _parse(url: str, keywords: dict[str, Any]) -> tuple[WatchOptions, LoadSettings]:
-    if unknown := next((name for name in keywords if name not in _KEYWORDS), None):
-        raise BadLoad(f"watch has no setting {unknown!r}; it has {', '.join(_KEYWORDS)}")
-    given = {name: value for name in _OPTIONS if (value := keywords.pop(name, None)) is not None}
-    if "rate" in given:
-        given["rate"] = read_number("rate", given["rate"], float)
-    for name in {"after", "timeout"} & given.keys():
-        try:
-            given[name] = parse_seconds(given[name])
-        except ValueError:
-            raise unexpected(name, given[name], "seconds, or a duration such as '5s'") from None
-    options = WatchOptions(**given)
+    annotations = annotations_of(WatchKeywords)
+    read_keywords("watch", keywords, dict.fromkeys(annotations, Any))
+    own = {field.name: keywords.pop(field.name, None) for field in dataclasses.fields(WatchOptions)}
+    given = {name: value for name, value in own.items() if value is not None}
+    options = WatchOptions(**read_keywords("watch", given, annotations))
     return options, url_workload({"url": url, "expect": "200-399", **keywords}, options)

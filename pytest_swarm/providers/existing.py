@@ -17,13 +17,15 @@ from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.service_spec import Deployment, Spec, image_of
 from pytest_swarm.cluster.submission import api_errors, send_spec, submit
-from pytest_swarm.cluster.swarm import Swarm, try_all
+from pytest_swarm.cluster.swarm import Swarm, Task, try_all
 from pytest_swarm.faults.methods import FaultMethods
 from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import ExpectedError, SwarmError
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.signals import defer_interrupts
+from pytest_swarm.runtime.values import Duration
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.stack.stack import Stack, find_stack
 
@@ -109,6 +111,7 @@ class ExistingService(Service):
         send_spec(self.cluster.api, self.id, spec, current["Version"]["Index"], registry_auth=auth)
 
 
+@reads_arguments
 class ExistingSwarm(Swarm):
     """A swarm that the tests did not create. They can update its services and, with `--swarm-allow-faults`, drain
     nodes and kill tasks. The other methods of `Cluster` raise `Refused`.
@@ -165,18 +168,18 @@ class ExistingSwarm(Swarm):
         """Return the services that `docker stack deploy` has deployed under this name. Raises BadStack if none."""
         return find_stack(self, name)
 
-    def drain(self, name: str | SwarmNode, *, timeout: float = CONVERGE_SECONDS) -> Operation:
+    def drain(self, name: str | SwarmNode, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
         """Move the tasks of all services off a node. Its availability is restored after the test."""
         __tracebackhide__ = True
         self._require_faults("drain")
         return super().drain(name, timeout=timeout)
 
-    def activate(self, name: str, *, timeout: float = CONVERGE_SECONDS) -> None:
+    def activate(self, name: str, *, timeout: Duration = CONVERGE_SECONDS) -> None:
         __tracebackhide__ = True
         self._require_faults("activate")
         super().activate(name, timeout=timeout)
 
-    def kill_task(self, task: Mapping[str, Any], *, timeout: float = CONVERGE_SECONDS) -> Operation:
+    def kill_task(self, task: Task, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
         """Kill a task's container, which must be on the connected node, and wait until the task is replaced."""
         __tracebackhide__ = True
         self._require_faults("kill_task")

@@ -5,10 +5,11 @@ from __future__ import annotations
 import contextlib
 import functools
 import itertools
+import re
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Unpack, cast
 
 from msgspec import structs
 
@@ -17,14 +18,17 @@ from pytest_swarm.audits.shutdown import ShutdownAudit
 from pytest_swarm.cluster.access import SwarmNode
 from pytest_swarm.cluster.boot import Booted, BootPlan, boot, wait_until_ready
 from pytest_swarm.cluster.cleanup import owned_resources
+from pytest_swarm.cluster.created import CreatedResources
+from pytest_swarm.cluster.engines import has_ipvs, host_mode_note
 from pytest_swarm.cluster.folder import lock_cluster
 from pytest_swarm.cluster.leftovers import remove_stacks
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.persistent import ClusterInfo, ClusterSpec
 from pytest_swarm.cluster.service import Service, removal_steps
-from pytest_swarm.cluster.service_spec import Deployment, EndpointMode, Healthcheck, Order, service_spec
-from pytest_swarm.cluster.submission import api_errors
-from pytest_swarm.cluster.swarm import Swarm, node_named, try_all
+from pytest_swarm.cluster.service_options import COMPOSE_FIELDS, Ports, ServiceOptions, Spec, read_options, with_options
+from pytest_swarm.cluster.service_spec import Deployment, EndpointMode, Replicas, service_spec
+from pytest_swarm.cluster.submission import api_errors, create_from_spec
+from pytest_swarm.cluster.swarm import Swarm, Task, node_named, try_all
 from pytest_swarm.dns.watcher import DnsWatch
 from pytest_swarm.faults.fault import Fault, cancel_limit
 from pytest_swarm.faults.faults import Faults
@@ -34,24 +38,34 @@ from pytest_swarm.host.ownership import SERVICE_LABEL
 from pytest_swarm.images.services import Archive, Source, as_archives, load_into_all
 from pytest_swarm.images.unpacked import Unpacked
 from pytest_swarm.providers import reuse
+from pytest_swarm.runtime.arguments import read, reads_arguments
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.runtime.values import Duration, Port, unexpected
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.shutdown.check import check_running_version
 from pytest_swarm.shutdown.traffic import traffic_of_keywords
 from pytest_swarm.stack.compose_files import BadStack, find_file, resolve
 from pytest_swarm.stack.plan import plan_stack, stack_name
-from pytest_swarm.stack.provisioning import image_sources
-from pytest_swarm.stack.stack import Stack, deploy
+from pytest_swarm.stack.service_keywords import Translation, translate_options
+from pytest_swarm.stack.stack import Stack, deploy, load_stack_images
 
 if TYPE_CHECKING:
     import docker
     from docker.models.networks import Network
 
 __tracebackhide__ = is_expected
+_NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?")
 
 
+def _read_name(name: str) -> str:
+    if not _NAME.fullmatch(name):
+        raise unexpected("name", name, "1 to 63 letters, digits, '-' or '_'")
+    return name
+
+
+@reads_arguments
 class Cluster(Swarm, FaultMethods):
     """A local swarm whose nodes are containers. Tests deploy services on it, update them and inject faults."""
 
@@ -74,6 +88,8 @@ class Cluster(Swarm, FaultMethods):
         self.names_of_others: frozenset[str] = frozenset()
         """On a reused cluster, the names of the services that no test deployed."""
         self.faults = Faults(self)
+        self._resources = CreatedResources(self.directory)
+        self._given_images: set[str] = set()
 
     @property
     def api(self) -> Any:
@@ -85,11 +101,11 @@ class Cluster(Swarm, FaultMethods):
         """The current leader. Raises DeadlineExceeded if there is none for 30 s."""
         return self.wait_for_leader()
 
-    def wait_for_leader(self, timeout: float = 30.0) -> Node:
+    def wait_for_leader(self, timeout: Duration = 30.0) -> Node:
         """Wait until a manager that no fault has cut off reports a leader, and return it. Raises DeadlineExceeded."""
         return wait_until(self._find_leader, what="a leader", timeout=timeout, interval=0.02)
 
-    def failover_seconds(self, fault: Fault, timeout: float = 30.0) -> float:
+    def failover_seconds(self, fault: Fault, timeout: Duration = 30.0) -> float:
         """Wait for a leader and return the seconds since `fault` began. Call it right after injecting the fault.
 
         Only polling detects a failover. The remaining managers never report a leader that they cannot reach.
@@ -103,7 +119,7 @@ class Cluster(Swarm, FaultMethods):
         """Return the node with this name: `n1`, `n2` and so on, managers first. Raises ValueError if there is none."""
         return node_named(self.nodes, name)
 
-    def node_of(self, task: Mapping[str, Any]) -> Node:
+    def node_of(self, task: Task) -> Node:
         """Return the node of a task from `service.tasks()`. Raises ValueError if the task has none."""
         return self.node(super().node_of(task))
 
@@ -111,11 +127,11 @@ class Cluster(Swarm, FaultMethods):
         """Return a docker-py client connected to a node's API."""
         return self.node(name).client
 
-    def wait_ready(self, timeout: float = 60.0) -> None:
+    def wait_ready(self, timeout: Duration = 60.0) -> None:
         """Wait until all nodes are Ready and all managers are reachable. Raises DeadlineExceeded."""
         wait_until_ready(self.faults.usable_managers()[0], len(self.nodes), self.managers, timeout)
 
-    def wait_answering(self, timeout: float = 30.0) -> None:
+    def wait_answering(self, timeout: Duration = 30.0) -> None:
         """Wait until every node that no fault keeps down responds, such as after a crash. Raises DeadlineExceeded."""
         if isinstance(self._all_respond(), NotYet):
             wait_until(self._all_respond, what="every node's API", timeout=timeout)
@@ -123,6 +139,10 @@ class Cluster(Swarm, FaultMethods):
 
     def load_images(self, images: Mapping[str, Source]) -> None:
         """Load images into all nodes in parallel, each tagged with its key. Raises BadImage for an invalid source."""
+        self._load_sources(images)
+        self._given_images.update(images)
+
+    def _load_sources(self, images: Mapping[str, Source]) -> None:
         self.load_archives(as_archives(images, self.host, cache_directory(), self.progress))
 
     def load_archives(self, archives: Mapping[str, Archive]) -> None:
@@ -134,65 +154,59 @@ class Cluster(Swarm, FaultMethods):
         image: str,
         *,
         name: str | None = None,
-        replicas: int = 3,
-        publish: Mapping[int, int] | None = None,
-        order: Order = "stop-first",
-        parallelism: int = 1,
-        delay: float = 0.0,
-        monitor: float | None = None,
-        stop_grace_period: float | None = None,
-        command: Sequence[str] | None = None,
-        args: Sequence[str] | None = None,
-        env: Mapping[str, str] | None = None,
-        labels: Mapping[str, str] | None = None,
-        constraints: Sequence[str] = (),
-        healthcheck: Healthcheck | None = None,
-        networks: Sequence[str] = (),
-        endpoint_mode: EndpointMode = "vip",
-        timeout: float | None = None,
+        replicas: Replicas = 3,
+        publish: Ports | None = None,
+        endpoint_mode: EndpointMode | None = None,
+        timeout: Duration | None = None,
+        **settings: Unpack[ServiceOptions],
     ) -> Service:
-        """Create a service and wait until all replicas are running. `publish` maps published to target TCP ports
-        (default: `{8080: 8080}`). `command` replaces the image's ENTRYPOINT, and `args` its CMD.
+        """Create a service, and wait until all replicas are running. `publish` maps published to target TCP ports
+        (default: `{8080: 8080}`; `{}` for none). `endpoint_mode` is `"vip"`, or `"dnsrr"` for Docker without IPVS.
 
-        Raises docker.errors.APIError if the swarm rejects the service, and DeadlineExceeded after `timeout` seconds
-        (default: 120 plus the time that the healthcheck allows).
+        Raises BadArgument, docker.errors.APIError if the swarm rejects the service, and DeadlineExceeded after
+        `timeout` seconds (default: 120 plus the time that the healthcheck allows).
         """
-        deployment = Deployment(
-            image=image,
-            name=name or self._free_name(),
-            replicas=replicas,
-            publish={8080: 8080} if publish is None else publish,
-            publish_mode=self.engine.publish_mode(),
-            order=order,
-            parallelism=parallelism,
-            delay=delay,
-            monitor=monitor,
-            stop_grace_period=stop_grace_period,
-            command=command,
-            args=args,
-            env=env or {},
-            labels=labels or {},
-            constraints=constraints,
-            healthcheck=healthcheck,
-            networks=networks,
-            endpoint_mode=endpoint_mode,
-        )
-        with self.progress.durations.of(f"deploying {deployment.name}"):
+        options = read_options("deploy", settings, ("image", "name", "replicas", "publish", "endpoint_mode", "timeout"))
+        options = {keyword: value for keyword, value in options.items() if value is not None}
+        name = _read_name(name or self._free_name())
+        ports = {8080: 8080} if publish is None else cast(Mapping[int, int], publish)
+        fields = {keyword: value for keyword, value in options.items() if keyword in Deployment.__annotations__}
+        if endpoint_mode is None and options.get("networks") and self.engine.needs_ipvs and not has_ipvs():
+            endpoint_mode = "dnsrr"
+            fields["lacks_ipvs"] = True
+            self.progress(host_mode_note([name] if ports else []))
+        mode = self.engine.publish_mode()
+        deployment = Deployment(image, name, replicas, ports, mode, endpoint_mode=endpoint_mode or "vip", **fields)
+        with self.progress.durations.of(f"deploying {name}"):
             spec = service_spec(deployment)
-            created = self.api.create_service(
-                spec["TaskTemplate"],
-                name=spec["Name"],
-                labels=spec["Labels"] | {SERVICE_LABEL: self.owner.run},
-                mode=spec["Mode"],
-                update_config=spec["UpdateConfig"],
-                endpoint_spec=spec["EndpointSpec"],
-            )
-            service = Service(self, created["ID"], deployment)
+            spec = self._configuring(spec, options)(spec)
+            spec["Labels"][SERVICE_LABEL] = self.owner.run
+            service = Service(self, create_from_spec(self.api, spec), deployment)
             self._services.append(service)
             service.wait_converged(timeout=timeout)
             return service
 
-    def deploy_stack(self, *files: str | Path, name: str = "", timeout: float | None = None) -> Stack:
+    def create_network(self, name: str) -> str:
+        """Create an overlay network unless it exists, and return its name, for `networks=` and `dns`."""
+        if _read_name(name) not in (network["Name"] for network in self.api.networks()):
+            self.api.create_network(name, driver="overlay", attachable=True, labels=self._resources.labels())
+        return name
+
+    def _configuring(self, spec: Spec, options: Mapping[str, Any]) -> Callable[[Spec], Spec]:
+        resolved = dict(self._with_network_ids(options))
+        translation = Translation({})
+        if any(options.get(name) for name in COMPOSE_FIELDS):
+            translation = translate_options(self, with_options(spec, resolved, {}), options, self._resources.labels())
+        if translation.needs_one_node:
+            resolved["constraints"] = [f"node.hostname=={self._home_of(spec['Name'])}"]
+        return lambda current: with_options(current, resolved, translation.spec)
+
+    def _home_of(self, name: str) -> str:
+        """Return the node for a service's data. The last node is the one that is least likely to be the leader."""
+        running = [node for service in self._services if service.name == name for node in service.nodes()]
+        return running[0] if running else self.nodes[-1].name
+
+    def deploy_stack(self, *files: str | Path, name: str = "", timeout: Duration | None = None) -> Stack:
         """Deploy Compose files with `docker stack deploy`, and wait until every service is running.
 
         Images come from the local engine, or are built for services with `build:`. `name` defaults to the first
@@ -203,11 +217,13 @@ class Cluster(Swarm, FaultMethods):
             raise BadStack("deploy_stack needs a compose file")
         name = name or stack_name(paths[0].parent)
         plan = plan_stack(name, resolve(paths, self.progress), self.engine.publish_mode())
-        self.load_images(image_sources(self.host, plan))
+        load_stack_images(self, plan)
+        for note in plan.notes:
+            self.progress(f"stack {name}: {note}")
         return deploy(self, plan, timeout)
 
     def _check_shutdown(self, service: Service, request: Mapping[str, Any]) -> ShutdownAudit:
-        port = request.get("port") or next(iter(service.published_ports), 80)
+        port = read("port", request.get("port"), Port | None) or next(iter(service.published_ports), 80)
         traffic = traffic_of_keywords(request, service.deployment.publish, f"{self.nodes[0].address}:{port}")
         audit = check_running_version(self, service, traffic)
         self._shutdown_checks.append(audit)
@@ -233,12 +249,14 @@ class Cluster(Swarm, FaultMethods):
         try_all("nodes could not be activated", [functools.partial(self.activate, name) for name in names])
 
     def reset(self, *, keep: Collection[Service] = ()) -> None:
-        """Heal all faults, remove all services except those in `keep`, and activate all nodes.
+        """Heal all faults, remove all services except those in `keep` and what a test created for them, and activate
+        all nodes.
 
         Every step is attempted; failures are raised together as an ExceptionGroup.
         """
         removals = removal_steps(service for service in self._services if service not in keep)
-        try_all("the cluster could not be reset", [self.heal, *removals, self.activate_all])
+        steps = [self.heal, *removals, lambda: self._resources.remove_unused(self.api, self.nodes), self.activate_all]
+        try_all("the cluster could not be reset", steps)
 
     def close(self) -> None:
         """Stop observing the services and close the connections to the nodes. The containers keep running."""

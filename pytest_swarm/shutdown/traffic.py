@@ -7,6 +7,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from pytest_swarm.load.settings import BadLoad, LoadSettings, RequestOptions, parse_settings
+from pytest_swarm.runtime.arguments import read_keywords
+from pytest_swarm.runtime.values import BadArgument
 from swarm_loadgen.config import METHODS_WITH_BODY, SAFE_METHODS, Route
 from swarm_loadgen.markers import PLACEHOLDER
 from swarm_loadgen.request import Request
@@ -32,12 +34,11 @@ class Traffic:
 
 def traffic_of_keywords(keywords: Mapping[str, Any], publish: Mapping[int, int], address: str) -> Traffic:
     """Return exactly the request of `Service.check_shutdown`. Raises BadLoad."""
-    known = RequestOptions.__annotations__
-    if unknown := [name for name in keywords if name not in known]:
-        raise BadLoad(f"check_shutdown has no setting {unknown[0]!r}; it has {', '.join(known)}")
+    try:
+        read_keywords("check_shutdown", keywords, dict.fromkeys(RequestOptions.__annotations__, Any))
+    except BadArgument as error:
+        raise BadLoad(*error.args) from None
     settings = parse_settings(keywords)
-    if settings.port is not None and not (isinstance(settings.port, int) and 0 < settings.port < 2**16):
-        raise BadLoad(f"port is {settings.port!r}: expected a published port, or one that the container listens on")
     request = settings.request
     if request.body is None and settings.method in METHODS_WITH_BODY:
         request = dataclasses.replace(request, body=b"")

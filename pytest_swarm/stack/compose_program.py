@@ -58,16 +58,35 @@ def run_on_model(
     model: Body, arguments: Sequence[str], environment: Mapping[str, str], progress: Callable[[str], None]
 ) -> str:
     """Let Compose pull or build the images of a resolved model. Return why it failed, or ""."""
+    try:
+        result = _run(json.dumps(model, ensure_ascii=False), arguments, environment, progress)
+    except subprocess.TimeoutExpired:
+        return f"docker compose {arguments[0]} did not end within {BUILD_SECONDS} s"
+    return failure_line(result.stderr) if result.returncode else ""
+
+
+def normalize(text: str, progress: Callable[[str], None]) -> Body:
+    """Return a model in Compose's long syntax. Relative paths start in the current folder. Raises BadStack."""
+    arguments = ["config", "--format=json", "--no-normalize", "--no-consistency"]
+    try:
+        result = _run(text, arguments, os.environ, progress)
+    except subprocess.TimeoutExpired:
+        raise BadStack(f"docker compose config did not end within {BUILD_SECONDS} s") from None
+    if result.returncode:
+        raise BadStack(failure_line(result.stderr))
+    return dict(json.loads(result.stdout.decode().replace("$$", "$")))
+
+
+def _run(
+    text: str, arguments: Sequence[str], environment: Mapping[str, str], progress: Callable[[str], None]
+) -> subprocess.CompletedProcess[bytes]:
+    """Run Compose on the text of a model, in which it substitutes no variables."""
     options = ["--env-file", os.devnull, "--project-name", "swarm-rollout", "--file", "-", "--progress", "plain"]
     # Any builder but the engine's default would not see local images.
     kept = {name: value for name, value in environment.items() if not name.startswith(("COMPOSE_", "BUILDX_BUILDER"))}
     command = [*compose_command(progress), *options, *arguments]
-    text = json.dumps(model, ensure_ascii=False).replace("$", "$$").encode()
-    try:
-        result = subprocess.run(command, input=text, env=kept, capture_output=True, timeout=BUILD_SECONDS, check=False)
-    except subprocess.TimeoutExpired:
-        return f"docker compose {arguments[0]} did not end within {BUILD_SECONDS} s"
-    return failure_line(result.stderr) if result.returncode else ""
+    escaped = text.replace("$", "$$").encode(errors="replace")
+    return subprocess.run(command, input=escaped, env=kept, capture_output=True, timeout=BUILD_SECONDS, check=False)
 
 
 @functools.cache

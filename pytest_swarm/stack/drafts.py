@@ -7,10 +7,8 @@ without tasks or ports, and the draft's specification is then given back what wa
 from __future__ import annotations
 
 import copy
-from collections.abc import Mapping
-from typing import Any
 
-from pytest_swarm.cluster.service_spec import Spec
+from pytest_swarm.cluster.service_spec import Spec, constraints_of, ports_of, without_empty
 from pytest_swarm.stack.adaptation import VOLUME_PIN
 from pytest_swarm.stack.translation import Body, lookup
 
@@ -38,17 +36,11 @@ def from_draft(draft: Spec, draft_name: str, name: str, body: Body, old: Spec | 
     template["ForceUpdate"] = old["TaskTemplate"].get("ForceUpdate", 0)
     if _comparable(spec) == _comparable(old):
         return old
-    if _ports(spec) == _ports(old):  # another order of the same ports would replace the tasks
+    if ports_of(spec) == ports_of(old):  # another order of the same ports would replace the tasks
         spec["EndpointSpec"]["Ports"] = lookup(old, "EndpointSpec.Ports") or []
     if _pins(old) and not _pins(spec):  # the service's data is still on that node
-        template["Placement"] = {**(template.get("Placement") or {}), "Constraints": _constraints(spec) + _pins(old)}
+        template["Placement"] = {**(template.get("Placement") or {}), "Constraints": constraints_of(spec) + _pins(old)}
     return spec
-
-
-def replaces_tasks(old: Spec, new: Spec) -> bool:
-    """Whether a swarm replaces every task for this change. A task that satisfies a new placement stays."""
-    before, after = (_without_empty({**each["TaskTemplate"], "Placement": None}) for each in (old, new))
-    return before != after or _ports(old) != _ports(new)
 
 
 def _mode(body: Body) -> Spec:
@@ -68,32 +60,14 @@ def _port(port: Body) -> Spec:
     return {"TargetPort": int(port["target"]), **published, **how}
 
 
-def _ports(spec: Spec) -> set[tuple[object, ...]]:
-    return {
-        (each["TargetPort"], each.get("PublishedPort") or 0, each.get("Protocol"), each.get("PublishMode"))
-        for each in lookup(spec, "EndpointSpec.Ports") or ()
-    }
-
-
-def _constraints(spec: Spec) -> list[str]:
-    return list(lookup(spec, "TaskTemplate.Placement.Constraints") or ())
-
-
 def _pins(spec: Spec) -> list[str]:
-    return [each for each in _constraints(spec) if VOLUME_PIN in each]
+    return [each for each in constraints_of(spec) if VOLUME_PIN in each]
 
 
 def _comparable(spec: Spec) -> object:
     """Return what the user's file decides. Pins to a volume's node are ours, and depend on the other services."""
     template = spec["TaskTemplate"]
-    own = [each for each in _constraints(spec) if VOLUME_PIN not in each]
+    own = [each for each in constraints_of(spec) if VOLUME_PIN not in each]
     template = {**template, "Placement": {**(template.get("Placement") or {}), "Constraints": own}}
-    endpoint = lookup(spec, "EndpointSpec.Mode") or "vip", _ports(spec)
-    return _without_empty({**spec, "TaskTemplate": template, "EndpointSpec": None}), list(spec["Mode"]), endpoint
-
-
-def _without_empty(value: Any) -> Any:
-    """Drop the empty values, which a manager may omit."""
-    if not isinstance(value, Mapping):
-        return value
-    return {key: kept for key, each in value.items() if (kept := _without_empty(each))}
+    endpoint = lookup(spec, "EndpointSpec.Mode") or "vip", ports_of(spec)
+    return without_empty({**spec, "TaskTemplate": template, "EndpointSpec": None}), list(spec["Mode"]), endpoint

@@ -65,8 +65,9 @@ class StackCluster(ClusterAccess, Protocol):
     progress: Progress
     directory: Path
     host: docker.DockerClient
+    _given_images: set[str]
 
-    def load_images(self, images: Mapping[str, Source]) -> None: ...
+    def _load_sources(self, images: Mapping[str, Source]) -> None: ...
 
 
 def image_sources(host: docker.DockerClient, plan: StackPlan) -> dict[str, Source]:

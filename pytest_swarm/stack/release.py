@@ -21,12 +21,13 @@ from pytest_swarm.cluster.conditions import OperationFailed, has_run_once, is_li
 from pytest_swarm.cluster.one_shot import run_once
 from pytest_swarm.cluster.rollout import Step, recorded, roll_out
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
-from pytest_swarm.cluster.service_spec import Spec, pinned_image_of, with_image
+from pytest_swarm.cluster.service_spec import Spec, pinned_image_of, replaces_tasks, with_image
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.cluster.swarm_logs import Logged, keep_log
+from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
-from pytest_swarm.stack.drafts import replaces_tasks
+from pytest_swarm.runtime.values import Duration
 from pytest_swarm.stack.translation import lookup
 
 __tracebackhide__ = is_expected
@@ -67,6 +68,7 @@ class Migration:
         return f"the migration command of {self.name}" if self.is_command else f"the one-shot service {self.name}"
 
 
+@reads_arguments
 @dataclasses.dataclass(eq=False)
 class Release:
     """A prepared release. Call `migrate`, `update` and optionally `rollback`, in this order."""
@@ -97,11 +99,11 @@ class Release:
         self._exited: set[str] = set()
         self._old_tasks: dict[str, frozenset[str]] = {}  # of the services whose update has begun
 
-    def migrate(self, *, timeout: float = MIGRATION_SECONDS) -> list[Operation]:
+    def migrate(self, *, timeout: Duration = MIGRATION_SECONDS) -> list[Operation]:
         """Run each migration once, for at most `timeout` seconds. Raises MigrationFailed at the first that fails."""
         return [self._migrate(migration, timeout) for migration in self.migrations]
 
-    def update(self, hold: float = 0.0, *, timeout: float | None = None) -> Operation | None:
+    def update(self, hold: Duration = 0.0, *, timeout: Duration | None = None) -> Operation | None:
         """Update all changed services at once, and start the new ones. Returns None if there are neither.
 
         With `hold`, half of each service's tasks run the new version for that many seconds. Raises OperationFailed,
@@ -109,7 +111,7 @@ class Release:
         """
         return self._update([*self.changes, *self.added], hold, timeout)
 
-    def rollback(self, *, timeout: float | None = None) -> Operation | None:
+    def rollback(self, *, timeout: Duration | None = None) -> Operation | None:
         """Return the changed services to their old specifications, and remove the new ones. The data stays migrated,
         and no one-shot service runs again. Returns None if nothing was changed. Raises as `update` does.
         """

@@ -4,16 +4,15 @@ from __future__ import annotations
 
 import dataclasses
 import graphlib
-import shlex
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
 from pytest_swarm.audits.release import VersionNames
+from pytest_swarm.runtime.arguments import read_command
 from pytest_swarm.runtime.messages import Message
+from pytest_swarm.runtime.values import BadArgument
 from pytest_swarm.stack.hooks import owner_of
 from pytest_swarm.stack.translation import BadStack
-
-_SHELL_OPERATORS = frozenset(["&&", "||", ";", "|", ">", ">>", "<"])
 
 
 class NoChange(BadStack):
@@ -55,18 +54,12 @@ class Member:
     """How its image is built, if that is known. Equal builds give one image under several names."""
 
 
-def parse_command(command: str | Sequence[str], setting: str = "{name.migrate}") -> tuple[str, ...]:
-    """Split a migration command into arguments. Raises BadStack, without quoting it: it may contain a password."""
-    if not isinstance(command, str):
-        return tuple(command)
+def parse_command(command: str | Sequence[str], setting: str = "migrate") -> tuple[str, ...]:
+    """Split a command into arguments. Raises BadStack."""
     try:
-        words = tuple(shlex.split(command))
-    except ValueError as error:
-        raise BadStack(Message(setting + " is not a command: {error}", error=str(error).lower())) from None
-    if operator := next((word for word in words if word in _SHELL_OPERATORS), ""):
-        template = setting + ' contains {operator}, but no shell runs it: write it as sh -c "COMMAND"'
-        raise BadStack(Message(template, operator=operator))
-    return words
+        return read_command(setting, command)
+    except BadArgument as error:
+        raise BadStack(*error.args) from None
 
 
 def repository_of(image: str) -> str:

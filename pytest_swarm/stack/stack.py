@@ -17,8 +17,10 @@ from pytest_swarm.cluster.service import CONVERGE_SECONDS, QUOTED_LINES, Service
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.images.services import has_image
+from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import ExpectedError, is_expected
 from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.values import Duration
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.stack.compose_files import find_file, resolve
 from pytest_swarm.stack.plan import StackPlan, plan_stack, with_new_images
@@ -46,6 +48,7 @@ def starting() -> Iterator[None]:
         raise NotStarted(f"the old version did not start{advice}, so nothing was updated: {error}") from None
 
 
+@reads_arguments
 class Stack(Mapping[str, Service]):
     """A deployed stack. `stack["web"]` is the service named web in its compose file."""
 
@@ -97,7 +100,7 @@ class Stack(Mapping[str, Service]):
             merged = resolve(files, swarm.progress)
             next_plan = plan_stack(self.name, merged, swarm.engine.publish_mode(), None, plan.updated, plan)
         needed, request = with_new_images(next_plan or dataclasses.replace(plan, images={}), request, plan)
-        _load_images(cast(StackCluster, swarm), needed)
+        load_stack_images(cast(StackCluster, swarm), needed, is_release=True)
         return prepare(swarm, self._services, request, plan, next_plan)
 
     def release(
@@ -108,7 +111,7 @@ class Stack(Mapping[str, Service]):
         to: str | Path | Sequence[str | Path] = (),
         migrate: str | Sequence[str] = (),
         service: str = "",
-        hold: float = 0.0,
+        hold: Duration = 0.0,
     ) -> Release:
         """Apply the release that `prepare_release` returns: run its migrations, then update its services at once.
         With `hold`, half of each service's tasks run the new version for that many seconds.
@@ -120,7 +123,7 @@ class Stack(Mapping[str, Service]):
             self._swarm.progress(f"stack {self.name}: {release.summary()}")
         for finding in release.audit().findings():
             if not (migrate and finding.kind is ReleaseCode.NO_REPLICAS):
-                warnings.warn(str(finding), stacklevel=2)
+                warnings.warn(str(finding), stacklevel=3)
         self._releases.append(release)
         release.migrate()
         release.update(hold)
@@ -209,10 +212,14 @@ def caveats_of(stack: Stack) -> list[str]:
     return list(dict.fromkeys(caveats))
 
 
-def _load_images(cluster: StackCluster, plan: StackPlan) -> None:
-    """Load the plan's images, except those that only the nodes have, such as the ones from `swarm_images`."""
-    node = cluster.nodes[0].client
-    images = {
-        tag: name for tag, name in plan.images.items() if has_image(cluster.host, name) or not has_image(node, tag)
-    }
-    cluster.load_images(image_sources(cluster.host, dataclasses.replace(plan, images=images)))
+def load_stack_images(cluster: StackCluster, plan: StackPlan, *, is_release: bool = False) -> None:
+    """Load the plan's images, except those of `swarm_images`. Raises BadStack."""
+
+    def is_provided(tag: str, name: str) -> bool:
+        if tag in cluster._given_images:
+            return True
+        # The first deploy has built it, and the old version still runs it.
+        return is_release and not has_image(cluster.host, name) and has_image(cluster.nodes[0].client, tag)
+
+    images = {tag: name for tag, name in plan.images.items() if not is_provided(tag, name)}
+    cluster._load_sources(image_sources(cluster.host, dataclasses.replace(plan, images=images)))

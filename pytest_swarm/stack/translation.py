@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Any
 
+from pytest_swarm.cluster.service_options import lookup as lookup
 from pytest_swarm.runtime.errors import ExpectedError
 
 Body = dict[str, Any]
@@ -18,13 +19,6 @@ STARTED, COMPLETED = "service_started", "service_completed_successfully"
 
 def word_set(text: str) -> frozenset[str]:
     return frozenset(text.split())
-
-
-def lookup(body: Any, path: str) -> Any:
-    """Return the value at a dotted path such as `deploy.mode`, or None."""
-    for key in path.split("."):
-        body = (body or {}).get(key)
-    return body
 
 
 def note(template: str, items: Collection[str], separator: str = ", ") -> list[str]:

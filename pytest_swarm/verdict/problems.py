@@ -124,6 +124,8 @@ def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterato
     # Without a limit, these are only warnings.
     if any(each.startswith(("websocket", "stream")) for each in keys):
         draft.add("seen", *cut_lines(run.ledger))
+    if any(verdict.key.endswith("_dropped") and verdict.seen for verdict in broken):
+        draft.fix = "On the stop signal, close each WebSocket with code 1001 and end each stream, and then exit."
     if "changed" in keys:
         draft.add("seen", *run.ledger.change_lines())
     if any(unit_of(each) == "seconds" for each in keys):

@@ -68,10 +68,16 @@ class UrlClients:
     """A file with the current rate, which may change during the run."""
     keep_alive_every: int
     """Every n-th request uses a keep-alive connection."""
+
+
+@dataclasses.dataclass(frozen=True, repr=False)
+class HeldClients:
+    """The connections that stay open beside the requests. A path is empty for none."""
+
     websocket: str = ""
-    """The path for WebSockets; empty for none."""
     websocket_message: str = ""
     websocket_heartbeat: str = ""
+    stream: str = ""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -141,6 +147,7 @@ class Config:
     """Indexes into `routes`, sent in a cycle."""
     masked: Sequence[str] = dataclasses.field(default=(), repr=False)  # secrets besides those of the routes
     read_back: ReadBack | None = None
+    held: HeldClients = HeldClients()
 
     def to_json(self) -> str:
         return json.dumps(self, default=_encode)
@@ -151,7 +158,10 @@ class Config:
         return config
 
 
-_TYPES = {each.__name__: each for each in (Config, Route, ClosedLoad, OpenLoad, UrlClients, UserLocustfile, ReadBack)}
+_TYPES = {
+    kind.__name__: kind
+    for kind in (Config, Route, ClosedLoad, OpenLoad, UrlClients, HeldClients, UserLocustfile, ReadBack)
+}
 
 
 def _encode(value: object) -> dict[str, Any]:

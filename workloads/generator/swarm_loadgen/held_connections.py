@@ -21,7 +21,7 @@ from websocket import (
     WebSocketTimeoutException,
 )
 
-from swarm_loadgen.config import HELD_CLIENTS, OR_ADDRESS, Route, UrlClients
+from swarm_loadgen.config import HELD_CLIENTS, OR_ADDRESS, HeldClients, Route
 from swarm_loadgen.connection import Connection, StrictResponse
 from swarm_loadgen.failures import HeadersTooLarge, classify
 from swarm_loadgen.http_client import SingleShotClient
@@ -148,7 +148,7 @@ def open_websocket(
     url: str,
     headers: Mapping[str, str],
     timeout: float,
-    options: UrlClients,
+    options: HeldClients,
 ) -> HeldWebSocket:
     """Open a WebSocket with the client's timeouts and TLS settings, and send its first message. Raises NotOpened."""
     lowercase = {name.lower(): value for name, value in headers.items()}

@@ -18,7 +18,7 @@ from locust import stats
 from locust.env import Environment
 
 from swarm_loadgen.clients import ClientFactory, has_http2
-from swarm_loadgen.config import REQUESTS_FILE, STREAMS_FILE, WEBSOCKETS_FILE, Config, Route, UrlClients
+from swarm_loadgen.config import REQUESTS_FILE, STREAMS_FILE, WEBSOCKETS_FILE, Config, HeldClients, Route
 from swarm_loadgen.control import ControlProbe
 from swarm_loadgen.deadline import Deadline
 from swarm_loadgen.failures import record_failure, record_generator_failure
@@ -73,6 +73,10 @@ class Run:
         """The size of the last successful response, assets aside."""
         if self.clients.http2_only and not has_http2():
             abort(_NO_HTTP2)
+        if config.held.websocket:
+            self._hold_websockets(config.held)
+        if config.held.stream:
+            self._hold_stream(dataclasses.replace(route, path=config.held.stream))
         gevent.spawn(self._supervise)
 
     def send(
@@ -117,7 +121,7 @@ class Run:
     def record_unsent(self, number: int, due: Moment, reason: str) -> None:
         self._record(self._unsent(number, due, reason))
 
-    def hold_websockets(self, options: UrlClients) -> None:
+    def _hold_websockets(self, options: HeldClients) -> None:
         """Keep WebSockets open until the run ends."""
         # Imported late, because few loads need websocket-client.
         from swarm_loadgen.held_connections import HeldConnections, open_websocket
@@ -130,10 +134,13 @@ class Run:
 
     def hold_streams(self) -> None:
         """Keep the route's endless response open until the run ends. Further requests read only its beginning."""
+        self.clients.is_streaming = True
+        self._hold_stream(self._config.route)
+
+    def _hold_stream(self, route: Route) -> None:
         from swarm_loadgen.held_connections import HeldConnections, open_stream
 
-        self.clients.is_streaming = True
-        connect = functools.partial(open_stream, self.clients.new(), self._targets, self._config.route)
+        connect = functools.partial(open_stream, self.clients.new(), self._targets, route)
         self._background.append(HeldConnections(connect, self.results / STREAMS_FILE))
 
     def _attempt(self, client: SingleShotClient, number: int, route: Route, due: Moment | None) -> ClientRecord:

@@ -112,12 +112,12 @@ def test_a_service_behind_a_shell_never_receives_sigterm() -> None:
     assert not lines
 
 
-def test_a_service_from_deploy_gets_a_keyword_or_else_a_dockerfile_line() -> None:
+def test_a_service_from_deploy_gets_keywords() -> None:
     _, lines = shutdown_advice(StopFacts(exit_code=137), Ending.KILLED_FINISHING, 10.0, DEPLOYED)
     assert lines == "# in swarm.deploy()\nstop_grace_period=20"
 
     _, lines = shutdown_advice(StopFacts(server=server_named("apache2")), facts=DEPLOYED)
-    assert lines == "# in the Dockerfile\nSTOPSIGNAL SIGWINCH"
+    assert lines == '# in swarm.deploy()\nstop_signal="SIGWINCH"'
 
 
 @pytest.mark.parametrize(

@@ -46,7 +46,9 @@ def caveat_of(ledger: Ledger, route: Route) -> str:
 
 
 def test_an_update_that_replaced_no_task_proves_nothing() -> None:
-    assert found(Route("api"), SAME_AGAIN) == ["the update replaced no task: this image was already running"]
+    assert found(Route("api"), SAME_AGAIN) == [
+        "the update replaced no task: this image and these settings were already running"
+    ]
     assert found(Route("api")) == []
     assert found(Route("api"), Operation("scale 3 to 3", 2.0, 2.1)) == []
 

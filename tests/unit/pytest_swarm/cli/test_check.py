@@ -103,7 +103,10 @@ def run_check(outcome: Result | Exception, *options: str) -> tuple[int, Reporter
             result_of({150: "reset"}, Code.NO_TASK_REPLACED()),
             UNPROVEN,
             ("UNPROVEN", "unproven", "unproven"),
-            ["1. The update replaced no task: this image was already running", f"2. {UNKNOWN} (1 request lost)"],
+            [
+                "1. The update replaced no task: this image and these settings were already running",
+                f"2. {UNKNOWN} (1 request lost)",
+            ],
             "1 of 300 lost.",
             "",
         ),

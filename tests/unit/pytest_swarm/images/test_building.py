@@ -63,9 +63,10 @@ def test_buildkit_builds_wherever_it_is_available(engine: Any, tmp_path: Path, d
 
 def test_a_failure_of_buildkit_is_final(engine: Any, tmp_path: Path, docker_command: Path) -> None:
     (tmp_path / "Dockerfile").write_text("FROM scratch")
-    fake_docker(docker_command, "printf '#5 0.1 oops\\nERROR: exit code: 3\\n\\nView build details\\n' >&2; exit 1")
+    output = "#4 0.1 fine\n#5 0.1 oops\n#5 ERROR: exit code: 3\nERROR: exit code: 3\n\nView build details\n"
+    fake_docker(docker_command, f"printf '{output}' >&2; exit 1")
 
-    with pytest.raises(BadImage, match=r"Dockerfile failed: ERROR: exit code: 3$"):
+    with pytest.raises(BadImage, match=r"Dockerfile failed: ERROR: exit code: 3\n.* output ends:\n +oops$"):
         archives(engine, tmp_path, tmp_path)
     assert engine.calls == []
 
@@ -132,6 +133,15 @@ def test_missing_buildkit_is_reported_with_advice(engine: Any, tmp_path: Path, d
 def test_a_folder_without_a_dockerfile(engine: Any, tmp_path: Path) -> None:
     with pytest.raises(BadImage, match=r"there is no Dockerfile in /"):
         archives(engine, tmp_path, tmp_path)
+
+
+def test_the_legacy_builder_shows_the_output_of_the_failed_step(engine: Any, tmp_path: Path) -> None:
+    (tmp_path / "Dockerfile").write_text("FROM scratch\n")
+    lines = ["Step 1/2 : RUN a\n", "fine\n", "Step 2/2 : RUN b\n", " ---> Running in 1\n", "\x1b[91moops\n\x1b[0m"]
+    engine.build_fails = BuildError("non-zero code: 3", ({"stream": line} for line in lines))
+
+    with pytest.raises(BadImage, match=r"code: 3\n.* output ends:\n +oops$"):
+        archives(engine, tmp_path, tmp_path / "Dockerfile")
 
 
 def test_a_build_that_fails(engine: Any, tmp_path: Path) -> None:

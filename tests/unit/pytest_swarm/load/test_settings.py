@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 from pathlib import Path
-from typing import Any, get_type_hints
+from typing import Any
 
 import pytest
 
@@ -38,11 +38,17 @@ def command(**keywords: Any) -> list[str]:
 
 
 def test_the_type_hints_cover_every_keyword() -> None:
-    settings = {field.name: get_type_hints(LoadSettings)[field.name] for field in dataclasses.fields(LoadSettings)}
+    settings = {field.name for field in dataclasses.fields(LoadSettings)}
 
-    del settings["routes"], settings["masked"], settings["on_overload"]
-    # The path may also be a string.
-    assert get_type_hints(LoadOptions) == {**settings, "locustfile": str | Path | None}
+    assert LoadOptions.__annotations__.keys() == settings - {"routes", "masked", "on_overload"}
+
+
+def test_settings_are_read_as_people_write_them() -> None:
+    closed = parse_settings({"read_timeout": "1m", "method": "get", "targets": "n1", "port": "80"})
+    own = parse_settings({"locustfile": "a.py", "requests": None, "env": {"A": 1}, "options": "--shop 7"})
+
+    assert (closed.read_timeout, closed.method, closed.targets, closed.port) == (60, "GET", ("n1",), 80)
+    assert (own.env, own.options) == ({"A": "1"}, ("--shop", "7"))
 
 
 def test_a_closed_load_is_the_default() -> None:
@@ -96,7 +102,6 @@ def test_a_load_with_an_end_is_not_stopped(keywords: dict[str, Any]) -> None:
         ({"rate": 0, "duration": 30}, "rate is 0: expected a number above 0 for an open load"),
         ({"rate": -1, "duration": 30}, "rate is -1: expected a number above 0"),
         ({"requests": 2.5}, "requests is 2.5: expected an integer"),
-        ({"read_timeout": "5s"}, "read_timeout is '5s': expected a number"),
         (
             {"body_seconds": 2.0},
             "body is missing: add it or method='POST', or remove body_seconds",
@@ -109,7 +114,6 @@ def test_a_load_with_an_end_is_not_stopped(keywords: dict[str, Any]) -> None:
         ({"path": "shop"}, "path is 'shop': expected at most 8000 characters that begin with '/'"),
         ({"path": "/a b"}, "percent-encoded"),
         ({"path": "/\r\nX-Admin: 1"}, "percent-encoded"),
-        ({"method": "get"}, "method is 'get': expected one of GET, HEAD, POST"),
         ({"scheme": "ftp"}, "scheme is 'ftp': expected one of http, https"),
         ({"expect": "2xx"}, r"expect is '2xx': expected statuses such as 200, \(200, 307\) or '200-399'"),
         ({"expect": range(10**12)}, "expect is range"),
@@ -122,14 +126,6 @@ def test_a_load_with_an_end_is_not_stopped(keywords: dict[str, Any]) -> None:
         ({"scheme": "https", "first_source_port": 9}, "first_source_port does not work with TLS"),
         ({"tags": "smoke"}, "locustfile is missing: add locustfile=, or remove tags"),
         ({"locustfile": "f.py", "duration": 9, "env": {"PYTHONPATH": "x"}}, "env has PYTHONPATH: remove it"),
-        (
-            {"locustfile": "f.py", "duration": 9, "env": {"A": 1}},
-            "env has a value for A that is not text: expected {'A'",
-        ),
-        (
-            {"locustfile": "f.py", "duration": 9, "options": "--shop 7"},
-            "options is not a list: expected separate arguments",
-        ),
         ({"locustfile": "f.py", "duration": 9, "options": ["-u", "3"]}, "options has -u: use users= instead"),
         ({"locustfile": "f.py", "duration": 9, "options": ["--processes=2"]}, "options has --processes: remove it"),
         ({"locustfile": "f.py", "duration": 9, "tags": ["-x"]}, "tags is empty or has an invalid tag"),
@@ -148,7 +144,7 @@ def test_a_load_with_an_end_is_not_stopped(keywords: dict[str, Any]) -> None:
         ({"contains": "x", "method": "HEAD"}, "contains needs a body, which a response to HEAD lacks"),
         ({"contains": "x", "headers": {"Accept-Encoding": "zstd"}}, "contains cannot read pages in zstd"),
         ({"locustfile": "f.py", "url": "http://shop/"}, "locustfile defines its own requests: remove url$"),
-        ({"user": 3}, "a load has no setting 'user'; it has users, requests, rate, "),
+        ({"user": 3}, "a load has no setting 'user': did you mean users"),
     ],
 )
 def test_invalid_settings_are_explained(keywords: dict[str, Any], message: str) -> None:
@@ -236,7 +232,7 @@ def test_good_statuses_have_several_forms(expect: Any, statuses: set[int]) -> No
 
 def test_settings_reach_the_generator() -> None:
     closed = config(users=3, keep_alive=True, first_source_port=20000)
-    clients = UrlClients("/files/rate", 4, "/chat", "hello", "ping")
+    clients = UrlClients("/files/rate", 4)
 
     assert closed.workload == ClosedLoad(users=3, failure_pause=0.2, first_source_port=20000)
     assert (closed.targets_file, closed.stop_file, closed.keep_alive) == ("/files/targets", "", True)

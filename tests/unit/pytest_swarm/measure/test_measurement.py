@@ -94,7 +94,7 @@ def test_a_test_that_asserts_on_lost_is_warned_that_nothing_was_replaced(stage: 
 
     assert run.lost == 0
     assert run.explain().startswith(
-        "unproven: the update replaced no task: this image was already running (0 of 3 lost)\n"
+        "unproven: the update replaced no task: this image and these settings were already running (0 of 3 lost)\n"
     )
 
 

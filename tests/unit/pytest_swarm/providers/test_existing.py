@@ -87,7 +87,7 @@ def test_every_docker_version_of_the_nodes_is_named() -> None:
     [
         (lambda swarm: swarm.drain("n2"), "^swarm.drain disrupts .* staging: allow it with --swarm-allow-faults$"),
         (lambda swarm: swarm.activate("n3"), "--swarm-allow-faults$"),
-        (lambda swarm: swarm.kill_task({}), "--swarm-allow-faults$"),
+        (lambda swarm: swarm.kill_task({"ID": "a", "DesiredState": "running", "Status": {}}), "--swarm-allow-faults$"),
         (lambda swarm: swarm.kill("n2"), "^swarm.kill needs the nodes' machines"),
         (lambda swarm: swarm.deploy("web:1"), "^swarm.deploy needs a local cluster"),
         (lambda swarm: swarm.service("shop_web").remove(), "^shop_web existed before the tests"),

@@ -89,7 +89,7 @@ def test_a_server_with_companions_keeps_its_launcher() -> None:
     assert found.config == ""
 
 
-@pytest.mark.parametrize(("is_in_stack", "line"), [(False, "STOPSIGNAL SIGQUIT"), (True, "stop_signal: SIGQUIT")])
+@pytest.mark.parametrize(("is_in_stack", "line"), [(False, 'stop_signal="SIGQUIT"'), (True, "stop_signal: SIGQUIT")])
 def test_a_known_server_gets_its_signal(is_in_stack: bool, line: str) -> None:
     assert fault(cut(tree(("nginx: master process",))), is_in_stack=is_in_stack).config == line
 

@@ -7,9 +7,10 @@ from typing import Any
 import pytest
 
 from pytest_swarm.cluster.one_shot import exit_of, temporary_spec, with_command
+from pytest_swarm.cluster.service_spec import replaces_tasks
 from pytest_swarm.runtime.waiting import Done, NotYet
 from pytest_swarm.stack.compose_files import Merged
-from pytest_swarm.stack.drafts import draft_body, from_draft, replaces_tasks
+from pytest_swarm.stack.drafts import draft_body, from_draft
 from pytest_swarm.stack.plan import plan_stack, with_new_images
 from pytest_swarm.stack.release_plan import (
     Member,

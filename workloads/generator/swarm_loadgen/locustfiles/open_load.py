@@ -54,8 +54,6 @@ def _load() -> OpenLoad:
 @events.test_start.add_listener  # type: ignore[untyped-decorator]
 def start_run(environment: Environment, **_: Any) -> None:
     Scheduler.run_state = Run(locustfiles.CONFIG, environment)
-    if (url_clients := _load().url_clients) and url_clients.websocket:
-        Scheduler.run_state.hold_websockets(url_clients)
 
 
 class Scheduler(User):

@@ -13,7 +13,7 @@ import pytest
 
 from pytest_swarm.analysis.kinds import describe_kind, kind_of
 from swarm_loadgen import http_client
-from swarm_loadgen.config import UrlClients
+from swarm_loadgen.config import HeldClients
 from swarm_loadgen.held_connections import NotOpened, open_websocket
 from swarm_loadgen.http_client import Settings, SingleShotClient
 from swarm_loadgen.masking import Mask
@@ -167,7 +167,7 @@ def websocket_to(port: int) -> Any:
         f"ws://127.0.0.1:{port}/",
         {},
         30.0,
-        UrlClients("", 0),
+        HeldClients(),
     )
 
 
