@@ -6,6 +6,7 @@ import re
 from pathlib import Path
 
 from tests.architecture.imports import ROOT, module_name, sources, violations, within
+from tests.conftest import ARTICLE
 
 PLUGIN_LAYERS = (
     ("sources",),
@@ -122,3 +123,16 @@ def test_the_plugin_imports_only_pure_modules_of_the_load_generator() -> None:
         return not imported.startswith("swarm_loadgen.") or imported in allowed
 
     assert violations(plugin_sources(), is_allowed) == []
+
+
+def test_the_scenarios_can_be_copied_into_another_project() -> None:
+    """They import only public names, and use only the fixtures of pytest and the plugin."""
+    imports, fixtures = set(), set()
+    for name in ARTICLE:
+        for node in ast.walk(ast.parse((ROOT / f"tests/cluster/test_{name}.py").read_text("utf-8"))):
+            if isinstance(node, ast.ImportFrom):
+                imports.add(node.module)
+            elif isinstance(node, ast.FunctionDef):
+                fixtures |= {argument.arg for argument in node.args.args}
+    assert imports == {"__future__", "pytest_swarm"}
+    assert fixtures - {"order"} == {"swarm", "load", "request"}  # `order` is a parameter

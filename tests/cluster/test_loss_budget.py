@@ -3,19 +3,18 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
 
 import pytest
 
-from pytest_swarm import BudgetBroken, Load
-from pytest_swarm.cluster.service import Service
-from tests.printed import unwrapped
+from pytest_swarm import BudgetBroken, Cluster, Load
 
 pytestmark = [pytest.mark.cluster, pytest.mark.loss_budget(lost=0, duplicates=0, p99="5s")]
 
+COMMAND = "/docker-swarm-test"
 
-def test_update_under_an_open_loop_load_meets_its_budget(deploy: Callable[..., Service], load: Load) -> None:
-    web = deploy(replicas=3, order="start-first")
+
+def test_update_under_an_open_loop_load_meets_its_budget(swarm: Cluster, load: Load) -> None:
+    web = swarm.deploy("docker-swarm-test:1", name="web", command=COMMAND, replicas=3, order="start-first")
 
     with load(web, rate=10, late_after=2, targets="all-nodes", minimum_rate=5) as run:
         web.update(image="docker-swarm-test:2")
@@ -25,12 +24,18 @@ def test_update_under_an_open_loop_load_meets_its_budget(deploy: Callable[..., S
     assert run.control.asked > 20
 
 
-def test_update_without_drain_exceeds_its_budget(deploy: Callable[..., Service], load: Load) -> None:
-    web = deploy(replicas=2, labels={"swarm.drain": "off", "swarm.withdraw": "off"})
+def test_update_without_drain_exceeds_its_budget(swarm: Cluster, load: Load) -> None:
+    web = swarm.deploy(
+        "docker-swarm-test:1",
+        name="web",
+        command=COMMAND,
+        replicas=2,
+        labels={"swarm.drain": "off", "swarm.withdraw": "off"},
+    )
 
     run = load(web, users=10, requests=None, targets="all-nodes")
     with pytest.raises(BudgetBroken, match=r"^the loss budget is broken: lost: allowed 0, seen [1-9]") as failure, run:
         web.update(image="docker-swarm-test:2")
 
-    assert "while replacing slot" in unwrapped(str(failure.value))
+    assert "while replacing slot" in " ".join(str(failure.value).split())
     assert re.search(r"control target: \d+ of \d+ requests succeeded", str(failure.value))

@@ -2,21 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 import pytest
 
-from pytest_swarm import Load
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.providers.local import Cluster
+from pytest_swarm import Cluster, Load
 
 pytestmark = pytest.mark.cluster
+
+COMMAND = "/docker-swarm-test"
 
 SLOW_TO_LISTEN = {"BOOT_SECONDS": "2"}
 
 
-def test_scaling_up_and_down_loses_nothing(deploy: Callable[..., Service], load: Load) -> None:
-    web = deploy(replicas=3, env=SLOW_TO_LISTEN)
+def test_scaling_up_and_down_loses_nothing(swarm: Cluster, load: Load) -> None:
+    web = swarm.deploy("docker-swarm-test:1", name="web", command=COMMAND, replicas=3, env=SLOW_TO_LISTEN)
 
     with load(web, targets="all-nodes") as run:
         web.scale(6)
@@ -26,8 +24,8 @@ def test_scaling_up_and_down_loses_nothing(deploy: Callable[..., Service], load:
     assert run.duplicates == 0, run.explain()
 
 
-def test_draining_a_node_loses_nothing(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
-    web = deploy(replicas=3, env=SLOW_TO_LISTEN)
+def test_draining_a_node_loses_nothing(swarm: Cluster, load: Load) -> None:
+    web = swarm.deploy("docker-swarm-test:1", name="web", command=COMMAND, replicas=3, env=SLOW_TO_LISTEN)
     # It goes on taking requests in, and passes them to the others.
     node = web.nodes()[-1]
 
@@ -39,8 +37,8 @@ def test_draining_a_node_loses_nothing(swarm: Cluster, deploy: Callable[..., Ser
     assert run.duplicates == 0, run.explain()
 
 
-def test_updating_a_service_slow_to_listen_loses_nothing(deploy: Callable[..., Service], load: Load) -> None:
-    web = deploy(replicas=3, env=SLOW_TO_LISTEN)
+def test_updating_a_service_slow_to_listen_loses_nothing(swarm: Cluster, load: Load) -> None:
+    web = swarm.deploy("docker-swarm-test:1", name="web", command=COMMAND, replicas=3, env=SLOW_TO_LISTEN)
 
     with load(web, requests=None, targets="all-nodes") as run:
         web.update(image="docker-swarm-test:2")
