@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import inspect
-from collections.abc import Callable, Iterator, Mapping
+import json
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 import pytest
@@ -12,13 +13,15 @@ from pytest_swarm import Load
 from pytest_swarm.providers.local import Cluster
 from tests.documents import CHECKOUT, Example, examples
 
-pytestmark = pytest.mark.cluster
+pytestmark = [pytest.mark.cluster, pytest.mark.shutdown_check]
 
 BLOCK_SECONDS = "0.8"
+LISTENS = ["/usr/bin/python3", "-ISBc", "import socket; socket.socket().connect(('127.0.0.1', 8080))"]
 EXAMPLES = {
     "README.md": ("test_update_loses_nothing",),
     "docs/first-test.md": ("test_update_loses_nothing", "test_names_during_an_update"),
     "docs/shutdown.md": ("test_the_new_version_shuts_down_gracefully", "test_the_slowest_route_survives_a_stop"),
+    "docs/services.md": ("test_a_new_setting_loses_nothing",),
     "docs/faults.md": ("test_a_worker_dies", "test_failover"),
     "docs/stacks.md": ("test_release_and_rollback_lose_nothing",),
 }
@@ -31,7 +34,7 @@ CASES = [(path, name) for path, names in EXAMPLES.items() for name in names]
 
 @pytest.fixture(scope="module")
 def shop_images(tmp_path_factory: pytest.TempPathFactory, swarm: Cluster, swarm_images: Mapping[str, Path]) -> Path:
-    """Load the sample service as the examples' images, with the command /shop and a shorter blocking time.
+    """Load the sample service as the examples' images, as a correct service with the command /shop.
 
     Returns the build folder of the first version, which also has a compose file.
     """
@@ -40,7 +43,9 @@ def shop_images(tmp_path_factory: pytest.TempPathFactory, swarm: Cluster, swarm_
         folder = tmp_path_factory.mktemp(f"shop-{version}")
         (folder / "files.tar.gz").write_bytes(swarm_images[f"docker-swarm-test:{version}"].read_bytes())
         (folder / "Dockerfile").write_text(
-            f'FROM scratch\nADD files.tar.gz /\nADD shop /\nENV BLOCK_SECONDS={BLOCK_SECONDS}\nCMD ["/shop"]\n'
+            f"FROM scratch\nADD files.tar.gz /\nADD shop /\nENV BLOCK_SECONDS={BLOCK_SECONDS} GRACEFUL=1\n"
+            'CMD ["/shop"]\n'
+            f"HEALTHCHECK --interval=1s --start-period=60s CMD {json.dumps(LISTENS)}\n"
         )
         shop = folder / "shop"
         shop.write_text('#!/bin/sh\nexec /docker-swarm-test "$@"\n')
@@ -51,25 +56,9 @@ def shop_images(tmp_path_factory: pytest.TempPathFactory, swarm: Cluster, swarm_
     return images["app:1"]
 
 
-@pytest.fixture
-def own_networks(swarm: Cluster) -> Iterator[None]:
-    """Remove the networks that an example creates, after removing its services."""
-    before = overlay_networks(swarm)
-    yield
-    for service in swarm.services:
-        service.remove()
-    for network in overlay_networks(swarm) - before:
-        swarm.api.remove_network(network)
-
-
-def overlay_networks(swarm: Cluster) -> set[str]:
-    """Only overlay networks, because local bridge networks differ between managers."""
-    return {str(network["Id"]) for network in swarm.api.networks(filters={"driver": "overlay"})}
-
-
 @pytest.mark.parametrize(("path", "name"), CASES, ids=[f"{path}::{name}" for path, name in CASES])
-@pytest.mark.usefixtures("own_networks")
 def test_an_example_runs(
+    request: pytest.FixtureRequest,
     swarm: Cluster,
     load: Load,
     shop_images: Path,
@@ -81,6 +70,8 @@ def test_an_example_runs(
         pytest.skip("these examples need four nodes")
     monkeypatch.chdir(shop_images)
     function = example_named(path, name)
+    for mark in getattr(function, "pytestmark", ()):
+        request.applymarker(getattr(pytest.mark, mark.name)(*mark.args, **mark.kwargs))
     given = {"swarm": swarm, "load": load}
     function(**{parameter: given[parameter] for parameter in inspect.signature(function).parameters})
 
@@ -90,6 +81,8 @@ def test_every_example_with_a_test_is_covered() -> None:
     # The examples of budgets have no body, and the fixture `watch` needs no cluster: test_watch_fixture.py covers it.
     # test_replay.py and test_lost_jobs.py have the applications that these pages need.
     left_out = [each for each in left_out if each.path.name not in ("version-skew.md", "writes.md")]
+    # test_service_options.py has a server with WebSockets.
+    left_out = [each for each in left_out if "websocket=" not in each.source]
     assert [each.name for each in left_out if ": ..." not in each.source and "(watch)" not in each.source] == []
 
 
@@ -100,7 +93,7 @@ def is_run(example: Example) -> bool:
 
 def example_named(path: str, name: str) -> Callable[..., None]:
     (example,) = [each for each in examples("python") if each.path == CHECKOUT / path and f"def {name}(" in each.source]
-    namespace: dict[str, object] = {}
+    namespace: dict[str, object] = {"pytest": pytest}
     code = compile("\n" * (example.line) + example.source, str(example.path), "exec")
     exec(code, namespace)
     function = namespace[name]
