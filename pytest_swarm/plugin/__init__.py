@@ -50,7 +50,9 @@ def pytest_load_initial_conftests(early_config: pytest.Config) -> Generator[None
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    pytest_hook.pytest_configure(config)  # a command of --run that replaces PYTHONPATH hides its entry point
+    # A command of --run that replaces PYTHONPATH hides the entry point of these hooks.
+    pytest_hook.pytest_cmdline_main(config)
+    pytest_hook.pytest_configure(config)
     markers.register(config)
     session = Session(options.resolve(config.getoption, os.environ, config.getini), Progress.on_standard_error())
     config.stash[SESSION_KEY] = session

@@ -9,13 +9,28 @@ import os
 import traceback
 import uuid
 from typing import Any
+from urllib.parse import urlsplit
 
 import pluggy
 
 FOLDER = "SWARM_ROLLOUT_HOOKS"
+BASE_URL = "SWARM_ROLLOUT_BASE_URL"
 _NAME = "swarm-rollout-results"
 _NO_TESTS = 5
 _hook = pluggy.HookimplMarker("pytest")
+
+
+def pytest_addoption(parser: Any, pluginmanager: Any) -> None:
+    if pluginmanager.is_blocked("junitxml"):  # PYTEST_ADDOPTS has its option
+        parser.addoption("--junitxml")
+
+
+@_hook(tryfirst=True)
+def pytest_cmdline_main(config: Any) -> None:
+    """The tests' own --base-url may name a real site. This precedes every `pytest_configure` that reads it."""
+    own = getattr(config.option, "base_url", None)
+    if isinstance(own, str) and os.environ.get(BASE_URL):
+        config.option.base_url = os.environ[BASE_URL] + (urlsplit(own).path if "://" in own else "")
 
 
 @_hook(tryfirst=True)

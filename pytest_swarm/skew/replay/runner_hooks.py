@@ -32,9 +32,10 @@ def install(folder: Path, only: Sequence[Case] | None) -> None:
     (folder / "only.json").write_text(json.dumps(selectors))
 
 
-def variables(folder: PurePath, inherited: Mapping[str, str]) -> dict[str, str]:
+def variables(folder: PurePath, base_url: str, inherited: Mapping[str, str]) -> dict[str, str]:
     return {
         pytest_hook.FOLDER: str(folder),
+        pytest_hook.BASE_URL: base_url or "http://127.0.0.1:0",  # nothing can listen there
         "PYTHONPATH": os.pathsep.join(filter(None, [inherited.get("PYTHONPATH"), str(folder)])),
         "PYTEST_CURRENT_TEST": "",  # the hook ignores a pytest that one of the team's tests starts
         "PW_TEST_REPORTER": inherited.get("PW_TEST_REPORTER") or str(folder / _REPORTER),

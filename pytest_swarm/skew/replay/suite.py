@@ -28,7 +28,6 @@ REPORT, HOOKS, OUTPUT = "junit.xml", "hooks", "output"
 _MAX_REPORT_BYTES = 50 * 1024 * 1024
 _POLL_SECONDS = 0.02  # much less than a runner needs to start
 _OUTPUT_BYTES = 64 * 1024
-_ADDOPTS = re.compile(r"^addopts\b.*(?:\n[ \t].*)*", re.MULTILINE)
 _OWN_REPORT = re.compile(r"--junit-?xml[= ]['\"]?([^\s'\";&|]+)")
 _URL_VARIABLES = (
     *("BASE_URL", "PYTEST_BASE_URL", "PLAYWRIGHT_TEST_BASE_URL", "CYPRESS_BASE_URL"),
@@ -68,7 +67,7 @@ def run_suite(suite: Suite, base_url: str, environment: Mapping[str, str] | None
     with scratch_folder() as own:
         command, folder = suite.command, suite.folder or Path.cwd()
         added = {**(environment or {}), **_export_variables(folder, own)}
-        added |= variables(command, base_url, own, folder, {**os.environ, **added})
+        added |= variables(command, base_url, own, {**os.environ, **added})
         results = Results(suite, own, [folder / each for each in _OWN_REPORT.findall(command)])
         script = f"exec >>{shlex.quote(str(own / OUTPUT))} 2>&1; cd {shlex.quote(str(folder))} || exit\n{command}"
         running = RunningCommand(["env", *map("=".join, added.items()), *_shell(command), script])
@@ -103,27 +102,17 @@ def _export_variables(folder: Path, scratch: Path) -> dict[str, str]:
     return {"UV_NO_SYNC": "1", "PYTHONPATH": paths, **roots}
 
 
-def variables(command: str, base_url: str, own: PurePath, folder: Path, inherited: Mapping[str, str]) -> dict[str, str]:
+def variables(command: str, base_url: str, own: PurePath, inherited: Mapping[str, str]) -> dict[str, str]:
     """Return what to add to the environment of a command that sees its run's folder at `own`."""
     report, given = own / REPORT, inherited.get("PYTEST_ADDOPTS", "")
-    configured = " ".join([given, *_pytest_options(folder)])
-    # Without their plugins, these options would be errors.
-    options = [] if "no:junitxml" in configured + command else [f"--junitxml={report}"]
-    if base_url and "--base-url" in configured:  # it wins over PYTEST_BASE_URL, and names another site
-        options.append(f"--base-url={base_url}")
+    options = [] if "no:junitxml" in given + command else [f"--junitxml={report}"]
     return {
         **dict.fromkeys(_URL_VARIABLES if base_url else (), base_url),
         **dict.fromkeys(_REPORT_VARIABLES, str(report)),
         **{name: f"127.0.0.1,{inherited.get(name, '')}".rstrip(",") for name in ("no_proxy", "NO_PROXY")},
-        **runner_hooks.variables(own / HOOKS, inherited),
+        **runner_hooks.variables(own / HOOKS, base_url, inherited),
         "PYTEST_ADDOPTS": f"{given} {shlex.join(options)} --maxfail=0",
     }
-
-
-def _pytest_options(folder: Path) -> Iterator[str]:
-    for name in ("pytest.ini", "pytest.toml", "pyproject.toml", "tox.ini", "setup.cfg"):
-        with contextlib.suppress(OSError):
-            yield from _ADDOPTS.findall((folder / name).read_text(errors="replace"))
 
 
 class Results:

@@ -156,7 +156,7 @@ def test_pytest_gets_the_address_despite_its_addopts_and_excluded_paths_are_left
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = -q\n  --base-url=http://127.0.0.1:1")
+    (tmp_path / ".pytest.ini").write_text("[pytest]\naddopts = -p no:junitxml\n\n  --base-url=http://127.0.0.1:0/api")
     (tmp_path / "conftest.py").write_text("def pytest_addoption(parser): parser.addoption('--base-url')")
     (tmp_path / "test_it.py").write_text(
         "import os, urllib.request\n"
@@ -164,10 +164,10 @@ def test_pytest_gets_the_address_despite_its_addopts_and_excluded_paths_are_left
         "    urllib.request.urlopen(pytestconfig.option.base_url + '/orders').close()\n"
         "    urllib.request.urlopen(os.environ['HURL_VARIABLE_BASE_URL'] + '/admin/users').close()"
     )
-    command = f"{sys.executable} -m pytest -q --disable-plugin-autoload"
+    command = f"{sys.executable} -m pytest -q --disable-plugin-autoload -p swarm_rollout_hook"
 
     with proxied(lambda _: (200, {}, "")) as (base_url, recorder):
         visit(Sources(command, scope=Scope(exclude=("/admin/*",))), base_url, recorder, Progress(None))
 
-    assert [each.target for each, _ in recorder.exchanges] == ["/orders"]
+    assert [each.target for each, _ in recorder.exchanges] == ["/api/orders"]
     assert list(recorder.limits) == ["requests that match --exclude were not recorded"]
