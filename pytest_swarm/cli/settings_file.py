@@ -13,7 +13,7 @@ from pytest_swarm.host.entry_point import UsageError
 
 _TOOL = "swarm-rollout"
 _OWN, _SHARED = Path(f"{_TOOL}.toml"), Path("pyproject.toml")
-_MENTION = re.compile(r"""^[\s\[]*(tool\s*\.\s*)?["']?swarm[-_]rollout["']?\s*[\].=]""", re.MULTILINE)
+_MENTION = re.compile(r"""^[ \t\[]*(tool\s*\.\s*)?["']?swarm[-_]rollout["']?\s*[\].=]""", re.MULTILINE)
 
 
 def read_settings() -> tuple[Path, dict[str, Any]]:
@@ -55,3 +55,5 @@ def _parse(file: Path, text: str) -> dict[str, Any]:
         return tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:
         raise UsageError(f"{file} is not valid TOML: {error}") from None
+    except (ValueError, RecursionError):
+        raise UsageError(f"{file} has a number that is too long, or is nested too deeply: correct that value") from None
