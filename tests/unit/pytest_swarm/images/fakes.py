@@ -7,7 +7,7 @@ import tarfile
 from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
-from typing import Any
+from typing import IO, Any
 
 from docker.errors import ImageNotFound
 
@@ -42,8 +42,9 @@ class FakeEngine:
             raise ImageNotFound("404 Client Error")
         return self._image()
 
-    def _build(self, path: str, **options: object) -> Any:
-        self.calls.append(("build", path))
+    def _build(self, fileobj: IO[bytes], **options: object) -> Any:
+        with tarfile.open(fileobj=fileobj) as context:
+            self.calls.append(("build", *context.getnames()))
         self.build_options = options
         if self.build_fails is not None:
             raise self.build_fails

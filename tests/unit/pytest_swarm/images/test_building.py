@@ -27,7 +27,17 @@ def test_a_folder_is_built(engine: Any, tmp_path: Path) -> None:
     (folder / "Dockerfile").write_text("FROM scratch\n")
 
     assert archives(engine, tmp_path, folder)["shop:1"].is_saved
-    assert ("build", str(folder)) in engine.calls
+    assert ("build", "Dockerfile") in engine.calls
+
+
+def test_dockerignore_is_matched_with_case(engine: Any, tmp_path: Path) -> None:
+    (folder := tmp_path / "shop").mkdir()
+    for name, text in {"Dockerfile": "FROM a", ".dockerignore": "STATUS\nD*\n.*", "status": "", "Draft": ""}.items():
+        (folder / name).write_text(text)
+
+    archives(engine, tmp_path, folder)
+
+    assert ("build", ".dockerignore", "Dockerfile", "status") in engine.calls
 
 
 def fake_docker(command: Path, script: str) -> None:
@@ -108,7 +118,7 @@ def test_the_legacy_builder_gets_what_both_builders_build_alike(engine: Any, tmp
 
     as_archives({"shop:1": Build(tmp_path, args={"TARGETARCH": "amd64"})}, engine, tmp_path, messages.append)
 
-    assert engine.calls == [("build", str(tmp_path))]
+    assert engine.calls == [("build", "Dockerfile")]
     assert "with the legacy builder instead of BuildKit" in messages[1]
 
 
