@@ -12,7 +12,7 @@ from pathlib import Path
 from pytest_swarm.stack.compose_files import Merged
 from pytest_swarm.stack.file_kinds import HEAD_BYTES, is_application_code
 from pytest_swarm.stack.migrations import may_migrate
-from pytest_swarm.stack.runner_service import is_runner, names_tests
+from pytest_swarm.stack.runner_service import is_runner
 from pytest_swarm.stack.selection import LEFT_OUT, NOT_CHOSEN
 from pytest_swarm.stack.translation import BadStack, Body
 
@@ -62,20 +62,19 @@ class Built:
         """The active services, except for those that only run tests."""
         return [name for name in self.active if not is_runner(name, self.active, self.active)]
 
-    def has_application(self) -> bool:
-        """A stack may build only its proxy, its database or its tests, and pull the application."""
-        bodies = (self.active[name] for name in self.released)
-        return any(self._mounts_code(body) or any(self._code_in(_contexts(body))) for body in bodies)
+    def dormant_with(self, path: Path) -> dict[str, Body]:
+        """Return the services that do not start, and have the file in a build context or mount."""
+        bodies = {name: self.merged.all_services[name] for name in self.not_started()}
+        return {name: body for name, body in bodies.items() if self._covers(body, self.root / path)}
 
-    def code(self) -> dict[Path, object]:
-        """Return all of the repository's code, whether or not a service has it."""
-        return self._contents([str(self.root)])
-
-    def code_only_of(self, name: str) -> dict[Path, object]:
-        """Return the code in a service's build contexts and mounts that is in those of no released service."""
-        others = [path for each in self.released for path in map(self._own, _sources(self.active[each])) if path]
-        own = self._contents(_sources(self.merged.all_services.get(name, {})))
-        return {path: each for path, each in own.items() if not any(map((self.root / path).is_relative_to, others))}
+    def is_left_out(self, path: Path) -> bool:
+        """Whether the file belongs to a service that the user has left out. A shared context does not show that."""
+        others = [own for name in self.released for own in map(self._own, _sources(self.active[name])) if own]
+        return any(
+            not any(self._covers(body, source) for source in others)
+            for body in self.dormant_with(path).values()
+            if {LEFT_OUT, NOT_CHOSEN}.intersection(body.get("profiles") or ())
+        )
 
     def not_started(self) -> list[str]:
         """Return the services with the repository's code that are not compared."""
@@ -90,9 +89,11 @@ class Built:
             body |= {"image": image, "build": None}
         payloads = [self._payload(kind, each) for kind in ("configs", "secrets") for each in body.get(kind) or ()]
         paths = [*_sources(body), *(each.get("file", "") for each in payloads)]
-        files = {each.relative_to(self.root): _content(each) for each in self._files(paths)}
         settings = json.dumps([body, payloads], sort_keys=True)
-        return _State(settings.replace(json.dumps(str(self.root.parent))[1:-1], ""), files)
+        return _State(settings.replace(json.dumps(str(self.root.parent))[1:-1], ""), self.contents(paths))
+
+    def contents(self, paths: Sequence[str]) -> dict[Path, object]:
+        return {file.relative_to(self.root): _content(file) for file in self._files(paths)}
 
     def _payload(self, kind: str, entry: Body) -> Body:
         return (self.merged.configuration.get(kind) or {}).get(entry["source"]) or {}
@@ -100,14 +101,11 @@ class Built:
     def _mounts_code(self, body: Body) -> bool:
         paths = [each["source"] for each in _binds(body) if not each["target"].startswith(_DATABASE_SETUP)]
         paths += [self._payload("configs", each).get("file", "") for each in body.get("configs") or ()]
-        return any(self._code_in(paths))
+        files = (file for file in self._files(paths) if not file.is_symlink())
+        return any(is_application_code(file.relative_to(self.root), _head(file)) for file in files)
 
-    def _contents(self, paths: Sequence[str]) -> dict[Path, object]:
-        return {each.relative_to(self.root): _content(each) for each in self._code_in(paths)}
-
-    def _code_in(self, paths: Sequence[str]) -> Iterator[Path]:
-        files = (each for each in self._files(paths) if not each.is_symlink())
-        return (each for each in files if is_application_code(each.relative_to(self.root), _head(each)))
+    def _covers(self, body: Body, path: Path) -> bool:
+        return any(path.is_relative_to(source) for source in map(self._own, _sources(body)) if source)
 
     def _own(self, path: str) -> Path | None:
         """Return the part of the export that a path covers. All else, such as a URL, is the same for both versions."""
@@ -125,15 +123,9 @@ def changed_services(old: Built, new: Built) -> list[str]:
     return [name for name in sorted({*old.services, *new.services}) if old.state_of(name) != new.state_of(name)]
 
 
-def dormant_changes(old: Built, new: Built) -> list[str]:
-    """Return the services with changed code that only a profile keeps from starting, apart from test runners."""
-    bodies = {name: new.merged.all_services[name] for name in new.not_started()}
-    return [
-        name
-        for name, body in bodies.items()
-        if not names_tests(name, body) and {LEFT_OUT, NOT_CHOSEN}.isdisjoint(body.get("profiles") or ())
-        if old.code_only_of(name) != new.code_only_of(name)
-    ]
+def changed_files(old: Built, new: Built) -> list[Path]:
+    before, after = (version.contents([str(version.root)]) for version in (old, new))
+    return sorted(path for path in before.keys() | after.keys() if before.get(path) != after.get(path))
 
 
 def with_changed_files(old: Built, new: Built) -> list[str]:

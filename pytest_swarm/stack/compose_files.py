@@ -22,6 +22,7 @@ from pytest_swarm.cluster.confidential import private_values, secret_values
 from pytest_swarm.stack.compose_program import compose_command
 from pytest_swarm.stack.env_errors import env_file_error, missing_env_file
 from pytest_swarm.stack.env_files import readable_values, values_of
+from pytest_swarm.stack.export_view import VIEW_FILE, VIEW_KEY, ExportView
 from pytest_swarm.stack.hooks import with_one_shots
 from pytest_swarm.stack.selection import SELECTION_FILE, Selection, override_for
 from pytest_swarm.stack.translation import BadStack, Body, Dependencies, awaited_services, note, translate
@@ -202,6 +203,8 @@ class _Compose:
         self.unselected: dict[str, Body] = {}
         """If there is a selection, all services as they were before it."""
         self._override = ""
+        views = (file.read_bytes().replace(b"$$", b"$") for file in files if file.name == VIEW_FILE)
+        self._view = next((ExportView(*json.loads(text)[VIEW_KEY]) for text in views), None)
 
     def read(self, *options: str, needs_dotenv: bool) -> tuple[Body, str]:
         """Return the merged model and Compose's warnings."""
@@ -243,7 +246,8 @@ class _Compose:
             msgspec.json.decode(file.read_bytes(), type=Selection),
             self._files[: self._files.index(file)],
         )
-        self._command += [f"--env-file={each}" for each in selection.env_files]
+        env_files = map(self._view.path_of, selection.env_files) if self._view else selection.env_files
+        self._command += [f"--env-file={path}" for path in env_files]
 
         def services(*profiles: str) -> dict[str, Body]:
             options = [f"--profile={each}" for each in profiles]
@@ -259,13 +263,17 @@ class _Compose:
         """Return the model that Compose prints, and its standard error."""
         files, stdin = ["-" if Path(each).name == SELECTION_FILE else each for each in files], stdin or self._override
         command = [*self._command, *(each for file in files for each in ("--file", str(file))), *arguments]
+        variables = self._view.environment() if self._view else None
         try:
-            result = subprocess.run(command, input=stdin.encode(), capture_output=True, timeout=_TIMEOUT, check=False)
+            result = subprocess.run(
+                command, input=stdin.encode(), env=variables, capture_output=True, timeout=_TIMEOUT, check=False
+            )
         except subprocess.TimeoutExpired:
             raise BadStack(f"docker compose did not read {self._files[0]} within {_TIMEOUT} s") from None
         stderr = result.stderr.decode(errors="replace")
         if result.returncode == 0:
-            return json.loads(result.stdout.replace(b"$$", b"$")), stderr  # Compose doubles each literal `$`
+            output = result.stdout.replace(b"$$", b"$")  # Compose doubles each literal `$`
+            return json.loads(self._view.without_link(output) if self._view else output), stderr
         problem = " ".join(" ".join(line for line in stderr.splitlines() if not _WARNING.match(line)).split())
         if "project name must not be empty" in problem and "--project-name" not in self._command:
             self._command += ["--project-name", "stack"]

@@ -15,9 +15,14 @@ _CODE = word_set(
     ".phar .php .pl .pm .py .pyz .r .rb .rs .scala .sh .so .swift .war"
 )
 _JAVASCRIPT = word_set(".cjs .js .jsx .mjs .mts .ts .tsx .wasm")
+_APPLICATION = (_CODE - {".sh"}) | _JAVASCRIPT | {".svelte", ".vue"}
 _OTHER_OUTPUT = word_set(".css .deb .egg .gem .html .pyc .rpm .tar .tgz .whl .zip")
 _BY_PRODUCTS = word_set(".db .log .pyc .sqlite .sqlite3")
 _ASSET_WORDS = word_set("assets htdocs html media public static staticfiles uploads wwwroot")
+_DOCUMENTS = word_set(".adoc .md .rst .txt")
+_MIGRATION = re.compile(r"migrat|alembic|flyway|liquibase|changelog/|\.(?:sql|prisma)$")
+_TESTS = r"tests?|specs?|e2e|conftest|cypress|playwright"
+_NEVER_DEPLOYED = re.compile(rf"^(?:\.[^/]+|docs?)/|(?:^|[-_./])(?:{_TESTS})_*/")
 _SETTINGS_WORDS = word_set(
     "cert certs conf config configs configuration credentials env envrc instance keys local localsettings secret "
     "secrets settings ssl tls"
@@ -36,6 +41,22 @@ def is_application_code(path: PurePath, head: bytes) -> bool:
     """Whether the file is more than the settings, scripts and assets that a prebuilt image is often given."""
     is_script = path.suffix in ("", ".sh", ".sql") and head != _PROGRAM_HEADS[0]
     return is_server_code(path, head, runs_javascript=True) and not (is_script or _is_setting(path))
+
+
+def may_be_released(path: PurePath) -> bool:
+    """Whether a file may be a migration or the application's code, and is no test, document or tool's setting."""
+    name = path.name.lower()
+    if path.suffix.lower() in _DOCUMENTS or _NEVER_DEPLOYED.search(path.as_posix().lower()):
+        return False
+    if may_be_migration(path):
+        return True
+    is_code = path.suffix.lower() in _APPLICATION or "templates" in path.parts
+    is_test = any(re.fullmatch(_TESTS, word) for word in re.split("[-_.]", name))
+    return is_code and not is_test and not name.startswith(".")
+
+
+def may_be_migration(path: PurePath) -> bool:
+    return bool(_MIGRATION.search(path.as_posix().lower()))
 
 
 def changes_program(changed: Iterable[PurePath], code: Collection[PurePath]) -> bool:

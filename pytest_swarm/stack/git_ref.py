@@ -20,14 +20,17 @@ from pytest_swarm.audits.release import VersionNames
 from pytest_swarm.host.folders import scratch_folder
 from pytest_swarm.stack import ignored_files
 from pytest_swarm.stack.builds import built_images
-from pytest_swarm.stack.changes import Built, NothingToRelease, changed_services, dormant_changes, with_changed_files
+from pytest_swarm.stack.changes import Built, NothingToRelease, changed_files, changed_services, with_changed_files
 from pytest_swarm.stack.compose_files import HINT_KEY, Merged, find_file, resolve
 from pytest_swarm.stack.discovery import files_in
+from pytest_swarm.stack.export_view import VIEW_FILE, VIEW_KEY
+from pytest_swarm.stack.file_kinds import may_be_migration, may_be_released
 from pytest_swarm.stack.git import Base, base_of, commit_of, git
 from pytest_swarm.stack.hooks import owner_of
+from pytest_swarm.stack.ignored_files import first_of
 from pytest_swarm.stack.migrations import is_schema_change
 from pytest_swarm.stack.release_plan import NoChange, ReleaseRequest
-from pytest_swarm.stack.translation import BadStack, note
+from pytest_swarm.stack.translation import BadStack, Body, note
 
 if TYPE_CHECKING:
     import docker
@@ -60,6 +63,12 @@ class Checkout:
             return [*own, *untracked, *files[len(found) :]]
         return [path if (path := self.path_of(each)).is_file() else each for each in files]
 
+    def view(self) -> Path:
+        """Return the Compose file of this export's `ExportView`."""
+        (folder := Path(f"{self.root.parent}-view")).mkdir()
+        (link := folder / "link").symlink_to(self.root.parent)
+        return _write_override(folder / VIEW_FILE, {VIEW_KEY: [str(self.working_tree), str(link)]})
+
     def link_environments(self) -> None:
         """Call this after the builds, whose contexts must not have the links."""
         ignored_files.link_environments(self.working_tree, self.ignored, self.root)
@@ -80,9 +89,9 @@ class Checkout:
                 changes.setdefault(name, {})["build"] = paths
         return changes
 
-    def with_own_configs(self, merged: Merged) -> dict[str, dict[str, str]]:
-        """As `with_own_paths`, for the files of configs, which may be scripts."""
-        files = {name: (body or {}).get("file") for name, body in (merged.model.get("configs") or {}).items()}
+    def with_own_payloads(self, declared: Mapping[str, Body] | None) -> dict[str, dict[str, str]]:
+        """As `with_own_paths`, for the files of configs or secrets."""
+        files = {name: (body or {}).get("file") for name, body in (declared or {}).items()}
         return {name: {"file": file} for name, file in self._moved(files).items()}
 
     def _moved(self, paths: Mapping[str, str | None]) -> dict[str, str]:
@@ -109,6 +118,12 @@ def checked_out(ref: str, folder: Path) -> Iterator[tuple[Checkout, Checkout]]:
             root.mkdir(parents=True)
         _export(top, base.commit, old, parent / "index")
         _copy_working_tree(top, new)
+        # A sparse checkout omits files, which the release does not delete.
+        skipped = (entry[2:] for entry in _files(top, "-t") if entry.startswith("S "))
+        if omitted := [name for name in skipped if not os.path.lexists(top / name)]:
+            _export(top, "HEAD", parent / "head", parent / "index")
+            for name in omitted:
+                os.renames(parent / "head" / name, new / name)
         left_out = ignored_files.copy_settings(top, ignored, old, new)
         for root in (old, new):
             with contextlib.suppress(OSError):  # for paths such as ../shared
@@ -135,10 +150,11 @@ def versions_from(
 
     def built(checkout: Checkout) -> tuple[list[Path], Built]:
         own, folder = checkout.compose_files(files, are_default=are_default), checkout.root.parents[1]
+        own.append(checkout.view())
         merged, prefix = resolve(own, progress), checkout.root.parent.name
         model = {
             "services": checkout.with_own_paths(merged),
-            "configs": checkout.with_own_configs(merged),
+            **{kind: checkout.with_own_payloads(merged.model.get(kind)) for kind in ("configs", "secrets")},
             HINT_KEY: ignored_files.left_out_hint(checkout.left_out),
         }
         if any(model.values()):
@@ -185,30 +201,38 @@ def _nothing_to_release(
     names: VersionNames, new: Checkout, before: Built, built: Built, changed: Sequence[str]
 ) -> NothingToRelease:
     own, doubt = built.with_own_code(), ""
+    files = changed_files(before, built)
+    untested = [path for path in files if may_be_released(path) and not built.is_left_out(path)]
     if absent := _absent_submodules(new.working_tree, new.base.commit):
         doubt = f"the submodule {absent[0]} has changed, but is not checked out: run `git submodule update --init`"
     elif dormant := [name for name in changed if name in built.services and name not in built.active]:
         doubt = f"only {dormant[0]} has changed, and its profile is inactive: add that to COMPOSE_PROFILES"
-    elif behind_profile := dormant_changes(before, built):
-        doubt = (
-            f"the code of {behind_profile[0]} has changed, but its profile is inactive: add that to COMPOSE_PROFILES, "
-            f"or pass --without {behind_profile[0]} to skew"
-        )
     elif changed and (unseen := with_changed_files(before, built)):
         doubt = (
             f"the files that {unseen[0]} mounts have changed, but their folder is too large to copy, or is empty in "
             "one version and so counts as data: copy them in the Dockerfile instead"
         )
-    elif not own or not (built.has_application() or before.code() == built.code()):
+    elif not own:
         doubt = (
             "no service builds or mounts the repository's code, so --from cannot tell what has changed: "
             "add `build:` to the application's service, or name its new image with --image"
         )
         doubt = "; ".join(filter(None, [doubt, built.merged.hint]))
-    notes = note("not tested, because they replace no container: the changes to {}", changed)
+    elif untested:
+        doubt = f"no service that starts has the changes to {first_of(untested)}: {_remedy(built, untested)}"
+    notes = [f"no service that starts has the changes to {first_of(files)}"] if files else []
+    notes += note("not tested, because they replace no container: the changes to {}", changed)
     notes += note("not built from the repository, so compared by image name: {}", sorted(built.active.keys() - own))
     notes += note("not compared, because they do not start: {}", built.not_started())
     return NothingToRelease(str(names), doubt, [names.note, *notes, built.merged.hint])
+
+
+def _remedy(built: Built, files: Sequence[Path]) -> str:
+    if names := list(built.dormant_with(files[0])):
+        return f"start {' or '.join(names)} with COMPOSE_PROFILES, or pass --without to skew if that is not released"
+    if any(map(may_be_migration, files)):
+        return "copy or mount migrations into a service, and run them with --migrate or in a one-shot service"
+    return "copy or mount the application's code into its service, or name its new image with --image"
 
 
 def _absent_submodules(repository: Path, commit: str) -> list[str]:

@@ -35,7 +35,7 @@ def copy_settings(working_tree: Path, names: Iterable[str], old: Path, new: Path
     left_out = []
     for name in names:
         source = working_tree / name
-        if source.name in _ENVIRONMENTS or "cache" in source.name:
+        if (source.name in _ENVIRONMENTS and not source.is_file()) or "cache" in source.name:
             continue
         with contextlib.suppress(OSError):
             files = list(itertools.islice(source.rglob("*"), _MAX_SETTINGS_FILES + 1)) if source.is_dir() else [source]
@@ -49,13 +49,13 @@ def copy_settings(working_tree: Path, names: Iterable[str], old: Path, new: Path
 
 
 def left_out_hint(names: Sequence[str]) -> str:
+    remedy = "if it is needed, generate it in the Dockerfile, or build both versions yourself and use --image"
+    return f"--from leaves out the ignored code in {first_of(names)}: {remedy}" if names else ""
+
+
+def first_of(names: Sequence[object]) -> str:
     more = f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else ""
-    return (
-        f"--from leaves out the ignored code in {', '.join(names[:_MAX_NAMED])}{more}: if it is needed, "
-        "generate it in the Dockerfile, or build both versions yourself and use --image"
-        if names
-        else ""
-    )
+    return ", ".join(map(str, names[:_MAX_NAMED])) + more
 
 
 def link_environments(working_tree: Path, names: Iterable[str], root: Path) -> None:
@@ -73,7 +73,8 @@ def link_environments(working_tree: Path, names: Iterable[str], root: Path) -> N
                 own.symlink_to(each)
 
     for folder in map(Path, names):
-        if folder.name in _ENVIRONMENTS and (root / folder).parent.is_dir() and not os.path.lexists(root / folder):
+        is_environment = folder.name in _ENVIRONMENTS and (working_tree / folder).is_dir()
+        if is_environment and (root / folder).parent.is_dir() and not os.path.lexists(root / folder):
             link(folder)
 
 

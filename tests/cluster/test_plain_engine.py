@@ -133,8 +133,8 @@ def test_the_action_checks_a_branch_against_its_base(shop: Path, tmp_path: Path)
     git(tmp_path, "clone", "-q", "--depth=1", shop.as_uri(), "clone")
     (tmp_path / "swarm-rollout").symlink_to(sys.prefix)
     step = yaml.safe_load((CHECKOUT / ".github/actions/skew/action.yml").read_text())["runs"]["steps"][1]
-    given = {"SKEW_FILES": "compose.yml\n", "SKEW_RUN": RUN[1], "SKEW_FROM": git(shop, "rev-parse", "main").strip()}
-    given |= {"SKEW_OPTIONS": "", "SKEW_REPORT_DIR": str(tmp_path / "report")}
+    given = {"SKEW_FILES": "compose.yml\n", "SKEW_RUN": RUN[1], "SKEW_BASE": git(shop, "rev-parse", "main").strip()}
+    given |= {"SKEW_FROM": "", "SKEW_HEAD": "", "SKEW_OPTIONS": "", "SKEW_REPORT_DIR": str(tmp_path / "report")}
     environment = os.environ | given | {"RUNNER_TEMP": str(tmp_path), "GITHUB_STEP_SUMMARY": str(tmp_path / "step.md")}
 
     result = subprocess.run(

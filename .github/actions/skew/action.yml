@@ -37,13 +37,26 @@ runs:
       env:
         SKEW_FILES: ${{ inputs.files }}
         SKEW_RUN: ${{ inputs.run }}
-        SKEW_FROM: ${{ inputs.from || github.event.pull_request.base.sha || github.event.merge_group.base_sha || github.event.before }}
+        SKEW_FROM: ${{ inputs.from }}
+        SKEW_BASE: ${{ github.event.pull_request.base.sha || github.event.merge_group.base_sha || github.event.before }}
+        SKEW_HEAD: ${{ github.event.pull_request.head.sha }}
         SKEW_OPTIONS: ${{ inputs.options }}
         SKEW_REPORT_DIR: ${{ inputs.report-dir }}
       run: |
-        if [[ $SKEW_FROM =~ ^0*$ ]]; then
-          echo "::error::this event has no base commit: name the old version with the input from"
+        read -r first second <<< "$(git cat-file commit HEAD | sed -n '/^$/q; s/^parent //p' | tr '\n' ' ')"
+        if [ -n "$SKEW_HEAD" ] && [ "$second" = "$SKEW_HEAD" ]; then
+          SKEW_BASE=$first # the event's base may be older than the one that was merged
+        elif [ "$GITHUB_EVENT_NAME" = pull_request_target ] && [ "$(git rev-parse HEAD)" != "$SKEW_HEAD" ]; then
+          echo "::error::this checkout lacks the pull request: run the workflow on pull_request"
           exit 2
+        fi
+        if [ -z "$SKEW_FROM" ]; then
+          if [[ $SKEW_BASE =~ ^0*$ ]]; then
+            echo "::error::this event has no base commit: name the old version with the input from"
+            exit 2
+          fi
+          SKEW_FROM=$SKEW_BASE
+          echo "note: the old version is this event's base, whatever the settings say: the input from names another" >&2
         fi
         has() { git -C "$1" rev-parse --quiet --verify --end-of-options "$2^{commit}" > /dev/null; }
         is_shallow() { [ "$(git -C "$1" rev-parse --is-shallow-repository)" = true ]; }

@@ -17,6 +17,7 @@ from pytest_swarm.audits.release import VersionNames
 from pytest_swarm.cli.main import main
 from pytest_swarm.plugin.compose_switch import ComposeSwitch
 from pytest_swarm.stack.changes import NothingToRelease
+from pytest_swarm.stack.compose_files import resolve
 from pytest_swarm.stack.discovery import files_in
 from pytest_swarm.stack.git import base_of
 from pytest_swarm.stack.git_ref import checked_out, versions_from
@@ -162,7 +163,52 @@ def test_changed_code_behind_an_inactive_profile_is_no_pass(
     write(shop, {changed: "new"})
 
     assert main(["skew", "--from=main", "--run=false", *options]) == status
-    assert ("the code of api has changed" in str(capsys.readouterr())) is bool(status)
+    assert ("start api with" in " ".join(capsys.readouterr().out.split())) is bool(status)
+
+
+@pytest.mark.parametrize("name", ["sql/2.sql", "jobs/worker.py", "README.md"])
+def test_a_change_that_reaches_no_service_is_named(shop: Path, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("pytest_swarm.stack.git_ref.built_images", lambda *_: {"web": "same"})
+    commit(shop, {"compose.yml": "services: {web: {build: .}, worker: {build: ., profiles: [jobs]}}"})
+    write(shop, {name: "new"})
+
+    with pytest.raises(NothingToRelease) as found, versions(shop):
+        pass
+
+    assert f"no service that starts has the changes to {name}" in found.value.notes
+    assert (name in found.value.doubt) is (name != "README.md")
+
+
+@pytest.mark.parametrize(
+    ("compose", "name", "text"),
+    [
+        ("services: {web: {image: a, environment: {A: '${B}'}}}", "ci.env", "B={}"),
+        ("services: {web: {image: a, env_file: '${PWD}/web.env'}}", "web.env", "A={}"),
+        ("include: ['${PWD}/base.yml']", "base.yml", "services: {{web: {{image: 'a:{}'}}}}"),
+        ("services: {web: {image: a, secrets: [key]}}\nsecrets: {key: {file: '${PWD}/key'}}", "key", "{}"),
+    ],
+)
+def test_each_version_reads_its_own_settings(
+    shop: Path, compose: str, name: str, text: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("PWD", str(shop))
+    monkeypatch.setenv("COMPOSE_ENV_FILES", "ci.env")
+    commit(shop, {"compose.yml": compose, "ci.env": "", name: text.format(1)})
+    write(shop, {name: text.format(2)})
+
+    with versions(shop) as (_, _, release):
+        assert release.to
+
+
+def test_the_current_folder_is_no_change(shop: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("PWD", str(shop))
+    commit(shop, {"compose.yml": "services: {web: {image: a, working_dir: '${PWD}', volumes: ['${PWD}/src:/app']}}"})
+    write(shop, {"src/app.py": "new"})
+
+    with versions(shop) as (_, files, release):
+        models = [resolve(version, print).model for version in (files, release.to)]
+
+    assert [model["services"]["web"]["working_dir"] for model in models] == [str(shop), str(shop)]
 
 
 def test_a_changed_migration_that_does_not_run_is_no_pass(shop: Path) -> None:
@@ -222,6 +268,29 @@ def test_a_shallow_clone_knows_only_its_parent_to_be_an_ancestor(shop: Path, tmp
     assert "--unshallow" in base_of(first, clone).note
 
 
+def run_action(checkout: Path, **variables: str) -> list[str]:
+    """Return the arguments that the action passes to the command, or its error."""
+    write(checkout.parent, {(program := "swarm-rollout/bin/swarm-rollout"): '#!/bin/sh\nprintf "%s\\n" "$@"'})
+    (checkout.parent / program).chmod(0o755)
+    environment = os.environ | {"SKEW_REPORT_DIR": "out", "RUNNER_TEMP": str(checkout.parent)} | variables
+    command = ["bash", "-eo", "pipefail", "-c", yaml.safe_load(ACTION.read_text())["runs"]["steps"][1]["run"]]
+    result = subprocess.run(command, cwd=checkout, env=environment, capture_output=True, timeout=60, check=False)
+    return result.stdout.decode().splitlines()
+
+
+def test_the_action_compares_with_the_base_that_was_merged(shop: Path) -> None:
+    stale = git(shop, "rev-parse", "HEAD").strip()
+    git(shop, "checkout", "-qb", "feature")
+    event = {"SKEW_BASE": stale, "SKEW_HEAD": commit(shop, {"feature": ""})}
+    git(shop, "checkout", "-q", "main")
+    current = commit(shop, {"other": ""})
+    assert "lacks the pull request" in run_action(shop, GITHUB_EVENT_NAME="pull_request_target", **event)[0]
+
+    git(shop, "merge", "-q", "--no-edit", "feature")
+
+    assert run_action(shop, GITHUB_EVENT_NAME="pull_request", **event)[1] == f"--from={current}"
+
+
 def test_the_action_fetches_the_merge_base_and_its_submodules(
     shop: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -241,17 +310,9 @@ def test_the_action_fetches_the_merge_base_and_its_submodules(
     git(clone, "submodule", "-q", "update", "--init", "--depth=1")
     with pytest.raises(BadStack, match="my lib' fetch origin"), checked_out(base, clone):
         pass
-    write(tmp_path, {(program := "swarm-rollout/bin/swarm-rollout"): '#!/bin/sh\nprintf "%s\\n" "$@"'})
-    (tmp_path / program).chmod(0o755)
-    given = {"SKEW_FROM": "origin/main", "SKEW_REPORT_DIR": "out", "RUNNER_TEMP": str(tmp_path)}
-    given["SKEW_OPTIONS"] = "--visit /orders\r\n --migrate 'up $(x)'\n--header=A: b\n"
-    script = yaml.safe_load(ACTION.read_text())["runs"]["steps"][1]["run"]
+    options = "--visit /orders\r\n --migrate 'up $(x)'\n--header=A: b\n"
 
-    output = subprocess.check_output(
-        ["bash", "-eo", "pipefail", "-c", script], cwd=clone, env=os.environ | given, text=True, timeout=60
-    )
-
-    assert output.splitlines()[1:] == [
+    assert run_action(clone, SKEW_FROM="origin/main", SKEW_OPTIONS=options)[1:] == [
         "--from=origin/main",
         "--report-dir=out",
         "--visit=/orders",

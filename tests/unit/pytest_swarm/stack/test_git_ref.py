@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.stack.compose_files import Merged
+from pytest_swarm.stack.file_kinds import may_be_released
 from pytest_swarm.stack.git_ref import checked_out
 from pytest_swarm.stack.translation import BadStack
 
@@ -141,3 +142,28 @@ def test_permissions_that_git_does_not_record_are_no_change(repository: Path) ->
 
     with checked_out("main", repository) as versions:
         assert len({(each.root / "compose.yml").stat().st_mode for each in versions}) == 1
+
+
+def test_a_sparse_checkout_deletes_nothing(repository: Path) -> None:
+    write(repository, {"omitted/a": "kept", "present/b": ""})
+    git(repository, "add", ".")
+    git(repository, "commit", "-qm", "Add two folders")
+    git(repository, "sparse-checkout", "set", "present")
+
+    with checked_out("main", repository) as (_, new):
+        assert (new.root / "omitted/a").read_text() == "kept"
+
+
+def test_a_venv_that_is_a_file_is_a_setting(repository: Path) -> None:
+    write(repository, {".git/info/exclude": ".venv", ".venv": "shop-environment"})
+
+    with checked_out("main", repository) as (old, _):
+        old.link_environments()
+        assert (old.root / ".venv").read_text() == "shop-environment"
+
+
+def test_migrations_and_code_may_be_released_but_not_tests_or_documents() -> None:
+    released = "db/2.sql db/changelog/2.xml migrations/2_test_flag.py shop/docs/views.py templates/a.html latest/a.go"
+    others = "docs/conf.py MIGRATING.md __tests__/a.js tests/seed.sql a_test.go .github/a.py .eslintrc.js deploy.sh"
+
+    assert [name for name in f"{released} {others}".split() if may_be_released(Path(name))] == released.split()
