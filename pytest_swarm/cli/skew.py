@@ -36,7 +36,7 @@ def skew(config: CheckConfig, reporter: Reporter) -> int:
     """Check the release, report, and return the exit status."""
     progress = reporter.session.progress
     # The verdict comes before the teardown.
-    with connected() as engine, contextlib.ExitStack() as resources:
+    with progress.explaining_waits(), connected() as engine, contextlib.ExitStack() as resources:
         request = StackRequest(
             config.files,
             config.release,
@@ -49,7 +49,8 @@ def skew(config: CheckConfig, reporter: Reporter) -> int:
         files, release = resources.enter_context(chosen_stack(request, progress, reporter.console.notes))
         config = dataclasses.replace(config, files=files, release=release)
         vet = functools.partial(vet_ref, config.run_in, progress)
-        config = resources.enter_context(with_versions(config, engine.client, engine.environment, reporter, vet))
+        with progress.durations.of("preparing the versions"):
+            config = resources.enter_context(with_versions(config, engine.client, engine.environment, reporter, vet))
         measure = reporter.configure(f"{config.files[0].name}::skew")
         compose = ComposeConfig(
             config.files,

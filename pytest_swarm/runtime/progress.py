@@ -4,14 +4,19 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import math
 import os
 import threading
 import time
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, TextIO
 
+from pytest_swarm.runtime.waiting import pending_waits
+
 if TYPE_CHECKING:
     from rich.status import Status
+
+_SILENT_SECONDS = 9.0
 
 
 @dataclasses.dataclass(frozen=True)
@@ -31,6 +36,8 @@ class Durations:
         self._clock = clock
         self._lock = threading.Lock()
         self._steps: list[Step | None] = []
+        self.running: dict[int, str] = {}
+        """The names of the unfinished steps."""
 
     @property
     def steps(self) -> tuple[Step, ...]:
@@ -43,10 +50,12 @@ class Durations:
         with self._lock:
             index = len(self._steps)
             self._steps.append(None)
+            self.running[index] = name
         started = self._clock()
         try:
             yield
         finally:
+            del self.running[index]
             self._steps[index] = Step(name, self._clock() - started)
 
 
@@ -73,6 +82,36 @@ class Progress:
             with contextlib.suppress(OSError):
                 self._stream.write(f"swarm: {message}\n")
         self.update(message)
+
+    @contextlib.contextmanager
+    def explaining_waits(self, seconds: float = _SILENT_SECONDS) -> Iterator[None]:
+        """Say once what each long wait is for: its condition or, without one, its step."""
+
+        def watch() -> None:
+            since: dict[object, float] = {}
+            while not has_ended.wait(seconds / 10):
+                waits = {key: f"waiting for {text}" for key, text in pending_waits().items()}
+                steps = list(self.durations.running.copy().items())[-1:]
+                for key, text in (waits or {index: f"still {name}" for index, name in steps}).items():
+                    if time.monotonic() - since.setdefault(key, time.monotonic()) >= seconds:
+                        since[key] = math.inf
+                        self._interject(text)
+
+        has_ended = threading.Event()
+        (thread := threading.Thread(target=watch, name="waits", daemon=True)).start()
+        try:
+            yield
+        finally:
+            has_ended.set()
+            thread.join()
+
+    def _interject(self, message: str) -> None:
+        """Start no spinner, because a command may be writing to the terminal."""
+        if status := self._status:
+            status.console.print(f"swarm: {message}", markup=False, highlight=False)
+        elif self._stream is not None:
+            with contextlib.suppress(OSError):
+                self._stream.write(f"swarm: {message}\n")
 
     def update(self, message: str) -> None:
         """Replace the spinner's text. Does nothing unless the stream is a terminal."""

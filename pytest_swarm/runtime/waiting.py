@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import functools
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -14,6 +15,7 @@ from pytest_swarm.runtime.errors import ExpectedError, is_expected
 
 __tracebackhide__ = is_expected
 Value = TypeVar("Value")
+_pending: dict[object, str] = {}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -48,13 +50,30 @@ def wait_until(
 ) -> Value:
     """Poll `condition` every `interval` seconds and return its value. Raises DeadlineExceeded, naming `what`."""
     deadline = clock() + timeout
-    while True:
-        result = condition()
-        if isinstance(result, Done):
-            return result.value
-        if clock() >= deadline:
-            raise DeadlineExceeded(f"{what}: not within {timeout:g} s; last seen: {result.reason}")
-        sleep(interval)
+    with waiting_for(what) as describe:
+        while True:
+            result = condition()
+            if isinstance(result, Done):
+                return result.value
+            if clock() >= deadline:
+                raise DeadlineExceeded(f"{what}: not within {timeout:g} s; last seen: {result.reason}")
+            describe(f"{what}, up to {timeout:.0f} s: {result.reason}")
+            sleep(interval)
+
+
+@contextlib.contextmanager
+def waiting_for(what: str) -> Iterator[Callable[[str], None]]:
+    """List the block among the `pending_waits`. Yields a function that replaces its description."""
+    _pending[key := object()] = what
+    try:
+        yield functools.partial(_pending.__setitem__, key)
+    finally:
+        del _pending[key]
+
+
+def pending_waits() -> dict[object, str]:
+    """Describe the waits of all threads, each under a key that lasts as long as the wait."""
+    return _pending.copy()
 
 
 @contextlib.contextmanager

@@ -20,7 +20,7 @@ from pytest_swarm.observers.container_access import Container, read_errors
 from pytest_swarm.observers.task_output import read_lines
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.signals import defer_interrupts
-from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until, waiting_for
 from pytest_swarm.skew.compose.engine import Engine
 from pytest_swarm.skew.compose.files import File
 from pytest_swarm.skew.replay.versions import LogLine
@@ -204,7 +204,8 @@ class Task:
             return Done(False) if has_outlived and not details["State"]["Restarting"] else NotYet("it has restarted")
 
         with contextlib.suppress(DeadlineExceeded):
-            return wait_until(is_decided, what="its next failure", timeout=_RELAPSE_SECONDS, interval=POLL_SECONDS)
+            what = f"{self.template.service} to keep running"
+            return wait_until(is_decided, what=what, timeout=_RELAPSE_SECONDS, interval=POLL_SECONDS)
         return False
 
     def log(self, since: float, confidential: Collection[str], offset: float = 0.0) -> list[LogLine]:
@@ -257,7 +258,8 @@ class Task:
         api = engine.client.api
         with contextlib.suppress(*engine_errors()):
             if gracefully:
-                api.stop(self.name)
+                with waiting_for(f"{self.template.service} to stop within its grace period"):
+                    api.stop(self.name)
             if source := engine.started.get(self.name):
                 engine.log_archive.read(api, [source], is_final=True)
                 engine.started.pop(self.name, None)

@@ -148,4 +148,4 @@ def _remove_project(engine: Engine) -> None:
             return NotYet(one_line(error))
         return NotYet(f"it still had {removed[0]}") if removed else Done(None)
 
-    wait_until(attempt, what="removing the stack", timeout=_REMOVAL_SECONDS)
+    wait_until(attempt, what="the removal of the stack", timeout=_REMOVAL_SECONDS)

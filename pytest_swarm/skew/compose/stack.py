@@ -99,7 +99,8 @@ class Stack:
             return Done(None) if is_over else NotYet("it has no connection")
 
         with contextlib.suppress(DeadlineExceeded):
-            wait_until(has_connected, what="the worker", timeout=_CONNECT_SECONDS if is_client else _SETTLE_SECONDS)
+            what = f"{task.template.service} to connect"
+            wait_until(has_connected, what=what, timeout=_CONNECT_SECONDS if is_client else _SETTLE_SECONDS)
 
     def is_idle(self, template: Template) -> bool:
         """Whether this version of a service has 0 replicas."""

@@ -47,6 +47,7 @@ def wait_until_all_started(stack: Stack, names: Collection[str], *, until_quiet:
 def wait_until_started(stack: Stack, task: Task, *, until_quiet: bool = False) -> bool:
     """Wait until it serves, is healthy, has ended or failed again, or does nothing new. False after the timeout."""
     failures, seen, active, was_busy = task.failures(), set[str](), time.monotonic(), False
+    name = task.template.service
 
     def is_ready() -> bool:
         if runs_store(stack, task):
@@ -69,7 +70,7 @@ def wait_until_started(stack: Stack, task: Task, *, until_quiet: bool = False) -
         return Done(True) if time.monotonic() - active > _QUIET_SECONDS else NotYet("it is still busy")
 
     with contextlib.suppress(DeadlineExceeded):
-        return wait_until(has_started, what="the startup", timeout=stack.timeout, interval=_SAMPLE_SECONDS)
+        return wait_until(has_started, what=f"{name} to start", timeout=stack.timeout, interval=_SAMPLE_SECONDS)
     return False
 
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import io
 import itertools
+import time
 
 import pytest
 
-from pytest_swarm.runtime.progress import Durations, Step
+from pytest_swarm.runtime.progress import Durations, Progress, Step
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 
 def test_concurrent_steps_are_listed_in_start_order() -> None:
@@ -18,3 +21,18 @@ def test_concurrent_steps_are_listed_in_start_order() -> None:
 
     assert durations.steps == (Step("boot", 3.0), Step("images", 1.0))
     assert str(durations.steps[0]) == "3.00s boot"
+
+
+def test_a_long_wait_says_once_what_it_is_for() -> None:
+    progress = Progress(stream := io.StringIO())
+
+    def has_lines(count: int) -> Done[None] | NotYet:
+        return Done(None) if stream.getvalue().count("\n") >= count else NotYet("it is busy")
+
+    with progress.explaining_waits(0.05), progress.durations.of("migrating"):
+        wait_until(lambda: has_lines(1), what="web to exit", timeout=30, interval=0.01)
+        for _ in range(3000):
+            if isinstance(has_lines(2), NotYet):
+                time.sleep(0.01)
+
+    assert stream.getvalue() == "swarm: waiting for web to exit, up to 30 s: it is busy\nswarm: still migrating\n"
