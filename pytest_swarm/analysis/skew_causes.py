@@ -143,6 +143,6 @@ class SkewCause(_Fault, enum.Enum):
     )
     NEW_VERSION = (
         "the new version returns errors or unexpected responses",
-        "correct the error that its log or response shows: it occurs without the old version, too",
+        "correct the error that its log or response shows, which may be due to what the old version stored or cached",
         "new",
     )

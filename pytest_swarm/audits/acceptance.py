@@ -30,6 +30,7 @@ class Subject(enum.StrEnum):
     ERROR = "error"
     ASSETS = "assets"
     SQL = "sql"
+    VERSION = "version"
 
 
 class KnownProblem(Struct, frozen=True, forbid_unknown_fields=True):
@@ -57,6 +58,10 @@ class KnownProblem(Struct, frozen=True, forbid_unknown_fields=True):
         return f"{self.subject} {self.name} ({self.code})"
 
 
+FAILED_RESTART = KnownProblem("restart", Subject.VERSION, "old")
+"""It names no error, because that of a migration tool differs with every release."""
+
+
 class Accepted(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The failures that one entry has covered. The other audits omit them."""
 
@@ -77,6 +82,10 @@ class AcceptanceAudit(Audit, frozen=True, kw_only=True):
     def doubts(self) -> list[RunFinding]:
         """Return why a run that would pass is unproven."""
         return [AcceptanceCode.TESTS_CUT_SHORT(test=each) for each in self.tests_not_run]
+
+    @property
+    def covers_restart(self) -> bool:
+        return any(each.entry.key == FAILED_RESTART.key for each in self.accepted)
 
     def after_migration(self) -> set[tuple[str, str, int]]:
         """Return the method, route and status of the old version's accepted failures on the new schema."""

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import structs
 
-from pytest_swarm.audits.acceptance import AcceptanceAudit, Accepted, KnownProblem, Subject, fits
+from pytest_swarm.audits.acceptance import FAILED_RESTART, AcceptanceAudit, Accepted, KnownProblem, Subject, fits
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.combinations import Combination, Outcome
 from pytest_swarm.audits.replay import ReplayAudit, RouteFailure
@@ -44,7 +44,7 @@ class _Failure:
 def accept(audits: Audits, entries: Sequence[KnownProblem]) -> Audits:
     """Return the audits without the failures that the entries cover, and with a record of those."""
     if entries and audits.statements:
-        return _accept_statements(audits, audits.statements, entries)
+        return _accept_restart(_accept_statements(audits, audits.statements, entries), entries)
     if not entries or audits.skew is None or audits.replay is None:
         return audits
     failures = _failures(audits.skew, audits.replay)
@@ -76,6 +76,16 @@ def _accept_statements(audits: Audits, sql: StatementsAudit, entries: Sequence[K
     record = AcceptanceAudit(accepted=tuple(accepted), unused=tuple(own[key] for key in own if not errors[key]))
     remaining = structs.replace(sql, failures=tuple(each for each in failed if each.entry.key not in own))
     return structs.replace(audits, statements=remaining, acceptance=record)
+
+
+def _accept_restart(audits: Audits, entries: Sequence[KnownProblem]) -> Audits:
+    entry = next((each for each in entries if each.key == FAILED_RESTART.key), None)
+    services, record = audits.services, audits.acceptance
+    if not (entry and record and services and services.restart and services.restart.failure):
+        return audits
+    accepted = Accepted(entry=entry, covers=(entry.name,), combinations=(Combination.OLD_RESTARTED,))
+    record = structs.replace(record, accepted=(*record.accepted, accepted))
+    return structs.replace(audits, services=structs.replace(services, restart=None), acceptance=record)
 
 
 def entries_for(problem: SkewProblem, skew: SkewAudit, replay: ReplayAudit) -> list[KnownProblem]:
@@ -114,6 +124,8 @@ def _failures(skew: SkewAudit, replay: ReplayAudit) -> list[_Failure]:
             through = [each for each, route in routes.items() if _is_logged_for(error, route, errors)]
             name = f"{error.service}: {_stable(error.line)}"
             found.append(_Failure(problem, Subject.ERROR, name, error.combinations, error, through))
+        if problem.cause == FAILED_RESTART.code:
+            found.append(_Failure(problem, Subject.VERSION, "old", problem.combinations, FAILED_RESTART))
         if problem.cause == "address" and not (problem.routes or problem.tests or problem.errors):
             found += [
                 _Failure(problem, Subject.ASSETS, each.path, problem.combinations, each)
@@ -208,6 +220,7 @@ def _without(
         routes=[structs.replace(row, cells=marked(f"{row.method} {row.route}", row.cells)) for row in replay.routes],
         failures=[each for each in replay.failures if each not in gone],
         missing_assets=[each for each in replay.missing_assets if each not in gone],
+        restart_failure="" if FAILED_RESTART in gone else replay.restart_failure,
     )
 
 

@@ -9,6 +9,7 @@ from msgspec import Meta, Struct
 
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 from pytest_swarm.audits.base import Audit
+from pytest_swarm.audits.replay import ReplayCode
 
 How = Literal["crashed", "exited", "unhealthy", "rejected"]
 
@@ -51,6 +52,14 @@ class LoggedException(Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     line: Annotated[str, Meta(description="The relevant line of the task's log, with secrets masked.")]
 
 
+class Restart(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """A start of the old version after the migration, in a run whose tests send no request."""
+
+    service: str
+    failure: Annotated[str, Meta(description="Why it exited.")] = ""
+    untested: Annotated[str, Meta(description="Why there is no result.")] = ""
+
+
 class ServicesAudit(Audit, frozen=True, kw_only=True):
     """The services of a stack that crashed or became unhealthy during a release, and what their tasks logged."""
 
@@ -61,13 +70,19 @@ class ServicesAudit(Audit, frozen=True, kw_only=True):
     ] = ()
     exceptions: tuple[LoggedException, ...] = ()
     problem: Annotated[str, Meta(description="Why the tasks could not be listed at the end.")] = ""
+    restart: Restart | None = None
 
     def metrics(self) -> Mapping[str, float]:
-        return {"services_failed": len({each.service for each in self.failures})} if self.watched else {}
+        failed = {each.service for each in self.failures}
+        if self.restart and self.restart.failure:
+            failed.add(self.restart.service)
+        return {"services_failed": len(failed)} if self.watched else {}
 
     def findings(self) -> Sequence[RunFinding]:
         notes = [
             ServicesFinding.SERVICE_FAILED_BEFORE(service=each.service, error=each.error)
             for each in self.failing_before
         ]
+        if self.restart and self.restart.untested:
+            notes.append(ReplayCode.RESTART_UNTESTED(reason=self.restart.untested))
         return [*notes, ServicesFinding.SERVICES_NOT_WATCHED(reason=self.problem)] if self.problem else notes

@@ -15,6 +15,7 @@ from pytest_swarm.audits.proof import Exercised
 
 NOT_IN_RELEASE = "the release has no such services, or the recording no write"
 _ERRORS_SHOWN = 3
+_NEW_TO_OLD = {Combination.NEW_WRITES, Combination.ALTERNATING_OLD, Combination.ALTERNATING_NEW}
 
 CauseCode = Literal[
     "second-task",
@@ -174,6 +175,12 @@ class SkewAudit(Audit, frozen=True, kw_only=True):
     def doubts(self) -> list[RunFinding]:
         """Return why a run that would pass is unproven."""
         return [SkewCode.TEST_STOPPED_PASSING(test=each.name) for each in self.tests if each.is_unproven]
+
+    def has_old_accepted_new(self) -> bool:
+        """Whether the old version got all that the new one issued. A session ends at its first failure."""
+        failing = {combination for problem in self.problems for combination in problem.combinations}
+        skipped = {combination for combination, reason in self.untested.items() if reason != NOT_IN_RELEASE}
+        return _NEW_TO_OLD.isdisjoint(failing | skipped)
 
     def where(self, combination: Combination) -> str:
         return combination.describe(self.old, self.new)

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, get_args
 
-from pytest_swarm.audits.acceptance import KnownProblem, Subject
+from pytest_swarm.audits.acceptance import FAILED_RESTART, KnownProblem, Subject
 from pytest_swarm.audits.skew import CauseCode
 from pytest_swarm.cli.settings_file import read_settings
 from pytest_swarm.host.entry_point import UsageError
@@ -84,10 +84,10 @@ def _parse(key: str, action: argparse.Action, value: object, expected: str) -> o
     is_number = type(value) in (int, float) and action.metavar in ("N", "TIME")
     if not (isinstance(value, str) or is_number):
         raise UsageError(f"{key} must be {expected}")  # the value may be a secret
-    if "\0" in (text := str(value)):
+    if isinstance(value, str) and "\0" in value:
         raise UsageError(f"{key} contains a null character: remove it")
     try:
-        parsed = action.type(text) if callable(action.type) else text
+        parsed = action.type(str(value)) if callable(action.type) else str(value)
         parsed = parsed.expanduser() if isinstance(parsed, Path) else parsed
     except (argparse.ArgumentTypeError, ValueError, RuntimeError) as error:
         raise UsageError(f"{key}: {error}") from None
@@ -102,11 +102,14 @@ def _known_problems(table: object) -> Iterator[KnownProblem]:
         for subject, names in _entries(subjects):
             _require_one_of(f"{_ACCEPT}.{code}", subject, [each.value for each in Subject])
             for name, reason in _entries(names):
-                entry = KnownProblem(code, Subject(subject), name, " ".join(str(reason).split()))
-                if not (isinstance(reason, str) and entry.reason):
+                words = reason.split() if isinstance(reason, str) else []
+                entry = KnownProblem(code, Subject(subject), name, " ".join(words))
+                if not entry.reason:
                     raise UsageError(f"{entry.key} needs a reason: say between the quotes why this is safe")
                 if entry.subject is Subject.ROUTE and not _ROUTE.fullmatch(name):
                     raise UsageError(f"{entry.key} needs a method, a route and a status, as in {_EXAMPLE}")
+                if entry.subject is Subject.VERSION and entry.key != FAILED_RESTART.key:
+                    raise UsageError(f"{entry.key} accepts nothing: only {FAILED_RESTART.key} names a version")
                 yield entry
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import contextlib
 import time
 
+from msgspec import structs
+
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.audits.known_problems import accept
@@ -39,6 +41,11 @@ def check_sql(
         check.run()
     except (OperationFailed, DeadlineExceeded) as error:
         failure = str(error)
+    audits = check.audits()  # before the restart, in which the old version may change the schema
+    if audits.services and audits.statements and audits.statements.is_replayed and not failure:
+        progress(step := "starting the old version on the new schema")
+        with progress.durations.of(step):
+            audits = structs.replace(audits, services=structs.replace(audits.services, restart=backend.restart_old()))
     has_pages = config.sources is not None and bool(config.sources.explore_seconds or config.sources.has_visits)
     observed = Observation(
         config.workload,
@@ -47,6 +54,6 @@ def check_sql(
         expected=None,
         findings=[SqlFinding.SQL_NO_VISIT()] * has_pages,
         address=backend.origin,
-        audits=accept(check.audits(), config.choices.accept),
+        audits=accept(audits, config.choices.accept),
     )
     return evaluate(observed, measure, ChangeOutcome(failure))

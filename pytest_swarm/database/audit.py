@@ -24,6 +24,7 @@ Kind = Literal[
     "type-narrowed",
     "type-changed",
     "constraint-added",
+    "unique-dropped",
 ]
 
 MAX_ROWS = 100_000
@@ -40,6 +41,7 @@ _MESSAGES: Mapping[Kind, str] = {
     "type-narrowed": "column {table}.{column} was narrowed {detail}",
     "type-changed": "column {table}.{column} changed its type {detail}",
     "constraint-added": "table {table} has the new constraint {constraint}: {detail}",
+    "unique-dropped": "the unique index {constraint} of {table} was dropped or replaced: {detail}",
 }
 _USES: Mapping[tuple[bool | None, bool | None], str] = {
     (True, True): "the old version read it and wrote to it",

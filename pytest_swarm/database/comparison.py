@@ -94,9 +94,18 @@ def _table_changes(old: Table, new: Table, change: _Change) -> Iterator[SchemaCh
     for name, column in added.items():
         if column.is_required and name not in renamed:
             yield change(kind="required-column-added", column=name)
+    gone = old.columns.keys() - new.columns.keys()
+    for index in old.constraints:  # an upsert needs an index on exactly its columns
+        is_kept = index in new.constraints or any(_are_same_key(index, other) for other in new.constraints)
+        if UNIQUE in index.kind and not is_kept and gone.isdisjoint(re.findall(r"\w+", index.definition)):
+            yield change(kind="unique-dropped", constraint=index.name, detail=index.definition)
     for each in new.constraints:
         if not each.columns & renamed and _restricts_old_writes(each, old.constraints, added):
             yield change(kind="constraint-added", constraint=each.name, detail=each.definition)
+
+
+def _are_same_key(first: Constraint, second: Constraint) -> bool:
+    return first.kind == second.kind == UNIQUE and first.columns == second.columns
 
 
 def _restricts_old_writes(constraint: Constraint, earlier: Collection[Constraint], added: Mapping[str, Column]) -> bool:

@@ -93,6 +93,8 @@ def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
         return Safety.UNPROVEN
     if not all(each.is_allowed for each in own):
         return Safety.UNSAFE
+    if step is Step.ROLLBACK and run.audits.acceptance and run.audits.acceptance.covers_restart:
+        return Safety.ACCEPTED
     if not _is_tested(step, run):
         return Safety.NOT_TESTED
     # A failed change hides the run's doubts in its status.
@@ -105,6 +107,8 @@ def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
     untested = run.audits.skew.untested if run.audits.skew else {}
     if any(step_of(each) is step and reason != NOT_IN_RELEASE for each, reason in untested.items()):
         return Safety.PARTLY_TESTED
+    if step is Step.ROLLBACK and run.audits.skew and not run.audits.skew.has_old_accepted_new():
+        return Safety.PARTLY_TESTED
     if has_accepted(step, run.audits):
         return Safety.ACCEPTED
     return Safety.WITHIN_BUDGET if own else Safety.SAFE
@@ -114,7 +118,8 @@ def _is_tested(step: Step, run: Measured) -> bool:
     """The load has only some of the routes, so it cannot replace the tests after a rollback."""
     skew = run.audits.skew
     if run.audits.statements:
-        return step is Step.ROLLOUT and run.audits.statements.is_replayed
+        restart = run.audits.services.restart if run.audits.services else None
+        return run.audits.statements.is_replayed if step is Step.ROLLOUT else bool(restart and not restart.untested)
     if step is Step.ROLLOUT:
         return run.measures_update or (skew is not None and step in map(step_of, skew.combinations))
     if skew is not None:

@@ -20,7 +20,7 @@ from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.schema_problems import explain_by_schema
 from pytest_swarm.verdict.shutdown_problems import credit_new_version, shutdown_drafts
 from pytest_swarm.verdict.skew_problems import skew_drafts
-from pytest_swarm.verdict.stack_problems import crash_drafts, with_failed_step, write_drafts
+from pytest_swarm.verdict.stack_problems import crash_drafts, restart_drafts, with_failed_step, write_drafts
 from pytest_swarm.verdict.statement_problems import statement_drafts
 from pytest_swarm.verdict.wording import Versions, capitalized, listed
 from swarm_loadgen.ids import without_ids
@@ -80,7 +80,7 @@ def _changes(run: Measured) -> Sequence[SchemaChange]:
 def _symptoms(run: Measured, versions: Versions) -> list[Draft]:
     """A draft keeps the title of its first symptom, so the sources that know most about the cause come first."""
     losses = loss_drafts(run, versions)
-    drafts = [*skew_drafts(run.audits, versions), *losses, *crash_drafts(run, versions)]
+    drafts = [*skew_drafts(run.audits, versions), *losses, *crash_drafts(run, versions), *restart_drafts(run)]
     drafts = [*statement_drafts(run.audits.statements), *drafts]
     return with_failed_step(run, merge([*drafts, *write_drafts(run)], _changes(run)))
 
@@ -158,7 +158,8 @@ def _finish(draft: Draft, run: Measured, versions: Versions, dialect: Dialect) -
 
 def _accept_lines(draft: Draft, run: Measured) -> tuple[str, ...]:
     """Offer no line that would leave the problem failing, by a crash or by the losses of a measured update."""
-    if draft.has_failed_step or draft.keys - _ACCEPTABLE or (draft.losses and run.measures_update):
+    has_crash = draft.keys - _ACCEPTABLE and draft.code != "restart"
+    if draft.has_failed_step or has_crash or (draft.losses and run.measures_update):
         return ()
     return tuple(f'{key} = ""' for key in dict.fromkeys(draft.accept))
 

@@ -50,6 +50,9 @@ _TEXTS: Mapping[Kind, _Text] = {
         "adds the constraint {constraint}, which the old version's writes violate",
         "Make the writes satisfy the constraint in this release, and add it in the next.",
     ),
+    "unique-dropped": _Text(
+        f"drops the unique index {{constraint}}, {_USED}", "Keep the old index until no upsert needs it."
+    ),
 }
 
 
@@ -58,6 +61,8 @@ def explain_by_schema(draft: Draft, changes: Sequence[SchemaChange], *, has_migr
     named = draft.schema_changes(changes)
     if not named:
         suspects = list(changes) if draft.code in _OF_A_MIGRATION else []
+        if any("ON CONFLICT" in each.line for each in draft.logged):  # this error names no index
+            suspects = [each for each in suspects if each.kind == "unique-dropped"] or suspects
         draft.add("suspect", *(each.with_use() for each in suspects))
         return suspects
     first, *others = named

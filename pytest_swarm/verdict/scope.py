@@ -72,7 +72,8 @@ def untested_by_tests(skew: SkewAudit) -> Iterator[str]:
     for reason, names in _by_value({str(each): why for each, why in skew.untested.items()}).items():
         yield f"not tested, because {reason}: {', '.join(names)}"
     for first in skew.other_errors[: not skew.problems]:
-        yield f"not counted, because it did not recur or needs no old version: {first}{_more(len(skew.other_errors))}"
+        more = _more(len(skew.other_errors))
+        yield f"not counted, because it did not recur or was logged with only the new version: {first}{more}"
     if (reads := skew.old_reads) is None:
         return
     if not reads.count:

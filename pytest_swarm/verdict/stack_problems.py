@@ -8,11 +8,12 @@ from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.exceptions import relevant_line
 from pytest_swarm.analysis.phases import MIGRATION, ROLLBACK, is_named
 from pytest_swarm.analysis.skew_causes import SkewCause
+from pytest_swarm.audits.acceptance import FAILED_RESTART
 from pytest_swarm.audits.services import VERBS, ServiceFailure
 from pytest_swarm.verdict.drafts import Draft, Logged, Rank
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
-from pytest_swarm.verdict.wording import Versions, sentence
+from pytest_swarm.verdict.wording import Versions, capitalized, sentence
 
 WRITES_LOST, WRITES_DISTURBED = "writes-lost", "writes-disturbed"
 _CRASH_FIXES = {
@@ -53,6 +54,19 @@ def crash_drafts(run: Measured, versions: Versions) -> Iterator[Draft]:
         draft.logged += [Logged(f"{age} {failure.service}".strip(), failure.line)] if failure.line else []
         draft.steps = {Step.ROLLBACK if failure.when.endswith(ROLLBACK) and age != "new" else Step.ROLLOUT}
         draft.keys = {"services_failed"}
+        yield draft
+
+
+def restart_drafts(run: Measured) -> Iterator[Draft]:
+    restart = run.audits.services.restart if run.audits.services else None
+    if restart and restart.failure:
+        cause = SkewCause.RESTART
+        draft = Draft(Rank.RELEASE, "restart", capitalized(cause.message), sentence(cause.fix), age="old")
+        draft.logged.append(Logged(f"old {restart.service}", restart.failure))
+        draft.add("fails", f"{restart.service} exits as soon as a container of old is restarted")
+        draft.steps = {Step.ROLLBACK}
+        draft.keys = {"services_failed"}
+        draft.accept = [FAILED_RESTART.key]
         yield draft
 
 

@@ -14,7 +14,7 @@ from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.analysis.phases import MIGRATION, Operation
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.release import KeptService, MigrationRun, ReleaseAudit, ReleasedService, SkippedMigration
-from pytest_swarm.audits.services import ServiceFailure, ServicesAudit
+from pytest_swarm.audits.services import Restart, ServiceFailure, ServicesAudit
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.database.schemas import Schemas
 from pytest_swarm.load.settings import LoadSettings
@@ -24,7 +24,8 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.skew.compose.arrivals import Arrivals
 from pytest_swarm.skew.compose.containers import Task, Template
 from pytest_swarm.skew.compose.copies import ComposeCopy, Site
-from pytest_swarm.skew.compose.release import Migration, Release
+from pytest_swarm.skew.compose.release import Migration, Release, require_shared_data
+from pytest_swarm.skew.compose.restart import restart_old
 from pytest_swarm.skew.compose.stack import Stack
 from pytest_swarm.skew.compose.start_failures import explanations, is_installing
 from pytest_swarm.skew.compose.startup import is_placeholder, wait_until_all_started, wait_until_started
@@ -129,6 +130,7 @@ class ComposeBackend:
         return copy
 
     def migrate(self) -> None:
+        require_shared_data(self._stack)
         self._schemas_read.result()
         self._excuse_helpers()
         self._failed_before = {task: task.failures() for task in self._stack.live.values()}
@@ -175,6 +177,9 @@ class ComposeBackend:
         self._note_failures()
         self._due = {name: self._stack.project.old.get(name) for name in self._release.lasting}
         self._when = "after the rollback"
+
+    def restart_old(self) -> Restart:
+        return restart_old(self._stack, self._release.main)
 
     def logs(self, since: float) -> Sequence[LogLine]:
         copies = (task for copy in self._copies for task in copy.tasks)
@@ -225,6 +230,7 @@ class ComposeBackend:
     def audits(self) -> Audits:
         """Return what the release changes, the services that crashed, and the changes of the schemas."""
         project, release = self._stack.project, self._release
+        require_shared_data(self._stack)
         self._schemas_read.result()
         if self._failed_before:
             self._note_failures()

@@ -112,6 +112,8 @@ def _deployed(
                 data.up(migrate, config.seeds)
                 try:
                     with starting():
+                        if entrances and may_not_serve:
+                            entrances = _in_use(stack, entrances)
                         entrance = _first_to_respond(stack, entrances, config.workload) if entrances else None
                 except NotStarted as error:
                     if not may_not_serve:
@@ -156,6 +158,19 @@ def _helpers(project: Project) -> set[str]:
     }
 
 
+def _in_use(stack: Stack, entrances: list[Entrance]) -> list[Entrance]:
+    """A published port may be that of a debugger. Once the service is idle, the ports that it serves replace it."""
+    name = entrances[0].service
+    if (task := stack.live.get(name)) is None:
+        return entrances
+    for until_quiet in (False, True):
+        wait_until_all_started(stack, [name], until_quiet=until_quiet)
+        ports = stack.sockets_of(task).ports
+        if not ports or any(entrance.port in ports for entrance in entrances):
+            return entrances
+    return [Entrance(name, port, port) for port in sorted(ports) if stack.speaks_http(task, port)] or entrances
+
+
 def _first_to_respond(stack: Stack, entrances: Sequence[Entrance], workload: LoadSettings) -> Entrance:
     """Raises OperationFailed and DeadlineExceeded."""
 
@@ -174,5 +189,5 @@ def _first_to_respond(stack: Stack, entrances: Sequence[Entrance], workload: Loa
         best = min(serving, key=lambda each: statuses[each] >= 400, default=None)
         return Done(best) if best else NotYet(f"its statuses are {sorted(statuses.values())}, where 0 is no response")
 
-    what = f"{entrances[0].service} to respond"
+    what = f"{entrances[0].service} to respond on port {' or '.join(str(entrance.port) for entrance in entrances)}"
     return wait_until(responds, what=what, timeout=stack.timeout, interval=POLL_SECONDS / 2)

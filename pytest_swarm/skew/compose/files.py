@@ -8,7 +8,7 @@ import os
 import tarfile
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path, PurePosixPath
-from typing import Any
+from typing import Any, NamedTuple
 
 from pytest_swarm.stack.compose_files import Merged
 from pytest_swarm.stack.mounts import DATA_SUFFIXES, Mount, Origin, adds_nothing, find_mount, payload_problem
@@ -30,19 +30,34 @@ class File:
     link: str = ""
 
 
+class SeparateCopy(NamedTuple):
+    """One version's own copy of a writable mount."""
+
+    in_relay: str
+    source: Path
+    name: str
+
+
 class Files:
     """Plans the mounts of both versions. Versions share the copy of a path, unless the release changes its content."""
 
     def __init__(self, old_folder: Path) -> None:
         self._old_folder = old_folder
         self._volumes: dict[Path, tuple[str, Mount]] = {}
-        self.separate: dict[str, list[str]] = {}
-        """The writable folders of which each version has its own copy, by service."""
+        self._separate: dict[Path, str] = {}
         self._notes: dict[str, dict[str, None]] = {}
 
     @property
     def notes(self) -> list[str]:
         return [line for template, paths in self._notes.items() for line in note(template, paths)]
+
+    @property
+    def separate(self) -> list[SeparateCopy]:
+        return [
+            SeparateCopy(f"{SHARED_FOLDER}/{volume}", path.parent if mount.is_file else path, self._separate[path])
+            for path, (volume, mount) in self._volumes.items()
+            if path in self._separate
+        ]
 
     def of_service(self, name: str, body: Mapping[str, Any], merged: Merged) -> tuple[list[Body], list[File]]:
         """Return a service's volumes and files. Raises BadStack."""
@@ -98,7 +113,7 @@ class Files:
             is_data = old in self._volumes and not entry.get("read_only") and adds_nothing(old, path)
             path = old if is_used and (is_data or adds_nothing(path, old)) else path
             if path != old and old in self._volumes and not entry.get("read_only"):
-                self.separate.setdefault(service, []).append(entry["target"])
+                self._separate |= dict.fromkeys([old, path], f"{entry['target']} of {service}")
                 self._notes.setdefault("changed, so the versions do not share what they write to: {}", {})[
                     entry["target"]
                 ] = None

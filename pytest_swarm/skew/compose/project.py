@@ -12,7 +12,7 @@ from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.skew.compose import isolation
 from pytest_swarm.skew.compose.containers import Template
 from pytest_swarm.skew.compose.engine import Engine
-from pytest_swarm.skew.compose.files import File, Files
+from pytest_swarm.skew.compose.files import File, Files, SeparateCopy
 from pytest_swarm.skew.compose.images import Images
 from pytest_swarm.skew.compose.obstacles import require_no_obstacles
 from pytest_swarm.skew.compose.relay_image import relay_image
@@ -40,8 +40,7 @@ class Project:
     """The ID of its container, which has not started."""
     confidential: set[str] = dataclasses.field(repr=False)
     notes: Sequence[str] = ()
-    separate: Mapping[str, Sequence[str]] = dataclasses.field(default_factory=dict)
-    """The writable folders of which each version has its own copy, by service."""
+    separate: Sequence[SeparateCopy] = ()
     same_code: tuple[SameCode, ...] = ()
     runner: Sequence[Template] = ()
     """The old and the new version of a service that only runs tests. It is no member."""

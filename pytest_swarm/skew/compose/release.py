@@ -4,18 +4,21 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import posixpath
 import time
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime
 
 from pytest_swarm.audits.release import SkippedMigration
 from pytest_swarm.database.servers import server_processes
 from pytest_swarm.database.sqlite_files import find_files
-from pytest_swarm.observers.container_access import read_errors
+from pytest_swarm.observers.container_access import Container, read_errors
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.skew.compose.containers import Template
 from pytest_swarm.skew.compose.entrance import Entrance, main_of
-from pytest_swarm.skew.compose.project import Project
+from pytest_swarm.skew.compose.files import SeparateCopy
+from pytest_swarm.skew.compose.project import RELAY, Project
 from pytest_swarm.skew.compose.request_path import between, called_from, keeps_data
 from pytest_swarm.skew.compose.sockets import Sockets
 from pytest_swarm.skew.compose.stack import Stack
@@ -35,6 +38,7 @@ from pytest_swarm.stack.release_plan import (
 )
 from pytest_swarm.stack.translation import BadStack
 
+_ROUNDING_SECONDS = 1.0
 _EXIT_SECONDS = 10.0
 _MIGRATION_EXIT_SECONDS = 60.0
 
@@ -73,12 +77,7 @@ def plan_release(
 ) -> Release:
     """Call this when the old version serves. Raises BadStack."""
     project = stack.project
-    for name, folders in project.separate.items():
-        found = []
-        with contextlib.suppress(*read_errors()):  # the service may have exited
-            found = find_files(stack.live[name].container, list(folders))
-        if found:
-            raise BadStack(f"each version has its own copy of the database {found[0]} of {name}: move it to a volume")
+    require_shared_data(stack)
     with ThreadPoolExecutor(thread_name_prefix="sockets") as threads:
         sockets = dict(zip(stack.live, threads.map(stack.sockets_of, stack.live.values()), strict=True))
     members = _members(stack, sockets)
@@ -116,6 +115,27 @@ def plan_release(
     kept = left_behind(running, {name: each.image for name, each in project.new.items()}, project.new)
     one_shots = frozenset(name for name in members if members[name].is_one_shot)
     return Release(layout, entrance, main, path, migrations, lasting, one_shots, kept, early, application, skipped)
+
+
+def require_shared_data(stack: Stack) -> None:
+    """Raise BadStack if a version has written to its own copy of a SQLite file, which the other one cannot see."""
+    relay = Container(RELAY, stack.engine.client.api, stack.project.relay)
+
+    def is_written(path: str, copy: SeparateCopy) -> bool:
+        source = copy.source / posixpath.relpath(path, copy.in_relay)
+        now, journal = relay.stat(path), relay.stat(f"{path}-wal")
+        if not (now and source.is_file()) or (journal and journal["size"]):
+            return True
+        # An archive may round the time.
+        return abs(datetime.fromisoformat(now["mtime"]).timestamp() - source.stat().st_mtime) > _ROUNDING_SECONDS
+
+    for copy in stack.project.separate:
+        written = []
+        with contextlib.suppress(*read_errors()):
+            written = [path for path in find_files(relay, [copy.in_relay]) if is_written(path, copy)]
+        if written:
+            name = f"{posixpath.basename(written[0])} in {copy.name}"
+            raise BadStack(f"each version has its own copy of the database {name}: move it to a volume")
 
 
 def command_service(project: Project, request: ReleaseRequest, main: str, run_in: str) -> str:

@@ -130,7 +130,9 @@ def problems_of(
     for symptom, cause in causes.items():
         for combination, evidence in failures[symptom].items():
             # Neither version may be able to read what the other writes.
-            has_direction = cause in _DIRECTED and (combination in _BY_METHOD or evidence.is_of_old_data)
+            is_of_session = combination.alternates and evidence.is_signed_out
+            is_clear = combination in _BY_METHOD or evidence.is_of_old_data or is_of_session
+            has_direction = cause in _DIRECTED and is_clear
             other = _data_cause(evidence, evidence.age) if has_direction and evidence.age else cause
             group = groups.setdefault(cause if _CODES[other] == _CODES[cause] else other, {})
             group.setdefault(symptom, {})[combination] = evidence

@@ -20,7 +20,7 @@ _JOB_SECONDS = 2.0
 _VARYING = re.compile(r"[\w-]*\d[\w-]*|\b(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun)\b|\W+")
 _SCHEMA_MISMATCH = re.compile(
     r"(?:column|relation|table|function)\b.* (?:does not|doesn't) exist|unknown column|no such (?:column|table)"
-    r"|has no column named|doesn't have a default value",
+    r"|has no column named|doesn't have a default value|ON CONFLICT (?:specification|clause does not match)",
     re.IGNORECASE,
 )
 """A statement that does not fit the schema. Unlike a deadlock or a duplicate key, that never happens by chance."""

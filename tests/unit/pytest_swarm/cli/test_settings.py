@@ -51,6 +51,22 @@ def test_the_command_line_wins_over_lists_and_alternatives_and_with_a_default():
     assert parsed("skew --no-settings").tests is None
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        "run = " + "[" * 5000,
+        "start-timeout = " + "9" * 5000,
+        "start-timeout = 0x" + "f" * 5000,
+        "a" + ".a" * 1100 + "=1",
+    ],
+    ids=["nested", "long", "hexadecimal", "dotted"],
+)
+def test_odd_settings_are_a_usage_error(text):
+    OWN.write_text(text)
+    SHARED.write_text("\n" * 100_000)
+    assert main(["skew"]) == 2
+
+
 def test_check_takes_only_the_accepted_problems():
     OWN.write_text(SETTINGS)
     args = parsed("check --visit /")

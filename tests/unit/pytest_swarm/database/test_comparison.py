@@ -47,7 +47,21 @@ ID, BODY, KEY = column("id", 1, null=False), column("body", 2), constraint("uniq
     ],
 )
 def test_only_what_can_break_the_old_version_is_a_change(after: list[list[Any]], kinds: list[str]) -> None:
-    assert [each.kind for each in breaking_changes("db", snapshot_of([ID, BODY, KEY]), snapshot_of(after))] == kinds
+    changes = breaking_changes("db", snapshot_of([ID, BODY, KEY]), snapshot_of([*after, KEY] if ID in after else after))
+    assert [each.kind for each in changes] == kinds
+
+
+@pytest.mark.parametrize(
+    ("after", "kinds"),
+    [
+        ([BODY, constraint("unique", "body", "id")], []),
+        ([BODY, constraint("unique", "body")], ["unique-dropped", "constraint-added"]),
+        ([], ["column-dropped"]),
+    ],
+)
+def test_an_upsert_needs_its_unique_index(after: list[list[Any]], kinds: list[str]) -> None:
+    before = snapshot_of([ID, BODY, constraint("unique", "id", "body")])
+    assert [change.kind for change in breaking_changes("db", before, snapshot_of([ID, *after]))] == kinds
 
 
 @pytest.mark.parametrize(

@@ -11,15 +11,19 @@ from collections.abc import Callable
 import msgspec
 import pytest
 
+from pytest_swarm.audits.acceptance import FAILED_RESTART
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.combinations import Combination, Outcome
 from pytest_swarm.audits.skew import Method
+from pytest_swarm.runtime.messages import Dialect
+from pytest_swarm.skew.core.backend import CopyFailed
 from pytest_swarm.skew.core.evidence import Evidence, Kind, Symptom
 from pytest_swarm.skew.core.tally import Tally
 from pytest_swarm.skew.replay.junit_results import Case
 from pytest_swarm.skew.replay.recording import NothingRecorded
 from pytest_swarm.verdict.problems import problems_of
 from pytest_swarm.verdict.scope import untested_by_tests
+from tests.unit.pytest_swarm.function_server import Received, Reply
 from tests.unit.pytest_swarm.skew.core import notebook
 from tests.unit.pytest_swarm.skew.core.notebook import (
     ALL_SERVICES,
@@ -263,3 +267,46 @@ def test_the_load_deletes_the_rows_that_the_tests_would_delete(check: Callable) 
         return bool(send(base_url, "DELETE", location)) and count == b"1"
 
     assert (check("", counts, task=Counting).skew.problems, check.stacks) == ((), 1)
+
+
+class OwnTokens(notebook.Task):
+    """Each version accepts only the tokens that it has issued, and both requests are writes."""
+
+    def __call__(self, request: Received) -> Reply:
+        if request.path == "/tokens":
+            return 201, {"Location": f"/orders/{self.version}"}, ""
+        return 200 if request.path in ("/", f"/orders/{self.version}") else 401, notebook.JSON, '{"ok": true}'
+
+
+def test_versions_that_reject_each_other_s_tokens_have_no_safe_rollback(check: Callable[..., Audits]) -> None:
+    def order_is_placed(base_url: str) -> bool:
+        send(base_url, "POST", send(base_url, "POST", "/tokens")[0])
+        return True
+
+    audits = check("", order_is_placed, task=OwnTokens)
+
+    assert {problem.cause for problem in audits.skew.problems} == {"old-data", "new-data"}
+    assert conclusion_of(audited(audits)).safety["rollback"] == "unsafe"
+
+
+def test_a_rollback_is_not_safe_if_the_old_version_never_got_the_new_one_s_output(check: Callable[..., Audits]) -> None:
+    audits = check("", combinations=(Combination.OLD, Combination.OLD_RESTARTED, Combination.ROLLED_BACK))
+
+    assert conclusion_of(audited(audits)).safety["rollback"] == "partly tested"
+
+
+def test_one_entry_accepts_a_failed_restart(check: Callable[..., Audits]) -> None:
+    class Command(Dialect):
+        is_command = True
+
+    def start(stack: notebook.Stack, version: int, has_back_end: bool) -> notebook.Task:
+        if version == 1 and stack.step == "migrate":
+            raise CopyFailed("unknown revision", has_exited=True)
+        return notebook.Task(stack, version, has_back_end)
+
+    (problem,) = problems_of(audited(check("", task=start)), Command())
+    accepted = check("", task=start, accept=(FAILED_RESTART,))
+
+    assert problem.accept == ('accept.restart.version."old" = ""',)
+    assert not any(accepted.metrics().values())
+    assert conclusion_of(audited(accepted)).safety == {"rollout": "safe", "rollback": "risk accepted"}
