@@ -25,6 +25,7 @@ from pytest_swarm.skew.compose.relay_image import relay_image
 from pytest_swarm.skew.replay.versions import Probe, Version
 from pytest_swarm.stack.compose_program import compose_command
 from pytest_swarm.stack.release_plan import ReleaseRequest
+from pytest_swarm.stack.translation import BadStack
 
 pytestmark = pytest.mark.cluster
 
@@ -62,8 +63,10 @@ def deploy(request: pytest.FixtureRequest, tmp_path: Path, swarm_host: docker.Do
         for version in "12":
             bodies = {name: common | body for name, body in services(version).items() if body}
             (tmp_path / f"{version}.yml").write_text(json.dumps({"services": bodies, "networks": networks}))
-        release = ReleaseRequest(to=(tmp_path / "2.yml",), migrate=more.pop("migrate", ()))
-        config = ComposeConfig([tmp_path / "1.yml"], release, parse_settings({}), through, timeout, **more)
+        name = "{}/compose.yml" if more.pop("in_folders", False) else "{}.yml"
+        old, new = (tmp_path / name.format(version) for version in "12")
+        release = ReleaseRequest(to=(new,), migrate=more.pop("migrate", ()))
+        config = ComposeConfig([old], release, parse_settings({}), through, timeout, **more)
         return resources.enter_context(deployed(engine, config, session_of(request.config).progress, print))
 
     with connected() as engine, contextlib.ExitStack() as resources:
@@ -228,6 +231,40 @@ def test_a_stack_without_an_entrance_migrates_as_it_starts(deploy: Deploy, ports
     backend.migrate()
     assert [each.text for each in backend.logs(0) if each.service == "db"] == ["migrated to 1", "migrated to 2"]
     assert not backend.audits().release.findings()
+
+
+@pytest.mark.parametrize("obstacle", ["schema", "lock"])
+def test_only_the_release_makes_a_restart_fail(deploy: Deploy, obstacle: str) -> None:
+    """The service listens on another port than it publishes."""
+    script = "[ ! -e /data/schema -a ! -e /data/lock ] || { echo refused; exit 1; }"
+    if obstacle == "lock":
+        script += "; : >/data/lock; trap 'busybox rm /data/lock; exit' TERM"
+    script += "; busybox httpd -f -p 80 & wait"
+
+    def services(version: str) -> dict:
+        return {"app": service(script, version, ports=["81:81"], volumes=["/data"], stop_signal="SIGTERM")}
+
+    migrate = ("sh", "-c", f": >/data/{obstacle}")
+    backend = deploy(services, "", run_in="app", needs_entrance=False, migrate=(*migrate, "ALTER TABLE"))
+    backend.migrate()
+
+    assert backend.no_entrance is None
+    assert bool(backend.restart_old().failure) is (obstacle == "schema")
+
+
+def test_a_database_in_a_changed_mount_is_refused_once_it_is_written(deploy: Deploy, tmp_path: Path) -> None:
+    for version in "12":
+        (folder := tmp_path / version).mkdir()
+        (folder / "index.db").write_bytes(b"SQLite format 3\0".ljust(1024))
+        (folder / "code").write_text(version)
+        (folder / "compose.yml").symlink_to(tmp_path / f"{version}.yml")
+
+    migrate = ("sh", "-c", "echo row >>/src/index.db", "ALTER TABLE")
+    backend = deploy(lambda version: {"web": web(version, volumes=[".:/src"])}, migrate=migrate, in_folders=True)
+    backend.migrate()
+
+    with pytest.raises(BadStack, match=r"own copy of the database index\.db in /src of web"):
+        backend.audits()
 
 
 @pytest.mark.parametrize("needs_it", [True, False])

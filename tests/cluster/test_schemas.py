@@ -34,7 +34,7 @@ CREATE TABLE likes (id int PRIMARY KEY, post int NOT NULL, FOREIGN KEY (post) RE
 ALTER TABLE posts ADD editor int, ADD score int NOT NULL DEFAULT 0, ADD code varchar(9), ADD extra json;
 ALTER TABLE posts ADD FOREIGN KEY (editor) REFERENCES authors (id), ADD UNIQUE (code), ADD CHECK (score >= 0);
 ALTER TABLE posts DROP CONSTRAINT one_slug;
-ALTER TABLE posts ADD CONSTRAINT slug_per_author UNIQUE (slug, author);
+ALTER TABLE posts ADD CONSTRAINT same_slug UNIQUE (slug), ADD CONSTRAINT slug_per_author UNIQUE (slug, author);
 CREATE INDEX by_title ON posts (title);
 """
 BREAKING = """

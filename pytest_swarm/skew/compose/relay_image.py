@@ -22,8 +22,8 @@ from pytest_swarm.stack.translation import BadStack
 if TYPE_CHECKING:
     import docker
 
-OWN, OFFICIAL = "swarm-rollout-relay:1", "busybox:1.37"
-_PROGRAMS = ("sh", "nc", "cat", "dd", "sleep")
+OWN, OFFICIAL = "swarm-rollout-relay:2", "busybox:1.37"
+_PROGRAMS = ("sh", "nc", "cat", "dd", "sleep", "find", "head")
 _DOWNLOAD_SECONDS = 60
 
 
