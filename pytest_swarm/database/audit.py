@@ -29,6 +29,8 @@ Kind = Literal[
 
 MAX_ROWS = 100_000
 """Where the count of a table stops."""
+UPSERT_ERROR = "ON CONFLICT"
+"""The error of an upsert that lacks its index names neither that nor the table."""
 _TABLES_SHOWN = 5
 _MIN_BLOCKED_SECONDS = 1.0
 _MESSAGES: Mapping[Kind, str] = {
@@ -199,11 +201,13 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
 
     def explaining(self, lines: Iterable[str]) -> SchemaAudit:
         """Mark the changes that these exceptions name, and put them first."""
-        named = {each for line in lines for each in changes_named_in(self.changes, line)}
+        by_line = {line: changes_named_in(self.changes, line) for line in lines}
+        named = {change for changes in by_line.values() for change in changes}
+        is_table_unknown = any(UPSERT_ERROR in line for line in by_line)
         failing = {(each.service, each.database, each.table) for each in named}
         changes = []
         for each in self.changes:
-            has_failed = (each.service, each.database, each.table) in failing
+            has_failed = is_table_unknown or (each.service, each.database, each.table) in failing
             use = each.use.despite_failures() if each.use and has_failed else each.use
             changes.append(structs.replace(each, is_in_exception=each.is_in_exception or each in named, use=use))
         return structs.replace(self, changes=tuple(sorted(changes, key=lambda each: not each.is_in_exception)))

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from pytest_swarm.stack.compose_files import Merged
-from pytest_swarm.stack.file_kinds import HEAD_BYTES, is_application_code
+from pytest_swarm.stack.file_kinds import HEAD_BYTES, is_application_code, may_be_migration
 from pytest_swarm.stack.migrations import may_migrate
 from pytest_swarm.stack.runner_service import is_runner
 from pytest_swarm.stack.selection import LEFT_OUT, NOT_CHOSEN
@@ -68,8 +68,9 @@ class Built:
         return {name: body for name, body in bodies.items() if self._covers(body, self.root / path)}
 
     def is_left_out(self, path: Path) -> bool:
-        """Whether the file belongs to a service that the user has left out. A shared context does not show that."""
-        others = [own for name in self.released for own in map(self._own, _sources(self.active[name])) if own]
+        """Whether the file belongs to a service that the user has left out. A shared context's migration may not."""
+        sources = (source for name in self.released for source in _sources(self.active[name]))
+        others = list(filter(None, map(self._own, sources))) if may_be_migration(path) else []
         return any(
             not any(self._covers(body, source) for source in others)
             for body in self.dormant_with(path).values()

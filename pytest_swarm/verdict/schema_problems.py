@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from pytest_swarm.analysis.advice import Cause
-from pytest_swarm.database.audit import Kind, SchemaChange
+from pytest_swarm.database.audit import UPSERT_ERROR, Kind, SchemaChange
 from pytest_swarm.verdict.drafts import Draft
 from pytest_swarm.verdict.wording import counted
 
@@ -61,7 +61,7 @@ def explain_by_schema(draft: Draft, changes: Sequence[SchemaChange], *, has_migr
     named = draft.schema_changes(changes)
     if not named:
         suspects = list(changes) if draft.code in _OF_A_MIGRATION else []
-        if any("ON CONFLICT" in each.line for each in draft.logged):  # this error names no index
+        if any(UPSERT_ERROR in each.line for each in draft.logged):
             suspects = [each for each in suspects if each.kind == "unique-dropped"] or suspects
         draft.add("suspect", *(each.with_use() for each in suspects))
         return suspects

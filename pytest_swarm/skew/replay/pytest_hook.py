@@ -20,11 +20,6 @@ _NO_TESTS = 5
 _hook = pluggy.HookimplMarker("pytest")
 
 
-def pytest_addoption(parser: Any, pluginmanager: Any) -> None:
-    if pluginmanager.is_blocked("junitxml"):  # PYTEST_ADDOPTS has its option
-        parser.addoption("--junitxml")
-
-
 @_hook(tryfirst=True)
 def pytest_cmdline_main(config: Any) -> None:
     """The tests' own --base-url may name a real site. This precedes every `pytest_configure` that reads it."""

@@ -179,6 +179,14 @@ def test_a_change_that_reaches_no_service_is_named(shop: Path, name: str, monkey
     assert (name in found.value.doubt) is (name != "README.md")
 
 
+@pytest.mark.parametrize(("name", "status"), [("sql/2.sql", 6), ("jobs/worker.py", 0)])
+def test_a_service_that_is_left_out_excuses_no_shared_migration(shop: Path, name: str, status: int) -> None:
+    commit(shop, {"compose.yml": COMPOSE.replace("services:\n", "services:\n  worker: {build: .}\n")})
+    write(shop, {name: "new"})
+
+    assert main(["skew", "--from=main", "--run=false", "--without=worker"]) == status
+
+
 @pytest.mark.parametrize(
     ("compose", "name", "text"),
     [

@@ -42,6 +42,7 @@ def test_a_rebuilt_table_has_changed_only_if_the_old_version_fails(definition: s
         before = {"file": tables_in(connection)}
         connection.executescript(f"DROP TABLE t; CREATE TABLE t ({definition})")
         connection.execute('CREATE UNIQUE INDEX "other" ON "t"(LOWER("a")) where "b">5')
+        connection.execute("CREATE UNIQUE INDEX kept ON t (a)")
 
         assert [each.kind for each in breaking_changes("web", before, {"file": tables_in(connection)})] == kinds
         with pytest.raises(sqlite3.Error) if kinds else contextlib.nullcontext():

@@ -117,4 +117,4 @@ def test_two_checkouts_share_a_folder_unless_it_changes(
         volumes += mounted(files, folder.parent, bind(folder, "/data"))[0]
 
     assert (volumes[0] == volumes[1]) is is_shared
-    assert files.separate == ({} if is_shared else {"web": ["/data"]})
+    assert [copy.name for copy in files.separate] == ([] if is_shared else ["/data of web"] * 2)
