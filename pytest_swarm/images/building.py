@@ -6,16 +6,16 @@ Without BuildKit, falls back to the legacy builder, unless that is known to buil
 from __future__ import annotations
 
 import dataclasses
-import functools
 import re
 import subprocess
 import tempfile
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import IO, TYPE_CHECKING
+from typing import TYPE_CHECKING
 
 from pytest_swarm.host.engine_address import engine_environment
 from pytest_swarm.host.ownership import LABEL
+from pytest_swarm.images.build_context import packed
 from pytest_swarm.images.legacy_builder import first_difference
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.program import run_program
@@ -121,44 +121,22 @@ def _with_legacy_builder(build: Build, host: docker.DockerClient, cause: str) ->
         raise needs_buildkit(ignore_file.name)
     if feature := first_difference(build.file.read_text(encoding="utf-8", errors="replace"), build.args):
         raise needs_buildkit(feature)
-    context, dockerfile = _context_of(build)
     try:
-        image, _ = host.images.build(
-            fileobj=context,
-            custom_context=True,
-            dockerfile=dockerfile,
-            buildargs=dict(build.args),
-            target=build.target or None,
-            platform=build.platform or None,
-            labels=IMAGE_LABELS,
-            rm=True,
-            forcerm=True,
-            timeout=BUILD_SECONDS,
-        )
+        with packed(build.folder, build.dockerfile) as (context, dockerfile):
+            image, _ = host.images.build(
+                fileobj=context,
+                custom_context=True,
+                dockerfile=dockerfile,
+                buildargs=dict(build.args),
+                target=build.target or None,
+                platform=build.platform or None,
+                labels=IMAGE_LABELS,
+                rm=True,
+                forcerm=True,
+                timeout=BUILD_SECONDS,
+            )
     except (APIError, BuildError, TypeError) as error:
         if _ONLY_IN_BUILDKIT.search(reason := one_line(error)):
             raise needs_buildkit(reason.partition(". ")[0]) from None
         raise BuildFailed(f"building {build.file} failed: {reason}") from error
-    finally:
-        context.close()
     return image
-
-
-def _context_of(build: Build) -> tuple[IO[bytes], str]:
-    """Return the archive, and its Dockerfile's name. Unlike Docker, docker-py would match .dockerignore in any case."""
-    from docker.api.build import process_dockerfile
-    from docker.utils.build import PatternMatcher, create_archive
-    from docker.utils.fnmatch import fnmatchcase
-
-    folder = build.folder.absolute()
-    name, content = process_dockerfile(build.dockerfile, str(folder))
-    ignore_file = folder / ".dockerignore"
-    lines = ignore_file.read_text("utf-8-sig", "replace").splitlines() if ignore_file.is_file() else []
-    patterns = [line.strip() for line in lines if not line.startswith("#")]
-    matcher = PatternMatcher([*patterns, f"!{name}"])
-    for pattern in matcher.patterns:
-        pattern.match = functools.partial(fnmatchcase, pat=pattern.cleaned_pattern)
-    # A Dockerfile from outside the context gets a random name, which `COPY .` must not take.
-    ignored = "\n".join([*(patterns or [ignore_file.name]), name])
-    added = [] if content is None else [(name, content), (ignore_file.name, ignored)]
-    return create_archive(str(folder), sorted(matcher.walk(str(folder))), extra_files=added), name
