@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.host.engine_address import engine_environment
 from pytest_swarm.host.ownership import LABEL
+from pytest_swarm.images.build_context import packed
 from pytest_swarm.images.legacy_builder import first_difference
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.program import run_program
@@ -150,17 +151,19 @@ def _with_legacy_builder(build: Build, host: docker.DockerClient, cause: str) ->
     if feature := first_difference(build.file.read_text(encoding="utf-8", errors="replace"), build.args):
         raise needs_buildkit(feature)
     try:
-        image, _ = host.images.build(
-            path=str(build.folder),
-            dockerfile=build.dockerfile,
-            buildargs=dict(build.args),
-            target=build.target or None,
-            platform=build.platform or None,
-            labels=IMAGE_LABELS,
-            rm=True,
-            forcerm=True,
-            timeout=BUILD_SECONDS,
-        )
+        with packed(build.folder, build.dockerfile) as (context, dockerfile):
+            image, _ = host.images.build(
+                fileobj=context,
+                custom_context=True,
+                dockerfile=dockerfile,
+                buildargs=dict(build.args),
+                target=build.target or None,
+                platform=build.platform or None,
+                labels=IMAGE_LABELS,
+                rm=True,
+                forcerm=True,
+                timeout=BUILD_SECONDS,
+            )
     except (APIError, BuildError, TypeError) as error:
         if _ONLY_IN_BUILDKIT.search(reason := one_line(error)):
             raise needs_buildkit(reason.partition(". ")[0]) from None
