@@ -90,7 +90,7 @@ class SuiteContainer:
         own = {name: value for name, is_set, value in pairs if is_set}
         # A base URL that already names the entrance may have a path.
         kept = {name: url for name, url in own.items() if url.removeprefix("http://").partition("/")[0] in self.routed}
-        return own | variables(suite.command, base_url, _FOLDER, own) | kept
+        return own | variables(suite.command, base_url, _FOLDER, suite.folder or Path.cwd(), own) | kept
 
 
 def _follow(task: Task, results: Results, own: Path, timeout: float) -> int | None:

@@ -6,6 +6,7 @@ It runs in the tests' own interpreter, which may be older than ours, and may lac
 # No `from __future__ import annotations`, which Python 3.6 lacks.
 import json
 import os
+import re
 import traceback
 import uuid
 from typing import Any
@@ -24,8 +25,13 @@ _hook = pluggy.HookimplMarker("pytest")
 def pytest_cmdline_main(config: Any) -> None:
     """The tests' own --base-url may name a real site. This precedes every `pytest_configure` that reads it."""
     own = getattr(config.option, "base_url", None)
-    if isinstance(own, str) and os.environ.get(BASE_URL):
-        config.option.base_url = os.environ[BASE_URL] + (urlsplit(own).path if "://" in own else "")
+    ours = os.environ.get(BASE_URL)
+    if not isinstance(own, str) or not ours:
+        return
+    if own == ours:  # from PYTEST_ADDOPTS, which hides the path of the configured URL
+        configured = re.findall(r"--base-url[= ](\S+)", " ".join(config.getini("addopts")))
+        own = configured[-1] if configured else own
+    config.option.base_url = ours + (urlsplit(own).path if "://" in own and own != ours else "")
 
 
 @_hook(tryfirst=True)

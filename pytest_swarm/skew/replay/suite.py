@@ -28,6 +28,7 @@ REPORT, HOOKS, OUTPUT = "junit.xml", "hooks", "output"
 _MAX_REPORT_BYTES = 50 * 1024 * 1024
 _POLL_SECONDS = 0.02  # much less than a runner needs to start
 _OUTPUT_BYTES = 64 * 1024
+_PYTEST_FILES = ("pytest.ini", ".pytest.ini", "pytest.toml", ".pytest.toml", "pyproject.toml", "tox.ini", "setup.cfg")
 _OWN_REPORT = re.compile(r"--junit-?xml[= ]['\"]?([^\s'\";&|]+)")
 _URL_VARIABLES = (
     *("BASE_URL", "PYTEST_BASE_URL", "PLAYWRIGHT_TEST_BASE_URL", "CYPRESS_BASE_URL"),
@@ -67,7 +68,7 @@ def run_suite(suite: Suite, base_url: str, environment: Mapping[str, str] | None
     with scratch_folder() as own:
         command, folder = suite.command, suite.folder or Path.cwd()
         added = {**(environment or {}), **_export_variables(folder, own)}
-        added |= variables(command, base_url, own, {**os.environ, **added})
+        added |= variables(command, base_url, own, folder, {**os.environ, **added})
         results = Results(suite, own, [folder / each for each in _OWN_REPORT.findall(command)])
         script = f"exec >>{shlex.quote(str(own / OUTPUT))} 2>&1; cd {shlex.quote(str(folder))} || exit\n{command}"
         running = RunningCommand(["env", *map("=".join, added.items()), *_shell(command), script])
@@ -102,10 +103,13 @@ def _export_variables(folder: Path, scratch: Path) -> dict[str, str]:
     return {"UV_NO_SYNC": "1", "PYTHONPATH": paths, **roots}
 
 
-def variables(command: str, base_url: str, own: PurePath, inherited: Mapping[str, str]) -> dict[str, str]:
+def variables(command: str, base_url: str, own: PurePath, folder: Path, inherited: Mapping[str, str]) -> dict[str, str]:
     """Return what to add to the environment of a command that sees its run's folder at `own`."""
     report, given = own / REPORT, inherited.get("PYTEST_ADDOPTS", "")
     options = [] if "no:junitxml" in given + command else [f"--junitxml={report}"]
+    # A command that replaces PYTHONPATH hides our hook, and its tests must still not reach their own site.
+    if base_url and ("--base-url" in given or _mentions_base_url(folder)):
+        options.append(f"--base-url={base_url}")
     return {
         **dict.fromkeys(_URL_VARIABLES if base_url else (), base_url),
         **dict.fromkeys(_REPORT_VARIABLES, str(report)),
@@ -113,6 +117,16 @@ def variables(command: str, base_url: str, own: PurePath, inherited: Mapping[str
         **runner_hooks.variables(own / HOOKS, base_url, inherited),
         "PYTEST_ADDOPTS": f"{given} {shlex.join(options)} --maxfail=0",
     }
+
+
+def _mentions_base_url(folder: Path) -> bool:
+    """Whether a line of pytest's configuration, other than a comment, has the option."""
+    for name in _PYTEST_FILES:
+        with contextlib.suppress(OSError):
+            for line in (folder / name).read_text(errors="replace").splitlines():
+                if "--base-url" in line.partition("#")[0]:
+                    return True
+    return False
 
 
 class Results:

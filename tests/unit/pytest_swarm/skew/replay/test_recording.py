@@ -152,8 +152,9 @@ def test_a_visit_keeps_any_type_and_follows_only_harmless_redirects_within_the_s
     assert [each.split()[3] for each in recorder.limits] == ["/away", "/bye", "/loop"]
 
 
+@pytest.mark.parametrize(("hook", "target"), [("-p swarm_rollout_hook", "/api/orders"), ("", "/orders")])
 def test_pytest_gets_the_address_despite_its_addopts_and_excluded_paths_are_left_out(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, hook: str, target: str
 ) -> None:
     monkeypatch.chdir(tmp_path)
     (tmp_path / ".pytest.ini").write_text("[pytest]\naddopts = -p no:junitxml\n\n  --base-url=http://127.0.0.1:0/api")
@@ -164,10 +165,10 @@ def test_pytest_gets_the_address_despite_its_addopts_and_excluded_paths_are_left
         "    urllib.request.urlopen(pytestconfig.option.base_url + '/orders').close()\n"
         "    urllib.request.urlopen(os.environ['HURL_VARIABLE_BASE_URL'] + '/admin/users').close()"
     )
-    command = f"{sys.executable} -m pytest -q --disable-plugin-autoload -p swarm_rollout_hook"
+    command = f"{sys.executable} -m pytest -q --disable-plugin-autoload {hook}"
 
     with proxied(lambda _: (200, {}, "")) as (base_url, recorder):
         visit(Sources(command, scope=Scope(exclude=("/admin/*",))), base_url, recorder, Progress(None))
 
-    assert [each.target for each, _ in recorder.exchanges] == ["/api/orders"]
+    assert [each.target for each, _ in recorder.exchanges] == [target]
     assert list(recorder.limits) == ["requests that match --exclude were not recorded"]
