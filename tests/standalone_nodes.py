@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from pytest_swarm.cluster.boot import BootPlan, boot
 from pytest_swarm.cluster.cleanup import owned_resources
-from pytest_swarm.cluster.engines import engine_named
+from pytest_swarm.cluster.engines import engine_on
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.runtime.signals import sigterm_as_interrupt
 from pytest_swarm.session.session import Session
@@ -26,18 +26,17 @@ def standalone_nodes(
     session: Session, host: docker.DockerClient, image: str, names: Sequence[str]
 ) -> Iterator[tuple[Node, ...]]:
     """Boot standalone nodes with these names, and remove them on exit."""
-    engine = engine_named(session.options.engines[0])
+    engine = engine_on(session.options.engines[0], host, image)
     with (
         sigterm_as_interrupt(),
         owned_resources(host, session.progress) as (owner, directory),
         ExitStack() as clients,
     ):
         plan = BootPlan(host, owner, directory, image, engine, names, 1, is_bare=True)
-        nodes = boot(plan, session.progress).nodes
-        for node in nodes:
-            clients.callback(node.close)
+        booted = boot(plan, session.progress)
+        clients.callback(booted.close)
         session.progress.clear()
-        yield nodes
+        yield booted.nodes
     session.progress.clear()
 
 

@@ -86,6 +86,8 @@ async def _read_progress(progress: aiohttp.StreamReader) -> None:
             line = await progress.readline()
         if not line:
             return
-        error = json.loads(line).get("error")
+        message = json.loads(line)
+        # The field `error` is deprecated.
+        error = message.get("error") or (message.get("errorDetail") or {}).get("message")
         if error:
             raise EngineError(HTTPStatus.NOT_FOUND, error)

@@ -5,8 +5,6 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import itertools
-import os
-import platform
 import shutil
 import time
 from collections.abc import Callable, Mapping
@@ -20,6 +18,7 @@ from pytest_swarm.bench.scenarios import Scenario
 from pytest_swarm.bench.stage import prepare_stage
 from pytest_swarm.bench.table import NAMES, Row, cells, failures
 from pytest_swarm.cli.reporting import FAILED, PASSED, add_result
+from pytest_swarm.cluster import engines
 from pytest_swarm.cluster.engines import docker_named
 from pytest_swarm.cluster.preflight import usable_node_image
 from pytest_swarm.host.engine_client import connect_host, docker_host_warning
@@ -50,15 +49,17 @@ _FORMAT = 1
 
 
 def bench(plan: Plan, console: Console, dialect: Dialect) -> int:
-    """Run the plan, report, and return the exit status. Raises UsageError before anything starts."""
-    if obstacle := next(plan.obstacles(), None):
-        raise UsageError(obstacle)
+    """Run the plan, report, and return the exit status. Raises UsageError before a cluster boots."""
+    _require_runnable(plan)
     session = Session(plan.options, console.progress, dialect)
     load_baseline(session)
-    benchmark = Benchmark(plan, session, console)
     with contextlib.closing(connect_host()) as host:
         console.notes(docker_host_warning(host))
-        node_image = usable_node_image(host, console.progress, [benchmark.folder], plan.options.docker_version)
+        node_image = usable_node_image(host, console.progress, plan.options.docker_version)
+        if "docker" in plan.options.engines and not engines.has_ipvs(host, node_image):
+            plan = dataclasses.replace(plan, missing_ipvs=engines.NO_IPVS)
+            _require_runnable(plan)
+        benchmark = Benchmark(plan, session, console, _machine_of(host))
         images = find_images(ensure_service_images(host, progress=console.progress), host, console.progress)
         _remove_reports(benchmark.folder)
         try:
@@ -69,6 +70,16 @@ def bench(plan: Plan, console: Console, dialect: Dialect) -> int:
             benchmark.report(is_complete=False)
             return INTERRUPTED
     return benchmark.report()
+
+
+def _require_runnable(plan: Plan) -> None:
+    if obstacle := next(plan.obstacles(), None):
+        raise UsageError(obstacle)
+
+
+def _machine_of(host: docker.DockerClient) -> str:
+    info = host.info()
+    return f"Linux {info['KernelVersion'].partition('-')[0]}, {info['NCPU']} CPUs"
 
 
 def _remove_reports(folder: Path) -> None:
@@ -82,12 +93,13 @@ def _remove_reports(folder: Path) -> None:
 class Benchmark:
     """The runs of one plan. A run that fails is an error in its row, and the others continue."""
 
-    def __init__(self, plan: Plan, session: Session, console: Console) -> None:
+    def __init__(self, plan: Plan, session: Session, console: Console, machine: str) -> None:
         assert session.report_dir is not None
         self.folder: Path = session.report_dir
         self._plan = plan
         self._session = session
         self._console = console
+        self._machine = machine
         self._rows = [
             Row(scenario=name, description=plan.scenario(name).description, engine=engine)
             for name in plan.scenarios
@@ -161,9 +173,8 @@ class Benchmark:
 
     def _setup(self) -> str:
         options, versions = self._plan.options, {each.docker_version for each in self._session.clusters.values()}
-        kernel = f"{platform.system()} {platform.release().partition('-')[0]}"
         ports = "routing mesh" if self._plan.has_mesh else "host-mode ports"
-        parts = [f"{options.nodes} nodes", *map(docker_named, versions), ports, kernel, f"{os.cpu_count()} CPUs"]
+        parts = [f"{options.nodes} nodes", *map(docker_named, versions), ports, self._machine]
         return ", ".join(parts)
 
     def _write_json(self, rows: list[Row], overview: Overview, is_complete: bool) -> None:

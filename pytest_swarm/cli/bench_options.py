@@ -60,7 +60,6 @@ def _run(args: argparse.Namespace, progress: Progress) -> int:
     # Imported late, to keep --help fast.
     from pytest_swarm.bench.plan import Plan
     from pytest_swarm.cli.bench import bench
-    from pytest_swarm.cluster.engines import has_ipvs, missing_ipvs_reason
     from pytest_swarm.runtime.console import Console
 
     console = Console(progress)
@@ -69,6 +68,5 @@ def _run(args: argparse.Namespace, progress: Progress) -> int:
         console.result(f"{name:{width}}  {each.description}" for name, each in SCENARIOS.items())
         return 0
     options = options_from(args)
-    missing_ipvs = "" if "docker" not in options.engines or has_ipvs() else missing_ipvs_reason()
     scenarios = {name: SCENARIOS[name] for name in args.scenarios or DEFAULT}
-    return bench(Plan(scenarios, options, missing_ipvs, drains=not args.no_drain), console, args.dialect)
+    return bench(Plan(scenarios, options, drains=not args.no_drain), console, args.dialect)

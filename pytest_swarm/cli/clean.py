@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import dataclasses
+import secrets
 import shutil
 import sys
 from collections.abc import Callable, Iterable, Sequence
@@ -28,6 +29,7 @@ DESCRIPTION = (
     "images and the cache, which takes a minute or two."
 )
 _TAG_PREFIX = "swarm-rollout-"
+_PARTLY_REMOVED = "removed-"
 _KEPT = ("build.lock", "set-up.lock", "environment-", PREFIX)
 """Prefixes of the cache entries to keep: locks (without them, two builds could run at once), the dependencies of
 checkouts, and the folders of runs (`cleanup.prune` removes those)."""
@@ -141,7 +143,8 @@ def _remove_image(host: docker.DockerClient, image: Image) -> None:
 
 def _volumes(host: docker.DockerClient) -> list[tuple[str, int]]:
     """The names and sizes of the volumes with unpacked images."""
-    volumes = host.api.df()["Volumes"] or []
+    usage = host.api.df()
+    volumes = usage.get("Volumes") or (usage.get("VolumeUsage") or {}).get("Items") or []  # the latter since API 1.52
     ours = [volume for volume in volumes if (volume.get("Labels") or {}).get(LABEL) == VOLUME_KIND]
     return [(str(volume["Name"]), int((volume.get("UsageData") or {}).get("Size", 0))) for volume in ours]
 
@@ -156,7 +159,8 @@ def _cached() -> list[Path]:
 
 def _remove_path(path: Path) -> None:
     if path.is_dir() and not path.is_symlink():
-        shutil.rmtree(path)
+        # If only a part can be removed, the next run must not take the rest for a complete entry.
+        shutil.rmtree(path.rename(path.with_name(f"{_PARTLY_REMOVED}{secrets.token_hex(4)}")))
     else:
         path.unlink(missing_ok=True)
 

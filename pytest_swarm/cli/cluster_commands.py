@@ -142,13 +142,20 @@ def _ls(host: docker.DockerClient, options: argparse.Namespace, progress: Progre
 
 @with_engine
 def _env(host: docker.DockerClient, options: argparse.Namespace, progress: Progress) -> int:
+    from pytest_swarm.cluster.lasting_link import lasting_socket
+    from pytest_swarm.cluster.unreachable import is_attached
+
     found = persistent.find(host, options.name)
     if options.node not in found.nodes:
         raise CommandError(f"cluster {found.name} has no node {options.node!r}: it has {', '.join(found.nodes)}")
     address = _address_here(found, options.node)
+    socket = lasting_socket(found, options.node)
+    if not is_attached(found.network):
+        node_container = found.nodes[options.node].name
+        sys.stderr.write(f"only the engine's machine can reach SWARM_NODE_ADDR: send requests from {node_container}\n")
     invocation = shlex.join([sys.executable, "-m", "pytest_swarm", "cluster", "env", options.name, options.node])
     sys.stdout.write(
-        f"export DOCKER_HOST={shlex.quote(f'unix://{found.socket(options.node)}')}\n"
+        f"export DOCKER_HOST={shlex.quote(f'unix://{socket}')}\n"
         f"export SWARM_NODE_ADDR={shlex.quote(address)}\n"
         f'# to use them:  eval "$({invocation})"\n'
     )
@@ -170,6 +177,7 @@ def _address_here(found: persistent.ClusterInfo, node: str) -> str:
 
 @with_engine
 def _load(host: docker.DockerClient, options: argparse.Namespace, progress: Progress) -> int:
+    from pytest_swarm.cluster.lasting_link import lasting_socket
     from pytest_swarm.host.engine_client import connect_node
     from pytest_swarm.host.folders import cache_directory
     from pytest_swarm.images.services import Source, archive_tag, as_archives, load_into_all
@@ -184,7 +192,8 @@ def _load(host: docker.DockerClient, options: argparse.Namespace, progress: Prog
         tag = f"{tag}:latest"
     archives = as_archives({tag: source}, host, cache_directory(), progress)
     with contextlib.ExitStack() as clients:
-        engines = [clients.enter_context(contextlib.closing(connect_node(found.socket(node)))) for node in found.nodes]
+        sockets = [lasting_socket(found, node) for node in found.nodes]
+        engines = [clients.enter_context(contextlib.closing(connect_node(socket))) for socket in sockets]
         progress(f"loading {tag} into {len(engines)} nodes")
         load_into_all(engines, archives)
     progress.clear()

@@ -12,7 +12,7 @@ from pytest_swarm.cli.check_config import CheckConfig
 from pytest_swarm.cli.reporting import Reporter
 from pytest_swarm.cli.stack_plans import plan_versions
 from pytest_swarm.cluster.conditions import has_run_once
-from pytest_swarm.cluster.engines import engine_named
+from pytest_swarm.cluster.engines import engine_on
 from pytest_swarm.cluster.preflight import usable_node_image
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.swarm import Swarm, log_archive_of
@@ -63,13 +63,13 @@ Deploying = contextlib.AbstractContextManager[Deployment]
 def on_new_cluster(config: CheckConfig, reporter: Reporter) -> Iterator[Deployment]:
     """Boot a cluster, deploy the stack, and remove both at the end unless the options keep them."""
     session, notes = reporter.session, reporter.console.notes
-    options, progress, engine = session.options, session.progress, engine_named(session.options.engines[0])
+    options, progress = session.options, session.progress
     with contextlib.ExitStack() as resources:
         host = resources.enter_context(contextlib.closing(connect_host()))
         notes(docker_host_warning(host))
         files = [find_file(path) for path in config.files]
-        shared = [session.report_dir] if session.report_dir else []
-        node_image = usable_node_image(host, progress, shared, options.docker_version)
+        node_image = usable_node_image(host, progress, options.docker_version)
+        engine = engine_on(options.engines[0], host, node_image)
         plans = plan_versions(config, engine.publish_mode(), progress)
         plan, main = plans.old, plans.request.service
         entrance, port = find_entrance(

@@ -29,6 +29,8 @@ class SwarmNode(Protocol):
     @property
     def client(self) -> docker.DockerClient: ...
 
+    def forward(self, port: int) -> tuple[str, int]: ...
+
 
 class SwarmAccess(Protocol):
     """Any swarm. `Swarm` implements and documents the members."""

@@ -13,11 +13,11 @@ import threading
 import time
 from collections.abc import Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pytest_swarm.cluster.conditions import nodes_ready
 from pytest_swarm.cluster.engines import Engine
+from pytest_swarm.cluster.link import Link
 from pytest_swarm.cluster.node import BootPlan as BootPlan
 from pytest_swarm.cluster.node import Node, NodePlan, start_node
 from pytest_swarm.cluster.submission import api_errors
@@ -61,6 +61,13 @@ class Booted:
     network: Network
     times: BootTimes
     docker_version: str
+    link: Link
+
+    def close(self) -> None:
+        """Close the connections. The nodes keep running."""
+        for node in self.nodes:
+            node.close()
+        self.link.close()
 
 
 def node_names(count: int) -> tuple[str, ...]:
@@ -69,8 +76,16 @@ def node_names(count: int) -> tuple[str, ...]:
 
 def boot(plan: BootPlan, progress: Progress) -> Booted:
     """Boot a cluster. Raises DeadlineExceeded, or docker.errors.APIError if an engine rejects a request."""
-    network = _create_network(plan)
     progress(f"starting {len(plan.names)} nodes")
+    with contextlib.ExitStack() as on_failure:
+        link = Link(plan.host, plan.image, plan.owner, plan.names)
+        on_failure.callback(link.close)
+        booted = _boot_nodes(plan, link, _create_network(plan, link.routes()), progress)
+        on_failure.pop_all()
+    return booted
+
+
+def _boot_nodes(plan: BootPlan, link: Link, network: Network, progress: Progress) -> Booted:
     began = time.monotonic()
     with contextlib.ExitStack() as on_failure, cancellable_pool(len(plan.names)) as (pool, cancelled):
 
@@ -78,7 +93,7 @@ def boot(plan: BootPlan, progress: Progress) -> Booted:
             prepare_node(node, plan.engine, cancelled)
             return time.monotonic()
 
-        nodes = tuple(pool.map(start_node, _node_plans(plan, network)))
+        nodes = tuple(pool.map(start_node, _node_plans(plan, network, link)))
         for node in nodes:
             on_failure.callback(node.close)
         started = time.monotonic()
@@ -93,7 +108,7 @@ def boot(plan: BootPlan, progress: Progress) -> Booted:
         version = docker_version(nodes[0])
         on_failure.pop_all()
     times = BootTimes(started - began, prepared - started, joined - prepared, ready - joined)
-    return Booted(nodes, network, times, version)
+    return Booted(nodes, network, times, version, link)
 
 
 def docker_version(node: Node) -> str:
@@ -112,12 +127,12 @@ def wait_until_ready(manager: Node, nodes: int, managers: int, timeout: float = 
     wait_until(condition, what=f"{nodes} nodes Ready", timeout=timeout, interval=0.05)
 
 
-def _create_network(plan: BootPlan) -> Network:
-    """Create the cluster's internal network on an unused subnet."""
+def _create_network(plan: BootPlan, routes: str) -> Network:
+    """Create the cluster's internal network on a subnet that neither the engine nor its machine's `routes` use."""
     from docker.errors import APIError
     from docker.types import IPAMConfig, IPAMPool
 
-    candidates = free_subnets(_used_subnets(plan.host), random.randrange(SUBNETS))
+    candidates = free_subnets([*parse_routes(routes), *_used_subnets(plan.host)], random.randrange(SUBNETS))
     for attempt, subnet in enumerate(candidates, start=1):
         pool = IPAMPool(subnet=str(subnet), iprange=str(dynamic_range(subnet)), gateway=gateway_of(subnet))
         try:
@@ -139,8 +154,7 @@ def _create_network(plan: BootPlan) -> Network:
 
 
 def _used_subnets(host: docker.DockerClient) -> list[ipaddress.IPv4Network]:
-    routes = Path("/proc/net/route")
-    used = parse_routes(routes.read_text()) if routes.exists() else []
+    used = []
     for network in host.api.networks():
         for pool in (network.get("IPAM") or {}).get("Config") or []:
             subnet = ipaddress.ip_network(pool["Subnet"], strict=False)
@@ -149,10 +163,11 @@ def _used_subnets(host: docker.DockerClient) -> list[ipaddress.IPv4Network]:
     return used
 
 
-def _node_plans(plan: BootPlan, network: Network) -> list[NodePlan]:
+def _node_plans(plan: BootPlan, network: Network, link: Link) -> list[NodePlan]:
     (pool,) = network.attrs["IPAM"]["Config"]
     subnet = ipaddress.IPv4Network(pool["Subnet"])
-    return [NodePlan(plan, network, name, node_address(subnet, number)) for number, name in enumerate(plan.names, 1)]
+    numbered = enumerate(plan.names, start=1)
+    return [NodePlan(plan, network, link, name, node_address(subnet, number)) for number, name in numbered]
 
 
 def prepare_node(node: Node, engine: Engine, cancelled: threading.Event | None = None) -> None:

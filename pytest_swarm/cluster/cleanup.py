@@ -12,8 +12,9 @@ from http import HTTPStatus
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pytest_swarm.cluster.folder import is_in_use, is_persistent, lock_cluster
+from pytest_swarm.cluster.folder import is_abandoned, is_in_use, is_persistent, lock_cluster, mark_disposable, mark_kept
 from pytest_swarm.cluster.submission import api_errors
+from pytest_swarm.host.engine_address import engine_address
 from pytest_swarm.host.entry_point import run_command, with_engine
 from pytest_swarm.host.folders import new_folder, owned_folders, remove_folders
 from pytest_swarm.host.ownership import DIRECTORY_LABEL, LABEL, Owner, OwnerState, owner_state
@@ -62,19 +63,36 @@ def remove_owned(client: docker.DockerClient, owner: Owner) -> list[str]:
 def owned_resources(
     client: docker.DockerClient, progress: Progress, *, keep: Callable[[], bool] = lambda: False
 ) -> Iterator[tuple[Owner, Path]]:
-    """Yield a new owner and its folder. On exit, remove its resources unless the block succeeded and `keep()`."""
+    """Yield a new owner and its folder. On exit, remove its resources unless the block succeeded and `keep()`.
+
+    First removes the clusters of killed runs that were not to be kept.
+    """
+    engine = engine_address().url
+    _remove_abandoned(client, engine, progress)
     owner = Owner.current()
     directory = new_folder(owner)
     kept = False
     with lock_cluster(directory, as_owner=True):
         try:
+            if not keep():
+                mark_disposable(directory, engine)
             yield owner, directory
             kept = keep()
         finally:
-            if not kept:
+            if kept:
+                mark_kept(directory)
+            else:
                 progress("removing the cluster")
                 with defer_interrupts(), progress.durations.of("removing the cluster"):
                     remove_owned(client, owner)
+
+
+def _remove_abandoned(client: docker.DockerClient, engine: str, progress: Progress) -> None:
+    for owner, folder in list(owned_folders()):
+        if is_abandoned(folder, engine):
+            progress(f"removing what the killed run {owner.run} has left")
+            with contextlib.suppress(*api_errors(DeadlineExceeded)):  # another run is removing it
+                remove_owned(client, owner)
 
 
 @dataclasses.dataclass(frozen=True)

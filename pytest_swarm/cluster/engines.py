@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
-import contextlib
 import dataclasses
 import functools
 import re
-import subprocess
-from pathlib import Path
+from typing import TYPE_CHECKING
 
 from pytest_swarm.cluster.service_spec import PublishMode as PublishMode
 from pytest_swarm.host.engine_client import API_MOUNT
+from pytest_swarm.host.short_lived import output_of
 
-API_SOCKET = f"{API_MOUNT}/docker.sock"  # inside a node, in a folder that is mounted from the host
-IPVS_TABLE = Path("/proc/net/ip_vs")  # exists if the module ip_vs is loaded or built in
-_MODPROBE_SECONDS = 10.0
+if TYPE_CHECKING:
+    import docker
+
+API_SOCKET = f"{API_MOUNT}/docker.sock"  # inside a node, in a volume that the relay mounts too
+NO_IPVS = "this kernel has no IPVS"
+# A container has no modules to load. With SYS_MODULE, the kernel itself loads the one named like an unknown interface.
+_FIND_IPVS = "[ -e /proc/net/ip_vs ] || ip link show ip_vs >/dev/null 2>&1; [ ! -e /proc/net/ip_vs ] || echo found"
 
 
 @dataclasses.dataclass
@@ -31,7 +34,7 @@ class Engine:
     """An idempotent command to run in each node once its API responds."""
     needs_ipvs: bool = False
     forces_host_mode: bool = False
-    """For a comparison with an orchestrator that has no routing mesh on this kernel."""
+    """Whether this orchestrator, or one that it is compared with, has no routing mesh on the engine's kernel."""
 
     def title_on(self, docker_version: str) -> str:
         """Return the title, followed by the nodes' Docker version if it is known."""
@@ -39,13 +42,13 @@ class Engine:
 
     def publish_mode(self) -> PublishMode:
         """Return where services publish ports: on every node (ingress), or only where a task runs (host)."""
-        return "host" if self.forces_host_mode or (self.needs_ipvs and not has_ipvs()) else "ingress"
+        return "host" if self.forces_host_mode else "ingress"
 
     def header_note(self) -> str | None:
-        """Return a line for pytest's header if this machine limits the engine."""
+        """Return a note if the kernel limits the orchestrator."""
         if self.publish_mode() == "ingress":
             return None
-        return f"{missing_ipvs_reason()}, so Docker's routing mesh does not work: ports are published in host mode"
+        return f"{NO_IPVS}, so Docker's routing mesh does not work: ports are published in host mode"
 
 
 Orchestrator = functools.partial(
@@ -68,30 +71,24 @@ def engine_named(name: str) -> Engine:
     return {engine.name: engine for engine in (Orchestrator(), DockerSwarm())}[name]
 
 
+def engine_on(name: str, host: docker.DockerClient, node_image: str) -> Engine:
+    """As `engine_named`, within the limits of the host's kernel."""
+    engine = engine_named(name)
+    engine.forces_host_mode = engine.needs_ipvs and not has_ipvs(host, node_image)
+    return engine
+
+
 def docker_named(version: str) -> str:
     """Return "Docker 26.1.5" for 26.1.5+dfsg1: a distribution's suffix does not help to compare results."""
     return "Docker " + re.sub(r"\+[^,]*", "", version)
 
 
 @functools.cache
-def has_ipvs() -> bool:
-    """Whether the kernel has IPVS. Tries to load the module (as root only), because a node's engine cannot."""
-    return IPVS_TABLE.exists() or (_modprobe("--quiet") and IPVS_TABLE.exists())
+def has_ipvs(host: docker.DockerClient, node_image: str) -> bool:
+    """Whether the host's kernel has IPVS. Tries to load the module, because a node's engine cannot."""
+    from pytest_swarm.images.node import node_run_options
 
-
-@functools.cache
-def can_load_ipvs() -> bool:
-    """Whether root could load IPVS."""
-    return _modprobe("--dry-run", "--quiet")
-
-
-def missing_ipvs_reason() -> str:
-    """Return why IPVS is unavailable, with the remedy if there is one."""
-    return "IPVS is not loaded (sudo modprobe ip_vs)" if can_load_ipvs() else "this kernel has no IPVS"
-
-
-def _modprobe(*options: str) -> bool:
-    with contextlib.suppress(OSError, subprocess.TimeoutExpired):
-        command = ["modprobe", *options, "ip_vs"]
-        return subprocess.run(command, capture_output=True, timeout=_MODPROBE_SECONDS, check=False).returncode == 0
-    return False
+    # The nodes' capabilities, because some hosts reject a request for SYS_MODULE by name.
+    options = node_run_options(host)
+    capabilities = {name: options[name] for name in ("cap_add", "cap_drop")}
+    return b"found" in output_of(host, node_image, ["-c", _FIND_IPVS], entrypoint="sh", **capabilities)

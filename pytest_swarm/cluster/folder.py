@@ -15,6 +15,7 @@ from pytest_swarm.images.services import Archive, Found
 _LOCK_FILE = "use.lock"
 _OWNER_LOCK_FILE = "run.lock"
 _PERSISTENT_FILE = "standing"
+_DISPOSABLE_FILE = "disposable"
 _IMAGES_FILE = "images.json"
 
 
@@ -57,6 +58,28 @@ def mark_persistent(directory: Path) -> None:
 
 def is_persistent(directory: Path) -> bool:
     return (directory / _PERSISTENT_FILE).exists()
+
+
+def mark_disposable(directory: Path, engine: str) -> None:
+    """Record that the cluster, on the engine at this URL, is of no use without its owner, who has locked it."""
+    (directory / _DISPOSABLE_FILE).write_text(engine, encoding="utf-8")
+
+
+def mark_kept(directory: Path) -> None:
+    (directory / _DISPOSABLE_FILE).unlink(missing_ok=True)
+
+
+def is_abandoned(directory: Path, engine: str) -> bool:
+    """Whether the owner of a disposable cluster on this engine has ended without removing it."""
+
+    def is_disposable() -> bool:
+        try:
+            return (directory / _DISPOSABLE_FILE).read_text(encoding="utf-8") == engine
+        except (OSError, ValueError):
+            return False
+
+    # An owner that keeps its cluster removes the mark just before it releases the lock.
+    return is_disposable() and not is_in_use(directory) and is_disposable()
 
 
 def changed_images(directory: Path, images: Mapping[str, Found]) -> dict[str, Found]:

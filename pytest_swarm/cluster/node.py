@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import dataclasses
-import os
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.cluster.engines import API_SOCKET, Engine
+from pytest_swarm.cluster.link import SOCKET_NAME as SOCKET_NAME
+from pytest_swarm.cluster.link import Link, socket_mount
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.host.engine_client import API_MOUNT, connect_node
 from pytest_swarm.host.ownership import Owner
@@ -19,7 +20,6 @@ if TYPE_CHECKING:
     import docker
     from docker.models.networks import Network
 
-SOCKET_NAME = "docker.sock"  # the API socket in a node's folder on this machine
 _LOG_LINES = 30
 _READ_ATTEMPTS = 3
 
@@ -46,6 +46,7 @@ class NodePlan:
 
     cluster: BootPlan
     network: Network
+    link: Link
     name: str
     address: str | None = None
 
@@ -53,15 +54,17 @@ class NodePlan:
 class Node:
     """A node of a local cluster: a container that runs a Docker engine.
 
-    `address` is its IP address on the cluster's network. `is_down` is true while a fault makes its API unreachable.
+    `address` is its IP address on the cluster's network, which only the engine's machine can reach; see `forward`.
+    `is_down` is true while a fault makes its API unreachable.
     """
 
-    def __init__(self, name: str, container: Any, address: str, socket: Path) -> None:
+    def __init__(self, name: str, container: Any, address: str, socket: Path, link: Link | None = None) -> None:
         self.name = name
         self.container = container
         self.address = address
         self.is_down = False
         self._socket = socket
+        self._link = link
         self._client: docker.DockerClient | None = None
 
     @property
@@ -75,6 +78,10 @@ class Node:
             self._client = connect_node(self._socket)
         return self._client
 
+    def forward(self, port: int) -> tuple[str, int]:
+        """Return the host and port at which this machine reaches a TCP port of the node, wherever the engine runs."""
+        return self._link.forward(self.address, port) if self._link else (self.address, port)
+
     def answers(self) -> Done[None] | NotYet:
         """Check whether the node's API and the engine behind it respond."""
         return self._probe(lambda: self.client.info())
@@ -85,8 +92,6 @@ class Node:
 
     def _probe(self, request: Callable[[], object]) -> Done[None] | NotYet:
         try:
-            if self._socket.exists() and not os.access(self._socket, os.W_OK):
-                self.open_socket_to_owner()
             request()
         except api_errors(RuntimeError) as error:
             return NotYet(f"{self.name}: {str(error).splitlines()[0]}")
@@ -122,10 +127,7 @@ class Node:
         raise RuntimeError(f"{self.name}: {command} printed nothing")
 
     def open_socket_to_owner(self) -> None:
-        """Make the API socket accessible to a non-root pytest. The socket's folder remains private to that user."""
-        # A daemon may recreate the socket each time it starts.
-        if os.getuid() != 0:
-            self.run_command(["chmod", "0666", f"{API_MOUNT}/{self._socket.name}"])
+        """Do nothing: the API socket always belongs to the user who runs pytest."""
 
     def close(self) -> None:
         """Close the client's connections. The container keeps running."""
@@ -138,13 +140,19 @@ def start_node(plan: NodePlan) -> Node:
     from pytest_swarm.images.node import node_run_options
 
     cluster, network = plan.cluster, plan.network.name
-    socket_directory = cluster.directory / plan.name
-    socket_directory.mkdir()
+    socket = cluster.directory / plan.name / SOCKET_NAME
+    plan.link.serve_node(plan.name, socket)
     options: dict[str, Any] = node_run_options(cluster.host)
     for mount in options["mounts"]:
         mount["VolumeOptions"]["Labels"] = cluster.owner.labels
-    environment = {"SWARM_ENGINE": cluster.engine.name, cluster.engine.socket_variable: API_SOCKET}
-    volumes = {str(socket_directory): {"bind": API_MOUNT, "mode": "rw"}}
+    options["mounts"].append(socket_mount(cluster.owner, plan.name, API_MOUNT))
+    environment = {
+        "SWARM_ENGINE": cluster.engine.name,
+        cluster.engine.socket_variable: API_SOCKET,
+        # Hosts load br_netfilter only on demand, a node cannot, and Docker 28 would refuse to create docker_gwbridge.
+        "DOCKER_IGNORE_BR_NETFILTER_ERROR": "1",
+    }
+    volumes = {}
     if cluster.unpacked is not None:
         environment["SWARM_IMAGES"] = cluster.unpacked.archive
         volumes[cluster.unpacked.volume] = {"bind": VOLUME_MOUNT, "mode": "ro"}
@@ -160,4 +168,4 @@ def start_node(plan: NodePlan) -> Node:
     )
     container.reload()
     address = container.attrs["NetworkSettings"]["Networks"][network]["IPAddress"]
-    return Node(plan.name, container, address, socket_directory / SOCKET_NAME)
+    return Node(plan.name, container, address, socket, plan.link)

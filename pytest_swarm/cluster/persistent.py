@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.cluster.boot import BootPlan, boot, node_names
 from pytest_swarm.cluster.cleanup import owned_resources
-from pytest_swarm.cluster.engines import engine_named
+from pytest_swarm.cluster.engines import engine_on
 from pytest_swarm.cluster.folder import is_in_use, mark_persistent, record_images
 from pytest_swarm.cluster.node import SOCKET_NAME
+from pytest_swarm.host.engine_client import API_MOUNT
 from pytest_swarm.host.ownership import DIRECTORY_LABEL, LABEL, REUSE_LABEL, Owner, OwnerState, owner_state
 from pytest_swarm.images.services import Archive, load_into_all
 from pytest_swarm.options import DEFAULT_DOCKER
@@ -48,7 +49,8 @@ class ClusterSpec:
         return {REUSE_LABEL: json.dumps(fields, sort_keys=True)} if self.name else {}
 
     def plan(self, host: docker.DockerClient, owner: Owner, directory: Path, **options: Any) -> BootPlan:
-        engine, names = engine_named(self.engine), node_names(self.nodes)
+        engine = engine_on(self.engine, host, self.image)
+        names = node_names(self.nodes)
         return BootPlan(host, owner, directory, self.image, engine, names, self.managers, self.labels, **options)
 
     def differences(self, other: ClusterSpec) -> list[str]:
@@ -94,7 +96,19 @@ class ClusterInfo:
             return f"process {self.owner.process_id}"
         return "a session" if is_in_use(self.directory) else ""
 
+    @property
+    def image(self) -> str:
+        """The ID of the nodes' image."""
+        return str(next(iter(self.nodes.values())).attrs["Image"])
+
+    @property
+    def has_shared_sockets(self) -> bool:
+        """Whether the nodes create their sockets in the cluster's folder, as those of earlier releases do."""
+        mounts = (mount for container in self.nodes.values() for mount in container.attrs["Mounts"])
+        return any(mount["Destination"] == API_MOUNT and mount["Type"] == "bind" for mount in mounts)
+
     def socket(self, node: str) -> Path:
+        """Return where a session serves a node's API."""
         return self.directory / node / SOCKET_NAME
 
     def address(self, node: str) -> str:
@@ -147,9 +161,7 @@ def create(
         raise NoSuchCluster(f"there is a cluster {wanted.name!r} already: remove it, or choose another name")
     with owned_resources(host, progress, keep=lambda: True) as (owner, directory):
         booted = boot(wanted.plan(host, owner, directory, is_bare=is_bare), progress)
-        with contextlib.ExitStack() as clients:
-            for node in booted.nodes:
-                clients.callback(node.close)
+        with contextlib.closing(booted):
             progress("loading the images into the nodes")
             load_into_all([node.client for node in booted.nodes], images)
         record_images(directory, images)

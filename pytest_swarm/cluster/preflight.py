@@ -1,4 +1,4 @@
-"""Checks that this machine's Docker can run a cluster, before anything slow starts.
+"""Checks that the Docker Engine can run a cluster, before anything slow starts.
 
 Docker's own errors would come late and mention only sockets.
 """
@@ -9,22 +9,17 @@ import contextlib
 import hashlib
 import os
 import sys
-import tempfile
-from collections.abc import Iterable
-from pathlib import Path
 from typing import Any
 
 import docker
 from docker.errors import APIError
-from docker.types import Mount
 
 from pytest_swarm.host.engine_client import DockerUnavailable, connect_host
 from pytest_swarm.host.entry_point import UsageError, run_command
 from pytest_swarm.host.error_format import advice_for
-from pytest_swarm.host.folders import cache_directory, staging_folder
+from pytest_swarm.host.folders import cache_directory
 from pytest_swarm.host.ownership import Owner
-from pytest_swarm.host.short_lived import rejection_of, short_lived_container
-from pytest_swarm.images.locust import ensure_locust
+from pytest_swarm.host.short_lived import short_lived_container
 from pytest_swarm.images.node import ensure_node_image, ensure_service_images, node_run_options
 from pytest_swarm.options import DEFAULT_DOCKER, docker_major
 from pytest_swarm.runtime.progress import Progress
@@ -41,35 +36,14 @@ nft add table ip trial
 """
 
 
-def usable_node_image(
-    client: docker.DockerClient, progress: Progress, shared: Iterable[Path] = (), docker_version: str = DEFAULT_DOCKER
-) -> str:
+def usable_node_image(client: docker.DockerClient, progress: Progress, docker_version: str = DEFAULT_DOCKER) -> str:
     """Build the node image if necessary, check that the engine can run it, and return its tag.
 
-    `shared` are the folders of this machine that nodes mount. Raises DockerUnavailable and ImageError.
+    Raises DockerUnavailable and ImageError.
     """
-    require_shared_files(client, shared)  # first, because the build may take minutes
     image = ensure_node_image(client, progress=progress, docker_version=docker_version)
     check_capabilities(client, image)
     return image
-
-
-def require_shared_files(client: docker.DockerClient, extra: Iterable[Path] = ()) -> None:
-    """Raise DockerUnavailable if the engine cannot see a folder that containers mount, or one of the `extra` folders.
-
-    Nodes are reached through sockets in a shared folder. There is none if pytest runs in a container with the engine's
-    socket mounted, or if the engine runs in a sibling container, like `docker:dind` in GitLab.
-    """
-    for parent in (Path(tempfile.gettempdir()), cache_directory(), *extra):
-        parent.mkdir(parents=True, exist_ok=True)
-        # A new subfolder, because the engine may have an unrelated folder at the parent's path.
-        with staging_folder(Owner.current(), parent) as folder:
-            mount = Mount("/probe", str(folder), type="bind")
-            if "bind source path does not exist" in rejection_of(client, mounts=[mount]):
-                raise DockerUnavailable(
-                    f"the Docker Engine does not see the files in {parent}: run pytest on the engine's own machine, or "
-                    "mount that folder of the engine's machine here, at the same path"
-                )
 
 
 def check_capabilities(client: docker.DockerClient, node_image: str) -> None:
@@ -115,9 +89,8 @@ def main() -> int:
         except ValueError as error:
             raise UsageError(f"SWARM_DOCKER_VERSION (environment) is {version!r}: {error}") from None
         with contextlib.closing(connect_host()) as client:
-            node_image = usable_node_image(client, progress, docker_version=version)
+            usable_node_image(client, progress, docker_version=version)
             ensure_service_images(client, progress=progress)
-            ensure_locust(client, node_image, Owner.current(), progress=progress)
         return 0
 
     return run_command(run, progress)

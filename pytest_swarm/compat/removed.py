@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import contextlib
+import os
+import threading
+from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.analysis.scenario_names import by_itself
 from pytest_swarm.faults.fault import STOPPED, Kind
-from pytest_swarm.host.engine_client import pinned_engine
+from pytest_swarm.host.engine_address import engine_environment
+from pytest_swarm.images.packages import cached_package
 from pytest_swarm.images.sample_service import COMMAND
 from pytest_swarm.report.terminal import without_repetition
 
@@ -24,7 +28,49 @@ Run = Mapping[str, Any]
 Attributes = dict[int, bytes]
 """The attributes of a netlink message, by type."""
 REMOVE_INGRESS_SCRIPT = "add table ip swarm\ndelete table ip swarm\nadd table bridge swarm\ndelete table bridge swarm\n"
+_TESTCONTAINERS_LOCK = threading.Lock()
 REMOVE_NAMES_SCRIPT = "add table ip swarm_names\ndelete table ip swarm_names\n"
+
+
+def new_container(image: str) -> DockerContainer:
+    """Define a testcontainers container on the engine that `connect_host` uses."""
+    from testcontainers.core.container import DockerContainer
+
+    with pinned_engine() as settings:
+        return DockerContainer(image, docker_client_kw=settings)
+
+
+@contextlib.contextmanager
+def pinned_engine() -> Iterator[dict[str, object]]:
+    """Yield client options that pin testcontainers to the host's engine, and restore DOCKER_HOST afterwards.
+
+    Otherwise it prefers `~/.testcontainers.properties`, and would use a configured cluster node or remote context.
+    """
+    with _TESTCONTAINERS_LOCK:
+        before = os.environ.get("DOCKER_HOST")
+        try:
+            yield {"environment": engine_environment()}
+        finally:
+            os.environ.pop("DOCKER_HOST", None)
+            if before is not None:
+                os.environ["DOCKER_HOST"] = before
+
+
+def start_container(container: DockerContainer) -> None:
+    """Start a container from `new_container` without Ryuk, the testcontainers reaper.
+
+    Ryuk's image cannot be pulled everywhere, and ownership labels do its job. To leave it enabled for the user's
+    containers, this container poses as Ryuk, the only image that is not reaped.
+    """
+    from testcontainers.core.config import testcontainers_config
+
+    with _TESTCONTAINERS_LOCK:
+        before = testcontainers_config.ryuk_image
+        testcontainers_config.ryuk_image = container.image
+        try:
+            container.start()
+        finally:
+            testcontainers_config.ryuk_image = before
 
 
 def new_network(name: str, parameters: dict[str, object]) -> Network:
@@ -40,6 +86,11 @@ def new_network(name: str, parameters: dict[str, object]) -> Network:
 def release_container_client(container: DockerContainer) -> None:
     """Close the connection that testcontainers opens for each container, and would close when it stops it."""
     container.get_docker_client().client.close()
+
+
+def ensure_locust(client: docker.DockerClient, image: str, owner: object, *, progress: Callable[[str], None]) -> Path:
+    """Return a folder on this machine with Locust and its dependencies, for the node image's Python."""
+    return cached_package("locust", progress, "Locust")
 
 
 def import_archive(client: docker.DockerClient, name: str, archive: Path) -> None:

@@ -642,11 +642,15 @@ RENAMED = {
     "pytest_swarm.faults.fault": {"Book": "FaultRegistry", "DOWN": "pytest_swarm.compat.removed"},
     "pytest_swarm.faults.inside_node": {"forget_faults": "undo_leftover_faults"},
     "pytest_swarm.host.engine_client": {
+        **dict.fromkeys(("new_container", "start_container", "pinned_engine"), "pytest_swarm.compat.removed"),
         "new_network": "pytest_swarm.compat.removed",
         "release_container_client": "pytest_swarm.compat.removed",
     },
     "pytest_swarm.host.folders": {"draft_folder": "staging_folder"},
-    "pytest_swarm.images.locust": {"LocustFilesError": "DownloadError"},
+    "pytest_swarm.images.locust": {
+        "LocustFilesError": "pytest_swarm.images.packages:DownloadError",
+        "ensure_locust": "pytest_swarm.compat.removed",
+    },
     "pytest_swarm.images.node": {
         **dict.fromkeys(("SOURCE_ONLY", "WHEEL_MACHINES", "DOWNLOAD_SECONDS"), "pytest_swarm.images.packages")
     },

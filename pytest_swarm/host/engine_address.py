@@ -1,25 +1,29 @@
-"""Finds the engine that hosts the clusters: the one that the Docker CLI uses, provided that it is local."""
+"""Finds an engine as the Docker CLI does.
+
+A context has its TLS settings; with a URL they come from DOCKER_TLS_VERIFY and DOCKER_CERT_PATH.
+"""
 
 from __future__ import annotations
 
 import dataclasses
-import functools
 import hashlib
 import json
 import os
-import re
-import socket
 import tempfile
 from collections.abc import Mapping
 from pathlib import Path
+from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
 
 from pytest_swarm.host.ownership import PREFIX
 from pytest_swarm.runtime.errors import ExpectedError
 
+if TYPE_CHECKING:
+    from docker.tls import TLSConfig
+
 _SOCKET = Path("/var/run/docker.sock")
 _UNIX = "unix://"
 _DEFAULT = "default"
-_TIMEOUT_SECONDS = 10.0
 
 
 class NoSuchContext(ExpectedError):
@@ -37,18 +41,31 @@ class Context:
 
 @dataclasses.dataclass(frozen=True)
 class EngineAddress:
-    """An engine's API URL, the Docker context that points to it, and any remote context that was skipped."""
+    """An engine's API URL, and the Docker context that points to it, if any."""
 
     url: str
     context: str = ""
-    skipped_context: str = ""
+
+
+@dataclasses.dataclass(frozen=True)
+class Endpoint:
+    """An engine's API. `name` is the user's context name or URL. Without `tls` the connection is plain text."""
+
+    name: str
+    url: str
+    tls: TLSConfig | None = None
+
+    @property
+    def machine(self) -> str:
+        """The address of the engine's machine."""
+        host = urlsplit(self.url).hostname if not self.url.startswith("unix:") else None
+        return host if host not in (None, "localhost") else "127.0.0.1"
 
 
 def engine_address(environment: Mapping[str, str] = os.environ) -> EngineAddress:
-    """Search as the Docker CLI does: DOCKER_HOST, DOCKER_CONTEXT, the current context, then the default sockets.
+    """Find the engine that hosts the clusters: DOCKER_HOST, DOCKER_CONTEXT, the current context, the default sockets.
 
-    Skips a cluster node (as exported by `cluster env`) and contexts of other machines, including the VMs of Docker
-    Desktop and Colima: a cluster cannot boot there. Raises NoSuchContext.
+    Skips a cluster node, as exported by `cluster env`. Raises NoSuchContext.
     """
     host = environment.get("DOCKER_HOST", "")
     if host and not is_node(host):
@@ -56,15 +73,34 @@ def engine_address(environment: Mapping[str, str] = os.environ) -> EngineAddress
     context = environment.get("DOCKER_CONTEXT") or current_context(environment)
     if context == _DEFAULT:
         return EngineAddress(f"{_UNIX}{_default_socket(environment)}")
-    url = read_context(context, environment).url
-    if url.startswith(_UNIX) and _is_local(url.removeprefix(_UNIX)):
-        return EngineAddress(url, context)
-    return EngineAddress(f"{_UNIX}{_default_socket(environment)}", skipped_context=context)
+    return EngineAddress(read_context(context, environment).url, context)
 
 
 def engine_environment(environment: Mapping[str, str] = os.environ) -> dict[str, str]:
-    """Return an environment in which docker-py and the Docker CLI use the host's engine."""
-    return {**environment, "DOCKER_HOST": engine_address(environment).url}
+    """Return an environment in which the Docker CLI uses the engine that hosts the clusters."""
+    address = engine_address(environment)
+    others = {name: value for name, value in environment.items() if name not in ("DOCKER_HOST", "DOCKER_CONTEXT")}
+    # Only the context has its certificates.
+    if address.context and not address.url.startswith(_UNIX):
+        return {**others, "DOCKER_CONTEXT": address.context}
+    return {**others, "DOCKER_HOST": address.url}
+
+
+def endpoint_of_host(url: str, environment: Mapping[str, str] = os.environ) -> Endpoint:
+    """Return the endpoint for a unix, tcp or ssh URL."""
+    verify = bool(environment.get("DOCKER_TLS_VERIFY"))
+    if not url.startswith("tcp://") or not (verify or environment.get("DOCKER_TLS")):
+        return Endpoint(url, url)
+    folder = environment.get("DOCKER_CERT_PATH") or configuration_folder(environment)
+    return Endpoint(url, url, _tls_config(Path(folder), verify=verify))
+
+
+def endpoint_of_named_context(name: str, environment: Mapping[str, str] = os.environ) -> Endpoint:
+    """Return the endpoint of a context other than `default`. Raises NoSuchContext."""
+    context = read_context(name, environment)
+    if not context.url.startswith("tcp://") or (context.is_verified and not context.certificates.is_dir()):
+        return Endpoint(name, context.url)
+    return Endpoint(name, context.url, _tls_config(context.certificates, verify=context.is_verified))
 
 
 def configuration_folder(environment: Mapping[str, str]) -> Path:
@@ -107,21 +143,13 @@ def _default_socket(environment: Mapping[str, str]) -> Path:
     return rootless if rootless.exists() and not _SOCKET.exists() else _SOCKET
 
 
-@functools.cache
-def _is_local(path: str) -> bool:
-    """Whether the engine runs on this kernel: nodes are reached through Unix sockets, which cannot cross kernels."""
-    try:
-        with socket.socket(socket.AF_UNIX) as engine, engine.makefile("rb") as stream:
-            engine.settimeout(_TIMEOUT_SECONDS)
-            engine.connect(path)
-            engine.sendall(b"GET /version HTTP/1.0\r\nHost: docker\r\n\r\n")
-            response = stream.read()
-    except OSError:
-        return True  # the caller reports the error when it connects
-    kernel = re.search(r'"KernelVersion": *"([^"]+)"', response.decode(errors="replace"))
-    return kernel is None or _with_patch(kernel[1]) == _with_patch(os.uname().release)
+def _tls_config(folder: Path, *, verify: bool) -> TLSConfig:
+    """Load the certificates that a folder has under Docker's file names; each is optional."""
+    from docker.tls import TLSConfig
 
-
-def _with_patch(release: str) -> str:
-    """Normalize a kernel release as Docker does: 6.1-custom becomes 6.1.0-custom."""
-    return re.sub(r"^(\d+\.\d+)(?!\.?\d)", r"\1.0", release)
+    authority, certificate, key = (folder / name for name in ("ca.pem", "cert.pem", "key.pem"))
+    return TLSConfig(
+        client_cert=(str(certificate), str(key)) if key.exists() else None,
+        ca_cert=str(authority) if authority.exists() else None,
+        verify=verify,
+    )

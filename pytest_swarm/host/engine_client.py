@@ -1,24 +1,30 @@
-"""Connects to Docker. docker-py and testcontainers are imported on first use, so `pytest --help` needs neither."""
+"""Connects to Docker. docker-py is imported on first use, so `pytest --help` does not need it."""
 
 from __future__ import annotations
 
-import contextlib
 import os
 import re
 import socket
 import struct
-import threading
+import sys
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pytest_swarm.host.engine_address import EngineAddress, NoSuchContext, engine_address, engine_environment, is_node
+from pytest_swarm.host.engine_address import (
+    Endpoint,
+    EngineAddress,
+    NoSuchContext,
+    endpoint_of_host,
+    endpoint_of_named_context,
+    engine_address,
+    is_node,
+)
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.one_line import one_line
 
 if TYPE_CHECKING:
     import docker
-    from testcontainers.core.container import DockerContainer
 
 API_TIMEOUT_SECONDS = 60
 TRANSFER_TIMEOUT_SECONDS = 900
@@ -32,39 +38,84 @@ OLDEST_API = (1, 41)
 SERVICE_LABEL = "com.docker.swarm.service.id"
 TASK_LABEL = "com.docker.swarm.task.name"
 _UNIX_SCHEME = "http+unix://"
-# A load starts two containers from separate threads.
-_TESTCONTAINERS_LOCK = threading.Lock()
+LOCAL = "unix:///var/run/docker.sock"
+_TLS_HINT = "; if it requires TLS, set DOCKER_TLS_VERIFY=1 and DOCKER_CERT_PATH, or use a context with certificates"
 
 
 class DockerUnavailable(ExpectedError):
-    """No local Docker Engine can host a cluster. The one-line message explains how to fix that."""
+    """No Docker Engine can host a cluster. The one-line message explains how to fix that."""
 
 
 def connect_host() -> docker.DockerClient:
     """Connect to the engine that hosts the clusters (see `engine_address`). Raises DockerUnavailable."""
-    import docker
-    from docker.errors import DockerException
-    from docker.utils import parse_host
-
     try:
         address = engine_address()
-        url = parse_host(address.url)
+        endpoint = endpoint_of_named_context(address.context) if address.context else endpoint_of_host(address.url)
     except NoSuchContext as error:
         raise DockerUnavailable(f"{error}; choose one with docker context use") from None
-    except DockerException as error:
-        raise DockerUnavailable(f"DOCKER_HOST is {os.environ['DOCKER_HOST']!r}: {one_line(error)}") from None
     try:
-        if url.startswith(_UNIX_SCHEME):
-            _probe(url.removeprefix(_UNIX_SCHEME))
-        client = docker.from_env(timeout=API_TIMEOUT_SECONDS, environment=engine_environment())
-        allow_slow_transfers(client.api)
-        version = client.version()
-    except (DockerException, OSError) as error:
-        raise DockerUnavailable(_explain(url.removeprefix("http+"), address, error)) from None
-    if problem := _incompatibility(version, address.url):
+        client, version = connect_endpoint(endpoint)
+    except DockerUnavailable as error:
+        raise DockerUnavailable(_explain(address, error)) from None
+    allow_slow_transfers(client.api)
+    if problem := _incompatibility(version, address.url) or _swarm_in_context(client, address):
         client.close()
         raise DockerUnavailable(problem)
     return client
+
+
+def connect_endpoint(endpoint: Endpoint) -> tuple[docker.DockerClient, dict[str, Any]]:
+    """Return a client, and the engine's version. Raises DockerUnavailable, with the original error as its cause."""
+    import docker
+    from docker.errors import DockerException
+
+    from pytest_swarm.host.transport import ClosingAdapter, SshAdapter, TlsAdapter
+
+    url, timeout = endpoint.url, API_TIMEOUT_SECONDS
+    is_ssh = url.startswith("ssh://")
+    oldest = ".".join(map(str, OLDEST_API))
+    try:
+        client = docker.DockerClient(
+            base_url=LOCAL if is_ssh else url, tls=endpoint.tls or False, version=oldest, timeout=timeout
+        )
+        if is_ssh or url.startswith("unix://"):
+            client.api.get_adapter(client.api.base_url).close()
+            adapter = SshAdapter(url, timeout) if is_ssh else ClosingAdapter(f"http+{url}", timeout)
+            client.api.mount(client.api.base_url, adapter)
+        elif endpoint.tls is not None:
+            client.api.mount("https://", TlsAdapter(client.api.verify))
+    except (DockerException, OSError, ValueError) as error:
+        redacted = re.sub(r"(?<=:)[^/@]+(?=@)", "***", url)
+        raise DockerUnavailable(f"{redacted} cannot be used: {one_line(error)}") from error
+    try:
+        version: dict[str, Any] = client.version(api_version=False)
+        # docker-py negotiates the API version only in its constructor. An older version would drop the fields that it
+        # does not know when a service is updated, and newer engines reject it.
+        client.api._version = version["ApiVersion"]
+    except (DockerException, OSError, ValueError) as error:
+        client.close()
+        reason = _root_cause(error)
+        may_need_tls = url.startswith("tcp://") and endpoint.tls is None and "refused" not in reason
+        raise DockerUnavailable(f"cannot connect to {url}: {reason}{_TLS_HINT if may_need_tls else ''}") from error
+    return client, version
+
+
+def _root_cause(error: BaseException) -> str:
+    """Return the engine's explanation if there is one, otherwise the innermost cause."""
+    causes = [*causes_of(error)]
+    return one_line(next((cause for cause in causes if getattr(cause, "explanation", None)), causes[-1]))
+
+
+def _swarm_in_context(client: docker.DockerClient, address: EngineAddress) -> str:
+    """A context that was selected for a deploy must not lead to a test cluster on a production machine."""
+    if not address.context or address.url.startswith("unix://"):
+        return ""
+    if client.info()["Swarm"]["LocalNodeState"] == "inactive":
+        return ""
+    return (
+        f"the Docker context {address.context} is a node of a swarm, so no test cluster is booted there: set "
+        "DOCKER_CONTEXT=default for this machine's engine, or DOCKER_HOST to use that node anyway"
+    )
 
 
 def docker_host_warning(client: docker.DockerClient) -> str:
@@ -128,47 +179,6 @@ def _probe(path: str) -> None:
         probe.connect(path)
 
 
-def new_container(image: str) -> DockerContainer:
-    """Define a testcontainers container on the engine that `connect_host` uses."""
-    from testcontainers.core.container import DockerContainer
-
-    with pinned_engine() as settings:
-        return DockerContainer(image, docker_client_kw=settings)
-
-
-@contextlib.contextmanager
-def pinned_engine() -> Iterator[dict[str, object]]:
-    """Yield client options that pin testcontainers to the host's engine, and restore DOCKER_HOST afterwards.
-
-    Otherwise it prefers `~/.testcontainers.properties`, and would use a configured cluster node or remote context.
-    """
-    with _TESTCONTAINERS_LOCK:
-        before = os.environ.get("DOCKER_HOST")
-        try:
-            yield {"environment": engine_environment()}
-        finally:
-            os.environ.pop("DOCKER_HOST", None)
-            if before is not None:
-                os.environ["DOCKER_HOST"] = before
-
-
-def start_container(container: DockerContainer) -> None:
-    """Start a container from `new_container` without Ryuk, the testcontainers reaper.
-
-    Ryuk's image cannot be pulled everywhere, and ownership labels do its job. To leave it enabled for the user's
-    containers, this container poses as Ryuk, the only image that is not reaped.
-    """
-    from testcontainers.core.config import testcontainers_config
-
-    with _TESTCONTAINERS_LOCK:
-        before = testcontainers_config.ryuk_image
-        testcontainers_config.ryuk_image = container.image
-        try:
-            container.start()
-        finally:
-            testcontainers_config.ryuk_image = before
-
-
 def _incompatibility(version: Mapping[str, Any], url: str) -> str:
     # Podman's API cannot name an imported image, and drops the volume labels that the cleanup relies on.
     if any("podman" in str(part.get("Name")).lower() for part in version.get("Components") or ()):
@@ -183,26 +193,28 @@ def _incompatibility(version: Mapping[str, Any], url: str) -> str:
     return ""
 
 
-def _explain(url: str, address: EngineAddress, error: BaseException) -> str:
+def _explain(address: EngineAddress, error: DockerUnavailable) -> str:
     causes = tuple(causes_of(error))
     is_missing = any(isinstance(cause, FileNotFoundError) for cause in causes)
     is_refused = any(isinstance(cause, ConnectionRefusedError) for cause in causes)
-    if any(isinstance(cause, PermissionError) for cause in causes):
-        return f"permission denied for the Docker Engine at {url}: join the docker group and log in again, or use root"
-    if address.url.startswith("ssh://"):
-        return (
-            f"DOCKER_HOST is {address.url}, but a cluster can only boot locally: unset it, or test the existing swarm "
-            f"with --swarm-host={address.url}"
-        )
+    url = address.url
     problem = f"cannot connect to the Docker Engine at {url}"
-    if address.context and (is_missing or is_refused):
+    if url.startswith("ssh://") or not (is_missing or is_refused or _is_denied(causes)):
+        setting = f"the Docker context {address.context}" if address.context else "DOCKER_HOST"
+        return f"{error}; check {setting}, and that the engine is running"
+    if _is_denied(causes):
+        return f"permission denied for the Docker Engine at {url}: join the docker group and log in again, or use root"
+    if address.context:
         return f"{problem} (Docker context {address.context}): start it, or choose another one with docker context use"
+    if sys.platform != "linux":
+        return f"{problem}: start one, such as Docker Desktop or Colima, or correct DOCKER_HOST"
     if is_missing:
-        skipped = f" (Docker context {address.skipped_context} is remote)" if address.skipped_context else ""
-        return f"{problem}{skipped}: install one (apt-get install docker.io) and start it, or set DOCKER_HOST"
-    if is_refused:
-        return f"{problem}: start it (systemctl start docker), or correct DOCKER_HOST"
-    return f"{problem}; check DOCKER_HOST and that the engine is running: {one_line(error)}"
+        return f"{problem}: install one (apt-get install docker.io) and start it, or set DOCKER_HOST"
+    return f"{problem}: start it (systemctl start docker), or correct DOCKER_HOST"
+
+
+def _is_denied(causes: tuple[BaseException, ...]) -> bool:
+    return any(isinstance(cause, PermissionError) for cause in causes)
 
 
 def causes_of(error: BaseException | None) -> Iterator[BaseException]:

@@ -33,7 +33,7 @@ class UsageError(CommandError):
 
 
 def with_engine(run: Callable[[docker.DockerClient, argparse.Namespace, Progress], int]) -> Command:
-    """Make a command that passes the local Docker Engine to `run`, or raises DockerUnavailable."""
+    """Make a command that passes the Docker Engine to `run`, or raises DockerUnavailable."""
 
     def command(options: argparse.Namespace, progress: Progress) -> int:
         with contextlib.closing(connect_host()) as host:

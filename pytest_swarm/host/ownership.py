@@ -7,10 +7,13 @@ engine is invisible from here.
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import enum
+import hashlib
 import os
 import secrets
+import socket
 from pathlib import Path
 
 LABEL = "org.pytest-swarm-rollout"
@@ -23,6 +26,7 @@ PREFIX = "swarm-"
 
 _INITIAL_NAMESPACE = "4026531836"
 """The inode number of the kernel's initial PID namespace, from which every process is visible."""
+_NO_NAMESPACES = "0"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -72,13 +76,15 @@ def start_ticks(process_id: int) -> int | None:
     try:
         stat = Path(f"/proc/{process_id}/stat").read_text()
     except OSError:
-        return None
+        return None if _has_proc() else _start_without_proc(process_id)
     # The start time is field 22. Split after the command, which is in parentheses and may contain spaces.
     return int(stat.rpartition(")")[2].split()[19])
 
 
 def boot_id() -> str:
     """Return the ID of this boot of this machine, or "" if it is unavailable."""
+    if not _has_proc():
+        return _boot_without_proc()
     try:
         return Path("/proc/sys/kernel/random/boot_id").read_text().strip()
     except OSError:
@@ -87,10 +93,37 @@ def boot_id() -> str:
 
 def namespace() -> str:
     """Return the inode number of this process's PID namespace, or "" if it is unavailable."""
+    if not _has_proc():
+        return _NO_NAMESPACES
     try:
         return str(os.stat("/proc/self/ns/pid").st_ino)
     except OSError:
         return ""
+
+
+def _has_proc() -> bool:
+    return os.path.exists("/proc/self")
+
+
+def _start_without_proc(process_id: int) -> int | None:
+    try:
+        import psutil
+    except OSError:  # on Linux, it reads /proc
+        return None
+    try:
+        return int(psutil.Process(process_id).create_time())
+    except (psutil.Error, OSError, OverflowError):
+        return None
+
+
+def _boot_without_proc() -> str:
+    """Combine the machine's name with the time of its boot, if the system tells it."""
+    booted = 0
+    with contextlib.suppress(OSError):
+        import psutil
+
+        booted = int(psutil.boot_time())
+    return hashlib.sha256(f"{socket.gethostname()} {booted}".encode()).hexdigest()[:32]
 
 
 class OwnerState(enum.Enum):

@@ -1,4 +1,4 @@
-"""Chooses a cluster subnet that overlaps with nothing on this machine or inside the nodes. Pure."""
+"""Chooses a cluster subnet that overlaps with nothing on the engine's machine or inside the nodes. Pure."""
 
 from __future__ import annotations
 

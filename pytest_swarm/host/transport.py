@@ -13,6 +13,7 @@ import shlex
 import socket
 import subprocess
 import tempfile
+import threading
 from collections.abc import Callable
 from typing import Any
 from urllib.parse import SplitResult, urlsplit
@@ -103,6 +104,7 @@ class SshAdapter(ClosingAdapter):
     def __init__(self, url: str, timeout: float) -> None:
         self._command = ssh_command(url)
         self._processes: list[subprocess.Popen[bytes]] = []
+        self._lock = threading.Lock()
         self._stderr = tempfile.TemporaryFile()  # noqa: SIM115 - `close` closes it
         super().__init__("", timeout)
 
@@ -113,13 +115,15 @@ class SshAdapter(ClosingAdapter):
     def open_socket(self, timeout: float | None) -> socket.socket:
         """Start another process, and return a socket that is connected to the engine."""
         # Polling also reaps the processes that have exited.
-        self._processes = [process for process in self._processes if process.poll() is None]
+        with self._lock:
+            self._processes = [process for process in self._processes if process.poll() is None]
         local, remote = socket.socketpair()
         with remote:
             fd = remote.fileno()
             # A new session keeps Ctrl-C from killing ssh: a rollback may still need the connection.
             process = subprocess.Popen(self._command, stdin=fd, stdout=fd, stderr=self._stderr, start_new_session=True)
-        self._processes.append(process)
+        with self._lock:
+            self._processes.append(process)
         local.settimeout(timeout)
         return local
 

@@ -81,7 +81,8 @@ def build_image(
 
 def _with_buildkit(build: Build, variables: Mapping[str, str]) -> str:
     """Return the image ID. Uses the Docker CLI, because docker-py has no BuildKit client."""
-    environment = {**variables, "DOCKER_BUILDKIT": "1"}
+    # With the containerd store, an attestation gives an unchanged image a new ID, which would miss every cache.
+    environment = {**variables, "DOCKER_BUILDKIT": "1", "BUILDX_NO_DEFAULT_ATTESTATIONS": "1"}
     # Any builder but the engine's default would neither see local images nor store the result in the engine.
     environment.pop("BUILDX_BUILDER", None)
     with tempfile.TemporaryDirectory() as directory:

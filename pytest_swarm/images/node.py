@@ -1,7 +1,7 @@
 """Builds the image that every cluster node runs: Debian with the Docker Engine and `swarmd`.
 
 Each of its three layers is cached under a hash of its inputs: the Debian packages (half a minute to build), the Python
-dependencies, and the orchestrator's source (a second or two). Only the engine's API is used, not the Docker CLI.
+dependencies with Locust, and the orchestrator's source (a second or two). Only the engine's API is used.
 For a Docker version other than the default, the first layer is the default one with Docker's programs replaced.
 """
 
@@ -10,6 +10,7 @@ from __future__ import annotations
 import fcntl
 import hashlib
 import importlib.metadata
+import io
 import itertools
 import os
 import tarfile
@@ -25,6 +26,7 @@ import docker
 from docker.errors import APIError, BuildError, DockerException
 from docker.types import LogConfig, Mount
 from packaging.requirements import Requirement
+from requests import RequestException
 
 from pytest_swarm.host.folders import cache_directory, staging_folder
 from pytest_swarm.host.ownership import LABEL, Owner
@@ -33,6 +35,7 @@ from pytest_swarm.images.building import BUILD_SECONDS
 from pytest_swarm.images.capabilities import dropped_capabilities
 from pytest_swarm.images.debian_base import EXCLUDED_PATHS, BootstrapError, stream_root_file_system
 from pytest_swarm.images.docker_packages import DOWNLOAD_SCRIPT, download_arguments, download_docker, unavailable
+from pytest_swarm.images.locust import LOAD_PACKAGES, LOCUST_MOUNT
 from pytest_swarm.images.packages import LOCKED_VERSIONS, NODE_PYTHON, DownloadError, download
 from pytest_swarm.images.sample_service import ServiceImageError, build_archives
 from pytest_swarm.images.services import Progress, has_image, import_error
@@ -82,7 +85,7 @@ def ensure_node_image(client: docker.DockerClient, *, progress: Progress, docker
         if not has_image(client, tags.node):
             _ensure_dependencies(client, tags, docker_version, progress)
             progress("adding the orchestrator to the node image")
-            site = f"{SITE_PACKAGES}/orchestrator"
+            site = f"/{SITE_PACKAGES}/orchestrator"
             _add_layer(client, tags.node, tags.dependencies, _source_files(), site, then="orchestrator.compiled")
             try:
                 _remove_old_images(client)
@@ -133,7 +136,7 @@ def layer_tags(client: docker.DockerClient, docker_version: str = DEFAULT_DOCKER
     base = _digest(architecture, _packages(), (DATA / "Dockerfile").read_bytes(), EXCLUDED_PATHS)
     if docker_version != DEFAULT_DOCKER:
         base = _digest(base, download_arguments(docker_version), _REPLACE_DOCKER)
-    dependencies = _digest(base, node_requirements(), LOCKED_VERSIONS.read_bytes())
+    dependencies = _digest(base, node_requirements(), LOAD_PACKAGES, LOCKED_VERSIONS.read_bytes())
     node = _digest(dependencies, *((name, path.read_bytes()) for name, path in source))
     return _Tags(f"{BASE_REPOSITORY}:{base}", f"{DEPENDENCIES_REPOSITORY}:{dependencies}", f"{NODE_REPOSITORY}:{node}")
 
@@ -176,11 +179,15 @@ def _ensure_base_with(client: docker.DockerClient, tag: str, docker_version: str
 
 def _download_in_container(client: docker.DockerClient, image: str, docker_version: str, folder: Path) -> None:
     command = ["sh", "-c", DOWNLOAD_SCRIPT.read_text(), "sh", _DOWNLOADS, *download_arguments(docker_version)]
-    volumes = {str(folder): {"bind": _DOWNLOADS, "mode": "rw"}}
-    with short_lived_container(client, image, command, network_mode="bridge", volumes=volumes) as container:
+    with short_lived_container(client, image, command, network_mode="bridge", working_dir=_DOWNLOADS) as container:
         container.start()
         if container.wait(timeout=BUILD_SECONDS)["StatusCode"] != 0:
             raise unavailable(docker_version, failure_line(container.logs(stdout=False)))
+        chunks, _ = container.get_archive(_DOWNLOADS)
+        with tarfile.open(fileobj=io.BytesIO(b"".join(chunks))) as archive:
+            for member in archive:
+                if content := archive.extractfile(member):
+                    (folder / Path(member.name).name).write_bytes(content.read())
 
 
 def _ensure_dependencies(client: docker.DockerClient, tags: _Tags, docker_version: str, progress: Progress) -> None:
@@ -188,13 +195,13 @@ def _ensure_dependencies(client: docker.DockerClient, tags: _Tags, docker_versio
         return
     _ensure_base_with(client, tags.base, docker_version, progress)
     with staging_folder(Owner.current()) as draft:
-        packages = draft / "packages"
-        progress("downloading the node's Python dependencies")
-        download(node_requirements(), client.version()["Arch"], packages)
+        architecture = client.version()["Arch"]
+        progress("downloading the node's Python dependencies and Locust")
+        download(node_requirements(), architecture, draft / "root" / SITE_PACKAGES)
+        download(LOAD_PACKAGES, architecture, draft / "root" / LOCUST_MOUNT[1:])
         progress("adding the Python dependencies to the node image")
-        paths = (path for path in packages.rglob("*") if path.is_file())
-        files = {f"{SITE_PACKAGES}/{path.relative_to(packages)}": path for path in paths}
-        _add_layer(client, tags.dependencies, tags.base, files, SITE_PACKAGES)
+        files = {str(path.relative_to(draft / "root")): path for path in (draft / "root").rglob("*") if path.is_file()}
+        _add_layer(client, tags.dependencies, tags.base, files, f"/{SITE_PACKAGES} {LOCUST_MOUNT}")
 
 
 def _registry_is_reachable(client: docker.DockerClient) -> bool:
@@ -223,13 +230,13 @@ def _build_from_registry(client: docker.DockerClient, tag: str) -> None:
 
 
 def _add_layer(
-    client: docker.DockerClient, tag: str, base: str, files: dict[str, Path], compiled_path: str, then: str = ""
+    client: docker.DockerClient, tag: str, base: str, files: dict[str, Path], compiled_paths: str, then: str = ""
 ) -> None:
-    """Copy files into an image, compile those under `compiled_path`, then run the Python module `then`, if any.
+    """Copy files into an image, compile those under `compiled_paths`, then run the Python module `then`, if any.
 
     Compiling here saves every node from compiling at every boot.
     """
-    command = f"python3 -m compileall -q -j0 --invalidation-mode=unchecked-hash /{compiled_path}"
+    command = f"python3 -m compileall -q -j0 --invalidation-mode=unchecked-hash {compiled_paths}"
     script = f"{command} && python3 -m {then}" if then else command
     _commit(client, tag, base, files, script, "compiling")
 
@@ -326,4 +333,6 @@ def as_image_error(what: str) -> Iterator[None]:
     try:
         yield
     except (BootstrapError, DownloadError, ServiceImageError, DockerException, OSError) as error:
+        if isinstance(error, RequestException) and not isinstance(error, APIError):
+            raise  # the connection broke, which has its own message and advice
         raise ImageError(f"{what}: {one_line(error)}") from error

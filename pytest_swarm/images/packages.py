@@ -39,16 +39,10 @@ class DownloadError(ExpectedError):
     """pip could not fetch the packages. The message is one line."""
 
 
-def cached_package(
-    name: str,
-    progress: Callable[[str], None],
-    what: str,
-    finish: Callable[[Path], None] = lambda folder: None,
-    others: Sequence[str] = (),
-) -> Path:
-    """Return the cached folder with a package, the `others` and their dependencies. Raises DownloadError.
+def cached_package(name: str, progress: Callable[[str], None], what: str) -> Path:
+    """Return the cached folder with a package for Linux on this machine's CPU. Raises DownloadError.
 
-    When a locked version has changed, download the package, shown as `what`, and call `finish` on the new folder.
+    When a locked version has changed, download the package, shown as `what`.
     """
     key = hashlib.sha256(LOCKED_VERSIONS.read_bytes() + f"{NODE_PYTHON} {platform.machine()}".encode()).hexdigest()[:16]
     target = cache_directory() / f"{name}-{key}"
@@ -56,8 +50,7 @@ def cached_package(
         progress(f"downloading {what}")
         # Stage and rename, so that an incomplete folder is never mistaken for a complete one.
         with staging_folder(Owner.current(), cache_directory()) as draft:
-            download([name, *others], platform.machine(), draft / "packages")
-            finish(draft / "packages")
+            download([name], platform.machine(), draft / "packages")
             try:
                 (draft / "packages").rename(target)
             except OSError:  # another process finished the same download first

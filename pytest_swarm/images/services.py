@@ -130,7 +130,9 @@ def _load_once(engine: docker.DockerClient, name: str, archive: Archive) -> None
 def import_error(response: str) -> str:
     """Return why an import failed, or "". The engine reports the error in the body of a 200 response."""
     messages = [json.loads(line) for line in response.splitlines() if line.strip()]
-    return next((str(message["error"]) for message in messages if "error" in message), "")
+    # The field `error` is deprecated.
+    errors = (message.get("error") or (message.get("errorDetail") or {}).get("message") for message in messages)
+    return next((str(error) for error in errors if error), "")
 
 
 def has_image(engine: docker.DockerClient, name: str) -> bool:

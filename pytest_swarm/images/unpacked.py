@@ -11,14 +11,17 @@ import dataclasses
 import hashlib
 import json
 import os
+import platform
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pytest_swarm.host.engine_client import API_MOUNT, connect_node
+from pytest_swarm.host.engine_client import connect_node
 from pytest_swarm.host.folders import staging_folder
 from pytest_swarm.host.ownership import DIRECTORY_LABEL, LABEL, PREFIX, Owner
-from pytest_swarm.host.short_lived import output_of, short_lived_container
+from pytest_swarm.host.relay.container import Relay, RelayFailed
+from pytest_swarm.host.relay.listeners import Listeners
+from pytest_swarm.host.short_lived import output_of
 from pytest_swarm.host.writable import write_atomically
 from pytest_swarm.images import layer_links
 from pytest_swarm.images.services import Archive, BadImage, Found, keeps_ids, load_archive, save_images, stream_images
@@ -36,15 +39,18 @@ VOLUME_KIND = "unpacked-images"
 IMAGES_KEPT = 24
 """Beyond this number, a new volume is created, and earlier ones are removed unless they are in use."""
 _INDEX = "unpacked-images.json"
+_MACHINE_LABEL = f"{LABEL}.machine"
 _ROOT = "/var/lib/docker"
-_SOCKET = "docker.sock"
+_SOCKET = "/run/docker.sock"
 _ENGINE_SECONDS = 60.0
 _ENGINE = f"""
 printf 'version = 2\\ndisabled_plugins = ["io.containerd.grpc.v1.cri"]\\n' >/run/containerd.toml
 containerd --config /run/containerd.toml >/dev/null 2>&1 &
-until [ -S /run/containerd/containerd.sock ]; do sleep 0.05; done
-exec dockerd --host unix:///run/swarm-api/{_SOCKET} --group "$1" --containerd /run/containerd/containerd.sock \
-  --data-root {_ROOT} --storage-driver overlay2 --bridge none --iptables=false --ip6tables=false
+(
+  until [ -S /run/containerd/containerd.sock ]; do sleep 0.05; done
+  exec dockerd --host unix://{_SOCKET} --containerd /run/containerd/containerd.sock \
+    --data-root {_ROOT} --storage-driver overlay2 --bridge none --iptables=false --ip6tables=false
+) >/dev/null 2>&1 &
 """
 
 
@@ -81,7 +87,7 @@ def unpack(
     try:
         with build_lock(progress), progress.durations.of("images: unpacking"):
             return _unpack(images, host, node_image, cache, progress)
-    except (BadImage, DeadlineExceeded, ImageError, DockerException, OSError) as error:
+    except (BadImage, DeadlineExceeded, ImageError, RelayFailed, DockerException, OSError) as error:
         # A bad image raises an error later, when a node loads it.
         progress(f"each node has to unpack the images itself: {one_line(error)}")
         return None
@@ -129,16 +135,18 @@ def _read_index(cache: Path, host: docker.DockerClient) -> _Index:
 
 
 def _new_volume(cache: Path, host: docker.DockerClient) -> _Index:
-    """Create a volume, and remove those that belong to this cache or to a deleted cache."""
+    """Create a volume, and remove those that belong to this cache or to a deleted cache of this machine."""
     from docker.errors import APIError
 
+    machine = platform.node()
     for volume in host.api.volumes(filters={"label": f"{LABEL}={VOLUME_KIND}"})["Volumes"] or []:
         folder = volume["Labels"].get(DIRECTORY_LABEL, "")
-        if folder == str(cache) or not os.path.isdir(folder):
+        is_from_here = volume["Labels"].get(_MACHINE_LABEL, machine) == machine
+        if is_from_here and (folder == str(cache) or not os.path.isdir(folder)):
             with contextlib.suppress(APIError):  # a container still uses it
                 host.api.remove_volume(volume["Name"])
     name = Owner.current().name_of("images")
-    host.api.create_volume(name, labels={LABEL: VOLUME_KIND, DIRECTORY_LABEL: str(cache)})
+    host.api.create_volume(name, labels={LABEL: VOLUME_KIND, DIRECTORY_LABEL: str(cache), _MACHINE_LABEL: machine})
     return _Index(name)
 
 
@@ -148,20 +156,16 @@ def _engine(host: docker.DockerClient, node_image: str, volume: str) -> Iterator
     from pytest_swarm.images.node import node_run_options
 
     owner = Owner.current()
-    with staging_folder(owner) as folder:
-        options: dict[str, Any] = node_run_options(host) | {"mounts": [], "labels": owner.labels}
-        with short_lived_container(
-            host,
-            node_image,
-            ["-c", _ENGINE, "sh", str(os.getgid())],
-            entrypoint="sh",
-            volumes={volume: {"bind": _ROOT}, str(folder): {"bind": API_MOUNT}},
-            name=owner.name_of("unpacking"),
-            **options,
-        ) as container:
-            container.start()
-            with contextlib.closing(_wait_for_engine(folder / _SOCKET)) as engine:
-                yield engine
+    options: dict[str, Any] = node_run_options(host) | {"mounts": [], "labels": owner.labels, "network_mode": "none"}
+    options |= {"volumes": {volume: {"bind": _ROOT}}, "name": owner.name_of("unpacking")}
+    with (
+        staging_folder(owner) as folder,
+        contextlib.closing(Relay(host, node_image, prelude=_ENGINE, **options)) as relay,
+        contextlib.closing(Listeners(relay.carry)) as listeners,
+    ):
+        listeners.serve_socket(folder / "docker.sock", _SOCKET)
+        with contextlib.closing(_wait_for_engine(folder / "docker.sock")) as engine:
+            yield engine
 
 
 def _wait_for_engine(socket: Path) -> docker.DockerClient:

@@ -16,7 +16,7 @@ from typing import Protocol
 from pytest_swarm.analysis.guards import Control, LoadOutput
 from pytest_swarm.load.first_responses import diagnose, has_success, warm_up_timeout
 from pytest_swarm.load.generator_config import END_FILE, STOP_FILE, build_config, builtin_workload, user_workload
-from pytest_swarm.load.launcher import CONFIG_FILE, Launcher, copy_generator
+from pytest_swarm.load.launcher import CONFIG_FILE, Launcher
 from pytest_swarm.load.locust_output import exit_reason, user_errors
 from pytest_swarm.load.node_targets import NodeTargets
 from pytest_swarm.load.overload import DECISION_SECONDS, Capacity, Overload, assess
@@ -122,7 +122,6 @@ class LoadGenerator:
         """Begin the slow steps that send no requests."""
         if not self._is_prepared:
             self._is_prepared = True
-            copy_generator(self._files)
             self._launcher.prepare(has_locustfile=self._has_user_file)
 
     def start(self) -> None:
@@ -144,7 +143,7 @@ class LoadGenerator:
 
         def decided() -> Done[Overload | None] | NotYet:
             is_over = time.monotonic() >= deadline or self.has_output
-            found = assess(self.reader.records(), self._settings, time.time(), must_decide=is_over)
+            found = assess(self.reader.records(), self._settings, self._launcher.now(), must_decide=is_over)
             if found is not Capacity.UNKNOWN:
                 return Done(found if isinstance(found, Overload) else None)
             if failure := self._early_exit():
@@ -175,6 +174,11 @@ class LoadGenerator:
         silent = now - self._last_record[1]
         is_stuck = silent > self._settings.read_timeout + _SILENCE_SECONDS
         return (self._full_disk() or f"the load generator recorded nothing for {silent:.0f} s") if is_stuck else ""
+
+    def interruption(self) -> InvalidRun | None:
+        """Return the error if the connection to the engine has broken, or its clock has jumped, since `start`."""
+        reason = self._launcher.interruption(is_final=True)
+        return InvalidRun(f"the run is invalid: {reason}; run it again") if reason else None
 
     def measured_until(self) -> Instant:
         """Return when the last recorded request (to the service or to the control target) ended."""
@@ -296,9 +300,13 @@ class LoadGenerator:
             raise failure
         return Done(None)
 
-    def _early_exit(self) -> LoadFailed | None:
-        """Return the error if Locust has exited without a summary."""
-        if self._launcher.is_running() or self.has_output:
+    def _early_exit(self) -> LoadFailed | InvalidRun | None:
+        """Return the error if Locust has exited without a summary, or can no longer be observed."""
+        if self._launcher.is_running():
+            return None
+        if interruption := self.interruption():
+            return interruption
+        if self.has_output:
             return None
         reason = self._full_disk()
         if not reason and self._launcher.exit_code() in _KILLED_EXIT_CODES:

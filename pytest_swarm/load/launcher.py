@@ -8,19 +8,27 @@ from __future__ import annotations
 
 import contextlib
 import os
+import secrets
 import shutil
 import socket
 import subprocess
 import sys
+import threading
+import time
 from collections.abc import Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeGuard
 
-import swarm_loadgen
-from pytest_swarm.host.engine_client import engine_errors, new_container, start_container
+from pytest_swarm.cluster.link import BROKEN, LOADS_MOUNT, loads_mount
+from pytest_swarm.host.engine_client import API_TIMEOUT_SECONDS, engine_errors
+from pytest_swarm.host.relay.mirror import Mirror
+from pytest_swarm.host.relay.program import FILES, RESULTS
 from pytest_swarm.host.writable import write_atomically
-from pytest_swarm.images.locust import LOCUST_MOUNT, ensure_locust
+from pytest_swarm.images.locust import LOCUST_MOUNT
+from pytest_swarm.load.container_files import GENERATOR, archive_of
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from swarm_loadgen.config import Config
 
@@ -31,6 +39,7 @@ if TYPE_CHECKING:
 CONFIG_FILE = "config.json"
 _CONTROL_MODULE = "swarm_loadgen.control_target"
 _CONTROL_PORT = 8080
+_GENERATOR_FOLDER = "/opt/generator"
 _OUTPUT_LINES = 5000
 _OUTPUT_BYTES = 1_000_000
 _STOP_SECONDS = 5.0
@@ -45,7 +54,8 @@ def has_local_network(cluster: Swarm) -> TypeGuard[Cluster]:
 class ContainerLauncher:
     """Runs one container for the generator and one for the control target.
 
-    `files` (input), `results` and `user` (the user's Locust file) are the folders as the generator sees them.
+    `files` (input), `results` and `user` (the user's Locust file) are the folders as the generator sees them. The
+    first two are links into a volume, which is mirrored to and from this machine.
     """
 
     files = "/opt/load"
@@ -58,6 +68,11 @@ class ContainerLauncher:
         self._files = files
         self._results = results
         self._control = ControlTarget(cluster, name)
+        self._folder = f"{LOADS_MOUNT}/{name}-{secrets.token_hex(4)}"
+        self._mirror: Mirror | None = None
+        self._fetching = threading.Lock()
+        self._has_fetched = False
+        self._earlier_interruptions = 0
         self._container: Any = None
         self._threads = ThreadPoolExecutor(2, name)
         self._control_start: Future[None] | None = None
@@ -66,7 +81,8 @@ class ContainerLauncher:
 
     def prepare(self, *, has_locustfile: bool = False) -> None:
         """Start the containers in the background, so that Locust is imported while the caller deploys services."""
-        self._control_start = self._threads.submit(self._control.start, self._files, self.files)
+        _create_empty(self._files)
+        self._control_start = self._threads.submit(self._control.start)
         # A user's file needs its folder and its environment before Locust starts.
         if not has_locustfile:
             self._locust_start = self._threads.submit(self._run, _command(self.files, preload=True), {}, None)
@@ -79,21 +95,51 @@ class ContainerLauncher:
 
     def start(self, config: Config, environment: Mapping[str, str], user: Path | None) -> None:
         """Start the load. `user` is the folder of the user's Locust file."""
+        link = self._cluster._link
+        link.check()
+        self._earlier_interruptions = len(link.interruptions)
         _write_config(self._files, config)
+        self._mirror = Mirror(link.connect(("load", self._folder)), self._files, self._results)
         if self._locust_start is None:
             self._run(_command(self.files), environment, user)
         else:
             self._locust_start.result()
 
+    def now(self) -> float:
+        """Return the time on the generator's clock."""
+        return self._cluster._link.clock.now()
+
+    def interruption(self, *, is_final: bool = False) -> str:
+        """Return what has made the load's evidence unreliable, or "". `is_final` spends a round trip to be sure."""
+        link = self._cluster._link
+        if self._mirror is None:
+            return ""
+        failure = self._mirror.failure
+        if is_final or failure is not None:
+            link.check()
+        if interruptions := link.interruptions[self._earlier_interruptions :]:
+            return interruptions[0]
+        if failure is None:
+            return ""
+        if isinstance(failure, EOFError | ConnectionError):
+            return BROKEN
+        return f"the load's files could not be copied: {one_line(failure)}"
+
     def is_running(self) -> bool:
+        """Whether Locust is running and can be observed. Once it has exited, all its results are here."""
+        if self.interruption():
+            return False
         self._container.reload()
-        return bool(self._container.status == "running")
+        if self._container.status == "running":
+            return True
+        self._fetch_results()
+        return False
 
     def exit_code(self) -> int:
-        return int(self._container.get_wrapped_container().attrs["State"]["ExitCode"])
+        return int(self._container.attrs["State"]["ExitCode"])
 
     def output(self) -> str:
-        printed: bytes = self._container.get_wrapped_container().logs(tail=_OUTPUT_LINES)
+        printed: bytes = self._container.logs(tail=_OUTPUT_LINES)
         return printed.decode(errors="replace")
 
     def stop(self, timeout: float = 0.0) -> None:
@@ -104,35 +150,39 @@ class ContainerLauncher:
         # A container that is still starting would be left behind.
         wait([each for each in (self._control_start, self._locust_start) if each is not None])
         control = self._threads.submit(self._control.stop)
-        try:
-            if self._container is not None:
-                if timeout:
-                    with contextlib.suppress(DeadlineExceeded, *engine_errors()):
-                        wait_until(self._exited, what="the end of Locust", timeout=timeout)
-                self._container.stop()
-        finally:
-            self._container = None
-            self._threads.shutdown()
-            control.result()
+        with contextlib.ExitStack() as steps:
+            steps.callback(control.result)
+            steps.callback(self._threads.shutdown)
+            if self._mirror is not None:
+                steps.callback(self._mirror.close)
+                steps.callback(self._fetch_results)
+            if self._container is not None and timeout:
+                with contextlib.suppress(DeadlineExceeded, *engine_errors()):
+                    wait_until(self._exited, what="the end of Locust", timeout=timeout)
+            _remove(self._container)
+
+    def _fetch_results(self) -> None:
+        with self._fetching:
+            if self._mirror is not None and not self._has_fetched:
+                self._mirror.fetch_all(API_TIMEOUT_SECONDS)
+                self._has_fetched = True
 
     def _exited(self) -> Done[None] | NotYet:
         return NotYet("Locust is running") if self.is_running() else Done(None)
 
     def _run(self, command: Sequence[str], environment: Mapping[str, str], user: Path | None) -> None:
-        cluster = self._cluster
-        locust = ensure_locust(cluster.host, cluster.image, cluster.owner, progress=cluster.progress)
-        path = ":".join([LOCUST_MOUNT, self.files, *([self.user] if user is not None else [])])
-        # The results must belong to the user who runs pytest, not to root.
-        owner = f"{os.getuid()}:{os.getgid()}"
-        container = (
-            _python_container(cluster, self._name, command, user=owner, working_dir="/tmp")
-            .with_envs(**environment, PYTHONDONTWRITEBYTECODE="1", HOME="/tmp", PYTHONPATH=path)
-            .with_volume_mapping(locust, LOCUST_MOUNT, "ro")
-            .with_volume_mapping(self._files, self.files, "ro")
-            .with_volume_mapping(self._results, self.results, "rw")
-        )
-        self._container = container if user is None else container.with_volume_mapping(user, self.user, "ro")
-        start_container(self._container)
+        folders = {f"{_GENERATOR_FOLDER}/{GENERATOR.name}": GENERATOR}
+        path = [LOCUST_MOUNT, _GENERATOR_FOLDER]
+        if user is not None:
+            folders[self.user] = user
+            path.append(self.user)
+        links = {self.files: f"{self._folder}/{FILES}", self.results: f"{self._folder}/{RESULTS}"}
+        variables = {**environment, "PYTHONDONTWRITEBYTECODE": "1", "HOME": "/tmp", "PYTHONPATH": ":".join(path)}
+        options = {"environment": variables, "working_dir": "/tmp", "mounts": [loads_mount(self._cluster.owner)]}
+        with archive_of(folders, links) as archive:
+            self._container = _python_container(self._cluster, self._name, command, **options)
+            self._container.put_archive("/", archive)
+        self._container.start()
 
 
 class ProcessLauncher:
@@ -148,6 +198,8 @@ class ProcessLauncher:
         self._control: subprocess.Popen[bytes] | None = None
 
     def prepare(self, *, has_locustfile: bool = False) -> None:
+        _create_empty(Path(self.files))
+        shutil.copytree(GENERATOR, Path(self.files, GENERATOR.name), ignore=shutil.ignore_patterns("__pycache__"))
         if not has_locustfile:
             self._run_locust(_command(self.files, preload=True), {})
 
@@ -161,6 +213,12 @@ class ProcessLauncher:
         _write_config(Path(self.files), config)
         if self._locust is None:
             self._run_locust(_command(self.files), environment)
+
+    def now(self) -> float:
+        return time.time()
+
+    def interruption(self, *, is_final: bool = False) -> str:
+        return ""
 
     def is_running(self) -> bool:
         return self._locust is not None and self._locust.poll() is None
@@ -222,23 +280,18 @@ class ControlTarget:
         self._container: Any = None
         self.address = ""
 
-    def start(self, files: Path, mount: str) -> None:
-        """Start the container from the load's files. The server may take a moment to listen."""
-        self._container = (
-            _python_container(self._cluster, self._name, ["-m", _CONTROL_MODULE, str(_CONTROL_PORT)])
-            .with_envs(PYTHONPATH=mount, PYTHONDONTWRITEBYTECODE="1")
-            .with_volume_mapping(files, mount, "ro")
-        )
-        start_container(self._container)
-        wrapped = self._container.get_wrapped_container()
-        wrapped.reload()
-        address = wrapped.attrs["NetworkSettings"]["Networks"][self._cluster.network.name]["IPAddress"]
+    def start(self) -> None:
+        """Start the container. The server may take a moment to listen."""
+        source = (GENERATOR / "control_target.py").read_text(encoding="utf-8")
+        self._container = _python_container(self._cluster, self._name, ["-c", source, str(_CONTROL_PORT)])
+        self._container.start()
+        self._container.reload()
+        address = self._container.attrs["NetworkSettings"]["Networks"][self._cluster.network.name]["IPAddress"]
         self.address = f"{address}:{_CONTROL_PORT}"
 
     def stop(self) -> None:
-        if self._container is not None:
-            self._container.stop()
-            self._container = None
+        _remove(self._container)
+        self._container = None
 
 
 def files_of(cluster: Swarm, load: str) -> Path:
@@ -246,13 +299,11 @@ def files_of(cluster: Swarm, load: str) -> Path:
     return cluster.directory / "load-files" / load
 
 
-def copy_generator(target: Path) -> None:
-    """Copy the load generator to a folder that the Docker Engine can mount."""
-    # A reused cluster may hold an outdated copy from a pytest process that was killed.
-    if target.exists():
-        shutil.rmtree(target)
-    source = Path(swarm_loadgen.__file__).parent
-    shutil.copytree(source, target / source.name, ignore=shutil.ignore_patterns("__pycache__"))
+def _create_empty(folder: Path) -> None:
+    # A reused cluster may hold the files of a pytest process that was killed.
+    if folder.exists():
+        shutil.rmtree(folder)
+    folder.mkdir(parents=True)
 
 
 def _command(files: str, *, preload: bool = False) -> list[str]:
@@ -264,7 +315,13 @@ def _write_config(files: Path, config: Config) -> None:
     write_atomically(files / CONFIG_FILE, config.to_json())
 
 
-def _python_container(cluster: Cluster, name: str, command: Sequence[str], **options: str) -> Any:
-    container = new_container(cluster.image).with_name(cluster.owner.name_of(name)).with_network(cluster.network)
-    container = container.with_command(list(command))
-    return container.with_kwargs(entrypoint=["python3"], labels=cluster.owner.labels, **options)
+def _python_container(cluster: Cluster, name: str, command: Sequence[str], **options: Any) -> Any:
+    options |= {"name": cluster.owner.name_of(name), "labels": cluster.owner.labels, "network": cluster.network.name}
+    # An interrupted request would still create the container, and leak it.
+    with defer_interrupts():
+        return cluster.host.containers.create(cluster.image, list(command), entrypoint=["python3"], **options)
+
+
+def _remove(container: Any) -> None:
+    if container is not None:
+        container.remove(force=True, v=True)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from pytest_swarm.cluster.confidential import secret_values
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.swarm import Swarm, log_archive_of
-from pytest_swarm.load.launcher import ContainerLauncher, copy_generator, files_of, has_local_network
+from pytest_swarm.load.launcher import ContainerLauncher, files_of, has_local_network
 from pytest_swarm.load.node_targets import published_port, resolve_url
 from pytest_swarm.load.routes import distinct_routes
 from pytest_swarm.load.settings import BadLoad, LoadSettings
@@ -41,7 +41,6 @@ class Series:
         """Start the container of the first load now, because importing Locust takes seconds."""
         if has_local_network(self._swarm):
             files = files_of(self._swarm, "load1")
-            copy_generator(files)
             self._prepared = ContainerLauncher(self._swarm, "load1", files, self._configure("load1").results)
             self._prepared.prepare()
 

@@ -6,7 +6,7 @@ import contextlib
 import dataclasses
 import secrets
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 
 from pytest_swarm.analysis.causes import Cause, Finding, find_causes
@@ -134,6 +134,11 @@ class ServiceTarget:
 
     def finish(self, change: ChangeOutcome) -> Observation:
         __tracebackhide__ = True
+        with self._unless_interrupted():
+            return self._finish(change)
+
+    def _finish(self, change: ChangeOutcome) -> Observation:
+        __tracebackhide__ = True
         self._end_change()
         try:
             with self._timed("cooldown"):
@@ -152,12 +157,29 @@ class ServiceTarget:
         self._end_change()
         if isinstance(error, KeyboardInterrupt):
             self.swarm.progress(f"{self._name} was interrupted: {self._status.line()}")
-        self._discard(error)
+        if not isinstance(error, Exception):
+            self._discard(error)
+            return
+        with self._unless_interrupted():
+            self._discard(error)
 
     def close(self) -> None:
         stopping, self._stopping = self._stopping, None
         if stopping is not None:
             stopping.result()
+
+    @contextlib.contextmanager
+    def _unless_interrupted(self) -> Iterator[None]:
+        """Raise InvalidRun if the load was interrupted: the block's result or error may be a mere consequence."""
+        __tracebackhide__ = True
+        try:
+            yield
+        except Exception:
+            if interruption := self._generator.interruption():
+                raise interruption from None
+            raise
+        if interruption := self._generator.interruption():
+            raise interruption from None
 
     def _timed(self, step: str) -> contextlib.AbstractContextManager[None]:
         return self.swarm.progress.durations.of(f"{self._name}: {step}")

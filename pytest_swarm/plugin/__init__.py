@@ -1,6 +1,6 @@
 """The pytest front end, registered as `swarm_rollout`. This module has only the hooks.
 
-It must not import docker, testcontainers, tabulate or jinja2, so that `pytest --help` stays fast. No part of the plugin
+It must not import docker, tabulate or jinja2, so that `pytest --help` stays fast. No part of the plugin
 imports locust, which would patch the sockets of the whole pytest process.
 """
 
@@ -13,7 +13,6 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.host.entry_point import UsageError
 from pytest_swarm.options import Options
 from pytest_swarm.plugin import errors, failures, fixtures, locust_plugin, markers, options, workers
@@ -99,9 +98,7 @@ def pytest_report_header(config: pytest.Config) -> list[str]:
     if chosen.is_existing:
         return _existing_swarm(chosen)
     engines = f"{'engine' if len(chosen.engines) == 1 else 'engines'} {', '.join(chosen.engines)}"
-    line = f"swarm: {chosen.nodes} nodes, {chosen.managers} managers, {engines}, keep {chosen.keep}"
-    notes = [engine_named(name).header_note() for name in chosen.engines]
-    return [line, *(f"swarm: {note}" for note in notes if note)]
+    return [f"swarm: {chosen.nodes} nodes, {chosen.managers} managers, {engines}, keep {chosen.keep}"]
 
 
 def pytest_report_collectionfinish(config: pytest.Config) -> list[str]:

@@ -91,8 +91,7 @@ def swarm_node_image(request: pytest.FixtureRequest, swarm_host: docker.DockerCl
         message = f"images cannot be cached in {cache_path()}: {problem}; set XDG_CACHE_HOME to a writable folder"
         pytest.fail(message, pytrace=False)
     with as_failure(session):
-        shared = [session.report_dir] if session.report_dir else []
-        return usable_node_image(swarm_host, session.progress, shared, session.options.docker_version)
+        return usable_node_image(swarm_host, session.progress, session.options.docker_version)
 
 
 @pytest.fixture(scope="session")
@@ -158,6 +157,7 @@ def _boot(
         found = find_images(images, host, session.progress)
         try:
             with sigterm_as_interrupt(), session_cluster(session, engine, host, node_image, found, reuse=reuse) as new:
+                session.notes += filter(None, [new.engine.header_note()])
                 session.progress.clear()
                 yield new
         except CannotReuse as error:

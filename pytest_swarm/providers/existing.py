@@ -60,6 +60,9 @@ class RemoteNode:
             raise Refused(f"the engine of {self.name} is not reachable: connect to that node with --swarm-host")
         return self.engine
 
+    def forward(self, port: int) -> tuple[str, int]:
+        return self.address, port
+
 
 class ExistingService(Service):
     """A service that the tests did not deploy. Changes to it are recorded so that they can be restored."""

@@ -25,6 +25,7 @@ from pytest_swarm.cluster.service import Service, removal_steps
 from pytest_swarm.cluster.service_spec import Deployment, EndpointMode, Healthcheck, Order, service_spec
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm, node_named, try_all
+from pytest_swarm.cluster.unreachable import guard_addresses
 from pytest_swarm.dns.watcher import DnsWatch
 from pytest_swarm.faults.fault import Fault, cancel_limit
 from pytest_swarm.faults.faults import Faults
@@ -74,6 +75,10 @@ class Cluster(Swarm, FaultMethods):
         self.names_of_others: frozenset[str] = frozenset()
         """On a reused cluster, the names of the services that no test deployed."""
         self.faults = Faults(self)
+        self._link = booted.link
+        self._connections = contextlib.ExitStack()
+        self._connections.callback(booted.close)
+        self._connections.enter_context(guard_addresses(booted.network, booted.nodes))
 
     @property
     def api(self) -> Any:
@@ -245,8 +250,7 @@ class Cluster(Swarm, FaultMethods):
         self._stop_watching()
         for fault in self.faults.active:
             cancel_limit(fault)  # its nodes may be gone by then
-        for node in self.nodes:
-            node.close()
+        self._connections.close()
 
     def _all_respond(self) -> Done[None] | NotYet:
         from docker.errors import APIError

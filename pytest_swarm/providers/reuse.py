@@ -17,6 +17,7 @@ from pytest_swarm.cluster import boot
 from pytest_swarm.cluster.boot import Booted, BootPlan, BootTimes, prepare_node
 from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.folder import InUse, lock_cluster
+from pytest_swarm.cluster.link import RELAY_NAME, Link
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.persistent import ClusterInfo, ClusterSpec, find_all
 from pytest_swarm.cluster.submission import api_errors, submit
@@ -67,19 +68,22 @@ def attach(plan: BootPlan, cluster: ClusterInfo, progress: Progress) -> Booted:
     """Connect to a cluster's nodes, restart stopped ones, and clear all faults. Raises CannotReuse if that fails."""
     progress("attaching to the cluster")
     remedy = f"remove it: swarm-rollout clean {plan.owner.run}"
-    nodes = _nodes(cluster)
-    if missing := len(plan.names) - len(nodes):
+    if missing := len(plan.names) - len(cluster.nodes):
         raise CannotReuse(f"{missing} of the cluster's {len(plan.names)} nodes are missing; {remedy}")
-    try:
-        with cancellable_pool(len(nodes)) as (pool, cancelled):
-            list(pool.map(lambda node: revive(node, plan.engine, cancelled), nodes))
-        boot.wait_until_ready(nodes[0], len(nodes), plan.managers)
-        version = boot.docker_version(nodes[0])
-    except api_errors(DeadlineExceeded, RuntimeError) as error:
-        for node in nodes:
-            node.close()
-        raise CannotReuse(f"the cluster does not recover: {one_line(error)}; {remedy}") from None
-    return Booted(nodes, plan.host.networks.get(cluster.network["Id"]), BootTimes(0.0, 0.0, 0.0, 0.0), version)
+    _remove_loads(cluster)
+    with contextlib.ExitStack() as on_failure:
+        link = on_failure.enter_context(contextlib.closing(Link(plan.host, plan.image, plan.owner, plan.names)))
+        nodes = tuple(on_failure.enter_context(contextlib.closing(_node(cluster, name, link))) for name in plan.names)
+        try:
+            with cancellable_pool(len(nodes)) as (pool, cancelled):
+                list(pool.map(lambda node: revive(node, plan.engine, cancelled), nodes))
+            boot.wait_until_ready(nodes[0], len(nodes), plan.managers)
+            version = boot.docker_version(nodes[0])
+        except api_errors(DeadlineExceeded, RuntimeError) as error:
+            raise CannotReuse(f"the cluster does not recover: {one_line(error)}; {remedy}") from None
+        network = plan.host.networks.get(cluster.network["Id"])
+        on_failure.pop_all()
+    return Booted(nodes, network, BootTimes(0.0, 0.0, 0.0, 0.0), version, link)
 
 
 def revive(node: Node, engine: Engine, cancelled: threading.Event) -> None:
@@ -95,22 +99,24 @@ def revive(node: Node, engine: Engine, cancelled: threading.Event) -> None:
     prepare_node(node, engine, cancelled)
 
 
-def _nodes(cluster: ClusterInfo) -> tuple[Node, ...]:
-    """Return the cluster's nodes, and remove its other containers, such as an interrupted load generator."""
+def _remove_loads(cluster: ClusterInfo) -> None:
+    """Remove the containers of an interrupted session. A relay removes itself, unless `cluster env` still uses it."""
     from docker.errors import NotFound
 
-    containers = cluster.nodes
+    relay = cluster.owner.name_of(RELAY_NAME)
     for container in cluster.containers:
-        if container not in containers.values():
+        if container not in cluster.nodes.values() and not container.name.startswith(relay):
             with contextlib.suppress(NotFound):
                 container.remove(force=True, v=True)
-    nodes = []
-    for name, container in containers.items():
-        settings = container.attrs["NetworkSettings"]["Networks"][cluster.network["Name"]]
-        # A stopped container has only its configured address.
-        address = settings["IPAddress"] or (settings.get("IPAMConfig") or {}).get("IPv4Address", "")
-        nodes.append(Node(name, container, address, cluster.socket(name)))
-    return tuple(nodes)
+
+
+def _node(cluster: ClusterInfo, name: str, link: Link) -> Node:
+    container = cluster.nodes[name]
+    settings = container.attrs["NetworkSettings"]["Networks"][cluster.network["Name"]]
+    # A stopped container has only its configured address.
+    address = settings["IPAddress"] or (settings.get("IPAMConfig") or {}).get("IPv4Address", "")
+    link.serve_node(name, cluster.socket(name))
+    return Node(name, container, address, cluster.socket(name), link)
 
 
 def tidy(api: Any, activate_all: Callable[[], None]) -> frozenset[str]:

@@ -125,11 +125,10 @@ def regression_lines(comparison: Comparison) -> list[str]:
 
 def entry_hints(cluster: Cluster) -> list[str]:
     """Return the commands that enter, control and remove a kept cluster."""
-    socket = cluster.directory / cluster.nodes[0].name / "docker.sock"
     return [
         "the cluster was kept; enter a node with",
         *(f"  docker exec -it {node.container_name} bash" for node in cluster.nodes),
-        f"or drive it from here: DOCKER_HOST=unix://{socket} docker node ls",
+        f'or drive it from here: eval "$(swarm-rollout cluster env {cluster.owner.run})" && docker node ls',
         f"and remove it with: swarm-rollout clean {cluster.owner.run}",
     ]
 

@@ -46,7 +46,7 @@ def outcome_of(session: Session) -> Outcome:
         drawings=drawings,
         annotations=annotations_of(run for run in session.runs if not session.expects(run)),
         not_archived=list(session.failures_not_archived),
-        hints=_hints(session),
+        hints=[*dict.fromkeys(session.notes), *_hints(session)],
     )
 
 

@@ -38,8 +38,9 @@ def compose_command(progress: Callable[[str], None]) -> list[str]:
         return [docker, "compose"]
     remedy = f"install Docker Compose {'.'.join(map(str, OLDEST))} or later as a plugin of the docker command"
     checksum = CHECKSUMS.get(platform.machine())
-    if checksum is None:
-        raise BadStack(f"no verified Docker Compose is available for {platform.machine()}: {remedy}")
+    if checksum is None or platform.system() != "Linux":
+        machine = platform.machine() if checksum is None else platform.system()
+        raise BadStack(f"no verified Docker Compose is available for {machine}: {remedy}")
     if installed := next((file for file in _installed() if _checksum_of(file) == checksum), None):
         return [str(installed)]
     try:

@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from pytest_swarm.cluster.engines import PublishMode, missing_ipvs_reason
+from pytest_swarm.cluster.engines import NO_IPVS, PublishMode
 from pytest_swarm.images.services import Build
 from pytest_swarm.stack import adaptation
 from pytest_swarm.stack.compose_files import BadStack, Merged
@@ -194,7 +194,7 @@ def _publish_on_hosts(services: Mapping[str, Any]) -> list[str]:
         body.setdefault("deploy", {})["endpoint_mode"] = "dnsrr"
     names = " and ".join(service for service, body in services.items() if body.get("ports")) or "no service"
     return [
-        f"{missing_ipvs_reason()}, so Docker's routing mesh is unavailable: {names} publishes in host mode; a proxy "
+        f"{NO_IPVS}, so Docker's routing mesh is unavailable: {names} publishes in host mode; a proxy "
         "that resolves a name only once loses requests here that it would not lose on your servers"
     ]
 

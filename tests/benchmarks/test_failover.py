@@ -65,7 +65,6 @@ def _kill_the_leader(swarm: Cluster, number: int) -> Failover:
         writes = [end.result() for end in ended]
     leader.container.start()
     wait_until(leader.answers, what=f"API of {leader.name}", timeout=TIMEOUT_SECONDS)
-    leader.open_socket_to_owner()
     swarm.wait_ready()
     return Failover(min(write for write in writes if write is not None), max(writer.slowest for writer in writers))
 

@@ -98,6 +98,10 @@ def test_a_cluster_stays_until_it_is_removed(
     }
     assert node.version()["Version"].partition(".")[0] == row[5] == version
     node.close()
+    # Nothing ties the cluster to this machine, or exposes a node's API.
+    for container in labelled(swarm_host, row[4])["containers"]:
+        assert not container["Ports"]
+        assert {mount["Type"] for mount in container["Mounts"]} <= {"volume", "tmpfs"}
     # A shell whose DOCKER_HOST points to a node still finds the clusters, and only `rm` removes this one.
     assert "nothing to clean up" in run("prune", row[4], DOCKER_HOST=second["DOCKER_HOST"])
     assert "there is a cluster" in run("create", "--name", name, status=1)

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from pytest_swarm.cluster.conditions import is_running
+from pytest_swarm.cluster.lasting_link import lasting_socket
 from pytest_swarm.cluster.persistent import find
 from pytest_swarm.host.engine_client import connect_node
 from pytest_swarm.providers.existing import connect
@@ -45,7 +46,7 @@ def staging(request: pytest.FixtureRequest, swarm_host: docker.DockerClient) -> 
     created = run("cluster", "create", "--name", NAME, "--nodes", "3", "--engine", request.param)
     assert created.returncode == 0, created.stderr
     try:
-        yield find(swarm_host, NAME).socket("n1")
+        yield lasting_socket(find(swarm_host, NAME), "n1")
     finally:
         assert run("cluster", "rm", NAME).returncode == 0
 

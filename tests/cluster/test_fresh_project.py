@@ -25,7 +25,6 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from pytest_swarm.host.folders import cache_path
 from pytest_swarm.host.ownership import LABEL, Owner
 from pytest_swarm.images.sample_service import PACKED, pack
 from tests.archives import extract
@@ -92,9 +91,8 @@ def project(swarm_host: docker.DockerClient, swarm_node_image: str) -> Iterator[
             for name in PACKAGES[1:]:
                 (root / "shop" / name).mkdir()
                 (root / "shop" / name / "__init__.py").write_text('"""The shop\'s own."""\n')
-            copy_locust_cache(root)
             if user:
-                chown_to(user, root, root / "shop", root / ".cache")
+                chown_to(user, root, root / "shop")
             yield Project(root / "shop", python.result(), user)
         finally:
             remove_image(swarm_host)
@@ -106,12 +104,6 @@ def unprivileged_user() -> dict[str, Any]:
         return {}
     nobody = pwd.getpwnam("nobody")
     return {"user": nobody.pw_uid, "group": nobody.pw_gid, "extra_groups": [SOCKET.stat().st_gid]}
-
-
-def copy_locust_cache(home: Path) -> None:
-    """Copy what `make images` downloaded for load containers: a new download takes a third of this test's time."""
-    downloaded = max(cache_path().glob("locust-*"), key=lambda path: path.stat().st_mtime)
-    shutil.copytree(downloaded, home / ".cache" / cache_path().name / downloaded.name, symlinks=True)
 
 
 def chown_to(user: Mapping[str, Any], home: Path, *folders: Path) -> None:

@@ -64,7 +64,9 @@ FAKE_CLUSTER = """
             close=lambda: note("closed n1"),
             is_down=False,
         )
-        booted = Booted((node,), SimpleNamespace(), BootTimes(1.0, 1.0, 1.0, 1.0), "26.1.5")
+        network = SimpleNamespace(attrs={"IPAM": {"Config": [{"Gateway": "127.0.0.1"}]}})
+        link = SimpleNamespace(close=lambda: None)
+        booted = Booted((node,), network, BootTimes(1.0, 1.0, 1.0, 1.0), "26.1.5", link)
         patch.setattr(pytest_swarm.providers.local, "boot", lambda plan, progress: booted)
         patch.setattr(pytest_swarm.cluster.cleanup, "remove_owned", lambda host, owner: note("removed cluster"))
         yield
@@ -145,7 +147,7 @@ def test_the_cluster_is_kept_when_any_test_failed(project: Project) -> None:
         [
             "the cluster was kept; enter a node with",
             "  docker exec -it swarm-n1 bash",
-            "or drive it from here: DOCKER_HOST=unix://*/n1/docker.sock docker node ls",
+            'or drive it from here: eval "$(swarm-rollout cluster env *)" && docker node ls',
             KEPT,
         ]
     )

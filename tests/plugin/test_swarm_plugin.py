@@ -198,9 +198,11 @@ def test_each_test_runs_on_every_engine_grouped_by_engine(pytester: pytest.Pytes
 
         @contextlib.contextmanager
         def running(session, engine, *rest, **options):
+            from pytest_swarm.cluster.engines import engine_named
+
             print("booted", engine)
             nothing = lambda **options: None
-            yield types.SimpleNamespace(engine=engine, services=[], reset=nothing, heal=nothing)
+            yield types.SimpleNamespace(engine=engine_named(engine), services=[], reset=nothing, heal=nothing)
             print("removed", engine)
 
 
@@ -216,14 +218,14 @@ def test_each_test_runs_on_every_engine_grouped_by_engine(pytester: pytest.Pytes
 
         @pytest.mark.parametrize("order", ["stop-first", "start-first"])
         def test_update(swarm, order):
-            print("update", order, "on", swarm.engine)
+            print("update", order, "on", swarm.engine.name)
 
         def test_alone():
             print("alone")
 
         def test_scale(swarm, swarm_engine):
-            assert swarm.engine == swarm_engine
-            print("scale on", swarm.engine)
+            assert swarm.engine.name == swarm_engine
+            print("scale on", swarm.engine.name)
         """
     )
 

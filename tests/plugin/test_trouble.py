@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import subprocess
+import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -11,6 +12,12 @@ import pytest
 
 from tests.plugin.test_keeping import FAKE_CLUSTER
 from tests.unit.pytest_swarm.fake_engine import DOCKER, FULL, PODMAN, FakeEngine, engine_at
+
+
+@pytest.fixture(autouse=True)
+def isolated_folders(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A fake cluster leaves its folder behind."""
+    monkeypatch.setattr(tempfile, "tempdir", str(tmp_path))
 
 
 @pytest.fixture
@@ -131,19 +138,3 @@ def test_a_report_on_a_full_disk_fails_the_session(pytester: pytest.Pytester, fu
         ]
     )
     assert [path.name for path in full_disk.iterdir()] == ["filling"]
-
-
-def test_a_cache_on_a_full_disk_is_named(
-    pytester: pytest.Pytester, engine: FakeEngine, full_disk: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("XDG_CACHE_HOME", str(full_disk))
-    engine.responses |= {
-        "GET /info": {"Swarm": {"LocalNodeState": "inactive"}},
-        "POST /containers/create": (404, {"message": "No such image"}),
-    }
-    pytester.makepyfile("def test_it(swarm): pass")
-
-    result = pytester.runpytest_inprocess()
-
-    result.assert_outcomes(errors=1)
-    result.stdout.fnmatch_lines([f"{full_disk}/pytest-swarm-rollout: No space left on device; free some disk space*"])

@@ -205,6 +205,8 @@ stop_node() {
 }
 
 trap stop_node TERM INT
+# Docker 29 starts containers with a soft limit of 1,024 open files. The services of a real node raise theirs.
+[ "$(ulimit -Sn)" != 1024 ] || ulimit -Sn "$(ulimit -Hn)"
 make_writable
 delegate_cgroups
 printf '127.0.0.1 %s\n' "${registries[@]}" >>/etc/hosts

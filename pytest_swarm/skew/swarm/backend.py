@@ -51,8 +51,9 @@ class SwarmBackend:
         swarm, entrance = self._release.swarm, self._entrance
         nodes = [swarm.node_of(task) for task in entrance.tasks() if is_running(task)]
         is_anywhere = entrance.deployment.publish_mode != "host" or not nodes
-        address = (swarm.nodes if is_anywhere else nodes)[0].address
-        return Version(name, upstream_at(address, self._workload.port or entrance.published_ports[0], self._workload))
+        node = (swarm.nodes if is_anywhere else nodes)[0]
+        host, port = node.forward(self._workload.port or entrance.published_ports[0])
+        return Version(name, upstream_at(host, port, self._workload))
 
     def start(self, *, is_new: bool, with_back_ends: bool) -> Copy:
         if isinstance(self._path, str):

@@ -147,8 +147,8 @@ class SwarmCopy:
         try:
             wait_until(self._listen, what=f"the start of {self._name}", timeout=timeout, interval=_POLL_SECONDS)
             self._steer()
-            address = self._containers[self._path.services[0].name].node.address
-            upstream = upstream_at(address, self._port, self._path.workload)
+            host, port = self._containers[self._path.services[0].name].node.forward(self._port)
+            upstream = upstream_at(host, port, self._path.workload)
             version = Version(self._name, upstream)
             wait_until_serving(version, probe, self._tasks)
         except api_errors(RuntimeError, DeadlineExceeded) as error:

@@ -62,9 +62,9 @@ class Machine:
 @pytest.fixture(autouse=True)
 def machine(monkeypatch: pytest.MonkeyPatch) -> Machine:
     machine = Machine()
-    monkeypatch.setattr(engines, "has_ipvs", lambda: True)
-    monkeypatch.setattr(engines, "can_load_ipvs", lambda: False)
-    monkeypatch.setattr(bench, "connect_host", lambda: SimpleNamespace(close=lambda: None))
+    monkeypatch.setattr(engines, "has_ipvs", lambda *_: True)
+    info = {"KernelVersion": "6.12.54-linuxkit", "NCPU": 4}
+    monkeypatch.setattr(bench, "connect_host", lambda: SimpleNamespace(close=lambda: None, info=lambda: info))
     for name in ("docker_host_warning", "usable_node_image", "ensure_service_images", "find_images"):
         monkeypatch.setattr(bench, name, lambda *_, **__: "")
     monkeypatch.setattr(bench, "session_cluster", machine.boot)
@@ -113,7 +113,7 @@ def test_losses_are_reported_and_fail_nothing_without_a_budget(machine: Machine,
     ],
 )
 def test_all_orchestrators_publish_ports_alike(machine: Machine, run, monkeypatch, has_ipvs, engine, mode) -> None:
-    monkeypatch.setattr(engines, "has_ipvs", lambda: has_ipvs)
+    monkeypatch.setattr(engines, "has_ipvs", lambda *_: has_ipvs)
 
     out = run("--scenario", "article", "--engine", engine)
 
@@ -190,7 +190,7 @@ def test_a_baseline_finds_a_slower_failover_and_never_meets_another_port_mode(ma
     machine.failovers = [0.8]
 
     assert "failover was 0.5 s, is 0.8 s" in run(*compare, status=1)
-    monkeypatch.setattr(engines, "has_ipvs", lambda: False)
+    monkeypatch.setattr(engines, "has_ipvs", lambda *_: False)
     assert "nothing was compared" in run(*compare, status=1)
 
 

@@ -20,6 +20,11 @@ from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.waiting import DeadlineExceeded, NotYet
 
 
+@pytest.fixture(autouse=True)
+def without_relay(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(module, "Link", lambda *_: SimpleNamespace(routes=lambda: "", close=lambda: None))
+
+
 def test_a_node_that_has_ended_is_not_waited_for(tmp_path: Path) -> None:
     container: Any = SimpleNamespace(status="exited", reload=lambda: None, logs=lambda tail: b"starting\nno cgroups\n")
 
@@ -81,7 +86,7 @@ def test_a_boot_that_fails_waits_for_no_other_node(monkeypatch: pytest.MonkeyPat
             events.append(f"{self.name} is closed")
 
     network = SimpleNamespace(attrs={"IPAM": {"Config": [{"Subnet": "10.213.1.0/24"}]}})
-    monkeypatch.setattr(module, "_create_network", lambda plan: network)
+    monkeypatch.setattr(module, "_create_network", lambda plan, routes: network)
     monkeypatch.setattr(module, "start_node", Starting)
     host: Any = None
     plan = BootPlan(host, Owner.current(), tmp_path, "node:1", Orchestrator(), ["n1", "n2"], 1)

@@ -15,11 +15,12 @@ from docker.errors import APIError, NotFound
 
 from pytest_swarm.cluster import cleanup
 from pytest_swarm.cluster.cleanup import RunResources
-from pytest_swarm.cluster.folder import lock_cluster, mark_persistent
+from pytest_swarm.cluster.folder import lock_cluster, mark_disposable, mark_persistent
 from pytest_swarm.host import entry_point
 from pytest_swarm.host.folders import cache_directory, new_folder, staging_folder
 from pytest_swarm.host.ownership import LABEL, Owner, OwnerState
 from pytest_swarm.images.node import node_run_options
+from pytest_swarm.runtime.progress import Progress
 from tests.cluster.run_resources import find_dead_owners
 
 # The process id exists, but another process has reused it.
@@ -263,3 +264,18 @@ def test_a_staging_folder_is_removed_with_its_contents() -> None:
         (draft / "packages" / "half").touch()
 
     assert list(cache_directory().iterdir()) == []
+
+
+def test_the_next_run_removes_only_killed_runs_that_keep_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+    removed: list[Owner] = []
+    monkeypatch.setattr(cleanup, "remove_owned", lambda client, owner: removed.append(owner))
+    monkeypatch.setenv("DOCKER_HOST", "unix:///one.sock")
+    host: Any = None
+    mark_disposable(new_folder(DEAD), "unix:///one.sock")
+    mark_disposable(new_folder(ELSEWHERE), "unix:///another.sock")
+    with cleanup.owned_resources(host, Progress(None), keep=iter([False, True]).__next__):
+        pass
+    removed.clear()
+
+    with cleanup.owned_resources(host, Progress(None)), cleanup.owned_resources(host, Progress(None)):
+        assert set(removed) == {DEAD}

@@ -6,14 +6,13 @@ import hashlib
 import json
 import tempfile
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
 from pytest_swarm.host import engine_address as module
 from pytest_swarm.host.engine_address import EngineAddress, engine_address, engine_environment
 from pytest_swarm.host.engine_client import DockerUnavailable, connect_host
-from tests.unit.pytest_swarm.fake_engine import DOCKER, PODMAN, engine_at
+from tests.unit.pytest_swarm.fake_engine import PODMAN, engine_at
 
 OWN = "unix:///var/run/docker.sock"
 NODE = f"unix://{tempfile.gettempdir()}/swarm-0badcafe-x/n1/docker.sock"
@@ -26,7 +25,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         monkeypatch.delenv(variable, raising=False)
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path / "run"))
-    for name, url in (("colima", f"unix://{tmp_path}/colima.sock"), ("staging", "ssh://me@staging")):
+    for name, url in (("colima", f"unix://{tmp_path}/colima.sock"), ("staging", "ssh://me@127.0.0.1:1")):
         meta = tmp_path / ".docker/contexts/meta" / hashlib.sha256(name.encode()).hexdigest() / "meta.json"
         meta.parent.mkdir(parents=True)
         meta.write_text(json.dumps({"Name": name, "Endpoints": {"docker": {"Host": url}}}))
@@ -44,7 +43,7 @@ def use(home: Path, context: str) -> None:
         ({}, EngineAddress("unix://HOME/colima.sock", "colima")),
         ({"DOCKER_HOST": "tcp://127.0.0.1:1", "DOCKER_CONTEXT": "colima"}, EngineAddress("tcp://127.0.0.1:1")),
         ({"DOCKER_CONTEXT": "default"}, EngineAddress(OWN)),
-        ({"DOCKER_CONTEXT": "staging"}, EngineAddress(OWN, skipped_context="staging")),
+        ({"DOCKER_CONTEXT": "staging"}, EngineAddress("ssh://me@127.0.0.1:1", "staging")),
         ({"DOCKER_CONFIG": "/nowhere"}, EngineAddress(OWN)),
         ({"DOCKER_HOST": NODE}, EngineAddress("unix://HOME/colima.sock", "colima")),
     ],
@@ -60,7 +59,8 @@ def test_the_order_is_that_of_the_docker_command(
     address = engine_address()
 
     assert str(address).replace(str(home), "HOME") == str(expected)
-    assert engine_environment()["DOCKER_HOST"] == address.url
+    chosen = {name: value for name, value in engine_environment().items() if name in ("DOCKER_HOST", "DOCKER_CONTEXT")}
+    assert chosen == ({"DOCKER_CONTEXT": "staging"} if address.context == "staging" else {"DOCKER_HOST": address.url})
 
 
 def test_rootless_docker_is_found_if_there_is_no_other_engine(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -72,26 +72,6 @@ def test_rootless_docker_is_found_if_there_is_no_other_engine(home: Path, monkey
         connect_host().close()
 
         assert engine.requests
-
-
-@pytest.mark.parametrize(
-    ("kernel", "release", "is_here"),
-    [
-        ("6.12.30", "6.12.30", True),
-        ("6.1.0-custom", "6.1-custom", True),
-        ("6.12.54-linuxkit", "6.12.30", False),
-    ],
-)
-def test_the_engine_of_a_virtual_machine_counts_as_remote(
-    home: Path, monkeypatch: pytest.MonkeyPatch, kernel: str, release: str, is_here: bool
-) -> None:
-    """For example, the engines of Docker Desktop and Colima."""
-    monkeypatch.setattr(module, "_SOCKET", Path("/var/run/docker.sock"))
-    monkeypatch.setattr(module.os, "uname", lambda: SimpleNamespace(release=release))
-    with engine_at(home / "colima.sock", DOCKER | {"KernelVersion": kernel}) as engine:
-        expected = EngineAddress(engine.url, "colima") if is_here else EngineAddress(OWN, skipped_context="colima")
-
-        assert engine_address() == expected
 
 
 def test_an_engine_that_only_the_context_knows_is_used(home: Path) -> None:
@@ -119,13 +99,6 @@ def test_a_context_that_is_gone_is_named(home: Path) -> None:
     use(home, "rootless")
 
     assert refusal() == ("docker has no context 'rootless': it has colima, staging; choose one with docker context use")
-
-
-def test_a_remote_context_falls_back_to_the_local_engine(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    use(home, "staging")
-    monkeypatch.setattr(module, "_SOCKET", home / "none.sock")
-
-    assert "none.sock (Docker context staging is remote): install one " in refusal()
 
 
 @pytest.mark.parametrize("api", ["1.40", "1.41"])

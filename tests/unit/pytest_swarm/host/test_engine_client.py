@@ -12,7 +12,6 @@ from types import SimpleNamespace
 from typing import Any
 from unittest.mock import MagicMock
 
-import docker
 import pytest
 import testcontainers.core.docker_client
 from testcontainers.core.config import testcontainers_config
@@ -21,7 +20,10 @@ from testcontainers.core.labels import LABEL_SESSION_ID, create_labels
 
 from pytest_swarm.compat import removed
 from pytest_swarm.host import engine_client
+from pytest_swarm.host.engine_address import Endpoint, EngineAddress
 from pytest_swarm.host.engine_client import DockerUnavailable, connect_host, host_route_warning
+from pytest_swarm.host.transport import ClosingAdapter
+from tests.unit.pytest_swarm.fake_engine import engine_at
 
 
 class Engine:
@@ -31,9 +33,13 @@ class Engine:
         self._version = {"Os": "linux", "ApiVersion": "1.41", "Version": "20.10.24", **version}
         self.closed = False
         self.api = SimpleNamespace(request=None)
+        self.swarm_state = "inactive"
 
     def version(self) -> dict[str, str]:
         return self._version
+
+    def info(self) -> dict[str, Any]:
+        return {"Swarm": {"LocalNodeState": self.swarm_state}}
 
     def close(self) -> None:
         self.closed = True
@@ -49,8 +55,7 @@ def silent_socket(tmp_path: Path) -> Iterator[Path]:
 
 
 def install(engine: Engine, monkeypatch: pytest.MonkeyPatch) -> Engine:
-    monkeypatch.setattr(engine_client, "_probe", lambda path: None)
-    monkeypatch.setattr(docker, "from_env", lambda **options: engine)
+    monkeypatch.setattr(engine_client, "connect_endpoint", lambda endpoint: (engine, engine.version()))
     return engine
 
 
@@ -92,15 +97,15 @@ def test_the_port_refuses_connections(monkeypatch: pytest.MonkeyPatch) -> None:
         port = server.getsockname()[1]
     monkeypatch.setenv("DOCKER_HOST", f"tcp://127.0.0.1:{port}")
 
-    assert re.fullmatch(rf"cannot connect to the Docker Engine at http://127.0.0.1:{port}: start it .*", refusal())
+    assert re.fullmatch(rf"cannot connect to the Docker Engine at tcp://127.0.0.1:{port}: start it .*", refusal())
 
 
 def test_the_user_may_not_use_the_engine(monkeypatch: pytest.MonkeyPatch) -> None:
-    def refuse(path: str) -> None:
+    def refuse(*_: object) -> None:
         raise PermissionError(13, "Permission denied")
 
     monkeypatch.delenv("DOCKER_HOST", raising=False)
-    monkeypatch.setattr(engine_client, "_probe", refuse)
+    monkeypatch.setattr(ClosingAdapter, "open_socket", refuse)
 
     assert refusal() == (
         "permission denied for the Docker Engine at unix:///var/run/docker.sock: "
@@ -108,29 +113,36 @@ def test_the_user_may_not_use_the_engine(monkeypatch: pytest.MonkeyPatch) -> Non
     )
 
 
-def test_the_listener_speaks_another_protocol(monkeypatch: pytest.MonkeyPatch) -> None:
-    def garble(**options: object) -> None:
-        raise docker.errors.DockerException("Error while fetching\nserver API version: BadStatusLine('hello')")
+def test_the_listener_is_no_engine(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    with engine_at(tmp_path / "other.sock") as server:
+        server.responses["GET /version"] = None
+        monkeypatch.setenv("DOCKER_HOST", server.url)
 
-    monkeypatch.setattr(engine_client, "_probe", lambda path: None)
-    monkeypatch.setattr(docker, "from_env", garble)
+        assert refusal().endswith("; check DOCKER_HOST, and that the engine is running")
 
-    assert "check DOCKER_HOST and that the engine is running: Error while fetching server API version:" in refusal()
+
+def test_a_mac_is_not_told_to_use_apt(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/none.sock")
+    monkeypatch.setattr(engine_client, "sys", SimpleNamespace(platform="darwin"))
+
+    assert refusal().endswith("start one, such as Docker Desktop or Colima, or correct DOCKER_HOST")
 
 
 def test_the_address_is_invalid(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DOCKER_HOST", "nonsense")
 
-    assert refusal().startswith("DOCKER_HOST is 'nonsense': ")
+    assert refusal().startswith("nonsense cannot be used: ")
 
 
-def test_no_cluster_boots_by_ssh(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("DOCKER_HOST", "ssh://me@staging")
+def test_a_remote_context_is_used_unless_it_is_in_a_swarm(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(engine_client, "engine_address", lambda: EngineAddress("ssh://127.0.0.1", "production"))
+    monkeypatch.setattr(engine_client, "endpoint_of_named_context", lambda name: None)
+    engine = install(Engine(), monkeypatch)
+    assert connect_host() is engine
 
-    assert refusal() == (
-        "DOCKER_HOST is ssh://me@staging, but a cluster can only boot locally: unset it, or test the existing swarm "
-        "with --swarm-host=ssh://me@staging"
-    )
+    engine.swarm_state = "active"
+
+    assert refusal().startswith("the Docker context production is a node of a swarm, so no test cluster is booted")
 
 
 @pytest.mark.parametrize(
@@ -155,17 +167,16 @@ def test_a_node_of_a_cluster_hosts_no_cluster(monkeypatch: pytest.MonkeyPatch) -
     addresses: list[str | None] = []
     engine = Engine()
 
-    def from_env(**options: Any) -> Engine:
-        addresses.append(options["environment"].get("DOCKER_HOST"))
-        return engine
+    def connect(endpoint: Endpoint) -> tuple[Engine, dict[str, str]]:
+        addresses.append(endpoint.url)
+        return engine, engine.version()
 
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tempfile.gettempdir()}/swarm-0badcafe-x/n1/docker.sock")
-    monkeypatch.setattr(engine_client, "_probe", addresses.append)
-    monkeypatch.setattr(docker, "from_env", from_env)
+    monkeypatch.setattr(engine_client, "connect_endpoint", connect)
 
     connect_host()
 
-    assert addresses == ["/var/run/docker.sock", "unix:///var/run/docker.sock"]
+    assert addresses == ["unix:///var/run/docker.sock"]
 
 
 @pytest.mark.parametrize("context", [None, "tcp://127.0.0.1:1"], ids=["a-node", "a-context"])
@@ -178,7 +189,7 @@ def test_containers_and_networks_are_made_where_the_cluster_is(
     if context is not None:
         monkeypatch.setattr(testcontainers.core.docker_client, "get_docker_host", lambda: context)
 
-    for made in (engine_client.new_container("image"), removed.new_network("network", {})):
+    for made in (removed.new_container("image"), removed.new_network("network", {})):
         assert made._docker.client.api.base_url == "http+docker://localhost"
         assert made._docker.client.api.get_adapter("http+docker://localhost").socket_path == "/var/run/docker.sock"
         made._docker.client.close()
@@ -203,7 +214,7 @@ def test_the_reaper_of_the_user_s_own_containers_stays(monkeypatch: pytest.Monke
     monkeypatch.setattr(Reaper, "get_instance", lambda: reapers.append("reaper"))
     monkeypatch.setattr(testcontainers.core.docker_client.DockerClient, "create", create)
 
-    engine_client.start_container(engine_client.new_container("node:1"))
+    removed.start_container(removed.new_container("node:1"))
     assert reapers == []
     DockerContainer("database:1").start()
 

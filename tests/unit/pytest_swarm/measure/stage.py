@@ -25,14 +25,13 @@ from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.measure.service_target import ServiceTarget
+from pytest_swarm.runtime.clock import EngineClock
 from pytest_swarm.runtime.progress import Progress
 from swarm_loadgen.record import ClientRecord
 
 
 class Container:
-    """A load container whose start can be made to fail; each `with_...` returns self, as in testcontainers."""
-
-    image = "node:1"
+    """A load container whose start can be made to fail."""
 
     def __init__(self, actions: list[str]) -> None:
         self.status = "running"
@@ -43,21 +42,20 @@ class Container:
         self.environment: Mapping[str, str] = {}
         self._actions = actions
 
-    def __getattr__(self, name: str) -> Any:
-        if not name.startswith("with_"):
-            raise AttributeError(name)
-        return lambda *args, **kwargs: self
-
-    def with_command(self, command: Sequence[str]) -> Container:
+    def create(self, image: str, command: Sequence[str], environment: Mapping[str, str], **_: object) -> Container:
         self.command = command
-        return self
-
-    def with_envs(self, **environment: str) -> Container:
         self.environment = environment
         return self
 
-    def get_wrapped_container(self) -> Any:
-        return SimpleNamespace(logs=lambda tail: self.output, attrs={"State": {"ExitCode": self.exit_code}})
+    @property
+    def attrs(self) -> dict[str, Any]:
+        return {"State": {"ExitCode": self.exit_code}}
+
+    def logs(self, tail: int) -> bytes:
+        return self.output
+
+    def put_archive(self, path: str, archive: object) -> None:
+        pass
 
     def start(self) -> None:
         self._actions.append("started the container")
@@ -67,7 +65,7 @@ class Container:
     def reload(self) -> None:
         pass
 
-    def stop(self) -> None:
+    def remove(self, **_: object) -> None:
         self._actions.append("stopped the container")
 
 
@@ -102,7 +100,7 @@ class Target:
     def __init__(self, actions: list[str]) -> None:
         self._actions = actions
 
-    def start(self, files: Path, mount: str) -> None:
+    def start(self) -> None:
         self._actions.append("started the control target")
 
     def stop(self) -> None:
@@ -124,6 +122,7 @@ class Stage:
         self.results = results
         self.container = Container(self.actions)
         self.logs = Logs(self.actions)
+        self.link = SimpleNamespace(interruptions=[], check=lambda: True, connect=lambda _: None, clock=EngineClock())
         owner = Owner("abc", process_id=1, start_ticks=1, boot_id="x")
         cluster: Any = SimpleNamespace(
             nodes=[SimpleNamespace(name="n1", is_down=False)],
@@ -131,9 +130,10 @@ class Stage:
             operations=[],
             owner=owner,
             directory=results / "cluster",
-            host=None,
+            host=SimpleNamespace(containers=self.container),
+            _link=self.link,
             image="node:1",
-            network="network",
+            network=SimpleNamespace(name="network"),
             progress=Progress(None),
             engine=engine_named("orchestrator"),
             docker_version="26.1.5",
@@ -152,8 +152,9 @@ class Stage:
             observer=SimpleNamespace(follow=contextlib.nullcontext),
             deployment=Deployment("shop:1", "shop"),
         )
-        monkeypatch.setattr(pytest_swarm.load.launcher, "ensure_locust", lambda *args, **kwargs: results)
-        monkeypatch.setattr(pytest_swarm.load.launcher, "new_container", lambda image: self.container)
+        mirror = SimpleNamespace(failure=None, fetch_all=lambda timeout: None, close=lambda: None)
+        monkeypatch.setattr(pytest_swarm.load.launcher, "Mirror", lambda *args: mirror)
+        monkeypatch.setattr(pytest_swarm.load.launcher, "archive_of", lambda *args: contextlib.nullcontext())
         monkeypatch.setattr(pytest_swarm.measure.service_target, "LogCollector", lambda *args: self.logs)
         nothing: Any = SimpleNamespace(start=lambda: None, stop=lambda: None, tasks_of=lambda records: {})
         monkeypatch.setattr(pytest_swarm.measure.service_target, "ConnectionFollower", lambda *args: nothing)

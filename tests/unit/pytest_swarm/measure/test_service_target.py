@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -26,28 +24,14 @@ ENDED = ["finished the logs", "stopped the container", "stopped the control targ
 """The teardown steps. The last two run concurrently, so either may come first."""
 
 
-def test_the_copy_that_a_killed_run_left_is_replaced(stage: Stage) -> None:
-    leftover = stage.results / "cluster" / "load-files" / "load1" / "swarm_loadgen" / "old.py"
+def test_the_files_that_a_killed_run_left_are_removed(stage: Stage) -> None:
+    leftover = stage.results / "cluster" / "load-files" / "load1" / "stop"
     leftover.parent.mkdir(parents=True)
     leftover.touch()
     stage.end("answered")
 
     with stage.run:
-        assert (leftover.parent / "record.py").exists()
         assert not leftover.exists()
-
-
-def test_the_container_s_code_needs_nothing_else_of_the_plugin(stage: Stage) -> None:
-    stage.end("answered")
-    files = stage.results / "cluster" / "load-files" / "load1"
-    source = "import swarm_loadgen.record_files as it; print(it.ClientRecord('1', 'n1:80', 0.0, 0.0).request_class)"
-    # Without site-packages, where the plugin is installed.
-    command = [sys.executable, "-S", "-c", source]
-
-    with stage.run:
-        printed = subprocess.run(command, cwd=files, env={}, capture_output=True, text=True, timeout=60, check=True)
-
-    assert printed.stdout == "unsent\n"
 
 
 def test_no_two_loads_share_a_request_id(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -196,3 +180,21 @@ def test_a_load_through_a_proxy_is_sent_to_the_proxy_and_counted_by_the_service(
     targets.start(tmp_path)
     assert targets.current == ["10.0.0.1:80"]
     assert run.service is stage.run.service
+
+
+@pytest.mark.parametrize("fate", ["answered", "refused"])
+@pytest.mark.parametrize("error", [None, DeadlineExceeded("the update")], ids=["after the change", "during it"])
+def test_a_broken_connection_is_neither_a_pass_nor_a_loss(stage: Stage, fate: str, error: Exception | None) -> None:
+    stage.link.interruptions.append("an earlier break")
+    stage.end("answered")
+
+    def change() -> None:
+        stage.end(fate)
+        stage.link.interruptions.append("the connection broke")
+        if error is not None:
+            raise error
+
+    with pytest.raises(InvalidRun, match="the run is invalid: the connection broke; run it again"), stage.run:
+        change()
+
+    assert "stopped the container" in stage.actions

@@ -39,8 +39,9 @@ class Bench(Cluster):
         client = SimpleNamespace(api=SimpleNamespace(nodes=lambda: nodes))
         plan: Any = SimpleNamespace(host=None, owner=None, directory=None, engine=None, image="node:1", managers=1)
         node: Any = SimpleNamespace(name="n1", client=client, is_down=False)
-        network: Any = None
-        booted = Booted((node,), network, BootTimes(0.0, 0.0, 0.0, 0.0), "26.1.5")
+        network: Any = SimpleNamespace(attrs={"IPAM": {"Config": [{"Gateway": "127.0.0.1"}]}})
+        link: Any = SimpleNamespace(close=lambda: None)
+        booted = Booted((node,), network, BootTimes(0.0, 0.0, 0.0, 0.0), "26.1.5", link)
         super().__init__(plan, booted, SimpleNamespace())  # type: ignore[arg-type]
 
     def deploy_fake(self, name: str, *, refuses: bool = False) -> Any:

@@ -191,13 +191,18 @@ def test_ctrl_c_waits_for_no_node_that_starts_again(monkeypatch: pytest.MonkeyPa
             given_up.append(self.name)
             return ""
 
-    monkeypatch.setattr(reuse, "_nodes", lambda cluster: (Starting("n1"), Starting("n2")))
+        def close(self) -> None:
+            pass
+
+    monkeypatch.setattr(reuse, "Link", lambda *_: SimpleNamespace(close=lambda: None))
+    monkeypatch.setattr(reuse, "_node", lambda cluster, name, link: Starting(name))
+    cluster: Any = SimpleNamespace(nodes={"n1": None, "n2": None}, containers=(), owner=OWNER)
     monkeypatch.setattr(reuse, "undo_leftover_faults", lambda *_: None)
     unused: Any = None
     plan = BootPlan(unused, OWNER, tmp_path, "node:1", Orchestrator(), ["n1", "n2"], 1)
 
     with pytest.raises(KeyboardInterrupt):
-        attach(plan, unused, Progress(None))
+        attach(plan, cluster, Progress(None))
 
     assert given_up == ["n2"]
 

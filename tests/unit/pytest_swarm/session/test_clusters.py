@@ -135,7 +135,7 @@ def test_a_deployment_that_fails_leaves_the_cluster_to_look_at(
         [
             "the cluster was kept; enter a node with",
             "  docker exec -it swarm-0badcafe-n1 bash",
-            "or drive it from here: DOCKER_HOST=unix:///tmp/swarm-0badcafe-x/n1/docker.sock docker node ls",
+            'or drive it from here: eval "$(swarm-rollout cluster env 0badcafe)" && docker node ls',
             "and remove it with: swarm-rollout clean 0badcafe",
         ]
         if is_kept

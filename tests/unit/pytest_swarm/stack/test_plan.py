@@ -8,7 +8,6 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.cluster import engines
 from pytest_swarm.images.services import Build
 from pytest_swarm.stack.compose_files import BadStack, Merged
 from pytest_swarm.stack.mounts import MAX_COPY_BYTES
@@ -227,15 +226,14 @@ def test_settings_that_need_other_machines_are_replaced() -> None:
     )
 
 
-def test_docker_s_engine_without_ipvs_publishes_on_hosts(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(engines, "can_load_ipvs", lambda: True)
+def test_docker_s_engine_without_ipvs_publishes_on_hosts() -> None:
     web = {"image": "web:1", "ports": [{"target": 80, "published": 8080, "mode": "ingress"}]}
     found = plan({"services": {"web": web, "db": {"image": "db:1"}}}, mode="host")
 
     services = found.configuration["services"]
     assert services["web"]["ports"][0]["mode"] == "host"
     assert {body["deploy"]["endpoint_mode"] for body in services.values()} == {"dnsrr"}
-    assert found.notes[0].startswith("IPVS is not loaded (sudo modprobe ip_vs), so ")
+    assert found.notes[0].startswith("this kernel has no IPVS, so ")
     assert "web publishes in host mode" in found.notes[0]
 
 
