@@ -18,6 +18,7 @@ from pytest_swarm.load.settings import LoadOptions
 from pytest_swarm.observers.listening_ports import listening_ports
 from pytest_swarm.observers.service_inspection import read_proc
 from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 _OLD_IMAGE, _NEW_IMAGE = f"{NAME}:1", f"{NAME}:2"
@@ -105,10 +106,10 @@ class Stage:
         def with_network(spec: Spec) -> Spec:
             return {**spec, "TaskTemplate": {**spec["TaskTemplate"], "Networks": [{"Target": _NETWORK}]}}
 
-        started, superseded = time.time(), [task["ID"] for task in self.service.tasks()]
+        started, superseded = clock.now(), [task["ID"] for task in self.service.tasks()]
         self.service.reconfigure(with_network)
         self.service.wait_converged(superseded=superseded)
-        self.cluster.operations.append(Operation(Event.NETWORK.value, started, time.time()))
+        self.cluster.operations.append(Operation(Event.NETWORK.value, started, clock.now()))
 
     def _wait_running_elsewhere(self) -> None:
         victim, expected = self.cluster.node_ids()[self.victim], self.scenario.replicas

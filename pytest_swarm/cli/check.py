@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import time
 from collections.abc import Iterator
 
 from pytest_swarm.cli.check_config import CheckConfig
@@ -16,6 +15,7 @@ from pytest_swarm.load.proxy_route import wait_for_route
 from pytest_swarm.measure.release_change import ReleaseChange, ReleaseSteps
 from pytest_swarm.measure.result import Result
 from pytest_swarm.measure.shutdown import ShutdownAfterLoads
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.skew.core.check import Check
 from pytest_swarm.skew.core.control import establish, record
@@ -33,7 +33,7 @@ def check(deploying: Deploying, config: CheckConfig, reporter: Reporter) -> int:
 
 
 def _measure(deployment: Deployment, config: CheckConfig, reporter: Reporter) -> int:
-    service, began = deployment.service, time.time()
+    service, began = deployment.service, clock.now()
     try:
         with _change(deployment, config) as change:
             result = deployment.measure(change)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import time
 
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
@@ -12,6 +11,7 @@ from pytest_swarm.audits.statements import SqlFinding
 from pytest_swarm.cli.check_config import CheckConfig
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, evaluate
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.skew.compose.backend import ComposeBackend
@@ -34,7 +34,7 @@ def started_again(
 def check_sql(
     backend: ComposeBackend, sql: SuiteSql, config: CheckConfig, measure: MeasureConfig, progress: Progress
 ) -> Result:
-    check, failure, started = SqlCheck(backend, sql, progress), "", time.time()
+    check, failure, started = SqlCheck(backend, sql, progress), "", clock.now()
     try:
         check.run()
     except (OperationFailed, DeadlineExceeded) as error:
@@ -42,7 +42,7 @@ def check_sql(
     has_pages = config.sources is not None and bool(config.sources.explore_seconds or config.sources.has_visits)
     observed = Observation(
         config.workload,
-        balance((), (), split_into_phases(started, time.time(), ()), 0, strict_versions=False),
+        balance((), (), split_into_phases(started, clock.now(), ()), 0, strict_versions=False),
         backend.operations,
         expected=None,
         findings=[SqlFinding.SQL_NO_VISIT()] * has_pages,

@@ -9,12 +9,12 @@ import contextlib
 import dataclasses
 import math
 import threading
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 from pytest_swarm.analysis.phases import Replacement
 from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.runtime import clock
 
 _FAST_POLL_SECONDS = 0.2
 _IDLE_POLL_SECONDS = 1.0
@@ -69,14 +69,14 @@ class TaskObserver:
             self._wake.clear()
             if self._stopped:
                 return
-            began = time.time()
+            began = clock.now()
             try:
                 tasks = self._list_tasks()
             except NotFound:
                 tasks = ()  # the service was removed, and its tasks with it
             except (DockerException, OSError):
                 continue  # the leader may be changing; the next poll sees what this one missed
-            self._record(tasks, time.time())
+            self._record(tasks, clock.now())
             self._last_poll = began
             for follower in filter(None, tuple(self._followers)):
                 follower(tasks)

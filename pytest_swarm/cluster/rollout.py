@@ -14,6 +14,7 @@ from pytest_swarm.cluster.image_names import version_names
 from pytest_swarm.cluster.observer import replacements
 from pytest_swarm.cluster.service import Service, explaining_delays
 from pytest_swarm.cluster.service_spec import Spec, pinned_image_of
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import is_expected
 
 __tracebackhide__ = is_expected
@@ -42,12 +43,12 @@ def recorded(swarm: SwarmAccess, name: str, steps: Sequence[Step], main: Service
     result: list[Operation] = []
     has_failed = True
     with followed.observer.follow():
-        started = time.time()
+        started = clock.now()
         try:
             yield result
             has_failed = False
         finally:
-            finished = time.time()
+            finished = clock.now()
             replaced = replacements(followed.transitions, started, finished)
             name = f"failed {name}" if has_failed else name
             result.append(Operation(name, started, finished, replaced, images, has_failed))
@@ -60,7 +61,7 @@ def roll_out(steps: Sequence[Step], hold: float, timeout: float) -> None:
     With `hold`, half of each service's tasks are replaced first; a single task keeps the old version until the hold
     ends. Raises DeadlineExceeded if a service needs more than `timeout` seconds, and OperationFailed.
     """
-    started = time.time()
+    started = clock.now()
     holds = [Hold(step.service, step.change, step.image, step.superseded) for step in steps] if hold else []
     held = {step.service: each for step, each in zip(steps, holds, strict=False) if each.half}
     before = {service: service.inspect()["Spec"] for service in held}

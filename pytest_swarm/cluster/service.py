@@ -25,6 +25,7 @@ from pytest_swarm.cluster.task_logs import LogReader, healthcheck_output, last_l
 from pytest_swarm.cluster.update_limits import keep_alive_hint, longest_drain, longest_start, longest_update
 from pytest_swarm.host.engine_client import API_TIMEOUT_SECONDS, SERVICE_LABEL, engine_errors
 from pytest_swarm.load.settings import RequestOptions
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
@@ -236,7 +237,7 @@ class Service:
             spec = self.inspect()["Spec"]
         except api_errors():  # the caller's timeout message already reports this error
             return ""
-        return keep_alive_hint(spec, longest_drain(self.transitions, since, time.time()))
+        return keep_alive_hint(spec, longest_drain(self.transitions, since, clock.now()))
 
     def _update_with_hold(self, image: str, seconds: float, timeout: float) -> Operation:
         before: Spec = self.inspect()["Spec"]
@@ -278,7 +279,7 @@ class Service:
                 self._send(current, change)
 
         with self.observer.follow():
-            started = time.time()
+            started = clock.now()
             submit(attempt, what=f"change of service {self.name}", timeout=timeout)
             has_failed = True
             try:
@@ -288,7 +289,7 @@ class Service:
                 has_failed = False
             finally:
                 # A failed operation is recorded too: it affected clients.
-                finished = time.time()
+                finished = clock.now()
                 replaced = replacements(self.transitions, started, finished)
                 images = () if image is None else version_names(old_image, image)
                 name = f"failed {name}" if has_failed else name

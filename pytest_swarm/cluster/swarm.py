@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import abc
-import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -18,6 +17,7 @@ from pytest_swarm.cluster.log_archive import LogArchive
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.service_spec import deployment_of
 from pytest_swarm.cluster.submission import create_from_spec, submit
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import ExpectedError, is_expected
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.waiting import wait_until
@@ -138,12 +138,12 @@ class Swarm(abc.ABC):
     def drain(self, name: str | SwarmNode, *, timeout: float = CONVERGE_SECONDS) -> Operation:
         """Drain a node, and wait until it has no tasks and every service has converged on the other nodes."""
         name = self.node(name).name
-        started = time.time()
+        started = clock.now()
         node_id = self._set_availability(name, "drain", timeout)
         wait_until(lambda: node_is_empty(self.api.tasks(), node_id), what=f"drain of node {name}", timeout=timeout)
         for service in self._services:
             service.wait_converged(timeout=timeout, ends=AT_REST)
-        operation = Operation(f"drain {name}", started, time.time())
+        operation = Operation(f"drain {name}", started, clock.now())
         self.operations.append(operation)
         return operation
 
@@ -157,11 +157,11 @@ class Swarm(abc.ABC):
             raise ValueError(f"task {task['ID']} is not running: its state is {task['Status']['State']}")
         service = self.service(task["ServiceID"])
         client = self.node_of(task).client
-        started = time.time()
+        started = clock.now()
         client.api.kill(task["Status"]["ContainerStatus"]["ContainerID"])
         service.wait_converged(superseded=[task["ID"]], timeout=timeout, ends=AT_REST)
         successors = [each["ID"] for each in service.tasks() if is_running(each) and slot_of(each) == slot_of(task)]
-        replaced = Replacement(f"slot {task.get('Slot', 0)}", started, time.time(), successors[0] if successors else "")
+        replaced = Replacement(f"slot {task.get('Slot', 0)}", started, clock.now(), successors[0] if successors else "")
         operation = Operation(f"task of {service.name} killed", started, replaced.finished, (replaced,), is_fault=True)
         self.operations.append(operation)
         return operation

@@ -15,6 +15,7 @@ from pytest_swarm.database.locks import MIN_WAIT_SECONDS, Wait
 from pytest_swarm.database.probes import Probe
 from pytest_swarm.database.row_counts import Counts, vanished_rows
 from pytest_swarm.observers.container_access import read_errors
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
 
 QUERY_SECONDS = 45.0
@@ -85,17 +86,17 @@ class MigrationWatch:
         return list(vanished_rows(self._service, self._before, after))
 
     def _poll(self, has_ended: threading.Event) -> None:
-        began = previous = time.time()
+        began = previous = clock.now()
         while not has_ended.wait(_POLL_SECONDS):
             try:
-                waits = self._probe.waits(time.time() - began + _POLL_SECONDS)
+                waits = self._probe.waits(clock.now() - began + _POLL_SECONDS)
             except read_errors() as error:
                 # A shorter gap cannot hide a lock that matters.
-                if time.time() - previous > LOCK_SECONDS:
+                if clock.now() - previous > LOCK_SECONDS:
                     self.gaps.append(f"its locks were not read: {one_line(error)}")
                     return
                 continue
-            now = time.time()
+            now = clock.now()
             if longest := max(waits, default=None):
                 # A statement may have worked for long before it began to wait.
                 self._add(longest, max(now - longest.seconds, previous - MIN_WAIT_SECONDS), now)

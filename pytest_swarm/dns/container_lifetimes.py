@@ -10,13 +10,13 @@ import contextlib
 import dataclasses
 import json
 import threading
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.cluster.conditions import parse_timestamp
 from pytest_swarm.dns.ledger import Life
 from pytest_swarm.host.engine_client import SERVICE_LABEL, TASK_LABEL, engine_errors
+from pytest_swarm.runtime import clock
 
 if TYPE_CHECKING:
     from pytest_swarm.cluster.node import Node
@@ -39,7 +39,7 @@ class LifetimeRecorder:
 
     def start(self) -> None:
         """Record the existing containers and start polling. Raises DockerException or OSError."""
-        self._began = time.time()
+        self._began = clock.now()
         for node in self._nodes:
             self._record_existing(node)
         for node in self._nodes:
@@ -88,7 +88,7 @@ class LifetimeRecorder:
         filters = {"type": ["container"], "event": ["start", "die"], "label": [self._label]}
         response = api.get(
             f"{api.base_url}/v{api.api_version}/events",
-            params={"since": f"{self._began:.9f}", "until": f"{time.time():.9f}", "filters": json.dumps(filters)},
+            params={"since": f"{self._began:.9f}", "until": f"{clock.now():.9f}", "filters": json.dumps(filters)},
             timeout=_EVENTS_SECONDS,
         )
         response.raise_for_status()

@@ -25,6 +25,7 @@ from pytest_swarm.cluster.submission import submit
 from pytest_swarm.dns.container_lifetimes import LifetimeRecorder
 from pytest_swarm.dns.ledger import DnsLedger, Life, Sample, Serving, Span, check_responses, read_samples
 from pytest_swarm.host.engine_client import SERVICE_LABEL
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 INTERVAL_SECONDS = 0.05
@@ -77,14 +78,14 @@ class DnsWatch:
             cleanup.callback(self._remove_probe)
             wait_until(self._all_responded, what=f"DNS responses for {self.name} on every node", timeout=START_SECONDS)
             self._cleanup = cleanup.pop_all()
-        self._began = time.time()
+        self._began = clock.now()
         return self
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         with self._cleanup:
             if kind is None:
                 time.sleep(LINGER_SECONDS)
-                span = Span(tuple(node.name for node in self.cluster.nodes), self._began, time.time())
+                span = Span(tuple(node.name for node in self.cluster.nodes), self._began, clock.now())
                 self.samples = tuple(self._read_samples())
                 network = self.cluster.api.inspect_network(self.network)
                 virtual = self._virtual_addresses()

@@ -6,13 +6,13 @@ import enum
 import logging
 import math
 import threading
-import time
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.faults.network_rules import Cut
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import SwarmError
 
 logger = logging.getLogger(__name__)
@@ -63,7 +63,7 @@ class Fault:
         self.name = name
         self.nodes = tuple(nodes)
         self.cuts = tuple(cuts)
-        self.started = time.time()
+        self.started = clock.now()
         self.finished = math.inf
         self.is_ending = False
         self._registry = registry
@@ -112,7 +112,7 @@ class Fault:
             cancel_limit(self)
             self.is_ending = True
             self._undo()
-            self.finished = time.time()
+            self.finished = clock.now()
             self._registry.remove(self)
 
     def limit_to(self, seconds: float) -> None:

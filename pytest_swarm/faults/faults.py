@@ -5,7 +5,6 @@ from __future__ import annotations
 import functools
 import math
 import threading
-import time
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
@@ -16,6 +15,7 @@ from pytest_swarm.cluster.node import Node
 from pytest_swarm.faults.fault import STOPPED, Fault, Kind, NodeIsDown
 from pytest_swarm.faults.inside_node import Process, process_id
 from pytest_swarm.faults.network_rules import Cut, rule_set, usable_managers
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
@@ -136,7 +136,7 @@ class Faults:
         return self.begin(Kind.KILLED, name, [target], inject, functools.partial(self._start, target), limit)
 
     def _start(self, target: Node) -> None:
-        self._restarted_at[target.name] = time.time()
+        self._restarted_at[target.name] = clock.now()
         target.container.start()
         # Apply the rules before the node contacts the others, which happens well before its API is up.
         self._apply_cuts(target)

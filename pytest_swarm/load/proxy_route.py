@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
@@ -16,6 +15,7 @@ from pytest_swarm.load import probe
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.load.validation import read_statuses
+from pytest_swarm.runtime import clock
 
 DISCOVERY_SECONDS = 30.0
 """How long a proxy may take to discover a change: Traefik polls every 15 s."""
@@ -30,7 +30,7 @@ def discovery_left(changes: Iterable[float], now: float) -> float:
 
 def wait_for_route(cluster: Swarm, service: Service, entrance: Service, settings: LoadSettings) -> None:
     """Probe the proxy `entrance` until it has a route or its discovery time is up. The load reports a failure."""
-    if entrance is not service and (seconds := discovery_left([*_changes(service), *_changes(entrance)], time.time())):
+    if entrance is not service and (seconds := discovery_left([*_changes(service), *_changes(entrance)], clock.now())):
         probe_ports(cluster, [settings.port or entrance.published_ports[0]], settings, seconds, NO_ROUTE)
 
 

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 
 from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.load.record_reader import RecordReader
+from pytest_swarm.runtime import clock
 from swarm_loadgen.record import LOST_CLASSES, UNSENT
 
 _PERIOD_SECONDS = 0.5
@@ -37,7 +38,7 @@ class LiveStatus:
             self._thread.join()
 
     def line(self) -> str:
-        counts, now = self._reader.counts(), time.time()
+        counts, now = self._reader.counts(), clock.now()
         sent = counts.total() - counts[UNSENT]
         lost = sum(counts[name] for name in LOST_CLASSES)
         rate = sent / max(time.monotonic() - self._began, 1.0)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import secrets
-import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 
@@ -43,6 +42,7 @@ from pytest_swarm.observers.server_log import LogCollector, first_served
 from pytest_swarm.observers.service_inspection import add_container_facts, facts_from_spec, form_of
 from pytest_swarm.observers.stale_addresses import find_stale_addresses
 from pytest_swarm.observers.stopped_tasks import StoppedTasks
+from pytest_swarm.runtime import clock
 from swarm_loadgen.record import ANSWERED
 
 _MIN_COOLDOWN_SECONDS = 1.0
@@ -114,7 +114,7 @@ class ServiceTarget:
         # Behind a proxy, the client's connections end at the proxy.
         ports = [] if self._is_proxied else service.published_ports
         self._connections = ConnectionFollower(swarm, service, workload.port or ports[0]) if ports else None
-        self._began, self._earlier_orchestration = time.time(), orchestration_of(swarm)
+        self._began, self._earlier_orchestration = clock.now(), orchestration_of(swarm)
         try:
             with self._timed("warm-up"):
                 self._generator.prepare()
@@ -127,7 +127,7 @@ class ServiceTarget:
         except BaseException as error:
             self._discard(error)
             raise
-        self._warmed_up = time.time()
+        self._warmed_up = clock.now()
         progress.clear()
         self._status.start()
         self._during_change.enter_context(self._timed("change"))
@@ -240,7 +240,7 @@ class ServiceTarget:
         name = self._facts.name if is_local else service.deployment.name
         if not self._is_proxied:
             task_changes = [each.time for each in service.transitions]
-            return self._generator.finish(cooldown_after(swarm.operations, task_changes, time.time())), Route(name)
+            return self._generator.finish(cooldown_after(swarm.operations, task_changes, clock.now())), Route(name)
         arrivals = ArrivalCounter(swarm, service)
         arrivals.start()
         is_stale = wait_for_stale_upstreams(swarm, service, self._generator)
@@ -290,7 +290,7 @@ class ServiceTarget:
         self, output: LoadOutput, events: Sequence[ServerEvent], route: Route, replay: ReplayAudit | None
     ) -> Observation:
         records, operations, workload = output.records, self.operations, self._workload
-        started = min((each.scheduled for each in records), default=time.time())
+        started = min((each.scheduled for each in records), default=clock.now())
         finished = max((each.finished for each in records), default=started)
         phases = split_into_phases(started, finished, with_first_served(operations, first_served(events)))
         led_to = self._connections.tasks_of(records) if self._connections is not None else {}

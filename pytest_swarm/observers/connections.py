@@ -22,6 +22,7 @@ from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.host.engine_client import engine_errors
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.load.settings import MAX_LOAD_SECONDS
+from pytest_swarm.runtime import clock
 from swarm_loadgen.record import ClientRecord
 
 # Limits on the file size (in 512-byte blocks) and on the time end the recording even if this process dies.
@@ -71,7 +72,7 @@ class ConnectionFollower:
         return trace(records, self._flows, list(self._tasks.values()), nodes, is_on_node=self._is_host_mode)
 
     def _on_tasks(self, tasks: Sequence[Mapping[str, Any]]) -> None:
-        now = time.time()
+        now = clock.now()
         for task in tasks:
             # The desired state is ignored: a task that is shutting down may keep serving for a long time.
             if task["Status"]["State"] == "running":

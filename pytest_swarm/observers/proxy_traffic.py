@@ -23,6 +23,7 @@ from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.observers.connections import task_addresses
 from pytest_swarm.observers.listening_ports import listening_ports
 from pytest_swarm.observers.service_inspection import read_proc
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from swarm_loadgen.record import ANSWERED, LOST_CLASSES, UNSENT, ClientRecord
 
@@ -157,11 +158,11 @@ class ArrivalCounter:
 
     def start(self) -> None:
         self._before = self._packets()
-        self._began = time.time()
+        self._began = clock.now()
 
     def finish(self, records: Iterable[ClientRecord]) -> Arrivals | None:
         """Return the requests sent and the packets received since `start`; None if the counters cannot be read."""
-        ended = time.time()
+        ended = clock.now()
         if self._before is None or (after := self._packets()) is None:
             return None
         requests = sum(each.request_class != UNSENT and self._began <= each.scheduled < ended for each in records)

@@ -9,7 +9,6 @@ from __future__ import annotations
 import dataclasses
 import math
 import threading
-import time
 from collections import Counter
 from collections.abc import Collection, Sequence
 
@@ -27,6 +26,7 @@ from pytest_swarm.cluster.task_failures import changed_at
 from pytest_swarm.cluster.task_logs import healthcheck_output
 from pytest_swarm.host.engine_client import engine_errors
 from pytest_swarm.observers.task_output import read_task_log
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
 
 COPY_LABEL = "pytest-swarm.replay-copy"
@@ -126,7 +126,7 @@ class StackTasks:
             self._poll()
 
     def _poll(self) -> None:
-        began = time.time()
+        began = clock.now()
         try:
             services = {each["ID"]: each for each in stack_services(self._swarm, self._namespace)}
             listed = self._swarm.api.tasks(filters={"label": f"{NAMESPACE_LABEL}={self._namespace}"})
@@ -137,7 +137,7 @@ class StackTasks:
         tasks = self._last = [task for task in listed if task["ServiceID"] in services]
         if self._polled == -math.inf:
             self._first = tasks
-        now = time.time()
+        now = clock.now()
         for task in sorted(tasks, key=changed_at, reverse=True):
             self._record(task, services[task["ServiceID"]], now)
         self._polled, self._problem = began, ""

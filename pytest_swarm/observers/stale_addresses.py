@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import math
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
@@ -18,6 +17,7 @@ from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.host.engine_client import engine_errors
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.observers.connections import task_addresses
+from pytest_swarm.runtime import clock
 
 if TYPE_CHECKING:
     from pytest_swarm.cluster.service import Service
@@ -54,7 +54,7 @@ def _attempts_of(cluster: Cluster, caller: Service) -> Mapping[str, float]:
         pid = str(task["Status"]["ContainerStatus"]["PID"])
         command = ["nsenter", "--net", "--target", pid, "conntrack", "-L", "-p", "tcp", "--state", "SYN_SENT"]
         tables.append(cluster.node_of(task).read_command(command))
-    return last_attempts("\n".join(tables), time.time())
+    return last_attempts("\n".join(tables), clock.now())
 
 
 def _stale(caller: Service, callee: Service, attempts: Mapping[str, float], began: float) -> Iterator[StaleAddress]:

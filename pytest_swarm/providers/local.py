@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import functools
 import itertools
-import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -35,6 +34,7 @@ from pytest_swarm.host.ownership import SERVICE_LABEL
 from pytest_swarm.images.services import Archive, Source, as_archives, load_into_all
 from pytest_swarm.images.unpacked import Unpacked
 from pytest_swarm.providers import reuse
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
@@ -71,7 +71,7 @@ class Cluster(Swarm, FaultMethods):
         self.network = booted.network
         self.boot_times = booted.times
         self.docker_version = booted.docker_version
-        self.booted_at = time.time()
+        self.booted_at = clock.now()
         self.names_of_others: frozenset[str] = frozenset()
         """On a reused cluster, the names of the services that no test deployed."""
         self.faults = Faults(self)
@@ -100,7 +100,7 @@ class Cluster(Swarm, FaultMethods):
         Only polling detects a failover. The remaining managers never report a leader that they cannot reach.
         """
         self.wait_for_leader(timeout)
-        seconds, record = time.time() - fault.started, self._orchestration
+        seconds, record = clock.now() - fault.started, self._orchestration
         self._orchestration = structs.replace(record, failover_seconds=(*record.failover_seconds, seconds))
         return seconds
 

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.analysis.scenario_names import folder_name
 from pytest_swarm.report.redaction import redact
+from pytest_swarm.runtime import clock
 
 if TYPE_CHECKING:
     from pytest_swarm.cluster.node import Node
@@ -84,7 +85,7 @@ def _sources(cluster: Cluster) -> Iterable[tuple[str, Source]]:
             yield f"{node.name}/swarm.json", partial(_get_from_node, node, "/debug/swarm")
     for kind in ("nodes", "services", "tasks", "networks"):
         yield f"swarm/{kind}.json", partial(_get_from_swarm, cluster, f"/{kind}")
-    since, now = int(cluster.booted_at), int(time.time())
+    since, now = int(cluster.booted_at), int(clock.now())
     yield "swarm/events.jsonl", partial(_get_from_swarm, cluster, f"/events?since={since}&until={now}")
     yield "swarm/timeline.json", partial(_timeline, cluster)
 

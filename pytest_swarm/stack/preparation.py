@@ -16,6 +16,7 @@ from pytest_swarm.cluster.one_shot import remove_service, with_command
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import Spec, pinned_image_of, with_image
 from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.stack.drafts import draft_body, from_draft
@@ -145,7 +146,7 @@ def _wait_while_young(service: Service, timeout: float) -> None:
         return Done(None) if has_run_once(service.inspect(), service.tasks()) else NotYet("it runs")
 
     starts = [parse_timestamp(task["Status"]["Timestamp"]) for task in service.tasks() if is_running(task)]
-    if (left := min(timeout, max(starts, default=0.0) + _YOUNG_SECONDS - time.time())) > 0:
+    if (left := min(timeout, max(starts, default=0.0) + _YOUNG_SECONDS - clock.now())) > 0:
         wait_until(has_exited, what=f"{service.name} to exit", timeout=left, interval=_POLL_SECONDS)
 
 

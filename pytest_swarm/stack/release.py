@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import time
 from collections.abc import Collection, Mapping, MutableMapping, Sequence
 
 from pytest_swarm.analysis.phases import Operation
@@ -25,6 +24,7 @@ from pytest_swarm.cluster.service_spec import Spec, pinned_image_of, with_image
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.cluster.swarm_logs import Logged, keep_log
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.stack.drafts import replaces_tasks
 from pytest_swarm.stack.translation import lookup
@@ -196,10 +196,10 @@ class Release:
         self._create(added)
         self._update([name for name in migration.needs if name not in added and name not in self._old_tasks])
         self._wait_for(added, CONVERGE_SECONDS)
-        started = time.time()
+        started = clock.now()
         ended = run_once(self.swarm, migration.spec, timeout)
         name = "failed migration" if ended.failure else "migration"
-        operation = Operation(name, started, time.time(), has_failed=bool(ended.failure))
+        operation = Operation(name, started, clock.now(), has_failed=bool(ended.failure))
         self.swarm.operations.append(operation)
         image = pinned_image_of(migration.spec)
         seconds = round(operation.seconds, 3)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -19,6 +18,7 @@ from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.database.schemas import Schemas
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.observers.container_access import Container
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.skew.compose.arrivals import Arrivals
@@ -263,12 +263,12 @@ class ComposeBackend:
     def _migrate(self, migration: Migration) -> None:
         stack, template = self._stack, migration.template
         self._start_new(migration.needs)
-        started, task = time.time(), template.launch(volumes=stack.volumes[template], command=migration.command)
+        started, task = clock.now(), template.launch(volumes=stack.volumes[template], command=migration.command)
         try:
             failure = f"exit code {code}" if (code := task.wait_until_exited(MIGRATION_SECONDS)) else ""
         except DeadlineExceeded:
             failure = f"it did not end within {MIGRATION_SECONDS:g} s"
-        operation = Operation(f"{'failed ' * bool(failure)}{MIGRATION}", started, time.time(), has_failed=bool(failure))
+        operation = Operation(f"{'failed ' * bool(failure)}{MIGRATION}", started, clock.now(), has_failed=bool(failure))
         self.operations.append(operation)
         lines = task.log(0.0, self.confidential)[-SEARCHED_LINES:] if failure else []
         log = tuple(excerpt([each.text for each in lines], _LOG_LINES, lines[0].redact)) if lines else ()

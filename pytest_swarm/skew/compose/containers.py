@@ -18,6 +18,7 @@ from pytest_swarm.cluster.log_files import LogSource
 from pytest_swarm.host.engine_client import engine_errors
 from pytest_swarm.observers.container_access import Container, read_errors
 from pytest_swarm.observers.task_output import read_lines
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
@@ -200,7 +201,7 @@ class Task:
                 return Done(code != 0)
             details = self.container.details
             created, started = parse_timestamp(details["Created"]), parse_timestamp(details["State"]["StartedAt"])
-            has_outlived = time.time() + offset - started > 2 * (started - created) / failures + 1
+            has_outlived = clock.now() + offset - started > 2 * (started - created) / failures + 1
             return Done(False) if has_outlived and not details["State"]["Restarting"] else NotYet("it has restarted")
 
         with contextlib.suppress(DeadlineExceeded):

@@ -8,7 +8,6 @@ import json
 import os
 import subprocess
 import threading
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
@@ -20,6 +19,7 @@ from pytest_swarm.cluster.log_files import LogSource
 from pytest_swarm.host.engine_address import current_context, engine_address
 from pytest_swarm.host.engine_client import allow_slow_transfers, engine_errors
 from pytest_swarm.host.ownership import LABEL, Owner, OwnerState, owner_state
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import failure_line, one_line
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.signals import defer_interrupts
@@ -70,7 +70,7 @@ class Engine:
 
     def clock_offset(self) -> float:
         """Return how far the engine's clock is ahead, if that is more than the request can explain."""
-        sent, engine, received = time.time(), parse_timestamp(self.client.info()["SystemTime"]), time.time()
+        sent, engine, received = clock.now(), parse_timestamp(self.client.info()["SystemTime"]), clock.now()
         is_same = sent - _SAME_CLOCK_SECONDS <= engine <= received + _SAME_CLOCK_SECONDS
         return 0.0 if is_same else engine - (sent + received) / 2
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import itertools
 import threading
-import time
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from http import HTTPStatus
@@ -17,6 +16,7 @@ from pytest_swarm.analysis.ledger import Ledger, balance
 from pytest_swarm.analysis.phases import MIGRATION, Operation, split_into_phases
 from pytest_swarm.audits.acceptance import AcceptanceAudit
 from pytest_swarm.load.routes import RouteSettings
+from pytest_swarm.runtime import clock
 from pytest_swarm.skew.replay.markers import new_marker
 from pytest_swarm.skew.replay.messages import Request
 from pytest_swarm.skew.replay.replayer import Send
@@ -54,14 +54,14 @@ class MigrationLoad:
                 self._records.append(self._send(routes[position]))
                 pause = _INTERVAL_SECONDS
 
-        started = time.time()
+        started = clock.now()
         with ThreadPoolExecutor(len(routes) or 1, "migration-load") as threads:
             try:
                 threads.map(repeat, range(len(routes)))
                 yield
             finally:
                 has_ended.set()
-                self._periods = [Operation(MIGRATION, started, time.time())]
+                self._periods = [Operation(MIGRATION, started, clock.now())]
 
     def ledger(self, operations: Sequence[Operation], acceptance: AcceptanceAudit | None = None) -> Ledger:
         """Return the requests that count if they are lost. Without a migration step, the combinations judge errors."""
@@ -100,7 +100,7 @@ class MigrationLoad:
 
 
 def _ledger(records: Sequence[ClientRecord], operations: Sequence[Operation]) -> Ledger:
-    now = time.time()
+    now = clock.now()
     started = min((each.scheduled for each in records), default=now)
     phases = split_into_phases(started, now, operations if records else ())
     return balance(records, (), phases, len(records), strict_versions=False)

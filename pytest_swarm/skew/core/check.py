@@ -10,6 +10,7 @@ from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.combinations import OF_A_RELEASE, Combination, Outcome
 from pytest_swarm.audits.known_problems import accept
 from pytest_swarm.audits.skew import NOT_IN_RELEASE
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.skew.core.backend import CopyFailed
 from pytest_swarm.skew.core.clients import Clients
@@ -58,7 +59,7 @@ class Check:
 
     def run(self) -> None:
         """Raises OperationFailed and DeadlineExceeded, and StartOver if it has a fresh stack."""
-        stages, control, started = self._stages, self._control, time.time()
+        stages, control, started = self._stages, self._control, clock.now()
         control.tally.all_new = Combination.UPDATED if self._is_due(Combination.UPDATED) else Combination.NEW
         # A fresh stack would lack what a load or a replay has written.
         if control.reruns and (control.replays or not control.reruns.reference.fresh):
@@ -66,7 +67,7 @@ class Check:
             control.reruns.reference.repeat(stages.live())
         if stages.backend.layout.is_disposable:
             control.tally.excused |= logged_errors(stages.backend.logs(started - control.seconds)).keys()
-        self._coverage.seconds += time.time() - started
+        self._coverage.seconds += clock.now() - started
         stages.advance(Stage.MIGRATED, self._remember_reads)
         for combination in OF_A_RELEASE:
             self._visit(combination)

@@ -11,6 +11,7 @@ from pytest_swarm.audits.combinations import Combination, Outcome
 from pytest_swarm.audits.replay import Notice, ReplayCode
 from pytest_swarm.audits.skew import Method
 from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.skew.core.backend import CopyFailed
 from pytest_swarm.skew.core.evidence import Age
@@ -113,7 +114,7 @@ def record(stages: Stages, sources: Sources, workload: LoadSettings, progress: P
 
     def run_tests(suite: Suite, base_url: str) -> SuiteRun:
         """The requests of the other sources belong to no test."""
-        begin, run, end = time.time(), stages.backend.run_tests(suite, base_url), time.time()
+        begin, run, end = clock.now(), stages.backend.run_tests(suite, base_url), clock.now()
         cases = [
             dataclasses.replace(each, started=max(each.started, begin), finished=min(each.finished, end))
             for each in run.cases
@@ -136,7 +137,7 @@ def establish(
     resources: Resources | None = None,
 ) -> Control:
     """Run the controls. `rate` is that of the load, if the user has chosen it. Raises NothingRecorded."""
-    backend, old, tally, started = stages.backend, stages.live(), Tally(has_accepted=bool(choices.accept)), time.time()
+    backend, old, tally, started = stages.backend, stages.live(), Tally(has_accepted=bool(choices.accept)), clock.now()
     replayer, notices = _replayer(visited.recorder, stages)
     replayer.status_only, steps = workload.status_only, list(replayer.expected)
     if read := next(
@@ -208,7 +209,7 @@ def establish(
         assets=assets,
         notices=notices,
         mask=replayer.mask,
-        seconds=time.time() - started,
+        seconds=clock.now() - started,
     )
 
 

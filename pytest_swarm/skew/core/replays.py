@@ -10,6 +10,7 @@ from http import HTTPStatus
 
 from pytest_swarm.audits.combinations import Combination, Outcome
 from pytest_swarm.audits.replay import Notice, ReplayCode
+from pytest_swarm.runtime import clock
 from pytest_swarm.skew.core.backend import CopyFailed
 from pytest_swarm.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms
 from pytest_swarm.skew.core.logged_errors import log_delay, logged_during, logged_errors, with_effects
@@ -71,7 +72,7 @@ class Replays:
         if not (local := {each.step for each in attempts if not each.is_good}):
             return {}
         self._split = [each for each in steps if each not in local]
-        started = time.time()
+        started = clock.now()
         alone = replay(steps, Routing(twin.send, twin.send, {twin.send: old.send}))
         self._on_copies = [each.step for each in alone if each.is_good]
         lost = {each.step for each in alone if not each.is_good}
@@ -88,7 +89,7 @@ class Replays:
 
     def run(self, combination: Combination, pair: Pair, limit: int) -> None:
         """Judge one combination. It is replayed up to `limit` times only if nothing but a log shows a failure."""
-        started = time.time()
+        started = clock.now()
         attempts = self._replay(combination, pair)
         rejected = {each.step for each in attempts if not each.is_good and 0 < each.response.status < 500}
         if combination is Combination.OLD and rejected and pair.old is pair.new:
@@ -109,7 +110,7 @@ class Replays:
         self.matrix.add(combination, attempts, {each.send: each.name for each in pair})
 
         def again(_: Symptoms) -> Symptoms:
-            since = time.time()
+            since = clock.now()
             self._replay(combination, pair)
             return self._symptoms((), combination, pair, since)
 

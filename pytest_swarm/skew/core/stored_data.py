@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from pytest_swarm.audits.combinations import Combination
 from pytest_swarm.audits.skew import OldReads
+from pytest_swarm.runtime import clock
 from pytest_swarm.skew.core.backend import Backend
 from pytest_swarm.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms
 from pytest_swarm.skew.core.logged_errors import Redact, log_delay, logged_during, logged_errors, with_effects
@@ -90,7 +91,7 @@ class StoredData:
         if (reader := _READERS.get(combination)) is None:
             return {}
         failures: dict[str, _Failure] = {}
-        started, self._transient = time.time(), []
+        started, self._transient = clock.now(), []
         for read in in_time(each for each in self._stable if each.name not in failures):
             if combination is Combination.OLD:
                 failure = self._since_migration(read, pair)

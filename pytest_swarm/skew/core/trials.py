@@ -9,6 +9,7 @@ import time
 from collections.abc import Collection, Mapping, Sequence
 
 from pytest_swarm.audits.combinations import Combination, Outcome
+from pytest_swarm.runtime import clock
 from pytest_swarm.skew.core.backend import Backend
 from pytest_swarm.skew.core.leftovers import Leftovers
 from pytest_swarm.skew.core.logged_errors import log_delay
@@ -112,7 +113,7 @@ class Trials:
             {self.old_names.get(each.name, each.name) for each in self.first.cases} - {WHOLE} if self.first else set()
         )
         only = only if self.can_select and only and set(only) < known else None
-        router, started = Router(combination, pair, self.before_deletion.get(combination)), time.time()
+        router, started = Router(combination, pair, self.before_deletion.get(combination)), clock.now()
         with serving(router.choose, self.backend.origin, self.headers, router.observe) as base_url:
             run = self.backend.run_tests(self._suite(only or self.subset), base_url)
         self.first = self.first or run
@@ -126,7 +127,7 @@ class Trials:
             cases = [Case(WHOLE, Outcome.FAILED, f"it sent no request, and exited with {run.status}")]
         if with_logs:
             last = max((each.response.finished for each in served), default=0.0)
-            time.sleep(max(0.0, last + log_delay(combination, self.backend.layout) - time.time()))
+            time.sleep(max(0.0, last + log_delay(combination, self.backend.layout) - clock.now()))
         logs = self.backend.logs(started) if with_logs else ()
         trial = Trial({each.name: each for each in cases}, served, logs, only).renamed(self.old_names)
         failed = trial.having(Outcome.FAILED)

@@ -13,7 +13,6 @@ import socketserver
 import ssl
 import string
 import threading
-import time
 from collections.abc import Callable, Iterable, Iterator
 from http import HTTPStatus
 from pathlib import Path
@@ -21,6 +20,7 @@ from urllib.parse import quote
 
 import h11
 
+from pytest_swarm.runtime import clock
 from pytest_swarm.skew.replay import transport
 from pytest_swarm.skew.replay.messages import Headers, Request, Response, without
 from pytest_swarm.skew.replay.origins import Origins, is_unmodified
@@ -124,7 +124,7 @@ class _Handler(socketserver.StreamRequestHandler):
             self._respond(HTTPStatus.NO_CONTENT, (), ())
 
     def _forward(self, received: Request, request: Request) -> None:
-        upstream, origins, started = self.server.choose(request), self.server.origins.seen_by(received), time.time()
+        upstream, origins, started = self.server.choose(request), self.server.origins.seen_by(received), clock.now()
         with contextlib.ExitStack() as stack:
             try:
                 if request.header("upgrade").lower() == "websocket":

@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator
 
 import h11
 
+from pytest_swarm.runtime import clock
 from pytest_swarm.skew.replay.messages import MAX_BODY_BYTES, Headers, Request, Response, without
 
 TIMEOUT_SECONDS = 30.0
@@ -68,13 +69,13 @@ def exchange(upstream: Upstream, request: Request) -> Iterator[tuple[Response, I
         headers += (("Host", upstream.host),)
     if request.body or request.method in ("POST", "PUT", "PATCH"):
         headers += (("Content-Length", str(len(request.body))),)
-    protocol, started = h11.Connection(h11.CLIENT, MAX_HEAD_BYTES), time.time()
+    protocol, started = h11.Connection(h11.CLIENT, MAX_HEAD_BYTES), clock.now()
     head = h11.Request(method=request.method, target=request.target, headers=encoded(headers))
     with upstream.connect() as connection, connection.makefile("rb") as file:
         connection.sendall(protocol.send(head) + request.body)
         # Informational responses, such as 103 Early Hints, precede the final one.
         while not isinstance(event := next_event(protocol, lambda _: _read_head(file)), h11.Response):
-            if time.time() > started + TIMEOUT_SECONDS:
+            if clock.now() > started + TIMEOUT_SECONDS:
                 raise TimeoutError
         yield Response(event.status_code, "", started, headers=headers_of(event)), chunks(protocol, file.read1)
 
@@ -99,12 +100,12 @@ def read_body(source: Iterator[bytes], limit: int) -> bytes:
 
 
 def completed(response: Response, body: bytes) -> Response:
-    return dataclasses.replace(response, body=body[:MAX_BODY_BYTES], finished=time.time())
+    return dataclasses.replace(response, body=body[:MAX_BODY_BYTES], finished=clock.now())
 
 
 def send(upstream: Upstream, request: Request) -> Response:
     """Return the response, or one with the status 0 and the reason."""
-    started = time.time()
+    started = clock.now()
     try:
         with exchange(upstream, request) as (response, source):
             return completed(response, read_body(source, MAX_BODY_BYTES))
@@ -122,4 +123,4 @@ def no_response(error: Exception, started: float) -> Response:
         reason = (error.strerror or "connection closed").lower()
     else:  # h11 has one exception for both
         reason = "connection closed" if "closed" in str(error).lower() else "invalid HTTP"
-    return Response(0, f"gets no response: {reason}", started, time.time())
+    return Response(0, f"gets no response: {reason}", started, clock.now())
