@@ -124,6 +124,9 @@ def engine_finding(engine: dict[str, Any]) -> Finding:
             if not uses_socket_activation():
                 message = "dockerd must get its socket from systemd: start it with --host fd:// and no other hosts"
                 return Finding(MISSING, "engine", message)
+    if str((engine.get("FirewallBackend") or {}).get("Driver")).startswith("nftables"):
+        message = "Docker's nftables backend ignores DOCKER-USER, so it may block published ports: use iptables"
+        return Finding(NOTE, "engine", message)
     return Finding(OK, "engine", f"Docker {engine.get('ServerVersion', '')}")
 
 

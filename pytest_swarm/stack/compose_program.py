@@ -78,8 +78,17 @@ def _plugin_version(docker: str) -> tuple[int, ...]:
         result = run_program([docker, "compose", "version", "--short"], _VERSION_SECONDS)
     except (OSError, subprocess.TimeoutExpired):
         return ()
+    if result.stdout.strip() == b"dev" and _has_newest_option(docker):  # as conda-forge's build reports
+        return OLDEST
     found = re.match(rb"v?(\d+)\.(\d+)\.(\d+)", result.stdout) if result.returncode == 0 else None
     return tuple(map(int, found.groups())) if found else ()
+
+
+def _has_newest_option(docker: str) -> bool:
+    try:
+        return b"--no-env-resolution" in run_program([docker, "compose", "config", "--help"], _VERSION_SECONDS).stdout
+    except (OSError, subprocess.TimeoutExpired):
+        return False
 
 
 def _installed() -> list[Path]:

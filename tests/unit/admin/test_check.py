@@ -60,6 +60,13 @@ def test_an_engine_in_a_swarm_of_its_own_is_refused() -> None:
     assert finding.message == "Docker Engine is not responding: run systemctl start docker"
 
 
+def test_an_engine_with_the_nftables_backend_gets_a_note(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(check.units, "are_installed", lambda: True)
+
+    assert check.engine_finding({"FirewallBackend": {"Driver": "nftables"}}).status == check.NOTE
+    assert check.engine_finding({"FirewallBackend": {"Driver": "iptables"}}).status == check.OK
+
+
 def test_nearly_full_disk_is_reported(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(check, "MIN_FREE_BYTES", 1 << 62)
     (finding,) = check._disk(check.Config(state_directory=tmp_path / "swarm"))

@@ -39,6 +39,13 @@ def test_the_user_s_own_is_used_if_it_is_recent_enough(
     assert image_in_file(tmp_path) == image
 
 
+def test_a_build_without_a_version_is_judged_by_its_options(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    script(tmp_path / "bin" / "docker", "if [ $2 = version ]; then echo dev; else echo --no-env-resolution; fi")
+    monkeypatch.setenv("PATH", str(tmp_path / "bin"))
+
+    assert compose_program.compose_command(print) == [str(tmp_path / "bin" / "docker"), "compose"]
+
+
 def test_a_program_with_another_checksum_is_never_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     program = tmp_path / "package" / "bin" / "docker-compose"
     script(program, f": >{tmp_path}/was-run")
