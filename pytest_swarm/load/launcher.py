@@ -64,11 +64,12 @@ class ContainerLauncher:
 
     def __init__(self, cluster: Cluster, name: str, files: Path, results: Path) -> None:
         self._cluster = cluster
-        self._name = name
+        # Unique, because a broken connection may have left the containers of an earlier load.
+        self._name = f"{name}-{secrets.token_hex(2)}"
         self._files = files
         self._results = results
-        self._control = ControlTarget(cluster, name)
-        self._folder = f"{LOADS_MOUNT}/{name}-{secrets.token_hex(4)}"
+        self._control = ControlTarget(cluster, self._name)
+        self._folder = f"{LOADS_MOUNT}/{self._name}"
         self._mirror: Mirror | None = None
         self._fetching = threading.Lock()
         self._has_fetched = False
@@ -323,5 +324,7 @@ def _python_container(cluster: Cluster, name: str, command: Sequence[str], **opt
 
 
 def _remove(container: Any) -> None:
+    """If the engine cannot be reached, the container is removed later, with the cluster."""
     if container is not None:
-        container.remove(force=True, v=True)
+        with contextlib.suppress(*engine_errors()):
+            container.remove(force=True, v=True)
