@@ -38,7 +38,7 @@ def test_a_port_on_a_node_leads_to_its_task_unless_nodes_share_the_address(
         deployment=SimpleNamespace(publish_mode="host"),
         observer=SimpleNamespace(follow=contextlib.nullcontext),
     )
-    monkeypatch.setattr("pytest_swarm.observers.connections.time", SimpleNamespace(time=lambda: 5.0))
+    monkeypatch.setattr("pytest_swarm.runtime.clock.now", lambda: 5.0)
     follower = ConnectionFollower(cluster, service, 8080)
     follower.start()
     follower.stop()
