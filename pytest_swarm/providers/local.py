@@ -6,7 +6,6 @@ import contextlib
 import functools
 import itertools
 import re
-import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Unpack, cast
@@ -19,7 +18,7 @@ from pytest_swarm.cluster.access import SwarmNode
 from pytest_swarm.cluster.boot import Booted, BootPlan, boot, wait_until_ready
 from pytest_swarm.cluster.cleanup import owned_resources
 from pytest_swarm.cluster.created import CreatedResources
-from pytest_swarm.cluster.engines import has_ipvs, host_mode_note
+from pytest_swarm.cluster.engines import host_mode_note
 from pytest_swarm.cluster.folder import lock_cluster
 from pytest_swarm.cluster.leftovers import remove_stacks
 from pytest_swarm.cluster.node import Node
@@ -29,6 +28,7 @@ from pytest_swarm.cluster.service_options import COMPOSE_FIELDS, Ports, ServiceO
 from pytest_swarm.cluster.service_spec import Deployment, EndpointMode, Replicas, service_spec
 from pytest_swarm.cluster.submission import api_errors, create_from_spec
 from pytest_swarm.cluster.swarm import Swarm, Task, node_named, try_all
+from pytest_swarm.cluster.unreachable import guard_addresses
 from pytest_swarm.dns.watcher import DnsWatch
 from pytest_swarm.faults.fault import Fault, cancel_limit
 from pytest_swarm.faults.faults import Faults
@@ -38,6 +38,7 @@ from pytest_swarm.host.ownership import SERVICE_LABEL
 from pytest_swarm.images.services import Archive, Source, as_archives, load_into_all
 from pytest_swarm.images.unpacked import Unpacked
 from pytest_swarm.providers import reuse
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import read, reads_arguments
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.one_line import one_line
@@ -84,12 +85,16 @@ class Cluster(Swarm, FaultMethods):
         self.network = booted.network
         self.boot_times = booted.times
         self.docker_version = booted.docker_version
-        self.booted_at = time.time()
+        self.booted_at = clock.now()
         self.names_of_others: frozenset[str] = frozenset()
         """On a reused cluster, the names of the services that no test deployed."""
         self.faults = Faults(self)
         self._resources = CreatedResources(self.directory)
         self._given_images: set[str] = set()
+        self._link = booted.link
+        self._connections = contextlib.ExitStack()
+        self._connections.callback(booted.close)
+        self._connections.enter_context(guard_addresses(booted.network, booted.nodes))
 
     @property
     def api(self) -> Any:
@@ -111,7 +116,7 @@ class Cluster(Swarm, FaultMethods):
         Only polling detects a failover. The remaining managers never report a leader that they cannot reach.
         """
         self.wait_for_leader(timeout)
-        seconds, record = time.time() - fault.started, self._orchestration
+        seconds, record = clock.now() - fault.started, self._orchestration
         self._orchestration = structs.replace(record, failover_seconds=(*record.failover_seconds, seconds))
         return seconds
 
@@ -171,7 +176,12 @@ class Cluster(Swarm, FaultMethods):
         name = _read_name(name or self._free_name())
         ports = {8080: 8080} if publish is None else cast(Mapping[int, int], publish)
         fields = {keyword: value for keyword, value in options.items() if keyword in Deployment.__annotations__}
-        if endpoint_mode is None and options.get("networks") and self.engine.needs_ipvs and not has_ipvs():
+        if (
+            endpoint_mode is None
+            and options.get("networks")
+            and self.engine.needs_ipvs
+            and self.engine.forces_host_mode
+        ):
             endpoint_mode = "dnsrr"
             fields["lacks_ipvs"] = True
             self.progress(host_mode_note([name] if ports else []))
@@ -263,8 +273,7 @@ class Cluster(Swarm, FaultMethods):
         self._stop_watching()
         for fault in self.faults.active:
             cancel_limit(fault)  # its nodes may be gone by then
-        for node in self.nodes:
-            node.close()
+        self._connections.close()
 
     def _all_respond(self) -> Done[None] | NotYet:
         from docker.errors import APIError

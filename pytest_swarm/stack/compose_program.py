@@ -38,8 +38,9 @@ def compose_command(progress: Callable[[str], None]) -> list[str]:
         return [docker, "compose"]
     remedy = f"install Docker Compose {'.'.join(map(str, OLDEST))} or later as a plugin of the docker command"
     checksum = CHECKSUMS.get(platform.machine())
-    if checksum is None:
-        raise BadStack(f"no verified Docker Compose is available for {platform.machine()}: {remedy}")
+    if checksum is None or platform.system() != "Linux":
+        machine = platform.machine() if checksum is None else platform.system()
+        raise BadStack(f"no verified Docker Compose is available for {machine}: {remedy}")
     if installed := next((file for file in _installed() if _checksum_of(file) == checksum), None):
         return [str(installed)]
     try:
@@ -96,8 +97,17 @@ def _plugin_version(docker: str) -> tuple[int, ...]:
         result = run_program([docker, "compose", "version", "--short"], _VERSION_SECONDS)
     except (OSError, subprocess.TimeoutExpired):
         return ()
+    if result.stdout.strip() == b"dev" and _has_newest_option(docker):  # as conda-forge's build reports
+        return OLDEST
     found = re.match(rb"v?(\d+)\.(\d+)\.(\d+)", result.stdout) if result.returncode == 0 else None
     return tuple(map(int, found.groups())) if found else ()
+
+
+def _has_newest_option(docker: str) -> bool:
+    try:
+        return b"--no-env-resolution" in run_program([docker, "compose", "config", "--help"], _VERSION_SECONDS).stdout
+    except (OSError, subprocess.TimeoutExpired):
+        return False
 
 
 def _installed() -> list[Path]:
