@@ -35,6 +35,7 @@ class Code(FindingKind):
 
     CUT_SHORT = _INVALID, "{reason}"
     IN_FLIGHT = _INVALID, "{count} requests were still in flight when the load ended"
+    WORKER_LOST = _INVALID, "{reason}, so its last requests are unknown"
     UNSENT = _INVALID, "{count} of {requested} requests were never sent{reason}"
     TOO_FEW_REQUESTS = _INVALID, "only {sent} requests were sent, at least {minimum} are needed"
     RATE_TOO_LOW = _INVALID, "only {rate:.3f} requests per second were sent, at least {minimum:g} are needed"

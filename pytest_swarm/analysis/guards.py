@@ -59,6 +59,8 @@ class LoadOutput:
     """The user classes of a custom locustfile; the fields below also apply only to such a file."""
     exit_code: int = 0
     errors: tuple[str, ...] = ()
+    lost_workers: tuple[str, ...] = ()
+    """For any kind of load, what happened to each worker that did not report its end."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -79,6 +81,7 @@ class Expectations:
 def violations(ledger: Ledger, expected: Expectations) -> Iterator[RunFinding]:
     """Yield a finding for each guard that the run broke."""
     output, control = expected.output, expected.output.control
+    yield from (Code.WORKER_LOST(reason=reason) for reason in output.lost_workers)
     if output.in_flight:
         yield Code.IN_FLIGHT(count=output.in_flight)
     if ledger.counts[UNSENT]:

@@ -166,7 +166,7 @@ class LoadGenerator:
     def failure(self) -> str:
         """Return why a load that should be running has stopped measuring; empty while it works."""
         if self.has_output:
-            return f"the load generator reached its time limit of {self._settings.deadline:g} s"
+            return self._lost_workers() or f"the load generator reached its time limit of {self._settings.deadline:g} s"
         if failure := self._early_exit():
             return str(failure)
         latest, now = self.measured_until(), time.monotonic()
@@ -227,6 +227,7 @@ class LoadGenerator:
             clients=tuple(summary.get("clients", ())),
             exit_code=self._launcher.exit_code() if self._has_user_file else 0,
             errors=tuple(self._user_errors()[:_MAX_ERRORS]),
+            lost_workers=tuple(summary.get("lost_workers", ())),
         )
 
     def partial_output(self) -> LoadOutput:
@@ -259,6 +260,8 @@ class LoadGenerator:
             # The generator has read the file. It may hold credentials, and would remain if this process were killed.
             (self._files / CONFIG_FILE).unlink(missing_ok=True)
         if len(records) < self._warm_up:
+            if lost := self._lost_workers():
+                return Done(InvalidRun(f"{lost} before the first responses"))
             failure = self._early_exit() or self._user_file_failure()
             return Done(failure) if failure else NotYet(f"{len(records)} requests have ended")
         # A load that has already ended is evaluated like any other.
@@ -304,6 +307,11 @@ class LoadGenerator:
         if not reason and self._launcher.exit_code() in _KILLED_EXIT_CODES:
             reason = "it was killed (SIGKILL), which the kernel does when memory runs out"
         return LoadFailed(f"Locust ended early: {reason or exit_reason(self._launcher.output(), self._launcher.user)}")
+
+    def _lost_workers(self) -> str:
+        """Return what happened to the workers that died, once the load has ended."""
+        summary = json.loads((self._results / SUMMARY_FILE).read_text()) if self.has_output else {}
+        return "; ".join(summary.get("lost_workers", ()))
 
     def _full_disk(self) -> str:
         """Return a message if a disk is full, in which case Locust may have been unable to log its own error."""

@@ -5,13 +5,13 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import importlib.util
-import itertools
 import ssl
 from typing import Any
 
 from swarm_loadgen.config import ClosedLoad, Config, is_grpc
 from swarm_loadgen.http_client import Settings, SingleShotClient
 from swarm_loadgen.request import Request
+from swarm_loadgen.share import Share
 from swarm_loadgen.targets import parse_target
 
 _SHARED_CONNECTIONS = 2
@@ -19,10 +19,10 @@ _SHARED_CONNECTIONS = 2
 
 
 class ClientFactory:
-    def __init__(self, config: Config, request: Request) -> None:
+    def __init__(self, config: Config, request: Request, share: Share) -> None:
         self._config = config
         self._request = request
-        self._numbers = itertools.count()
+        self._numbers = share.turns()
         self._shared: list[Any] = []
         self.is_streaming = False
         """Whether responses are endless, so that clients read only their beginning."""

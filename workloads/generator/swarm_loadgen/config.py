@@ -25,6 +25,7 @@ FIRST_VISIT_FILE = "first-visit"
 """Exists while the assets of the first page are being loaded."""
 OR_ADDRESS = "|"
 """Separates the IPv4 and the IPv6 address of one target: `127.0.0.1|::1:8080`."""
+LOOPBACK = "127.0.0.1"
 _GRPC = re.compile(r"application/grpc(?:[+; ].*)?", re.IGNORECASE)
 """Excludes gRPC-Web, which works over HTTP/1.1."""
 _TYPE_KEY = "@type"
@@ -113,6 +114,20 @@ class ReadBack:
 
 
 @dataclasses.dataclass(frozen=True)
+class Workers:
+    """The processes that share the load. Their master listens at `host` and `port`; 0 selects a free port."""
+
+    local: int
+    remote: int = 0
+    host: str = LOOPBACK
+    port: int = 0
+
+    @property
+    def count(self) -> int:
+        return self.local + self.remote
+
+
+@dataclasses.dataclass(frozen=True)
 class Config:
     """Everything that the generator needs for one run."""
 
@@ -141,6 +156,8 @@ class Config:
     """Indexes into `routes`, sent in a cycle."""
     masked: Sequence[str] = dataclasses.field(default=(), repr=False)  # secrets besides those of the routes
     read_back: ReadBack | None = None
+    workers: Workers | None = None
+    """None for a load in one process."""
 
     def to_json(self) -> str:
         return json.dumps(self, default=_encode)
@@ -151,7 +168,9 @@ class Config:
         return config
 
 
-_TYPES = {each.__name__: each for each in (Config, Route, ClosedLoad, OpenLoad, UrlClients, UserLocustfile, ReadBack)}
+_TYPES = {
+    kind.__name__: kind for kind in (Config, Route, ClosedLoad, OpenLoad, UrlClients, UserLocustfile, ReadBack, Workers)
+}
 
 
 def _encode(value: object) -> dict[str, Any]:

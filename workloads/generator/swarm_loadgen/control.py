@@ -11,7 +11,7 @@ from gevent.event import Event
 from swarm_loadgen.config import CONTROL_FILE, Config
 from swarm_loadgen.http_client import Settings, SingleShotClient
 from swarm_loadgen.record import ANSWERED
-from swarm_loadgen.record_files import RecordFile
+from swarm_loadgen.role import Role
 from swarm_loadgen.targets import parse_target
 
 _PAUSE_SECONDS = 0.25
@@ -22,9 +22,9 @@ _START_SECONDS = 20.0
 class ControlProbe:
     """Sends requests until `stop`, each on a new connection."""
 
-    def __init__(self, config: Config, timeouts: Settings) -> None:
+    def __init__(self, config: Config, timeouts: Settings, role: Role) -> None:
         self._timeouts = timeouts
-        self._records = RecordFile(Path(config.results, CONTROL_FILE))
+        self._records = role.open_records(Path(config.results, CONTROL_FILE))
         self._stopped = Event()
         self._greenlet = gevent.spawn(self._probe, config.control)
 

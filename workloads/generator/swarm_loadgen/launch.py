@@ -9,14 +9,15 @@ shortens that import with patches that a user's Locust file must not see.
 from __future__ import annotations
 
 import importlib.metadata
-import math
 import sys
 import time
 import types
 from pathlib import Path
 
 from swarm_loadgen import locustfiles
-from swarm_loadgen.config import ClosedLoad, Config, OpenLoad
+from swarm_loadgen.config import Config, UserLocustfile
+from swarm_loadgen.distributed.local_workers import Invitation, fork_workers
+from swarm_loadgen.locust_command import local_worker_arguments, locust_arguments
 
 _WAIT_SECONDS = 3600.0
 _POLL_SECONDS = 0.02
@@ -33,8 +34,10 @@ def main() -> None:
         if time.monotonic() > deadline:
             sys.exit(f"{path} did not appear within {_WAIT_SECONDS:g} s")
         time.sleep(_POLL_SECONDS)
-    locustfiles.CONFIG = Config.from_json(path.read_text(encoding="utf-8"))
-    sys.argv = ["locust", *locust_arguments(locustfiles.CONFIG)]
+    config = Config.from_json(path.read_text(encoding="utf-8"))
+    locustfiles.CONFIG = config
+    locustfiles.USER_FILE = config.workload.path if isinstance(config.workload, UserLocustfile) else ""
+    sys.argv = ["locust", *_take_role(config)]
     locust.main()  # type: ignore[no-untyped-call]
 
 
@@ -47,24 +50,24 @@ def _preload() -> None:
     import swarm_loadgen.run  # noqa: F401
 
 
-def locust_arguments(config: Config) -> list[str]:
-    """Return Locust's command line. It is set only within this process, so it may contain the user's options."""
-    load, folder = config.workload, Path(locustfiles.__file__).parent
-    if isinstance(load, OpenLoad):
-        users, arguments = 1, ["-f", f"{folder}/open_load.py"]
-    elif isinstance(load, ClosedLoad):
-        users, arguments = load.users, ["-f", f"{folder}/closed_load.py"]
-    else:
-        # Locust splits a path at commas, strips spaces, and requires the suffix .py.
-        is_plain = "," not in load.path and load.path == load.path.strip() and load.path.endswith(".py")
-        file = load.path if is_plain else f"{folder}/by_path.py"
-        # The user's arguments come first, because the last occurrence of an option wins.
-        users, arguments = load.users, [*load.arguments, "-f", f"{file},{folder}/recorder.py", "--host", load.host]
-        # Locust takes only whole seconds.
-        arguments += ["--run-time", f"{math.ceil(config.deadline)}s"]
-        arguments += ["--stop-timeout", f"{math.ceil(config.read_timeout)}s"]
-    arguments += ["--headless", "--only-summary", "--exit-code-on-error", "0", "-u", str(users), "-r", str(users)]
-    return [*arguments, "--html", f"{config.results}/locust.html", "--csv", f"{config.results}/locust"]
+def _take_role(config: Config) -> list[str]:
+    """Fork the local workers, if any. Return the arguments for Locust in each process."""
+    # Imported late, because these modules import Locust.
+    from swarm_loadgen.role import Role
+
+    if config.workers is None:
+        locustfiles.ROLE = Role()
+        return locust_arguments(config)
+
+    from swarm_loadgen.distributed.master import Master
+    from swarm_loadgen.distributed.worker import Worker
+
+    forked = fork_workers(config.workers.local)
+    if isinstance(forked, Invitation):
+        locustfiles.ROLE = Worker(forked.token)
+        return local_worker_arguments(config, config.workers, forked.port)
+    locustfiles.ROLE = Master(config, config.workers, forked)
+    return locust_arguments(config)
 
 
 if __name__ == "__main__":

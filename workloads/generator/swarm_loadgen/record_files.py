@@ -7,10 +7,11 @@ import json
 import os
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn, Protocol, TypeVar
 
 from swarm_loadgen.config import SUMMARY_FILE
 from swarm_loadgen.record import ClientRecord
+from swarm_loadgen.share import WHOLE, Share
 
 FLUSH_SECONDS = 0.2
 _BATCH = 50
@@ -19,11 +20,12 @@ _Result = TypeVar("_Result")
 
 
 class RequestBudget:
-    """Assigns request numbers, up to `limit` or until it is closed. Greenlets are cooperative, so it needs no lock."""
+    """Assigns its share of the request numbers up to `limit`, until it is closed. Greenlets need no lock."""
 
-    def __init__(self, limit: int | None) -> None:
-        self._limit = limit
-        self._is_closed = False
+    def __init__(self, limit: int | None, share: Share = WHOLE) -> None:
+        self._share = share
+        self._limit = None if limit is None else len(share.numbers(limit))
+        self._is_closed = self._limit == 0
         self.started = 0
         self.finished = 0
 
@@ -33,7 +35,10 @@ class RequestBudget:
             return None
         self.started += 1
         self._is_closed = self._limit is not None and self.started >= self._limit
-        return self.started
+        return self._share.number(self.started)
+
+    def untaken(self) -> list[int]:
+        return [self._share.number(position) for position in range(self.started + 1, self.total + 1)]
 
     def close(self) -> None:
         self._is_closed = True
@@ -51,6 +56,16 @@ class RequestBudget:
         return self._is_closed and self.in_flight == 0
 
 
+class RecordSink(Protocol):
+    """Where a process puts its records."""
+
+    def write(self, record: ClientRecord) -> None: ...
+
+    def flush(self) -> None: ...
+
+    def close(self) -> None: ...
+
+
 class RecordFile:
     """Writes JSON lines in batches. A write error ends the process."""
 
@@ -64,7 +79,10 @@ class RecordFile:
         self.write_line(record.to_json())
 
     def write_line(self, fields: Mapping[str, Any]) -> None:
-        _or_abort(self._path, lambda: self._stream.write(self._encode(fields) + "\n"))
+        self.write_text(self._encode(fields))
+
+    def write_text(self, line: str) -> None:
+        _or_abort(self._path, lambda: self._stream.write(line + "\n"))
         self._unflushed += 1
         if self._unflushed >= _BATCH:
             self.flush()
@@ -77,21 +95,21 @@ class RecordFile:
         _or_abort(self._path, self._stream.close)
 
 
-def write_summary(results: Path, requested: int, in_flight: int, **details: object) -> None:
-    """Write the summary, with the expected number of records. A run without this file ended prematurely."""
+def write_summary(results: Path, summary: Mapping[str, object]) -> None:
+    """Write the summary, whose `requested` is the number of records. A run without this file ended prematurely."""
     path = results / SUMMARY_FILE
-    text = json.dumps({"requested": requested, "in_flight": in_flight, **details})
+    text = json.dumps(summary)
     # Written atomically, because the plugin reads the file as soon as it exists.
     partial = path.with_suffix(".partial")
     _or_abort(path, lambda: partial.write_text(text, encoding="utf-8"))
     _or_abort(path, lambda: partial.rename(path))
 
 
-def abort(message: str) -> NoReturn:
+def abort(message: str, status: int = 1) -> NoReturn:
     """End the process at once, with the message as its last line. An exception would end only one greenlet."""
     with contextlib.suppress(OSError):
         os.write(_STDERR, f"{message}\n".encode(errors="replace"))
-    os._exit(1)
+    os._exit(status)
 
 
 def _or_abort(path: Path, write: Callable[[], _Result]) -> _Result:

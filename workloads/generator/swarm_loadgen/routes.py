@@ -11,15 +11,17 @@ from collections.abc import Iterator, Sequence
 from swarm_loadgen.config import METHODS_WITH_BODY, Config, Route
 from swarm_loadgen.markers import PLACEHOLDER, marker, marker_prefix
 from swarm_loadgen.masking import MAX_REQUEST_VALUES, Mask, request_values
+from swarm_loadgen.share import WHOLE, Share
 
 
 class Routes:
     """The requests of a load: its single route, or its many routes in turn."""
 
-    def __init__(self, config: Config) -> None:
+    def __init__(self, config: Config, share: Share = WHOLE) -> None:
         routes = [_with_filler(each) for each in config.routes or [config.route]]
         # Each route is sent once at the start, so that all have a response before the change.
-        self._turns = itertools.chain(routes, itertools.cycle([routes[each] for each in config.order or [0]]))
+        cycle = itertools.cycle([routes[index] for index in config.order or [0]])
+        self._turns = share.select(itertools.chain(routes, cycle))
         self._write = _with_filler(config.route) if config.read_back else None
         # Beside many routes, every second request is the write.
         self._is_write = itertools.cycle([self._write is not None, *([False] if config.routes else [])])

@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import gevent
-from locust import stats
 from locust.env import Environment
 
 from swarm_loadgen.clients import ClientFactory, has_http2
@@ -25,7 +24,8 @@ from swarm_loadgen.failures import record_failure, record_generator_failure
 from swarm_loadgen.http_client import Moment, Settings, SingleShotClient
 from swarm_loadgen.read_back import ReadBackRun
 from swarm_loadgen.record import ANSWERED, UNSENT, ClientRecord
-from swarm_loadgen.record_files import FLUSH_SECONDS, RecordFile, RequestBudget, abort, write_summary
+from swarm_loadgen.record_files import FLUSH_SECONDS, abort
+from swarm_loadgen.role import Role, write_csv_often
 from swarm_loadgen.routes import Routes
 from swarm_loadgen.stalls import CLOCK
 from swarm_loadgen.targets import Targets
@@ -35,35 +35,37 @@ if TYPE_CHECKING:
     from swarm_loadgen.held_connections import HeldConnections
 
 _DRAIN_POLL_SECONDS = 0.02
-_CSV_SECONDS = 0.25
 _TIMEOUT_MARGIN = 1.0
 _NO_HTTP2 = "gRPC needs the package h2, which this load generator lacks: use `swarm-rollout watch` with the extra http2"
 
-# By default, Locust writes its CSV once a second, and not at the end. This is its documented setting.
-stats.CSV_STATS_INTERVAL_SEC = _CSV_SECONDS  # type: ignore[assignment] # it is only passed to sleep()
+write_csv_often()
 
 
 class Run:
-    """The state that all Locust users share. A run ends Locust when its budget is spent."""
+    """The state that all Locust users of a process share. A run ends Locust when its budget is spent."""
 
-    def __init__(self, config: Config, environment: Environment) -> None:
+    def __init__(self, config: Config, environment: Environment, role: Role) -> None:
         gevent.spawn(CLOCK.tick_forever)
         route, request = config.route, config.route.request
         self._config = config
         self._environment = environment
+        self.role = role
         self.results = Path(config.results)
-        self._records = RecordFile(self.results / REQUESTS_FILE)
+        self._records = role.open_records(self.results / REQUESTS_FILE)
         timeouts = Settings(connect_timeout=config.connect_timeout, read_timeout=config.read_timeout)
-        self._background: list[ControlProbe | HeldConnections] = [ControlProbe(config, timeouts)]
-        self._targets = Targets(Path(config.targets_file))
+        self._background: list[ControlProbe | HeldConnections] = []
+        if role.writes_results:
+            self._background.append(ControlProbe(config, timeouts, role))
+            role.on_stream = functools.partial(self._hold_stream, route)
+        self._targets = Targets(Path(config.targets_file), role.share)
         self._host = request.host_header or "{}:{}".format(*self._targets.current()[0])
         self._request_timeout = config.connect_timeout + route.body_seconds + config.read_timeout + _TIMEOUT_MARGIN
-        self._routes = Routes(config)
+        self._routes = Routes(config, role.share)
         self.request = dataclasses.replace(request, mask=self._routes.mask)
         self.origin = f"{request.scheme}://{self._host}"
         self.url = self.origin + route.path
-        self.budget = RequestBudget(config.requests or None)
-        self.clients = ClientFactory(config, self.request)
+        self.budget = role.budget(config.requests or None)
+        self.clients = ClientFactory(config, self.request, role.share)
         # Reads have their own turns, so that they do not change which targets the load uses.
         reader = WriteReader(self.clients, Targets(Path(config.targets_file)), self._request_timeout)
         self._read_back = (
@@ -119,6 +121,8 @@ class Run:
 
     def hold_websockets(self, options: UrlClients) -> None:
         """Keep WebSockets open until the run ends."""
+        if not self.role.writes_results:
+            return
         # Imported late, because few loads need websocket-client.
         from swarm_loadgen.held_connections import HeldConnections, open_websocket
 
@@ -130,10 +134,13 @@ class Run:
 
     def hold_streams(self) -> None:
         """Keep the route's endless response open until the run ends. Further requests read only its beginning."""
+        self.clients.is_streaming = True
+        self.role.report_stream()
+
+    def _hold_stream(self, route: Route) -> None:
         from swarm_loadgen.held_connections import HeldConnections, open_stream
 
-        self.clients.is_streaming = True
-        connect = functools.partial(open_stream, self.clients.new(), self._targets, self._config.route)
+        connect = functools.partial(open_stream, self.clients.new(), self._targets, route)
         self._background.append(HeldConnections(connect, self.results / STREAMS_FILE))
 
     def _attempt(self, client: SingleShotClient, number: int, route: Route, due: Moment | None) -> ClientRecord:
@@ -176,19 +183,19 @@ class Run:
                 # The plugin is waiting for the last responses.
                 pause = _DRAIN_POLL_SECONDS
         reason = f"not sent within the deadline of {config.deadline:g} s"
-        for number in range(budget.started + 1, budget.total + 1):
+        for number in budget.untaken():
             self._records.write(self._unsent(number, Moment.now(), reason))
+        self.role.wait_for_workers()
         self._records.close()
         for each in self._background:
             each.stop()
         # The plugin continues from here, without waiting for Locust's reports.
-        write_summary(self.results, budget.total, budget.in_flight, started=budget.started, finished=budget.finished)
+        counts = {"started": budget.started, "finished": budget.finished}
+        self.role.report(self.results, {"requested": budget.total, "in_flight": budget.in_flight, **counts})
         if self._read_back is not None:
             self._read_back.finish()
-        # Locust's CSV needs time for the last figures.
-        gevent.sleep(2 * _CSV_SECONDS)
         assert self._environment.runner is not None
-        self._environment.runner.quit()
+        self.role.quit(self._environment.runner)
 
     def _request_id(self, number: int) -> str:
         return f"{self._config.run_id}-{number:06d}"

@@ -21,12 +21,13 @@ _COMMON_MEDIA_TYPE = re.compile(
 )
 """These are never masked: they reveal nothing, and a query such as `?format=json` must not hide them."""
 _PATH_PARAMETER = re.compile(r";[^/]*")
-_HASH_KEY = os.urandom(16)  # without the key, a hash cannot be reversed by brute force
+HASH_KEY = bytearray(os.urandom(16))
+"""Without the key, a hash cannot be reversed by brute force. A remote worker overwrites it with its master's."""
 
 
 def keyed_hash(content: bytes, size: int = 4) -> str:
     """Return a short hash that is comparable only within one load."""
-    return hashlib.blake2b(content, key=_HASH_KEY, digest_size=size).hexdigest()
+    return hashlib.blake2b(content, key=HASH_KEY, digest_size=size).hexdigest()
 
 
 def safe_text(text: str, mask: Mask, *, is_html: bool = False) -> str:

@@ -7,12 +7,14 @@ from __future__ import annotations
 
 import socket
 import time
+from collections import deque
 from collections.abc import Callable
 from typing import Any, TypeVar
 
 _TICK_SECONDS = 0.05
 _STALL_SECONDS = 0.2  # a shorter delay is ordinary scheduling
 _NEGLIGIBLE_SECONDS = 0.005
+_KEPT_STALLS = 100
 
 Result = TypeVar("Result")
 
@@ -27,6 +29,7 @@ class StallFreeClock:
     def __init__(self) -> None:
         self._stalled = 0.0
         self._last_tick: float | None = None
+        self._stalls: deque[tuple[float, float]] = deque(maxlen=_KEPT_STALLS)
 
     def tick_forever(self) -> None:
         self._last_tick = time.monotonic()
@@ -40,6 +43,7 @@ class StallFreeClock:
         if self._last_tick is not None:
             if now - self._last_tick > _STALL_SECONDS:
                 self._stalled += now - self._last_tick - _TICK_SECONDS
+                self._stalls.append((self._last_tick + _TICK_SECONDS, now))
             self._last_tick = now
         return now - self._stalled
 
@@ -47,6 +51,13 @@ class StallFreeClock:
         """Return the total number of seconds for which the process has been blocked."""
         self.now()
         return self._stalled
+
+    def take_stalls(self) -> list[tuple[float, float]]:
+        """Return the start and the end of each stall since the last call, on the monotonic clock."""
+        self.now()
+        stalls = list(self._stalls)
+        self._stalls.clear()
+        return stalls
 
     def left_until(self, deadline: float) -> float:
         """Return the seconds until a deadline on this clock; 0 once it has passed."""

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import functools
-import itertools
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import TypeVar
+
+from swarm_loadgen.share import WHOLE, Share
 
 Target = tuple[str, int]
 BACKOFF_IN_FLIGHT = 100
@@ -20,9 +21,9 @@ _Value = TypeVar("_Value")
 class Targets:
     """The targets in a file, HOST:PORT[,HOST:PORT...]. Reading them may raise OSError or ValueError."""
 
-    def __init__(self, file: Path) -> None:
+    def __init__(self, file: Path, share: Share = WHOLE) -> None:
         self.current = _reloading(file, lambda text: [parse_target(each) for each in text.split(",")])
-        self._turns = itertools.count()
+        self._turns = share.turns()
 
     def next(self) -> Target:
         return self.next_of(self.current())

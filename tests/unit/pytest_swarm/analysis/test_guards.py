@@ -70,6 +70,15 @@ def test_requests_that_were_never_sent() -> None:
     assert message == "1 of 4 requests were never sent (first: unsent): use a lower rate="
 
 
+def test_a_worker_that_died() -> None:
+    output = LoadOutput(GOOD, len(GOOD), 0, CLEAN, lost_workers=("worker 2 of 3 was stopped",))
+
+    (finding,) = violations(balance(GOOD, [], PHASES, len(GOOD)), Expectations(3, 2, output))
+
+    assert finding.severity == "invalid"
+    assert str(finding) == "worker 2 of 3 was stopped, so its last requests are unknown"
+
+
 def test_too_few_requests() -> None:
     assert _violations(GOOD, minimum=500) == ["only 3 requests were sent, at least 500 are needed"]
 

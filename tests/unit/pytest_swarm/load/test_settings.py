@@ -14,7 +14,7 @@ from pytest_swarm.load.validation import check_path
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.runtime.messages import Dialect
 from swarm_loadgen.config import ClosedLoad, Config, OpenLoad, UrlClients
-from swarm_loadgen.launch import locust_arguments
+from swarm_loadgen.locust_command import locust_arguments
 from tests.unit.pytest_swarm.locust_runs import ROOT
 
 LOCUSTFILES = ROOT / "swarm_loadgen" / "locustfiles"

@@ -8,11 +8,9 @@ import importlib.util
 import pathlib
 import sys
 
-from swarm_loadgen.config import UserLocustfile
-from swarm_loadgen.locustfiles import CONFIG
+from swarm_loadgen.locustfiles import USER_FILE
 
-assert isinstance(CONFIG.workload, UserLocustfile)
-_path = pathlib.Path(CONFIG.workload.path)
+_path = pathlib.Path(USER_FILE)
 _loader = importlib.machinery.SourceFileLoader(_path.stem, str(_path))
 _spec = importlib.util.spec_from_file_location(_path.stem, _path, loader=_loader)
 assert _spec is not None

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import itertools
+from collections.abc import Iterator
 from typing import Any, ClassVar, cast
 
 import gevent
@@ -15,8 +15,6 @@ from swarm_loadgen.config import ClosedLoad
 from swarm_loadgen.record import ANSWERED
 from swarm_loadgen.run import Run
 
-_USER_NUMBERS = itertools.count()
-
 
 def _load() -> ClosedLoad:
     return cast(ClosedLoad, locustfiles.CONFIG.workload)
@@ -24,16 +22,20 @@ def _load() -> ClosedLoad:
 
 @events.test_start.add_listener  # type: ignore[untyped-decorator]
 def start_run(environment: Environment, **_: Any) -> None:
-    SingleShotUser.run_state = Run(locustfiles.CONFIG, environment)
+    # A remote worker loads both built-in loads.
+    if isinstance(locustfiles.CONFIG.workload, ClosedLoad):
+        SingleShotUser.run_state = Run(locustfiles.CONFIG, environment, locustfiles.ROLE)
+        SingleShotUser.numbers = locustfiles.ROLE.share.turns()
 
 
 class SingleShotUser(User):
     run_state: ClassVar[Run]
+    numbers: ClassVar[Iterator[int]]
 
     def on_start(self) -> None:
         self.client = self.run_state.clients.new()
         # Users that send in lockstep would leave most of an update without a request.
-        gevent.sleep(_load().stagger * next(_USER_NUMBERS) / _load().users)
+        gevent.sleep(_load().stagger * next(self.numbers) / _load().users)
 
     def on_stop(self) -> None:
         self.client.close()

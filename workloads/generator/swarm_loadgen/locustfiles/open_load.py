@@ -53,15 +53,17 @@ def _load() -> OpenLoad:
 
 @events.test_start.add_listener  # type: ignore[untyped-decorator]
 def start_run(environment: Environment, **_: Any) -> None:
-    Scheduler.run_state = Run(locustfiles.CONFIG, environment)
+    # A remote worker loads both built-in loads.
+    if not isinstance(locustfiles.CONFIG.workload, OpenLoad):
+        return
+    Scheduler.run_state = Run(locustfiles.CONFIG, environment, locustfiles.ROLE)
     if (url_clients := _load().url_clients) and url_clients.websocket:
         Scheduler.run_state.hold_websockets(url_clients)
 
 
 class Scheduler(User):
-    """Locust's only user: starts each request on a new greenlet when it is due."""
+    """The only user of its process: starts each request on a new greenlet when it is due."""
 
-    fixed_count = 1
     run_state: ClassVar[Run]
 
     def on_start(self) -> None:
@@ -86,7 +88,7 @@ class Scheduler(User):
         if locustfiles.CONFIG.cookies:
             # Clients with cookies take turns: a single client would have only one session to lose.
             self._idle += [run.clients.new() for _ in range(_MIN_SESSIONS)]
-        due = Moment.now()
+        due = run.role.first_due(pace)
         while (number := run.budget.take()) is not None:
             # Sleep even if late, so that the greenlets of earlier requests can run.
             gevent.sleep(max(0.0, due.monotonic - time.monotonic()))
@@ -97,7 +99,7 @@ class Scheduler(User):
                 run.record_unsent(number, due, f"not sent: {_MAX_IN_FLIGHT} requests were in flight")
             else:
                 self._in_flight.spawn(self._send, number, due)
-            due = due.after(pace.interval(run.budget.in_flight))
+            due = run.role.next_due(due, pace.interval(run.budget.in_flight))
             due = due.after(pace.skipped(time.monotonic() - due.monotonic))
             if os.getppid() != parent:
                 # The parent process was killed, and nothing else would stop the load.
@@ -109,7 +111,7 @@ class Scheduler(User):
         run = self.run_state
         if not self._has_success:
             # Until a request succeeds, allow only one second's worth in flight: more would show nothing new.
-            return run.budget.in_flight > _load().rate
+            return run.budget.in_flight > _load().rate / run.role.share.count
         is_download = _load().url_clients is not None and run.last_body_bytes > MAX_BODY_BYTES
         return is_download and run.budget.in_flight > _MAX_DOWNLOADS
 

@@ -22,7 +22,7 @@ from swarm_loadgen.http_client import Settings
 from swarm_loadgen.locust_events import mask_of, record_of_event
 from swarm_loadgen.masking import printable
 from swarm_loadgen.placeholders import redact_url, redact_urls
-from swarm_loadgen.record_files import FLUSH_SECONDS, RecordFile, write_summary
+from swarm_loadgen.record_files import FLUSH_SECONDS
 from swarm_loadgen.targets import Targets
 from swarm_loadgen.task_routing import follow_tasks
 from swarm_loadgen.user_connections import UserConnections
@@ -44,19 +44,23 @@ class Recorder:
         self._environment = environment
         self._connections = connections
         self._runner = cast(Runner, environment.runner)
-        self._records = RecordFile(Path(locustfiles.CONFIG.results, REQUESTS_FILE))
-        self._control = ControlProbe(locustfiles.CONFIG, Settings())
+        role = locustfiles.ROLE
+        self._role = role
+        self._records = role.open_records(Path(locustfiles.CONFIG.results, REQUESTS_FILE))
+        self._control = ControlProbe(locustfiles.CONFIG, Settings(), role) if role.writes_results else None
+        # The listeners of a user's file may send requests on the master, too.
+        self._prefix = locustfiles.CONFIG.run_id + ("" if role.sends_requests else "-master")
         self._greenlets = [gevent.spawn(self._flush_forever)]
         self._started = time.time()
         self._finished = self._in_flight = 0
         self._is_closed = False
-        if locustfiles.CONFIG.stop_file:
+        if locustfiles.CONFIG.stop_file and role.writes_results:
             gevent.spawn(self._quit_at_stop_file)
 
     def on_request(self, **event: Any) -> None:
         if not self._is_closed:
             self._finished += 1
-            request_id = f"{locustfiles.CONFIG.run_id}-{self._finished:06d}"
+            request_id = f"{self._prefix}-{self._role.share.number(self._finished):06d}"
             record = record_of_event(event, request_id, str(self._environment.host), self._started)
             self._records.write(self._connections.complete(record))
 
@@ -68,10 +72,13 @@ class Recorder:
     def on_stop(self, **_: Any) -> None:
         self._is_closed = True
         gevent.killall(self._greenlets)
+        self._role.wait_for_workers()
         self._records.close()
-        self._control.stop()
+        if self._control is not None:
+            self._control.stop()
         kinds = sorted({_client_kind(each) for each in self._environment.user_classes})
-        write_summary(Path(locustfiles.CONFIG.results), self._finished, self._in_flight, clients=kinds)
+        summary = {"requested": self._finished, "in_flight": self._in_flight, "clients": kinds}
+        self._role.report(Path(locustfiles.CONFIG.results), summary)
 
     def _count_in_flight(self) -> None:
         self._in_flight = len(self._runner.user_greenlets)
