@@ -7,6 +7,7 @@ import importlib.metadata
 from pytest_swarm.load.node_targets import FILE_NAME
 from pytest_swarm.load.routes import distinct_routes
 from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.load.workers import read_workers
 from swarm_loadgen.config import ClosedLoad, Config, OpenLoad, ReadBack, Route, UrlClients, UserLocustfile
 
 STOP_FILE = "stop"
@@ -57,6 +58,7 @@ def build_config(
         order=[numbers[each] for each in settings.routes],
         masked=list(settings.masked),
         read_back=_read_back(settings, files),
+        workers=read_workers(settings.workers, settings.remote_workers, settings.master_address),
     )
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, Literal, TypedDict
 
 from pytest_swarm.analysis.classification import Rules
-from pytest_swarm.load import read_back, validation
+from pytest_swarm.load import read_back, validation, workers
 from pytest_swarm.load.routes import RouteSettings, check_routes, distinct_routes
 from pytest_swarm.load.url import Destination, destination, read_connect_to, read_url
 from pytest_swarm.load.validation import invalid
@@ -30,8 +30,9 @@ _LOCUSTFILE_ONLY = ("env", "options", "tags", "exclude_tags")
 _WITH_LOCUSTFILE = (
     *("locustfile", "users", "duration", "targets", "port", "scheme", "read_timeout", "minimum_rate", "status_only"),
     *_LOCUSTFILE_ONLY,
+    *workers.KEYWORDS,
 )
-_INTEGERS = ("users", "requests", "body_bytes", "first_source_port")
+_INTEGERS = ("users", "requests", "body_bytes", "first_source_port", "workers", "remote_workers")
 _FLOATS = (*_OPEN_ONLY, "deadline", "failure_pause", "body_seconds", "connect_timeout", "read_timeout")
 
 
@@ -95,6 +96,9 @@ class LoadOptions(TypedDict, total=False):
     options: Sequence[str]
     tags: Sequence[str]
     exclude_tags: Sequence[str]
+    workers: int
+    remote_workers: int
+    master_address: str | None
 
 
 @dataclasses.dataclass(frozen=True)
@@ -137,6 +141,9 @@ class LoadSettings:
     `targets` selects the nodes, which get requests in turn: one-node (the first), all-nodes, task-nodes (those that run
     a task, according to the managers), or node names. For host-mode ports, nodes without a task are always skipped. A
     locustfile uses only the first target.
+
+    `workers` processes on this machine share the users or the rate, with `remote_workers` that join from other machines
+    at `master_address`.
     """
 
     users: int = 10
@@ -179,6 +186,9 @@ class LoadSettings:
     options: Sequence[str] = dataclasses.field(default=(), repr=False)
     tags: Sequence[str] = ()
     exclude_tags: Sequence[str] = ()
+    workers: int = 1
+    remote_workers: int = 0
+    master_address: str | None = None
     routes: tuple[RouteSettings, ...] = dataclasses.field(default=(), repr=False)
     """Requests that are sent in turn instead of the single one. Not a keyword of `load()`."""
     masked: tuple[str, ...] = dataclasses.field(default=(), repr=False)
@@ -188,6 +198,7 @@ class LoadSettings:
 
     def __post_init__(self) -> None:
         check_routes(self.routes)
+        workers.check_settings(vars(self))
 
     @property
     def is_open_ended(self) -> bool:

@@ -41,7 +41,7 @@ _RESERVED_OPTIONS = {
     ("-H", "--host"): "use {use.targets}, {use.port} and {use.scheme} instead",
     ("-T", "--tags"): "use {use.tags} instead",
     ("-E", "--exclude-tags"): "use {use.exclude_tags} instead",
-    ("--master", "--worker", "--processes"): "remove it, a load runs in a single process",
+    ("--master", "--worker", "--processes"): "use {use.workers} or {use.remote_workers} instead",
     ("--autostart", "--autoquit", "--web-port", "--web-host", "--reset-stats"): "remove it, a load is one headless run",
 }
 

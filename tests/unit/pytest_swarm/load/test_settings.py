@@ -131,7 +131,7 @@ def test_a_load_with_an_end_is_not_stopped(keywords: dict[str, Any]) -> None:
             "options is not a list: expected separate arguments",
         ),
         ({"locustfile": "f.py", "duration": 9, "options": ["-u", "3"]}, "options has -u: use users= instead"),
-        ({"locustfile": "f.py", "duration": 9, "options": ["--processes=2"]}, "options has --processes: remove it"),
+        ({"locustfile": "f.py", "duration": 9, "options": ["--processes=2"]}, "options has --processes: use workers="),
         ({"locustfile": "f.py", "duration": 9, "tags": ["-x"]}, "tags is empty or has an invalid tag"),
         ({"url": "ftp://shop"}, "url is 'ftp://shop': expected one such as https://shop.example/orders"),
         ({"url": "http://shop/\r\nA: 1"}, "url is"),
