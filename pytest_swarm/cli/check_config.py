@@ -12,6 +12,7 @@ from pytest_swarm.cli.replay_options import choices_from, sources_from
 from pytest_swarm.cli.request_options import request_keywords
 from pytest_swarm.host.entry_point import UsageError
 from pytest_swarm.load.settings import BadLoad, LoadSettings, parse_settings
+from pytest_swarm.load.workers import NOT_ON_LOCAL_CLUSTER
 from pytest_swarm.measure.series import require_locustfile
 from pytest_swarm.options import Options
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
@@ -78,6 +79,8 @@ def check_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
     if args.stack and not options.is_existing:
         raise UsageError("--stack applies to an existing swarm: remove it, or name one with --context NAME")
     release, workload = _release(args), _workload(args)
+    if workload.remote_workers and not options.is_existing:
+        raise UsageError(NOT_ON_LOCAL_CLUSTER)
     return CheckConfig(
         release=release,
         workload=workload,

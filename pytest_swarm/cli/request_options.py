@@ -1,4 +1,4 @@
-"""The options that describe a request, named as in curl. Each `dest` is a keyword of `load()`."""
+"""The options that describe a request, named as in curl, and its workers. Each `dest` is a keyword of `load()`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,8 @@ from typing import Any
 from pytest_swarm.cli.arguments import duration
 from pytest_swarm.host.entry_point import UsageError
 from pytest_swarm.load.validation import METHODS, SCHEMES
-from swarm_loadgen.config import is_grpc
+from pytest_swarm.load.workers import DEFAULT_PORT
+from swarm_loadgen.config import LOOPBACK, is_grpc
 
 _FORM = "application/x-www-form-urlencoded"
 _GRPC = "application/grpc"
@@ -61,6 +62,11 @@ def add_request_options(command: argparse.ArgumentParser, *, has_url: bool = Fal
     add("--read-back", metavar="PATH", help=text)
     add("--read-back-contains", metavar="TEXT", help="text that shows a write as stored, or its job as done")
     add("--read-back-timeout", type=duration, metavar="TIME", help="how long a write may take to appear (default: 30s)")
+    group = command.add_argument_group("workers")
+    add("--workers", type=int, metavar="N", help="number of processes on this machine that share the load (default: 1)")
+    add("--remote-workers", type=int, metavar="N", help="also wait for this many `swarm-rollout worker` to join")
+    text = f"where remote workers join, without authentication (default: {LOOPBACK}:{DEFAULT_PORT})"
+    add("--master-address", metavar="IP[:PORT]", help=text)
     command.set_defaults(keywords=keywords)
 
 

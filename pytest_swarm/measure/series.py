@@ -12,6 +12,7 @@ from pytest_swarm.load.node_targets import published_port, resolve_url
 from pytest_swarm.load.routes import distinct_routes
 from pytest_swarm.load.settings import BadLoad, LoadSettings
 from pytest_swarm.load.validation import read_body
+from pytest_swarm.load.workers import NOT_ON_LOCAL_CLUSTER
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.measure.saved_logs import notes_on_logs, save_logs_of
@@ -50,6 +51,8 @@ class Series:
     ) -> Measurement[ServiceTarget]:
         """Return the next measurement. Raises BadLoad."""
         require_locustfile(workload)
+        if workload.remote_workers and has_local_network(self._swarm):
+            raise BadLoad(NOT_ON_LOCAL_CLUSTER)
         workload = resolve_url(self._swarm, through or service, workload)
         published_port(through or service, workload.port)
         body = None if workload.body is None else read_body(workload.body)

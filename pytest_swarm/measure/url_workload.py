@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from pytest_swarm.load import rate_selection
+from pytest_swarm.load import rate_selection, workers
 from pytest_swarm.load.settings import BadLoad, LoadSettings, parse_settings
 from pytest_swarm.load.url import read_url
 from pytest_swarm.load.validation import check_path
@@ -14,7 +14,9 @@ from pytest_swarm.runtime.messages import Message
 from swarm_loadgen.config import SAFE_METHODS
 from swarm_loadgen.record import ClientRecord
 
-MIN_RATE, MAX_RATE = 1, 1000
+MIN_RATE = 1
+MAX_RATE = 1000
+"""For each worker."""
 MIN_SECONDS = 0.5
 """The minimum of `after` and `timeout`. A shorter time would contain hardly any requests."""
 _LATE_SECONDS = 10.0
@@ -34,9 +36,6 @@ class WatchOptions:
     websocket_heartbeat: str = ""
 
     def __post_init__(self) -> None:
-        if self.rate is not None and not MIN_RATE <= self.rate <= MAX_RATE:
-            template = "{name.rate} is {rate:g}: expected {low} to {high} requests per second"
-            raise BadLoad(Message(template, rate=self.rate, low=MIN_RATE, high=MAX_RATE))
         if not (self.after >= MIN_SECONDS and self.timeout >= MIN_SECONDS):
             raise BadLoad(Message("{name.after} and {name.timeout} must be at least {low} s", low=MIN_SECONDS))
         if self.websocket:
@@ -51,7 +50,18 @@ class WatchOptions:
 def url_workload(request: Mapping[str, Any], options: WatchOptions) -> LoadSettings:
     """Return a load that repeats this request until it is stopped. Raises BadLoad."""
     timeouts = dict.fromkeys(("connect_timeout", "read_timeout"), options.timeout)
-    return parse_settings({"rate": rate_selection.FIRST_RATE, "late_after": _LATE_SECONDS, **timeouts, **request})
+    workload = parse_settings({"rate": rate_selection.FIRST_RATE, "late_after": _LATE_SECONDS, **timeouts, **request})
+    highest = MAX_RATE * (workload.workers + workload.remote_workers)
+    if options.rate is not None and not MIN_RATE <= options.rate <= highest:
+        template = "{name.rate} is {rate:g}: expected {low} to {high} requests per second"
+        template += ", or more {name.workers}" if options.rate > highest else ""
+        raise BadLoad(Message(template, rate=options.rate, low=MIN_RATE, high=highest))
+    assert workload.destination is not None
+    try:
+        workers.check_url_host(vars(workload), workload.destination.host)
+    except ValueError as error:
+        raise BadLoad(*error.args) from None
+    return workload
 
 
 def fixed_rate(workload: LoadSettings, options: WatchOptions) -> float | None:

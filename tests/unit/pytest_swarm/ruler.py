@@ -73,10 +73,13 @@ def ruler(requests: int, faults: Mapping[str, int] = PLANTED) -> Iterator[Ruler]
         yield Ruler(server, targets, requests, planted)
 
 
-def measure(directory: Path, requests: int, rate: float | None, *, keep_alive: bool) -> tuple[Ledger, bool]:
+def measure(
+    directory: Path, requests: int, rate: float | None, *, keep_alive: bool, **workers: int
+) -> tuple[Ledger, bool]:
     """Send an open load, or without a rate a closed one of ten users; return the ledger and whether none was resent."""
     with ruler(requests) as measured:
         settings: dict[str, Any] = {"requests": requests, "read_timeout": READ_TIMEOUT, "keep_alive": keep_alive}
+        settings |= workers
         if rate is None:
             records = run_closed(directory, measured.targets, users=10, **settings)
         else:

@@ -6,6 +6,9 @@ long as its schedule. All four with 10,000, and what other clients count, are in
 
 from __future__ import annotations
 
+import json
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -37,3 +40,21 @@ def test_the_ledger_finds_exactly_what_was_planted(
     assert sent_once
     if not keep_alive:
         assert ledger.kinds == KINDS_ON_FRESH_CONNECTIONS
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("keep_alive", [False, True], ids=["fresh", "keep-alive"])
+@pytest.mark.parametrize("rate", [None, 750.0], ids=["closed", "open"])
+def test_three_workers_find_the_same(tmp_path: Path, rate: float | None, keep_alive: bool) -> None:
+    """One worker is in another network namespace, and its clock is a minute ahead."""
+    requests = 10_000
+    arguments = [str(tmp_path), *map(json.dumps, (requests, rate, keep_alive))]
+    command = ["unshare", "--net", "--map-root-user", sys.executable, "-m", "tests.unit.pytest_swarm.remote_workers"]
+
+    found = json.loads(subprocess.run([*command, *arguments], stdout=subprocess.PIPE, check=True, timeout=150).stdout)
+
+    assert found["counts"] == {**CLASSES, "answered": requests - sum(CLASSES.values())}
+    assert found["once"]
+    assert found["span"] < 55
+    if not keep_alive:
+        assert found["kinds"] == KINDS_ON_FRESH_CONNECTIONS
