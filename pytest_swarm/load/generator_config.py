@@ -7,6 +7,7 @@ import importlib.metadata
 from pytest_swarm.load.node_targets import FILE_NAME
 from pytest_swarm.load.routes import distinct_routes
 from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.load.workers import read_workers
 from swarm_loadgen.config import ClosedLoad, Config, HeldClients, OpenLoad, ReadBack, Route, UrlClients, UserLocustfile
 
 STOP_FILE = "stop"
@@ -58,6 +59,7 @@ def build_config(
         masked=list(settings.masked),
         read_back=_read_back(settings, files),
         held=HeldClients(settings.websocket, settings.websocket_message, settings.websocket_heartbeat, settings.stream),
+        workers=read_workers(settings.workers, settings.remote_workers, settings.master_address),
     )
 
 

@@ -12,6 +12,7 @@ from pytest_swarm.load.node_targets import published_port, require_nodes, resolv
 from pytest_swarm.load.routes import distinct_routes
 from pytest_swarm.load.settings import BadLoad, LoadSettings
 from pytest_swarm.load.validation import read_body
+from pytest_swarm.load.workers import NOT_ON_LOCAL_CLUSTER
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.measure.saved_logs import notes_on_logs, save_logs_of
@@ -49,6 +50,8 @@ class Series:
     ) -> Measurement[ServiceTarget]:
         """Return the next measurement. Raises BadLoad."""
         require_locustfile(workload)
+        if workload.remote_workers and has_local_network(self.swarm):
+            raise BadLoad(NOT_ON_LOCAL_CLUSTER)
         if isinstance(workload.targets, tuple):
             require_nodes(self.swarm, workload.targets)
         workload = resolve_url(self.swarm, through or service, workload)

@@ -14,7 +14,7 @@ from pytest_swarm.load.validation import check_path
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.runtime.messages import Dialect
 from swarm_loadgen.config import ClosedLoad, Config, OpenLoad, UrlClients
-from swarm_loadgen.launch import locust_arguments
+from swarm_loadgen.locust_command import locust_arguments
 from tests.unit.pytest_swarm.locust_runs import ROOT
 
 LOCUSTFILES = ROOT / "swarm_loadgen" / "locustfiles"
@@ -127,7 +127,7 @@ def test_a_load_with_an_end_is_not_stopped(keywords: dict[str, Any]) -> None:
         ({"tags": "smoke"}, "locustfile is missing: add locustfile=, or remove tags"),
         ({"locustfile": "f.py", "duration": 9, "env": {"PYTHONPATH": "x"}}, "env has PYTHONPATH: remove it"),
         ({"locustfile": "f.py", "duration": 9, "options": ["-u", "3"]}, "options has -u: use users= instead"),
-        ({"locustfile": "f.py", "duration": 9, "options": ["--processes=2"]}, "options has --processes: remove it"),
+        ({"locustfile": "f.py", "duration": 9, "options": ["--processes=2"]}, "options has --processes: use workers="),
         ({"locustfile": "f.py", "duration": 9, "tags": ["-x"]}, "tags is empty or has an invalid tag"),
         ({"url": "ftp://shop"}, "url is 'ftp://shop': expected one such as https://shop.example/orders"),
         ({"url": "http://shop/\r\nA: 1"}, "url is"),
