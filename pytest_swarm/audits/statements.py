@@ -32,6 +32,13 @@ class SqlFinding(FindingKind):
         "the migration changed {databases}, whose tables no statement of the tests used: run the tests on that server",
     )
     SQL_TESTS_FAILED = Severity.UNPROVEN, "on the old version, {failure}, so too little SQL was seen: fix the tests"
+    SQL_TESTS_UNCOUNTED = (
+        Severity.UNPROVEN,
+        "on the old version, {failure}, and the tests wrote to only {count} of {total} tables: fix them, or write a "
+        "JUnit report to $JUNIT_XML, which shows whether half of them pass",
+    )
+    SQL_NO_ROWS = Severity.CAVEAT, "the migration met no row in {tables}, and may fail on real data: add a --seed"
+    SQL_UNMET = Severity.NOTE, "{count} of the distinct updates and deletes met no row, so no constraint or trigger"
     SQL_PARTIAL = Severity.CAVEAT, "on the old version, {failure}, so statements may be missing"
     SQL_OMITTED = Severity.CAVEAT, "{count} of the statements were not replayed, because {reason}"
     SQL_INCONCLUSIVE = Severity.CAVEAT, "a statement fails on the new schema, but does not count, as {doubt}: {error}"
@@ -58,7 +65,7 @@ class StatementsAudit(Audit, frozen=True, kw_only=True):
     """The SQL of the old version's tests, replayed on both schemas. Distinct statements differ in more than values."""
 
     sent: int = 0
-    of_setup: Annotated[int, Meta(description="Those that migrate or clean the tests' database; not replayed.")] = 0
+    of_setup: Annotated[int, Meta(description="Those that build or inspect the schema; not replayed.")] = 0
     omitted: Annotated[dict[str, int], Meta(description="The others that were not replayed, by the reason.")] = field(
         default_factory=dict
     )
@@ -68,6 +75,10 @@ class StatementsAudit(Audit, frozen=True, kw_only=True):
     tables: int = 0
     tables_used: int = 0
     tables_written: int = 0
+    without_rows: Annotated[int, Meta(description="The distinct updates and deletes that met no row.")] = 0
+    migrated_rows: Annotated[dict[str, int], Meta(description="The rows in each table that the migration used.")] = (
+        field(default_factory=dict)
+    )
     tests: Annotated[int, Meta(description="0 without a JUnit report.")] = 0
     tests_passed: int = 0
     tests_failure: Annotated[str, Meta(description="How the test command failed, if it did.")] = ""
@@ -79,7 +90,7 @@ class StatementsAudit(Audit, frozen=True, kw_only=True):
         default_factory=dict
     )
     failures: Annotated[tuple[FailedStatement, ...], Meta(description="They fail only on the new schema.")] = ()
-    inconclusive: Annotated[tuple[FailedStatement, ...], Meta(description="They may work on real rows.")] = ()
+    inconclusive: Annotated[tuple[FailedStatement, ...], Meta(description="They timed out on the new schema.")] = ()
 
     def metrics(self) -> Mapping[str, float]:
         return {KEY: len({(each.service, each.statement) for each in self.failures})} if self.is_replayed else {}
@@ -91,6 +102,10 @@ class StatementsAudit(Audit, frozen=True, kw_only=True):
             found.append(SqlFinding.SQL_PARTIAL(failure=self.tests_failure))
         if 0 < self.rejected <= self.judged:
             found.append(SqlFinding.SQL_NOT_JUDGED(count=self.rejected, example=self.rejections[0].error))
+        if self.without_rows:
+            found.append(SqlFinding.SQL_UNMET(count=self.without_rows))
+        if empty := [table for table, rows in self.migrated_rows.items() if not rows]:
+            found.append(SqlFinding.SQL_NO_ROWS(tables=", ".join(empty)))
         return found
 
     def missing_evidence(self) -> Iterator[RunFinding]:
@@ -99,9 +114,12 @@ class StatementsAudit(Audit, frozen=True, kw_only=True):
         if self.rejected > self.judged or not self.judged:
             example = self.rejections[0].error if self.rejections else "none uses a table"
             yield SqlFinding.SQL_REJECTED(count=self.judged, total=self.judged + self.rejected, example=example)
-        if not self._has_enough_tests():
-            counted = f"only {self.tests_passed} of {self.tests} tests passed"
-            yield SqlFinding.SQL_TESTS_FAILED(failure=counted if self.tests else self.tests_failure)
+        if self.tests and not self._has_enough_tests():
+            yield SqlFinding.SQL_TESTS_FAILED(failure=f"only {self.tests_passed} of {self.tests} tests passed")
+        elif not self._has_enough_tests():
+            yield SqlFinding.SQL_TESTS_UNCOUNTED(
+                failure=self.tests_failure, count=self.tables_written, total=self.tables
+            )
         if self.unused_databases:
             yield SqlFinding.SQL_ELSEWHERE(databases=", ".join(self.unused_databases))
         if not self.is_migrated:

@@ -12,7 +12,7 @@ from pytest_swarm.cli.check_config import CheckConfig
 from pytest_swarm.cli.first_problem import FirstProblem
 from pytest_swarm.cli.from_ref import with_versions
 from pytest_swarm.cli.reporting import FAILED, Reporter, exit_status
-from pytest_swarm.cli.skew_by_sql import check_sql, started_again
+from pytest_swarm.cli.skew_by_sql import another_stack, check_sql, started_again
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, evaluate
 from pytest_swarm.runtime.errors import message_of
@@ -97,7 +97,8 @@ def _attempt(
             return _check(backend, stages, sent, config, reporter, measure, known)
         if not is_intact(backend, sent):
             backend = started_again(engine, compose, progress, stacks)
-        return check_sql(backend, sent, config, measure, progress)
+        second_stack = functools.partial(another_stack, engine, dataclasses.replace(compose, results=None))
+        return check_sql(backend, sent, config, measure, progress, second_stack)
     finally:
         console.notes(*map(str, backend.save_logs(measure.results)))
 

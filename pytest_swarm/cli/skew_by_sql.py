@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import time
+from collections.abc import Callable
 
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
@@ -21,22 +22,32 @@ from pytest_swarm.skew.compose.first_run import SuiteSql
 from pytest_swarm.skew.compose.sql_check import SqlCheck
 
 
+def another_stack(engine: Engine, compose: ComposeConfig) -> contextlib.AbstractContextManager[ComposeBackend]:
+    """Start the old version quietly: the first stack has printed the same steps and notes."""
+    return deployed(engine.for_another_stack(), compose, Progress(None), lambda *_: None)
+
+
 def started_again(
     engine: Engine, compose: ComposeConfig, progress: Progress, stacks: contextlib.ExitStack
 ) -> ComposeBackend:
     """Replace the `stacks` by a new one. The tests may have dropped its tables, or emptied its list of migrations."""
     progress(step := "starting the old version again, because the tests have changed its database")
     stacks.close()
-    with progress.durations.of(step):  # the first stack has printed the same steps and notes
-        return stacks.enter_context(deployed(engine.for_another_stack(), compose, Progress(None), lambda *_: None))
+    with progress.durations.of(step):
+        return stacks.enter_context(another_stack(engine, compose))
 
 
 def check_sql(
-    backend: ComposeBackend, sql: SuiteSql, config: CheckConfig, measure: MeasureConfig, progress: Progress
+    backend: ComposeBackend,
+    sql: SuiteSql,
+    config: CheckConfig,
+    measure: MeasureConfig,
+    progress: Progress,
+    second_stack: Callable[[], contextlib.AbstractContextManager[ComposeBackend]],
 ) -> Result:
     check, failure, started = SqlCheck(backend, sql, progress), "", time.time()
     try:
-        check.run()
+        check.run(second_stack)
     except (OperationFailed, DeadlineExceeded) as error:
         failure = str(error)
     has_pages = config.sources is not None and bool(config.sources.explore_seconds or config.sources.has_visits)

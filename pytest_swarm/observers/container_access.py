@@ -12,7 +12,7 @@ import select
 import struct
 import tarfile
 import time
-from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from typing import IO, TYPE_CHECKING, Any, NamedTuple
 
 from pytest_swarm.host.engine_client import engine_errors
@@ -90,11 +90,15 @@ class Container:
         with self._start(self.api.exec_create(self.id, list(command), environment=environment)["Id"]) as response:
             yield from (data for stream, data in _frames(response.raw.read, seconds) if stream == _STDOUT)
 
-    def feed(self, command: Sequence[str], environment: Mapping[str, str], data: bytes, seconds: float) -> Output:
+    def feed(
+        self, command: Sequence[str], environment: Mapping[str, str], data: Iterable[bytes], seconds: float
+    ) -> Output:
         """As `run`, with `data` as the input. That must make the program exit: TLS cannot close half a connection."""
         run = self.api.exec_create(self.id, list(command), environment=environment, stdin=True)["Id"]
         stream = self.api.exec_start(run, socket=True)
-        connection, unsent = getattr(stream, "_sock", stream), memoryview(data)
+        connection = getattr(stream, "_sock", stream)
+        chunks = map(memoryview, data)
+        unsent = next(chunks, None)
 
         def read(size: int) -> bytes:
             """Send while there is nothing to read: a program whose output is not read stops reading."""
@@ -102,7 +106,7 @@ class Container:
             received = b""
             while len(received) < size:
                 while unsent and select.select([connection], [connection], [], seconds)[:2] == ([], [connection]):
-                    unsent = unsent[connection.send(bytes(unsent[:_SEND_BYTES])) :]
+                    unsent = unsent[connection.send(bytes(unsent[:_SEND_BYTES])) :] or next(chunks, None)
                 if not (chunk := connection.recv(size - len(received))):
                     break
                 received += chunk

@@ -44,7 +44,9 @@ def replayed(audit: StatementsAudit) -> str:
         return f"The old tests sent {counted(audit.sent, 'SQL statement')}; none ran on the new schema."
     tables = f"{audit.tables_used} of {counted(audit.tables, 'table')}"
     same = "" if audit.has_new_schema else "; no column or constraint changed"
-    return f"Replayed the old tests' SQL: {counted(audit.judged, 'distinct statement')} on {tables}{same}."
+    skipped = audit.of_setup + sum(audit.omitted.values())
+    rest = f" Left out {skipped} of {counted(audit.sent, 'statement')}, {audit.of_setup} as setup." if skipped else ""
+    return f"Replayed the old tests' SQL: {counted(audit.judged, 'distinct statement')} on {tables}{same}.{rest}"
 
 
 def _abridged(statement: str, error: str) -> str:

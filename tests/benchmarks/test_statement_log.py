@@ -17,7 +17,7 @@ import pytest
 
 from pytest_swarm.database.comparison import Table
 from pytest_swarm.database.sql.log_formats import END, mysql_entries, postgres_entries
-from pytest_swarm.database.sql.samples import Samples
+from pytest_swarm.database.sql.recording import Recording
 from pytest_swarm.database.sql.scripts import Script
 
 STATEMENTS, TABLES = 500_000, 200
@@ -49,13 +49,14 @@ def log(dialect: str) -> Iterator[bytes]:
 
 
 def measure(dialect: str) -> dict[str, float]:
-    samples = Samples(dialect, {"shop": {f"shop_table_{n}": Table() for n in range(TABLES)}})
-    samples.read((mysql_entries if dialect == "mysql" else postgres_entries)(log(dialect)), lambda _: False)
-    bytes(Script(dialect, trials := samples.trials(), (), {}))
+    recording = Recording(dialect, {"shop": {f"shop_table_{n}": Table() for n in range(TABLES)}})
+    recording.read((mysql_entries if dialect == "mysql" else postgres_entries)(log(dialect)), lambda _: False)
+    script = Script(dialect)
+    size = sum(map(len, script.chunks(recording.transactions())))
     return {
-        "sent": samples.sent,
-        "shapes": len({each[0].shape for each in trials}),
-        "trials": len(trials),
+        "replayed": len(script.shapes),
+        "shapes": sum(bool(shape.sources) for shape in recording.shapes),
+        "script_megabytes": size / 1e6,
         "cpu_seconds": time.process_time(),
         "megabytes": int(re.findall(r"VmHWM:\s*(\d+)", Path("/proc/self/status").read_text())[0]) / 1000,
     }
@@ -67,7 +68,7 @@ def measure(dialect: str) -> dict[str, float]:
 def test_a_long_log_is_streamed(dialect: str) -> None:
     figures = json.loads(subprocess.check_output([sys.executable, __file__, dialect]))
     sys.stdout.write(f"{figures}\n")
-    assert (figures["sent"], figures["shapes"]) == (STATEMENTS, 7 * TABLES)
+    assert (figures["replayed"], figures["shapes"]) == (STATEMENTS, 7 * TABLES)
     assert figures["cpu_seconds"] <= 30
     assert figures["megabytes"] <= 300
 

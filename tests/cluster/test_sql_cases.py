@@ -12,7 +12,7 @@ from pytest_swarm.database.logins import MYSQL, POSTGRES
 from pytest_swarm.database.servers import Server
 from pytest_swarm.database.sql import replay
 from pytest_swarm.database.sql.log_formats import Entry
-from pytest_swarm.database.sql.samples import Samples
+from pytest_swarm.database.sql.recording import Recording
 from tests.cluster.test_plain_databases import start as start
 from tests.cluster.test_sql_replay import server as server
 
@@ -30,6 +30,7 @@ TABLES = ["CREATE TABLE t (id serial PRIMARY KEY, a varchar(99), n int, version 
 ROW = "INSERT INTO t (a, n) VALUES ('hunter2', 1)"
 SAME_LETTERS = ["INSERT INTO t (a) VALUES ('Ann')", "INSERT INTO t (a) VALUES ('ann')"]
 NEW_COLUMN = "ALTER TABLE t ADD m int NOT NULL"
+DUMP = ["DROP TABLE IF EXISTS t", TABLES[0], "INSERT INTO schema_migrations VALUES (1)"]
 REQUIRED = ["ALTER TABLE t ALTER a SET NOT NULL"]
 
 
@@ -50,6 +51,28 @@ BREAKING = {
             ["UPDATE t SET n = CASE WHEN id = '1' THEN '2' ELSE '3' END"], ["ALTER TABLE t DROP n"]
         ),
         "audit trigger": Case([ROW], [NEW_COLUMN], trigger("AFTER", "INSERT INTO u SELECT count(*) FROM t")),
+        "schema dump before each test": Case([*DUMP, ROW, *DUMP, "SELECT n FROM t"], ["ALTER TABLE t DROP a"]),
+        "trigger without a lookup": Case([ROW], [NEW_COLUMN], trigger("BEFORE", "PERFORM extract(epoch FROM now())")),
+        "moved table": Case(
+            [ROW], ["ALTER TABLE t SET SCHEMA archive"], ["CREATE SCHEMA archive", "CREATE TABLE archive.v (n int)"]
+        ),
+        "path in the connection's options": Case(
+            ["SELECT n FROM v"], ["ALTER TABLE s.v DROP n"], ["CREATE SCHEMA s", "CREATE TABLE s.v (n int, m int)"]
+        ),
+        "schema of one test": Case(["SET search_path TO worker", ROW], [NEW_COLUMN]),
+        "upsert": Case(
+            [ROW, "INSERT INTO t (id, a) VALUES (1, 'b') ON CONFLICT (id) DO UPDATE SET a = NULL"], REQUIRED
+        ),
+        "DEFAULT after WITH": Case([ROW, "WITH x AS (SELECT 1e-09) UPDATE t SET a = DEFAULT WHERE id = 1"], REQUIRED),
+        "deferred constraint": Case(
+            ["BEGIN", ROW, ROW, "COMMIT"], ["ALTER TABLE t ADD UNIQUE (a) DEFERRABLE INITIALLY DEFERRED"]
+        ),
+        "materialized view": Case(
+            [ROW, "REFRESH MATERIALIZED VIEW v"],
+            ["DROP MATERIALIZED VIEW v"],
+            ["CREATE MATERIALIZED VIEW v AS SELECT n FROM t"],
+        ),
+        "cursor": Case(["BEGIN", "DECLARE c CURSOR FOR SELECT a FROM t", "COMMIT"], ["ALTER TABLE t DROP a"]),
         "key without case": Case(
             SAME_LETTERS,
             ["ALTER TABLE t ALTER a TYPE citext"],
@@ -72,6 +95,12 @@ BREAKING = {
             ["ALTER TABLE t MODIFY a varchar(99) COLLATE utf8mb4_unicode_ci"],
             ["ALTER TABLE t MODIFY a varchar(99) COLLATE utf8mb4_bin UNIQUE"],
         ),
+        "locked table": Case(["LOCK TABLES u WRITE", "UNLOCK TABLES", ROW], ["DROP TABLE u"]),
+        "view of a view": Case(
+            ["SELECT a FROM v"],
+            ["ALTER TABLE t DROP a"],
+            ["CREATE VIEW w AS SELECT a FROM t", "CREATE VIEW v AS SELECT a FROM w"],
+        ),
         "value of two lines": Case(
             ["INSERT INTO t (a) VALUES ('a'' hunter2\nb')"] * 2, ["ALTER TABLE t ADD UNIQUE (a)"]
         ),
@@ -84,7 +113,14 @@ BREAKING = {
 HARMLESS = {
     POSTGRES: {
         "cleanup of every table": Case([ROW, 'select exists(select * from "u") as "exists"'], ["DROP TABLE u"]),
-        "cleanup by a function": Case([ROW, "SELECT truncate_tables()"] * 2, ["CREATE UNIQUE INDEX ON t (a)"]),
+        "cleanup by a function": Case(
+            [ROW, "SELECT truncate_tables()"] * 2,
+            ["CREATE UNIQUE INDEX ON t (a)"],
+            ["CREATE FUNCTION truncate_tables() RETURNS void LANGUAGE sql AS 'TRUNCATE t'"],
+        ),
+        "cleanup of a dropped table": Case(
+            [ROW, "TRUNCATE t, u"] * 2, ["CREATE UNIQUE INDEX ON t (a)", "DROP TABLE u"]
+        ),
         "fixture with an unused column": Case(
             [f"DELETE FROM t; {ROW}", "UPDATE t SET n = 2"], ["ALTER TABLE t DROP a"]
         ),
@@ -110,6 +146,10 @@ HARMLESS = {
                 "CREATE TRIGGER f BEFORE INSERT ON t FOR EACH ROW SET NEW.m = m_of(NEW.n)",
             ],
         ),
+        "user variable": Case(
+            ["SET @a = 'x'", "INSERT INTO t (a) VALUES (@a)"], ["ALTER TABLE t MODIFY a varchar(99) NOT NULL"]
+        ),
+        "no autocommit": Case(["SET AUTOCOMMIT = 0", ROW, "ROLLBACK", ROW], ["ALTER TABLE t ADD UNIQUE (a)"]),
     },
 }
 
@@ -119,12 +159,12 @@ def failures_of(server: Server, database: str, case: Case) -> list[str]:
     server.query(["SET default_transaction_read_only = off"] * is_postgres + [f"CREATE DATABASE {database}"])
     first = "SET default_transaction_read_only = off" if is_postgres else f"USE {database}"
     server.query([first, *TABLES, *case.schema], database)
-    samples = Samples(server.dialect, old := server.read_schema([database]))
-    samples.read((Entry("1", "tests", "test", each) for each in case.suite), lambda _: False)
-    baseline = replay.on_old_schema(server, database, old[database], samples.trials())
+    recording = Recording(server.dialect, old := server.read_schema([database]))
+    recording.read((Entry("1", "tests", "test", each) for each in case.suite), lambda _: False)
+    baseline = replay.on_old_schema(server, database, old[database], recording)
     server.query([first, *case.migration], database)
     changes = list(breaking_changes("db", old, new := server.read_schema([database])))
-    found = replay.on_new_schema(server, baseline, new[database], changes)
+    found = replay.on_new_schema(server, baseline, recording, new[database], changes)
     return [f"{each.statement}: {each.error}" for each in found if not each.doubt]
 
 

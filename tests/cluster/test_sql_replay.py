@@ -12,7 +12,7 @@ from pytest_swarm.database.comparison import breaking_changes
 from pytest_swarm.database.servers import Server, log_in, server_processes
 from pytest_swarm.database.sql import capture, replay
 from pytest_swarm.database.sql.log_formats import Entry
-from pytest_swarm.database.sql.samples import Samples
+from pytest_swarm.database.sql.recording import Recording
 from pytest_swarm.observers.task_output import read_lines
 from tests.cluster.database_images import MARIADB, POSTGRES
 from tests.cluster.test_plain_databases import Start, serve
@@ -76,7 +76,7 @@ def migration(*, is_postgres: bool) -> list[str]:
         *(f"ALTER TABLE {each} ADD d int NOT NULL" for each in ("required", "filled", "looked_up")),
         trigger("filled", "NEW.b"),
         trigger("looked_up", "(SELECT id FROM parents WHERE id = NEW.parent)"),
-        "INSERT INTO apart (id) VALUES (1)",
+        "INSERT INTO apart (id) VALUES (9)",
     ]
 
 
@@ -86,23 +86,24 @@ def test_only_the_changes_that_break_a_statement_fail(server: Server, sql: Sql) 
     )
     sql("CREATE TABLE parents (id int PRIMARY KEY)", "CREATE TABLE schema_migrations (id int)")
     sql(*(f"CREATE TABLE {each} ({columns})" for each in TABLES))
-    samples = Samples(server.dialect, old := server.read_schema())
-    log = capture.start_logging(server, lambda entries: samples.read(entries, lambda _: False))
+    recording = Recording(server.dialect, old := server.read_schema())
+    log = capture.start_logging(server, lambda entries: recording.read(entries, lambda _: False))
     sql(*suite())
     log.stop()
     log.read()
 
-    baseline = replay.on_old_schema(server, "shop", old["shop"], samples.trials())
+    baseline = replay.on_old_schema(server, "shop", old["shop"], recording)
     assert baseline.rejected() == {}
     sql(*migration(is_postgres=server.dialect == "postgres"))
     changes = list(breaking_changes("db", old, new := server.read_schema()))
-    failures = replay.on_new_schema(server, baseline, new["shop"], changes)
+    failures = replay.on_new_schema(server, baseline, recording, new["shop"], changes)
 
     def table_of(failure: FailedStatement) -> str:
         return failure.change.table if failure.change else failure.error
 
-    assert {table_of(each) for each in failures if not each.doubt} == set(TABLES[:6]), failures
-    assert {table_of(each) for each in failures if each.doubt} == {"looked_up"}
+    assert {table_of(each) for each in failures} == set(TABLES[:6]), failures
+    assert [shape.text for shape in baseline.without_rows] == ["UPDATE apart SET b = b - ? WHERE b > ?"]
+    assert server.read_schema().keys() == old.keys()
     use = baseline.use_of(next(each for each in changes if each.table == "contracted"), new["shop"])
     assert (use.statements, use.reason[:8]) == (0, "SELECT *")
     lines = read_lines(server.container.api, f"containers/{server.container.id}", 1000, 10)
@@ -111,19 +112,35 @@ def test_only_the_changes_that_break_a_statement_fail(server: Server, sql: Sql) 
     assert sql("SELECT count(*) FROM apart", "SELECT count(*) FROM filled").split()[-3:-1] == ["1", "0"]
 
 
+def test_the_migration_gets_the_rows_of_one_moment(server: Server, sql: Sql) -> None:
+    sql("CREATE TABLE users (id serial PRIMARY KEY, name varchar(9))")
+    tests = [["ann"], ["ann", "bob"], ["bob"]]
+    suite = [
+        statement
+        for names in tests
+        for statement in ("BEGIN", *(f"INSERT INTO users (name) VALUES ('{name}')" for name in names), "ROLLBACK")
+    ]
+    recording = Recording(server.dialect, old := server.read_schema())
+    recording.read((Entry("1", "tests", "test", statement) for statement in suite), lambda _: False)
+
+    replay.fill(server, replay.on_old_schema(server, "shop", old["shop"], recording), recording, {"users"})
+
+    assert sql("SELECT CONCAT(id, name) FROM users ORDER BY id").split()[-3:-1] == ["2ann", "3bob"]
+
+
 @pytest.mark.parametrize("server", [MARIADB], ids=["mariadb"], indirect=True)
 def test_a_table_without_transactions_is_judged_and_keeps_its_rows(server: Server, sql: Sql) -> None:
     tables = ["required", "narrowed", "twice", "gone", "extended", "filled"]
     for each in tables:
         sql(f"CREATE TABLE {each} (id int PRIMARY KEY, a varchar(99), FULLTEXT (a)) ENGINE = MyISAM")
-        sql(f"INSERT INTO {each} VALUES (1, 'seed')")
-    samples = Samples(server.dialect, old := server.read_schema())
+        sql(f"INSERT INTO {each} VALUES (9, 'seed')")
+    recording = Recording(server.dialect, old := server.read_schema())
     rows = [f"INSERT INTO `{each}` (id, a) VALUES ({n}, '{SECRET}')" for each in tables for n in (1, 2)]
-    samples.read(
+    recording.read(
         (Entry("1", "tests", "test", each) for each in [*rows, "DELETE FROM extended WHERE id = 1"]), lambda _: False
     )
 
-    baseline = replay.on_old_schema(server, "shop", old["shop"], samples.trials())
+    baseline = replay.on_old_schema(server, "shop", old["shop"], recording)
     assert baseline.rejected() == {}
     sql(
         *(f"ALTER TABLE {each} ADD b int NOT NULL" for each in ("required", "filled")),
@@ -134,10 +151,8 @@ def test_a_table_without_transactions_is_judged_and_keeps_its_rows(server: Serve
         "CREATE DATABASE other; RENAME TABLE gone TO other.gone",
     )
     changes = list(breaking_changes("db", old, new := server.read_schema()))
-    failures = replay.on_new_schema(server, baseline, new["shop"], changes)
+    failures = replay.on_new_schema(server, baseline, recording, new["shop"], changes)
 
     assert {each.change.table for each in failures} == set(tables[:4]), failures
-    filled = next(each for each in changes if each.table == "filled")
-    assert "only planned" in baseline.use_of(filled, new["shop"], replay.only_planned(server)).reason
     for each in set(tables) - {"gone"}:
         assert sql(f"SELECT GROUP_CONCAT(a) FROM {each}").split()[-2] == "seed"

@@ -1,4 +1,4 @@
-"""Switches a disposable server's statement log on and off, and streams it into samples."""
+"""Switches a disposable server's statement log on and off, and streams it to a reader."""
 
 from __future__ import annotations
 

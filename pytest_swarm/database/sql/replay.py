@@ -1,82 +1,83 @@
-"""Replays samples in a database of a disposable server, with the server's own client. All raise `read_errors`."""
+"""Replays a recording in a disposable server, with the server's own client. All raise `read_errors`."""
 
 from __future__ import annotations
 
-import dataclasses
-from collections.abc import Iterator, Mapping, Sequence
+import collections
+import re
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from pytest_swarm.audits.statements import FailedStatement
 from pytest_swarm.database import catalog
 from pytest_swarm.database.audit import SchemaChange
 from pytest_swarm.database.comparison import Table
-from pytest_swarm.database.logins import POSTGRES
+from pytest_swarm.database.logins import MYSQL, POSTGRES
 from pytest_swarm.database.servers import Server
-from pytest_swarm.database.sql.judge import Baseline, is_transient
-from pytest_swarm.database.sql.log_formats import END
-from pytest_swarm.database.sql.samples import Trial, updates_of_a_row
-from pytest_swarm.database.sql.scripts import WITHOUT_ROLLBACK, Error, Place, Script, query_for_lookups
+from pytest_swarm.database.sql.copies import COPY, copying
+from pytest_swarm.database.sql.fullest import until_fullest
+from pytest_swarm.database.sql.judge import Baseline, bare, implied_schemas
+from pytest_swarm.database.sql.recording import Recording
+from pytest_swarm.database.sql.scripts import Error, Place, Script, Transaction
 from pytest_swarm.observers.container_access import Unreadable
 
-_BATCH_BYTES = 2 << 20
-_BATCH_SECONDS = 300.0
-_MAX_TIMEOUTS = 3
+_SECONDS = 1800.0
+_WITHOUT_RESULTS = ("sh", "-c", 'exec "$@" >/dev/null', "sh")
 _MYSQL_OPTIONS = ("--force", "--skip-reconnect", "--loose-commands")  # MySQL 9 would ignore the command to quit
+_OPTIONS = ("statement_timeout=30s", "log_min_messages=panic", "log_statement=none", "log_min_duration_statement=-1")
+_QUIET = ("client_min_messages=error", "lc_messages=C", "synchronous_commit=off")
+_SETTINGS = """
+SELECT json_build_array('search_path=' || current_setting('search_path')) UNION ALL
+SELECT json_build_array(unnest(setconfig)) FROM pg_db_role_setting JOIN pg_database ON oid = setdatabase
+WHERE datname = current_database() AND setrole = 0
+"""
+_CODE = {
+    POSTGRES: "SELECT json_build_array(proname || ' ' || prosrc) FROM pg_proc WHERE oid >= 16384",
+    MYSQL: """
+SELECT JSON_ARRAY(action_statement) FROM information_schema.triggers WHERE trigger_schema <> 'sys';
+SELECT JSON_ARRAY(routine_definition) FROM information_schema.routines WHERE routine_schema NOT IN ('sys', 'mysql')
+""",
+}
 
 
-def on_old_schema(server: Server, database: str, tables: Mapping[str, Table], trials: Sequence[Trial]) -> Baseline:
-    plain = Baseline(server.container.service, database, server.dialect, tables, trials, {})
-    plain = dataclasses.replace(plain, errors=_errors(server, plain))
-    whole = dataclasses.replace(
-        plain, trials=[*trials, *updates_of_a_row(plain.working(with_context=True), server.dialect)]
-    )
-    return dataclasses.replace(whole, errors={**plain.errors, **_errors(server, whole, len(trials))})
+def on_old_schema(server: Server, database: str, tables: Mapping[str, Table], recording: Recording) -> Baseline:
+    with copying(server, database, tables) as new_copy:
+        script = Script(server.dialect, new_copy)
+        errors = _errors(server, database, script, recording.transactions(), implied_schemas(recording.shapes, tables))
+    return Baseline(server.container.service, database, tables, collections.Counter(script.shapes), errors)
 
 
 def on_new_schema(
-    server: Server, baseline: Baseline, tables: Mapping[str, Table], changes: Sequence[SchemaChange]
+    server: Server, baseline: Baseline, recording: Recording, new: Mapping[str, Table], changes: Sequence[SchemaChange]
 ) -> list[FailedStatement]:
-    errors = _errors(server, baseline)
-    if sum(is_transient(each) for place, each in errors.items() if place not in baseline.errors) > _MAX_TIMEOUTS:
-        raise Unreadable("several statements timed out: leave out the service that holds locks")
-    query = query_for_lookups(server.dialect, baseline.database)
-    with_lookups = catalog.rows_of(server.query(query, baseline.database)) if errors else ()
-    return baseline.failures(errors, tables, changes, {name: bool(is_before) for name, is_before in with_lookups or ()})
+    database = baseline.database
+    gone = {bare(name) for name in baseline.tables} - {bare(name) for name in new}
+    schemas = implied_schemas(recording.shapes, baseline.tables)
+    with copying(server, database, new) as new_copy:
+        errors = _errors(server, database, Script(server.dialect, new_copy, gone), recording.transactions(), schemas)
+    code = catalog.rows_of(server.query(_CODE[server.dialect], database)) if errors else ()
+    return baseline.failures(errors, new, changes, " ".join(str(text) for (text,) in code or ()))
 
 
-def only_planned(server: Server) -> set[str]:
-    """Return the tables whose writes the replay does not execute."""
-    return {name for name, can_be_copied in _without_rollback(server).items() if not can_be_copied}
+def fill(server: Server, baseline: Baseline, recording: Recording, wanted: Collection[str]) -> None:
+    """Commit to the database itself the rows of the moment at which the `wanted` tables were fullest."""
+    transactions = until_fullest(recording.transactions, wanted)
+    schemas = implied_schemas(recording.shapes, baseline.tables)
+    _errors(server, baseline.database, Script(server.dialect), transactions, schemas)
 
 
-def _without_rollback(server: Server) -> dict[str, bool]:
-    rows = () if server.dialect == POSTGRES else catalog.rows_of(server.query(WITHOUT_ROLLBACK))
-    return {name: bool(can_be_copied) for name, can_be_copied in rows or ()}
-
-
-def _errors(server: Server, baseline: Baseline, start: int = 0) -> dict[Place, Error]:
-    database, is_postgres = baseline.database, server.dialect == POSTGRES
+def _errors(
+    server: Server, database: str, script: Script, transactions: Iterable[Transaction], schemas: Iterable[str]
+) -> dict[Place, Error]:
     command, environment = server.command(database)
-    command += ["-q", "-f", "-"] if is_postgres else [*_MYSQL_OPTIONS, f"--database={database}"]
-    schemas = sorted({name.rpartition(".")[0] for name in baseline.tables} - {""})
-    without_rollback = _without_rollback(server)
-    errors: dict[Place, Error] = {}
-    for batch in _batches(baseline.trials[start:]):
-        script = Script(server.dialect, batch, schemas, without_rollback)
-        output = server.container.feed(command, environment, bytes(script), _BATCH_SECONDS)
-        try:
-            errors |= {(start + number, at): each for (number, at), each in script.errors_in(output.errors).items()}
-        except ValueError as error:
-            raise Unreadable(str(error)) from None
-        if not output.text.rstrip().endswith(END):  # its errors may quote values
-            raise Unreadable(f"the replay in {database} ended early: see the server's log")
-        start += len(batch)
-    return errors
-
-
-def _batches(trials: Sequence[Trial]) -> Iterator[Sequence[Trial]]:
-    start = size = 0
-    for end, trial in enumerate(trials, 1):
-        size += sum(len(each.text) for each in trial)
-        if size > _BATCH_BYTES or end == len(trials):
-            yield trials[start:end]
-            start, size = end, 0
+    if server.dialect == POSTGRES:
+        path, *settings = (setting for (setting,) in catalog.rows_of(server.query(_SETTINGS, database)) or ())
+        path += "".join(', "{}"'.format(name.replace('"', '""')) for name in schemas)
+        options = (re.sub(r"[\s\\]", r"\\\g<0>", option) for option in (*settings, path, *_OPTIONS, *_QUIET))
+        environment["PGOPTIONS"] = " ".join(f"-c {option}" for option in options)
+        command += ["-q", "-f", "-"]
+    else:
+        command += [*_MYSQL_OPTIONS, f"--database={database}"]
+    output = server.container.feed([*_WITHOUT_RESULTS, *command], environment, script.chunks(transactions), _SECONDS)
+    try:
+        return script.errors_in(output.errors.replace(COPY, database))
+    except ValueError as error:
+        raise Unreadable(f"in {database}, {error}") from None

@@ -1,4 +1,4 @@
-"""The scripts that replay trials and roll them back, and the parser of the client's errors. Pure.
+"""The script that replays transactions on one connection, and the parser of the client's errors. Pure.
 
 Each statement is sent in hexadecimal on a line of its own. So the client takes nothing in it for a command, and an
 error's line number identifies it.
@@ -6,149 +6,187 @@ error's line number identifies it.
 
 from __future__ import annotations
 
+import array
+import bisect
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
 from pytest_swarm.database.logins import MYSQL, POSTGRES
-from pytest_swarm.database.sql.log_formats import END
-from pytest_swarm.database.sql.samples import Trial
+from pytest_swarm.database.sql.kinds import Kind
+from pytest_swarm.database.sql.shapes import Shape
 
-# The rows that a foreign key needs are not there. The replica role would also turn off the application's triggers,
-# which an expand step relies on, and ALTER TABLE would wait for the stack's sessions.
-_BEGIN = {
-    POSTGRES: (
-        r"\set VERBOSITY verbose",
-        r"\set SHOW_CONTEXT never",
-        r"\set ON_ERROR_ROLLBACK on",
-        "SET log_min_messages = panic; SET log_statement = none; SET log_min_duration_statement = -1;",
-        "SET client_min_messages = error; SET lc_messages = 'C'; BEGIN READ WRITE;",
-        "UPDATE pg_trigger SET tgenabled = 'D' WHERE tgisinternal AND tgconstrrelid <> 0;",
-        "SET CONSTRAINTS ALL IMMEDIATE;",
+NO_ROW = "no row"
+"""The text of the error for an UPDATE or a DELETE that has met none."""
+_CHUNK_BYTES = 16 << 10
+# An error does not abort the transaction, so that the later statements are judged too.
+_FUNCTION = f"""
+\\set VERBOSITY verbose
+\\set SHOW_CONTEXT never
+CREATE FUNCTION pg_temp.run(hex text, needs_row bool) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE count bigint;
+BEGIN
+  EXECUTE convert_from(decode(hex, 'hex'), 'UTF8');
+  GET DIAGNOSTICS count = ROW_COUNT;
+  IF needs_row AND count = 0 THEN RAISE INFO '{NO_ROW}' USING ERRCODE = '02000'; END IF;
+EXCEPTION WHEN OTHERS OR query_canceled OR assert_failure THEN RAISE INFO '%', SQLERRM USING ERRCODE = SQLSTATE;
+END$$;"""
+_LIMITS = "SET lock_wait_timeout = 5 /*M!100100 , max_statement_time = 30 */ /*!50708 , max_execution_time = 30000 */;"
+_EXECUTE = "SET @swarm = x'{}'; PREPARE swarm FROM @swarm; EXECUTE swarm;"
+_UNCHECKED = "SET @checks = @@foreign_key_checks, foreign_key_checks = 0; {} SET foreign_key_checks = @checks;"
+
+
+class _Syntax(NamedTuple):
+    connected: str
+    new_session: str
+    begin: str
+    end: str
+    run: str
+    run_on_rows: str
+    error: re.Pattern[str]
+
+
+_SYNTAX = {
+    POSTGRES: _Syntax(
+        connected=_FUNCTION,
+        new_session="RESET SESSION AUTHORIZATION; RESET ROLE; RESET ALL;",
+        begin="BEGIN;",
+        end="{};",
+        run="SELECT pg_temp.run('{}', false);",
+        run_on_rows="SELECT pg_temp.run('{}', true);",
+        error=re.compile(r"^psql:<stdin>:(\d+): (?:INFO|ERROR):  (?!00000)(\w{5}): (.*)", re.MULTILINE),
     ),
-    MYSQL: (
-        "SET foreign_key_checks = 0, sql_select_limit = 1, innodb_lock_wait_timeout = 5, lock_wait_timeout = 5;",
-        "SET autocommit = 0 /*M!100100 , max_statement_time = 5 */ /*!50708 , max_execution_time = 5000 */;",
+    MYSQL: _Syntax(
+        connected=_LIMITS,
+        new_session=f"connect\n{_LIMITS}",
+        begin="SET autocommit = 0;",
+        end="{}; SET autocommit = 1;",
+        run=_EXECUTE,
+        run_on_rows=f"{_EXECUTE} SET sql_warnings = IF(ROW_COUNT() = 0, '{NO_ROW}', 'OFF');",
+        error=re.compile(r"^ERROR (?=\d+ \(\w{5}\) at line (\d+))(\d+) .*?: (.*)", re.MULTILINE),
     ),
 }
-_RUN = {
-    POSTGRES: "DO $$BEGIN EXECUTE convert_from(decode('{}', 'hex'), 'UTF8'); END$$;",
-    MYSQL: "SET @s = x'{}'; PREPARE s FROM @s; EXECUTE s;",
-}
-_ERRORS = {
-    POSTGRES: re.compile(r"^psql:<stdin>:(?P<line>\d+): \w+:  (?P<code>(?P<state>\w{5})): (?P<text>.*)", re.MULTILINE),
-    MYSQL: re.compile(r"^ERROR (?P<code>\d+) \((?P<state>\w{5})\) at line (?P<line>\d+): (?P<text>.*)", re.MULTILINE),
-}
-_NO_ARGUMENTS = "1210"
-"""MariaDB logs a bulk execution without its values. The server has accepted such a statement's names."""
-_NO_TABLE = "1146"
-_TEMPLATE = "swarm_rollout_template"
+# A test's own schema does not exist in the copy.
+_DEFAULT_PATH = "DO $$BEGIN IF current_schema() IS NULL THEN RESET search_path; END IF; END$$;"
+_PLAIN_SAVEPOINT = re.compile(rb"""[\w ]+(?:"[\w .-]+"|`[\w .-]+`)?""")
+_TRUNCATE = re.compile(r"TRUNCATE\s+(?:TABLE\s)?(.*?)(\s+\w+\s+IDENTITY)?(?:\s+CASCADE|\s+RESTRICT)?", re.I | re.DOTALL)
 
-WITHOUT_ROLLBACK = """
-SELECT JSON_ARRAY(LOWER(t.table_name), MIN(
-  t.engine IN ('MyISAM', 'Aria', 'MEMORY') AND t.create_options NOT LIKE '%partitioned%'
-  AND t.table_name NOT IN (SELECT event_object_table FROM information_schema.triggers)
-)) FROM information_schema.tables t JOIN information_schema.engines e USING (engine)
-WHERE e.transactions <> 'YES' AND t.table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema')
-GROUP BY t.table_name
-"""
-"""MySQL's tables without transactions, and whether a temporary copy of each would behave the same."""
-_WITH_LOOKUPS = {
-    POSTGRES: r"""
-WITH lookups AS (
-  SELECT oid, proname FROM pg_proc
-  WHERE prosrc ~* '\m(select|perform)\M.*\mfrom\M' AND pronamespace <> 'pg_catalog'::regnamespace)
-SELECT json_build_array(lower(c.relname), bool_or(t.tgtype & 66 <> 0)) -- BEFORE or INSTEAD OF
-FROM pg_trigger t JOIN pg_proc p ON p.oid = t.tgfoid JOIN pg_class c ON c.oid = t.tgrelid
-JOIN lookups l ON l.oid = p.oid OR strpos(lower(p.prosrc), lower(l.proname) || '(') > 0 GROUP BY lower(c.relname)
-""",
-    MYSQL: """
-SELECT JSON_ARRAY(LOWER(event_object_table), MAX(action_timing = 'BEFORE')) FROM information_schema.triggers
-WHERE HEX(trigger_schema) = '{database}' AND (LOWER(action_statement) LIKE '%select%from%' OR EXISTS (
-  SELECT 1 FROM information_schema.routines WHERE routine_schema = trigger_schema
-  AND LOWER(routine_definition) LIKE '%select%from%'
-  AND INSTR(HEX(LOWER(action_statement)), HEX(LOWER(CONCAT(routine_name, '('))))))
-GROUP BY event_object_table
-""",
-}
-"""MySQL's texts may differ in their collations, so they are compared in hexadecimal."""
 
-Place = tuple[int, int]
-"""The index of a trial, and of a statement in it."""
+class Step(NamedTuple):
+    shape: Shape
+    kind: Kind
+    text: bytes
+    settings: bytes
+    """The session's SET statements so far, separated by NUL."""
+    is_judged: bool
+
+
+class Transaction(NamedTuple):
+    copy: int
+    """Differs for each database, and after the tests have rebuilt one."""
+    session: str
+    is_explicit: bool
+    steps: Iterable[Step]
 
 
 class Error(NamedTuple):
     code: str
-    state: str
     text: str
     """May quote values."""
 
 
-def query_for_lookups(dialect: str, database: str) -> str:
-    """Select the tables with a trigger that reads other rows, and whether one runs before a write."""
-    return _WITH_LOOKUPS[dialect].format(database=database.encode().hex().upper())
+Place = tuple[int, Shape]
+"""The index of a statement among the judged ones, and its shape."""
 
 
 class Script:
-    """`schemas` are added to PostgreSQL's search path.
+    """`new_copy` connects to a new copy of the database; without it, the script writes to the database itself.
 
-    A write to a table `without_rollback` goes to an empty temporary copy, or is only planned if it can have none.
+    The suite's cleanups skip the tables that are `gone`, because most of them would find the tables in the catalog.
     """
 
-    def __init__(
-        self, dialect: str, trials: Sequence[Trial], schemas: Iterable[str], without_rollback: Mapping[str, bool]
-    ) -> None:
+    def __init__(self, dialect: str, new_copy: str = "", gone: Collection[str] = ()) -> None:
+        self.shapes: list[Shape] = []
+        """Of each judged statement."""
         self._dialect = dialect
-        self._lines = list(_BEGIN[dialect])
-        self._places: dict[int, Place] = {}
-        if dialect == POSTGRES:
-            path = "".join(', "{}"'.format(each.replace('"', '""').replace("'", "''")) for each in schemas)
-            self._run(f"SELECT set_config('search_path', current_setting('search_path') || '{path}', false)")
-            self._lines.append("SAVEPOINT trial;")
-        self._preamble, mode = len(self._lines), ""
+        self._syntax = _SYNTAX[dialect]
+        self._new_copy = new_copy
+        self._gone = gone
+        self._lines = array.array("L")
         self._copying: set[int] = set()
-        planned = {name for name, can_be_copied in without_rollback.items() if not can_be_copied}
-        for number, trial in enumerate(trials):
-            first = trial[0]
-            if first.mode != mode:
-                self._lines.append("SET sql_mode = DEFAULT;")
-                self._run((mode := first.mode) or "DO 0")
-                self._lines += _BEGIN[dialect]
-            copies = {
-                each.shape.written: each.shape.target for each in trial if without_rollback.get(each.shape.written)
-            }
-            for table in copies.values():
-                self._hide_behind_copy(table)
-            # A seeded row may have the same key.
-            if first.shape.verb == "INSERT" and first.shape.written not in without_rollback:
-                self._run(f"DELETE FROM {first.shape.target}")
-            for index, sample in enumerate(trial):
-                self._run("EXPLAIN " * (sample.shape.written in planned) + sample.text)
-                self._places[len(self._lines)] = number, index
-            self._lines.append("ROLLBACK TO trial;" if dialect == POSTGRES else "ROLLBACK;")
-            for table in copies.values():
-                self._run(f"DROP TEMPORARY TABLE {table}")
-        self._lines += ["ROLLBACK;", f"SELECT '{END}';", r"\q", ""]
+        self._count = 0
 
-    def __bytes__(self) -> bytes:
-        return "\n".join(self._lines).encode()
+    def chunks(self, transactions: Iterable[Transaction]) -> Iterator[bytes]:
+        chunk = bytearray()
+        for text in self._texts(transactions):
+            self._count += text.count("\n") + 1
+            chunk += f"{text}\n".encode()
+            if len(chunk) > _CHUNK_BYTES:
+                yield bytes(chunk)
+                chunk.clear()
+        yield bytes(chunk) + b"ENDED;\n\\q\n"  # its error shows that the client has come this far
 
     def errors_in(self, output: str) -> dict[Place, Error]:
-        """Raises ValueError if the session or a copy could not be set up."""
-        first: dict[int, Error] = {}  # EXECUTE fails too after a failed PREPARE
-        for found in _ERRORS[self._dialect].finditer(output):
-            first.setdefault(int(found["line"]), Error(*found.group("code", "state", "text")))
-        for line, error in first.items():
-            if line <= self._preamble or (line in self._copying and error.code != _NO_TABLE):
-                raise ValueError(error.text)
-        return {place: first[n] for n, place in self._places.items() if n in first and first[n].code != _NO_ARGUMENTS}
+        """Raises ValueError if a copy could not be made, or the replay is incomplete."""
+        errors: dict[int, Error] = {}  # EXECUTE fails too after a failed PREPARE
+        for line, code, text in self._syntax.error.findall(output):
+            is_unmet = text == NO_ROW or text.endswith(f"to the value of '{NO_ROW}'")
+            errors.setdefault(int(line), Error(code, NO_ROW if is_unmet else text))
+        if failed := self._copying.intersection(errors):
+            raise ValueError(f"it could not be copied (error {errors[min(failed)].code})")
+        if errors.pop(self._count + 1, Error("", "")).code not in ("42601", "1064"):
+            raise ValueError("the replay ended early: see the server's log")
+        indexes = {bisect.bisect_left(self._lines, line): line for line in sorted(errors)}
+        judged = (index for index, line in indexes.items() if line in self._lines[index : index + 1])
+        return {(index, self.shapes[index]): errors[self._lines[index]] for index in judged}
 
-    def _hide_behind_copy(self, table: str) -> None:
-        """A temporary table hides the one of the same name from this session, but cannot be created LIKE it."""
-        for name, original in ((_TEMPLATE, table), (table, _TEMPLATE)):
-            self._run(f"CREATE TEMPORARY TABLE {name} LIKE {original}")
-            self._copying.add(len(self._lines))
-        self._run(f"DROP TEMPORARY TABLE {_TEMPLATE}")
+    def _texts(self, transactions: Iterable[Transaction]) -> Iterator[str]:
+        copy = session = None
+        settings = b""
+        for transaction in transactions:
+            is_open = False
+            for index, step in enumerate(transaction.steps):
+                if transaction.copy != copy:
+                    self._copying.update(range(self._count + 1, self._count + self._new_copy.count("\n") + 1))
+                    yield self._new_copy + self._syntax.connected
+                    copy = transaction.copy
+                    session = None
+                if session is None or (transaction.session != session and step.settings != settings):
+                    yield self._syntax.new_session
+                    yield from map(self._setting, filter(None, step.settings.split(b"\0")))
+                session = transaction.session
+                settings = step.settings
+                if index == 0 and transaction.is_explicit:
+                    yield self._syntax.begin
+                is_open = transaction.is_explicit and step.kind not in (Kind.COMMIT, Kind.ROLLBACK)
+                if step.is_judged:
+                    self._lines.append(self._count + 1)
+                    self.shapes.append(step.shape)
+                yield self._statement(step)
+            if is_open:
+                yield self._syntax.end.format("ROLLBACK")
 
-    def _run(self, statement: str) -> None:
-        self._lines.append(_RUN[self._dialect].format(statement.encode(errors="surrogateescape").hex()))
+    def _statement(self, step: Step) -> str:
+        shape, kind, text, *_ = step
+        if kind in (Kind.COMMIT, Kind.ROLLBACK):
+            return self._syntax.end.format(kind.name)
+        if kind is Kind.SETTING:
+            return self._setting(text)
+        if kind is Kind.SAVEPOINT and _PLAIN_SAVEPOINT.fullmatch(text):
+            return f"{text.decode()};"
+        if shape.verb in ("UPDATE", "DELETE") and not shape.empties:
+            return self._syntax.run_on_rows.format(text.hex())
+        if shape.verb == "TRUNCATE" and self._dialect == POSTGRES:
+            text = self._truncation(text)
+        line = self._syntax.run.format(text.hex())
+        is_unchecked = self._dialect == MYSQL and shape.verb == "INSERT" and self._new_copy
+        return _UNCHECKED.format(line) if is_unchecked else line
+
+    def _setting(self, text: bytes) -> str:
+        return self._syntax.run.format(text.hex()) + (_DEFAULT_PATH if self._dialect == POSTGRES else "")
+
+    def _truncation(self, text: bytes) -> bytes:
+        found = _TRUNCATE.fullmatch(text.decode(errors="replace"))
+        assert found is not None
+        names = [name for name in found[1].split(",") if name.rpartition(".")[2].strip('" ').lower() not in self._gone]
+        return f"TRUNCATE {','.join(names)} {found[2] or ''} CASCADE".encode() if names else b"SELECT"

@@ -56,7 +56,7 @@ _COMMENTS = ("--", "/*", "#")
 _NAME = r'(?:"[^"]+"|`[^`]+`|[^\W\d][\w$]*+)'
 _NAMES = re.compile(rf"(?:({_NAME})\.)?({_NAME}|\*)(?!\.)")
 _TABLE = rf"(?:({_NAME})\.)?({_NAME})"
-_SOURCES = re.compile(rf"\b(?:FROM|JOIN|INTO|UPDATE)[ (]+(?:ONLY )?{_TABLE}", re.IGNORECASE)
+_SOURCES = re.compile(rf"\b(?:FROM|JOIN|INTO|UPDATE|TRUNCATE(?: TABLE)?)[ (]+(?:ONLY )?{_TABLE}", re.IGNORECASE)
 _TARGET = re.compile(
     rf"(?:(?:INSERT|REPLACE)(?: IGNORE)?(?: INTO)?|UPDATE(?: IGNORE)?|DELETE FROM|MERGE INTO) (?:ONLY )?({_TABLE})",
     re.IGNORECASE,
@@ -64,7 +64,7 @@ _TARGET = re.compile(
 _LIST = re.compile(r"(\bIN ?\(|\[)(\?(?:::\w+)?)(?:, ?\2)+", re.IGNORECASE)
 _ROWS = re.compile(r"(\([^()]*+\))(?:, ?\1)+")
 _SAVEPOINT = re.compile(r'((?:RELEASE |ROLLBACK TO )?SAVEPOINT) [\w"`]+', re.IGNORECASE)
-_SUBQUERY = re.compile(r"\bSELECT ", re.IGNORECASE)
+_CLEANUP = re.compile(r"TRUNCATE |SELECT [\w.]*(?:truncate|clean|reset)\w*\(\??\)$", re.IGNORECASE)
 _VERB = re.compile(r"[( ]*(\w*)")
 
 
@@ -97,13 +97,10 @@ class Shape:
         return frozenset((qualifier, _unquoted(name)) for qualifier, name in _SOURCES.findall(self.text))
 
     @functools.cached_property
-    def inserts(self) -> bool:
-        return self.verb == "INSERT" or (self.verb == "WITH" and "INSERT INTO " in self.text.upper())
-
-    @functools.cached_property
-    def needs_rows(self) -> bool:
-        """Whether it inserts what it looks up in another table."""
-        return self.inserts and len(self.sources) > 1 and _SUBQUERY.search(self.text) is not None
+    def empties(self) -> bool:
+        """Whether it deletes all rows, as a cleanup between tests does."""
+        is_whole = self.verb == "DELETE" and self.text[len("DELETE FROM ") :] == self.target
+        return is_whole or _CLEANUP.match(self.text) is not None
 
     def names(self) -> set[tuple[str, str]]:
         """Return each word and star, after its qualifier or ""."""
@@ -113,13 +110,14 @@ class Shape:
 class Statement(NamedTuple):
     text: str
     shape: Shape
-    values: Sequence[str]
 
 
 def statements_in(query: str, syntax: str, parameters: Mapping[str, str] | None = None) -> Iterator[Statement]:
     """Split a query at its semicolons, drop its comments, and put the `parameters` in place of $1, $2 and so on."""
     # Each savepoint has its own name, which would push the other shapes out of the cache.
-    query = savepoint[1] if (savepoint := _SAVEPOINT.fullmatch(query)) else query
+    if savepoint := _SAVEPOINT.fullmatch(query):
+        yield Statement(query, _cached_shape(savepoint[1]))
+        return
     tokens = _cached_tokens if parameters and len(query) < CACHED_CHARACTERS else _tokens
     pieces: list[str] = []
     values: list[str] = []
@@ -131,7 +129,7 @@ def statements_in(query: str, syntax: str, parameters: Mapping[str, str] | None 
             if values or piece.strip():
                 masked = "?".join([*pieces, piece])
                 shape = _cached_shape(masked) if len(masked) < CACHED_CHARACTERS else _shape(masked)
-                yield Statement(("".join(map(str.__add__, pieces, values)) + piece).strip(), shape, values)
+                yield Statement(("".join(map(str.__add__, pieces, values)) + piece).strip(), shape)
             pieces, values, piece = [], [], ""
         elif token == "NULL":
             piece += token
@@ -141,14 +139,6 @@ def statements_in(query: str, syntax: str, parameters: Mapping[str, str] | None 
             pieces.append(piece)
             values.append(token)
             piece = ""
-
-
-def before_word(text: str, word: str, syntax: str) -> str:
-    """Return a statement up to the first such keyword outside its values."""
-    for found in _LEXERS[syntax].finditer(text):
-        if at := re.search(rf'(?<![\w"`]){word}\b', found[1], re.IGNORECASE):
-            return text[: found.start() + at.start()]
-    return text
 
 
 def _tokens(query: str, syntax: str) -> Sequence[Sequence[str]]:

@@ -36,7 +36,7 @@ _HISTORY = re.compile(
 )
 """The tables in which tools list their migrations. An application may have others, such as `account_migrations`."""
 _COLUMN_CHANGE = re.compile(r"ALTER TABLE .* (?:ADD|ALTER|CHANGE|MODIFY|RENAME|DROP(?! CONSTRAINT| FOREIGN)) ", re.I)
-_TABLE_CHANGE = re.compile(r"(?:CREATE|DROP) (?:TABLE|SCHEMA|DATABASE) ", re.IGNORECASE)
+_TABLE_CHANGE = re.compile(r"(?:CREATE|DROP) (?:TABLE|SCHEMA|DATABASE) (?:IF (?:NOT )?EXISTS )?([^ (]*)", re.IGNORECASE)
 _MODE = re.compile(r"SET (?!.*(?:GLOBAL|PERSIST|STATEMENT)).*\bsql_mode ?=", re.IGNORECASE)
 
 
@@ -44,7 +44,7 @@ class _Role(enum.Enum):
     READS_HISTORY = enum.auto()
     WRITES_HISTORY = enum.auto()
     CHANGES_COLUMNS = enum.auto()
-    CHANGES_TABLES = enum.auto()
+    CREATES_TABLES = enum.auto()
     CLEANS = enum.auto()
 
 
@@ -52,8 +52,9 @@ class Sent(NamedTuple):
     statement: Statement
     session: str
     database: str
-    mode: str
-    """The statement with which the session has set MySQL's sql_mode, if any."""
+    syntax: str
+    is_fixture: bool
+    """Whether it is part of a script that empties tables and loads rows, which may name every column."""
 
 
 @dataclasses.dataclass
@@ -75,12 +76,12 @@ class _Session:
         self.span.is_setup, self.span, self.is_building = is_setup, _Span(), False
 
 
-def syntax_of(dialect: str, mode: str) -> str:
+def _syntax_of(dialect: str, mode: str) -> str:
     return (ANSI if "ANSI" in mode.upper() else dialect) + WITHOUT_ESCAPES * ("NO_BACKSLASH_ESCAPES" in mode.upper())
 
 
 def classified(entries: Iterable[Entry], dialect: str) -> Iterator[tuple[Sent, bool]]:
-    """Yield each statement in order, and whether it only builds or cleans the database."""
+    """Yield each statement in order, and whether it is part of a migration."""
     sessions: dict[str, _Session] = {}
     waiting: collections.deque[tuple[Sent, _Span]] = collections.deque()
     size, certain = 0, _Span(is_setup=True)
@@ -89,17 +90,18 @@ def classified(entries: Iterable[Entry], dialect: str) -> Iterator[tuple[Sent, b
         sessions[entry.session] = session  # the idlest comes first
         if len(sessions) > _MAX_SESSIONS:
             del sessions[next(iter(sessions))]
-        syntax = syntax_of(dialect, session.mode) if session.mode else dialect
+        syntax = _syntax_of(dialect, session.mode) if session.mode else dialect
         statements = list(statements_in(entry.query, syntax, entry.parameters))
-        # This includes a script that empties the tables and loads fixtures, which may name every column.
-        is_setup = any(map(_role, statements))
-        for statement in statements:
-            if is_setup and (role := _role(statement)):
+        roles = list(map(_role, statements))
+        is_migration = _Role.WRITES_HISTORY in roles or _Role.CHANGES_COLUMNS in roles
+        is_fixture = len(roles) > 1 and any(roles)
+        for statement, role in zip(statements, roles, strict=True):
+            if role:
                 _advance(session, role, sessions.values())
             elif dialect == MYSQL and _MODE.match(statement.shape.text):
                 session.mode = statement.text
-            sent = Sent(statement, entry.session, entry.database, session.mode)
-            waiting.append((sent, certain if is_setup else session.span))
+            sent = Sent(statement, entry.session, entry.database, syntax, is_fixture)
+            waiting.append((sent, certain if is_migration or role is _Role.READS_HISTORY else session.span))
             size += len(statement.text) + _STATEMENT_BYTES
         while size > _LOOKAHEAD_BYTES:
             sent, span = waiting.popleft()
@@ -109,7 +111,10 @@ def classified(entries: Iterable[Entry], dialect: str) -> Iterator[tuple[Sent, b
 
 
 def _advance(session: _Session, role: _Role, sessions: Iterable[_Session]) -> None:
-    """A tool reads its history first, and writes it after each migration. Without one, a changed column must do."""
+    """A tool reads or creates its history, and writes it after each migration. Without one, a changed column must do.
+
+    What precedes a cleanup is a test: in doubt, a statement is judged.
+    """
     if role in (_Role.READS_HISTORY, _Role.WRITES_HISTORY):
         session.knows_history = True
         session.end_span(is_setup=role is _Role.WRITES_HISTORY)
@@ -117,7 +122,7 @@ def _advance(session: _Session, role: _Role, sessions: Iterable[_Session]) -> No
             if other.is_building and other.database == session.database:
                 other.end_span(is_setup=True)
                 other.is_building = True
-    elif not session.knows_history:
+    elif role is _Role.CLEANS or not session.knows_history:
         session.end_span(is_setup=role is _Role.CHANGES_COLUMNS and session.is_building)
         session.is_building = role is not _Role.CLEANS
 
@@ -129,16 +134,16 @@ def _role(statement: Statement) -> _Role | None:
 
 def _find_role(text: str) -> _Role | None:
     shape = Shape(text)
-    empties = shape.verb == "DELETE" and shape.text[len("DELETE FROM ") :] == shape.target
-    if empties or shape.verb in ("TRUNCATE", "ROLLBACK"):
+    change = _TABLE_CHANGE.match(text)
+    if shape.empties or shape.verb == "ROLLBACK" or (change and shape.verb == "DROP"):
         return _Role.CLEANS
     if _HISTORY.fullmatch(shape.written):
         return _Role.WRITES_HISTORY
-    if any(_HISTORY.fullmatch(name) for _, name in shape.sources):
+    if any(_HISTORY.fullmatch(name) for _, name in (Shape(change[1]).names() if change else shape.sources)):
         return _Role.READS_HISTORY
     if _COLUMN_CHANGE.match(shape.text):
         return _Role.CHANGES_COLUMNS
-    return _Role.CHANGES_TABLES if _TABLE_CHANGE.match(shape.text) else None
+    return _Role.CREATES_TABLES if change else None
 
 
 _cached_role = functools.lru_cache(CACHED_SHAPES)(_find_role)

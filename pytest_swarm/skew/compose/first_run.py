@@ -9,7 +9,7 @@ import threading
 from collections.abc import Iterator, Mapping
 
 from pytest_swarm.database.sql.capture import MysqlLog, PostgresLog, start_logging
-from pytest_swarm.database.sql.samples import Samples
+from pytest_swarm.database.sql.recording import Recording
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.process import NOT_EXECUTABLE, NOT_FOUND
 from pytest_swarm.observers.container_access import read_errors
@@ -28,7 +28,7 @@ class SuiteSql:
     """What tests that sent no request have sent to each server."""
 
     run: SuiteRun
-    samples: Mapping[str, Samples]
+    recordings: Mapping[str, Recording]
     unreadable: Mapping[str, str]
 
 
@@ -36,7 +36,7 @@ class StatementLogs:
     """The statements of all but the stack's running services. A server that fails gets an entry in `unreadable`."""
 
     def __init__(self, backend: ComposeBackend) -> None:
-        self.samples: dict[str, Samples] = {}
+        self.recordings: dict[str, Recording] = {}
         self.unreadable: dict[str, str] = {}
         self._backend = backend
         self._servers = backend.schemas.servers()
@@ -47,9 +47,9 @@ class StatementLogs:
         # A service that was restarting has its address only later.
         is_service = functools.cache(lambda host: host in known or host in backend.addresses())
         for name, (server, schema) in self._servers.items():
-            samples = self.samples[name] = Samples(server.dialect, schema)
+            recording = self.recordings[name] = Recording(server.dialect, schema)
             with self._noting(name):
-                self._logs[name] = start_logging(server, functools.partial(samples.read, is_service=is_service))
+                self._logs[name] = start_logging(server, functools.partial(recording.read, is_service=is_service))
 
     def stop_soon(self) -> None:
         with self._once:
@@ -60,13 +60,13 @@ class StatementLogs:
         self.stop_soon()
         self._stopping.join()  # each of its queries has a time limit
 
-    def read(self) -> dict[str, Samples]:
-        """Stop, and return the samples of the servers that received any statement."""
+    def read(self) -> dict[str, Recording]:
+        """Stop, and return the recordings of the servers that received any statement."""
         self.stop()
         for name in self._logs.keys() - self.unreadable.keys():
             with self._noting(name):
                 self._logs[name].read()
-        return {name: each for name, each in self.samples.items() if each.sent and name not in self.unreadable}
+        return {name: each for name, each in self.recordings.items() if each.sent and name not in self.unreadable}
 
     def _stop(self) -> None:
         for name, log in self._logs.items():
@@ -108,8 +108,8 @@ def first_run(
             logs.stop()
             return visit
     with progress.durations.of("reading the statements"):
-        if samples := logs.read():
-            return SuiteSql(run, samples, logs.unreadable)
+        if recordings := logs.read():
+            return SuiteSql(run, recordings, logs.unreadable)
     silent = why_silent(run).render(dialect)
     if run.status in (NOT_FOUND, NOT_EXECUTABLE):
         raise NothingRecorded(silent)
@@ -125,12 +125,12 @@ def ending_of(run: SuiteRun) -> str:
 
 
 def _why_no_sql(backend: ComposeBackend, logs: StatementLogs) -> str:
-    for name, why in (logs.unreadable or ({} if logs.samples else backend.schemas.unread())).items():
+    for name, why in (logs.unreadable or ({} if logs.recordings else backend.schemas.unread())).items():
         return f"In-process tests are judged by their SQL, but {name} cannot log that: {why}"
-    if not logs.samples:
+    if not logs.recordings:
         return "In-process tests need PostgreSQL, MySQL or MariaDB in the stack: their SQL cannot be read from SQLite"
-    pooler = ", and through no pooler" * any(each.of_services for each in logs.samples.values())
+    pooler = ", and through no pooler" * any(each.of_services for each in logs.recordings.values())
     return (
-        f"It sent no SQL to {' or '.join(logs.samples)} either: let in-process tests connect to that server, not to "
+        f"It sent no SQL to {' or '.join(logs.recordings)} either: let in-process tests connect to that server, not to "
         f"SQLite or another one{pooler}"
     )

@@ -1,10 +1,10 @@
-"""Judges a migration by the SQL of the old tests: replays it, migrates, and replays it again."""
+"""Judges a migration by the SQL of the old tests: replays it before and after, and migrates their rows."""
 
 from __future__ import annotations
 
 import contextlib
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 
 from msgspec import structs
 
@@ -14,8 +14,10 @@ from pytest_swarm.audits.statements import FailedStatement, StatementsAudit
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.database.audit import SchemaChange, TableUse
 from pytest_swarm.database.comparison import breaking_changes
+from pytest_swarm.database.probes import ServerProbe
 from pytest_swarm.database.sql import replay
-from pytest_swarm.database.sql.judge import Baseline, quoted
+from pytest_swarm.database.sql.judge import Baseline, bare, quoted
+from pytest_swarm.database.sql.shapes import Shape
 from pytest_swarm.observers.container_access import Unreadable, read_errors
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
@@ -37,8 +39,8 @@ def is_intact(backend: ComposeBackend, sql: SuiteSql) -> bool:
     before = backend.schemas.servers()
     with contextlib.suppress(Unreadable):
         return not any(
-            samples.has_changed_data or backend.schemas.server_now(name)[1] != before[name][1]
-            for name, samples in sql.samples.items()
+            recording.has_changed_data or backend.schemas.server_now(name)[1] != before[name][1]
+            for name, recording in sql.recordings.items()
         )
     return False
 
@@ -54,22 +56,38 @@ class SqlCheck:
         self._failures: list[FailedStatement] = []
         self._uses: dict[SchemaChange, TableUse] = {}
         self._changed: set[tuple[str, str]] = set()
+        self._migration: set[Shape] = set()
+        """Its statements, if it wrote anything."""
+        self._touched: set[str] = set()
+        """The old tables that the migration changed or used."""
+        self._rows: Counter[str] = Counter()
+        """How many rows it has met in each table."""
         self._is_migrated = self._is_replayed = False
 
-    def run(self) -> None:
+    def run(self, another_stack: Callable[[], contextlib.AbstractContextManager[ComposeBackend]]) -> None:
         """Raises OperationFailed and DeadlineExceeded."""
         with self._step("replaying the tests' SQL on the old schema"):
-            for name in self._sql.samples:
+            for name in self._sql.recordings:
                 with self._noting(name):
                     self._replay_on_old(name)
         if not any(each.judged for each in self._baselines):
             return
         with self._step("migrating"):
-            self._migrate()
+            self._count_rows(self._backend)
+            logs = StatementLogs(self._backend)
+            with self._backend.watching_migration():
+                self._migrate(self._backend)
+            sent = [recording for name, recording in logs.read().items() if name in self._sql.recordings]
+            self._is_migrated = bool(sent) and self._backend.declares_migration()
+            self._migration = {shape for recording in sent if recording.has_changed_data for shape in recording.shapes}
         with self._step("replaying the tests' SQL on the new schema"):
             for name in self._servers:
                 with self._noting(name):
                     self._replay_on_new(name)
+        inserted = {shape.written for old in self._baselines for shape in old.judged if shape.verb == "INSERT"}
+        if self._touched & inserted and not self._unreadable:
+            with self._step("migrating the tests' rows in a second stack"), another_stack() as backend:
+                self._migrate_rows(backend)
 
     def audits(self) -> Audits:
         audits = structs.replace(self._backend.audits(), statements=self._audit())
@@ -83,42 +101,57 @@ class SqlCheck:
         """The tests' own database may have any name, so each of the application's gets all statements."""
         if name not in self._servers:
             raise Unreadable(self._backend.schemas.unread().get(name, "it did not start again"))
-        (server, schema), trials = self._servers[name], self._sql.samples[name].trials()
+        server, schema = self._servers[name]
         if not schema:
             raise Unreadable(_NO_TABLES)
-        self._baselines += [replay.on_old_schema(server, each, tables, trials) for each, tables in schema.items()]
+        for database, tables in schema.items():
+            self._baselines.append(replay.on_old_schema(server, database, tables, self._sql.recordings[name]))
 
-    def _migrate(self) -> None:
-        """A command that exits with 0 may have migrated another database, or none."""
-        backend = self._backend
-        logs = StatementLogs(backend)
-        with backend.watching_migration():
-            backend.migrate()
-            if not (backend.layout.has_migration or backend.no_entrance):  # it may migrate as it starts
-                try:
-                    backend.start(is_new=True, with_back_ends=True).ready(
-                        Probe.of_origin(backend.origin), START_SECONDS
-                    )
-                except CopyFailed as error:
-                    if error.has_exited:
-                        raise OperationFailed(f"the new version does not start: {error}") from None
-                    why = f"the new version may migrate as it starts, but {error}; pass --migrate"
-                    self._unreadable |= dict.fromkeys(self._sql.samples, why)
-        self._is_migrated = not logs.read().keys().isdisjoint(self._sql.samples) and backend.declares_migration()
+    def _migrate(self, backend: ComposeBackend) -> None:
+        backend.migrate()
+        if backend.layout.has_migration or backend.no_entrance:
+            return
+        try:  # it may migrate as it starts
+            backend.start(is_new=True, with_back_ends=True).ready(Probe.of_origin(backend.origin), START_SECONDS)
+        except CopyFailed as error:
+            if error.has_exited:
+                raise OperationFailed(f"the new version does not start: {error}") from None
+            why = f"the new version may migrate as it starts, but {error}; pass --migrate"
+            self._unreadable |= dict.fromkeys(self._sql.recordings, why)
+
+    def _migrate_rows(self, backend: ComposeBackend) -> None:
+        """In the first stack, these rows would have collided with those of the replay."""
+        used = [baseline for baseline in self._baselines if baseline.judged]
+        for baseline in used:
+            with self._noting(name := baseline.service):
+                replay.fill(backend.schemas.servers()[name][0], baseline, self._sql.recordings[name], self._touched)
+        self._count_rows(backend)
+        try:
+            self._migrate(backend)
+        except OperationFailed as error:
+            reason = used[0].masked(str(error).partition(": ")[2], " ".join(shape.text for shape in self._migration))
+            raise OperationFailed(f"the migration fails on the rows that the old tests wrote: {reason}") from None
+
+    def _count_rows(self, backend: ComposeBackend) -> None:
+        for server, schema in backend.schemas.servers().values():
+            with contextlib.suppress(*read_errors()):  # the watch of the migration reports that
+                for (_, table), count in ServerProbe(server, schema, ()).counts().items():
+                    self._rows[bare(table)] = max(self._rows[bare(table)], count.rows or 0)
 
     def _replay_on_new(self, name: str) -> None:
         (server, new), old = self._backend.schemas.server_now(name), self._servers[name][1]
         self._changed |= {(name, each) for each in {*old, *new} if old.get(each) != new.get(each)}
         changes = list(breaking_changes(name, old, new))
-        only_planned = replay.only_planned(server) if changes else ()
         for baseline in (each for each in self._baselines if each.service == name and each.judged):
             tables, own = new.get(baseline.database, {}), [one for one in changes if one.database == baseline.database]
-            self._failures += replay.on_new_schema(server, baseline, tables, own)
-            self._uses |= {each: baseline.use_of(each, tables, only_planned) for each in own}
+            self._failures += replay.on_new_schema(server, baseline, self._sql.recordings[name], tables, own)
+            self._uses |= {each: baseline.use_of(each, tables) for each in own}
+            self._touched |= {bare(table) for table, before in baseline.tables.items() if tables.get(table) != before}
+            self._touched.update(*map(baseline.tables_in, self._migration))
             self._is_replayed = True
 
     def _audit(self) -> StatementsAudit:
-        samples, run = self._sql.samples.values(), self._sql.run
+        recordings, run = self._sql.recordings.values(), self._sql.run
         used = [each for each in self._baselines if each.judged]
         judged = {shape: tables for each in used for shape, tables in each.judged.items()}
         rejections = {
@@ -132,15 +165,17 @@ class SqlCheck:
         is_elsewhere = self._changed.isdisjoint((each.service, each.database) for each in used)
         cases = [each for each in run.cases if each.name != WHOLE]
         return StatementsAudit(
-            sent=sum(each.sent for each in samples),
-            of_setup=sum(each.of_setup for each in samples),
-            omitted=dict(sum((each.omitted for each in samples), Counter[str]())),
+            sent=sum(each.sent for each in recordings),
+            of_setup=sum(each.of_setup for each in recordings),
+            omitted=dict(sum((each.omitted for each in recordings), Counter[str]())),
             judged=len(judged),
             rejected=len(rejections),
             rejections=tuple(rejections.values())[:_REJECTIONS_SHOWN],
             tables=len({table for each in used for table in each.tables}),
             tables_used=len({table for tables in judged.values() for table in tables}),
             tables_written=len({shape.written for shape in judged} - {""}),
+            without_rows=len(judged.keys() - {shape for old in used for shape in old.judged.keys() - old.without_rows}),
+            migrated_rows={table: self._rows[table] for table in sorted(self._touched & self._rows.keys())},
             tests=len(cases),
             tests_passed=sum(each.outcome is Outcome.PASSED for each in cases),
             tests_failure="" if run.status == 0 else f"the test command {ending_of(run)}",

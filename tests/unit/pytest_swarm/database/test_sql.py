@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import collections
 import dataclasses
 from pathlib import Path
 from typing import Any
@@ -19,11 +20,12 @@ from pytest_swarm.audits.statements import FailedStatement, StatementsAudit
 from pytest_swarm.cluster.statement_lines import without_statements
 from pytest_swarm.database.audit import SchemaAudit, SchemaChange
 from pytest_swarm.database.comparison import Column, Table
-from pytest_swarm.database.sql.judge import Baseline
+from pytest_swarm.database.sql.fullest import until_fullest
+from pytest_swarm.database.sql.judge import Baseline, implied_schemas
 from pytest_swarm.database.sql.log_formats import END, Entry, mysql_entries, postgres_entries
-from pytest_swarm.database.sql.samples import Samples, updates_of_a_row
-from pytest_swarm.database.sql.scripts import Error
-from pytest_swarm.database.sql.shapes import statements_in
+from pytest_swarm.database.sql.recording import Recording
+from pytest_swarm.database.sql.scripts import NO_ROW, Error, Script
+from pytest_swarm.database.sql.shapes import Shape, statements_in
 from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, evaluate
 from pytest_swarm.runtime.messages import KEYWORDS
@@ -35,18 +37,23 @@ DROPPED = SchemaChange(kind="column-dropped", service="db", database="shop", tab
 WORKING = StatementsAudit(judged=5, tables=4, tables_written=1, is_replayed=True, is_migrated=True)
 
 
-def sampled(*queries: str, database: str = "test", host: str = "tests") -> Samples:
-    samples = Samples("postgres", {"shop": TABLES})
-    samples.read((Entry("1", host, database, each) for each in queries), lambda host: host == "worker")
-    return samples
+def recorded(*queries: str, database: str = "test", host: str = "tests") -> Recording:
+    """A query may begin with its session, as in `2> BEGIN`."""
+    recording = Recording("postgres", {"shop": TABLES})
+    parts = (query.rpartition("> ") for query in queries)
+    recording.read((Entry(session, host, database, text) for session, _, text in parts), lambda host: host == "worker")
+    return recording
 
 
 def replayed(*queries: str) -> list[str]:
-    return ["; ".join(one.text for one in each) for each in sampled(*queries).trials()]
+    """Return the judged statements of each transaction."""
+    texts = ([step.text for step in steps if step.is_judged] for *_, steps in recorded(*queries).transactions())
+    return [b"; ".join(judged).decode() for judged in texts if judged]
 
 
 def baseline(*queries: str) -> Baseline:
-    return Baseline("db", "shop", "postgres", TABLES, sampled(*queries).trials(), {})
+    shapes = (step.shape for *_, steps in recorded(*queries).transactions() for step in steps)
+    return Baseline("db", "shop", TABLES, collections.Counter(shapes), {})
 
 
 def verdict(audits: Audits) -> tuple[Conclusion, list[Problem]]:
@@ -96,52 +103,90 @@ def test_saved_logs_keep_errors_but_no_statement() -> None:
     assert without_statements(lines) == ["Z [1] ERROR:  broken", "Z \tbadly", "Z [1] LOG:  ready"]
 
 
-def test_migrations_and_cleanups_are_left_out_wherever_they_run() -> None:
+def test_migrations_are_left_out_wherever_they_run() -> None:
     migrate = ["SELECT * FROM alembic_version", "CREATE TABLE t ()", "UPDATE t SET a = old"]
     migrate += ["UPDATE alembic_version SET v = 2"]
     own = ["SELECT a FROM t", "INSERT INTO account_migrations VALUES (1)"]
-    assert replayed(*migrate, own[0], "DROP TABLE t", *migrate, own[1], "DELETE FROM u", "SELECT setval('s', 1)") == own
+    assert replayed(*migrate, own[0], "DROP TABLE t", *migrate, own[1], "SELECT setval('s', 1)") == own
     assert replayed("CREATE TABLE t ()", "UPDATE t SET a = old", "ALTER TABLE t ADD b int", own[0]) == own[:1]
 
 
-def test_a_rare_value_is_among_the_samples() -> None:
-    values = [*range(100, 300), 99999, -50, 0, "NULL", *range(300, 500)]
-    kept = [each.split()[-1] for each in replayed(*(f"UPDATE t SET a = {each}" for each in values))]
-    assert {"99999", "-50", "0", "NULL"} <= set(kept)
-    assert len(kept) < 20
+@pytest.mark.parametrize(
+    "first", ["DROP SCHEMA public CASCADE", "DROP TABLE t", "CREATE TABLE alembic_version (v int)"]
+)
+def test_each_test_is_judged_on_a_new_copy_if_the_suite_migrates_before_it(first: str) -> None:
+    test = [first, "CREATE TABLE t ()", "INSERT INTO alembic_version VALUES (1)", "SELECT a FROM t"]
+    assert replayed(*test, *test) == test[-1:] * 2
+    assert len({copy for copy, *_ in recorded(*test, *test).transactions()}) == 2
 
 
-def test_many_reads_leave_room_for_the_writes_and_a_limit_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("pytest_swarm.database.sql.samples._MAX_BYTES_FOR_READS", 0)
-    queries = [each.format(n) for each in ("SELECT a FROM t WHERE a = {}", "UPDATE t SET a = {}") for n in (1, 2)]
-    assert replayed(*queries) == [queries[0], *queries[2:]]
-
-    monkeypatch.setattr("pytest_swarm.database.sql.samples._MAX_BYTES_FOR_WRITES", 0)
-    assert sampled(*queries).omitted == {"the tests wrote too many different values": 1}
-
-
-def test_the_rows_of_a_copy_are_reported_as_omitted() -> None:
-    assert sampled("COPY t (a) FROM STDIN", "COPY t (a) TO STDOUT").omitted == {"the log lacks the rows of COPY": 1}
-
-
-def test_a_table_may_be_named_like_a_function_that_waits() -> None:
-    assert replayed(row := "INSERT INTO sleep_logs (a) VALUES (1)", "SELECT sleep(9)", "SELECT pg_sleep(9)") == [row]
+def test_transactions_are_replayed_whole_in_the_order_of_their_ends() -> None:
+    queries = [
+        "1> BEGIN",
+        "1> SELECT 1",
+        "2> SELECT 2",
+        "3> SET autocommit=0",
+        "3> SELECT 3",
+        "1> COMMIT",
+        "3> SELECT 4",
+    ]
+    assert replayed(*queries) == ["SELECT 2", "SELECT 1; COMMIT", "SET autocommit=0; SELECT 3; SELECT 4"]
 
 
-def test_a_statement_that_fails_on_the_old_schema_still_uses_its_columns() -> None:
-    old = dataclasses.replace(baseline("SELECT a FROM t"), errors={(0, 0): Error("42804", "42804", "wrong type")})
-    assert old.use_of(DROPPED, TABLES).statements == 1
+def test_a_session_gets_its_own_settings_back() -> None:
+    recording = recorded("1> SET search_path TO s", "2> SELECT 2", "1> SELECT 1", "1> SELECT 1")
+    script = b"".join(Script("postgres").chunks(recording.transactions())).decode()
+    _, _, second, first = script.split("RESET ALL")
+    setting = b"SET search_path TO s".hex()
+    assert (second.count(setting), first.count(setting)) == (0, 1)
 
 
-def test_only_rows_that_were_together_are_replayed_together() -> None:
-    row = "INSERT INTO t VALUES (1)"
-    assert replayed(row, row) == [row, f"{row}; {row}"]
-    assert replayed(row, "ROLLBACK", row, "TRUNCATE t", row) == [row]
+def test_an_incomplete_replay_is_no_result() -> None:
+    with pytest.raises(ValueError, match="ended early"):
+        Script("postgres").errors_in("")
 
 
-def test_only_an_update_of_constants_loses_its_condition() -> None:
-    old = baseline("INSERT INTO t VALUES (1)", "UPDATE t SET a = ' WHERE ' WHERE b", "UPDATE t SET a = a - 1 WHERE b")
-    assert [each[1].text for each in updates_of_a_row(old.working(), "postgres")] == ["UPDATE t SET a = ' WHERE ' "]
+def test_a_schema_is_implied_only_by_a_table_that_no_other_has() -> None:
+    shapes = [Shape("SELECT a FROM users JOIN orders JOIN archive.old")]
+    assert implied_schemas(shapes, ["auth.users", "shop.users", "shop.orders", "archive.old"]) == ["shop"]
+
+
+def test_whatever_is_not_replayed_is_counted() -> None:
+    own = ["INSERT INTO sleep (a) VALUES (1)", "CREATE TEMP TABLE r AS SELECT a FROM t", "REFRESH MATERIALIZED VIEW v"]
+    others = ["SELECT pg_sleep(9)", "SET GLOBAL general_log = 0", "KILL 5", "COPY t (a) FROM STDIN", "SHOW ALL"]
+    recording = recorded(*own, *others)
+    assert replayed(*own, *others) == [*own, "SELECT a FROM t"]
+    assert recording.of_setup == 1
+    assert recording.omitted == {
+        "they wait, or affect the whole server": 2,
+        "they begin with KILL": 1,
+        "the log lacks the rows of COPY": 1,
+    }
+
+
+def test_the_migration_gets_the_rows_of_one_moment() -> None:
+    row = "INSERT INTO t VALUES ({})".format
+    recording = recorded(row(1), "TRUNCATE t", row(2), "BEGIN", row(3), "SELECT a FROM t", row(4), "ROLLBACK", row(5))
+    steps = [step for *_, steps in until_fullest(recording.transactions, {"t"}) for step in steps]
+    assert [step.text.decode() or step.shape.text for step in steps] == [row(2), row(3), row(4), "COMMIT"]
+
+
+def test_only_an_error_that_the_old_schema_lacks_counts() -> None:
+    old = baseline("INSERT INTO t VALUES (1)", "INSERT INTO t VALUES (1)")
+    (shape,) = old.counts
+    duplicate = Error("23505", "duplicate key")
+    old = dataclasses.replace(old, errors={(1, shape): duplicate})
+    assert not old.failures({(1, shape): duplicate}, TABLES, ())
+    assert old.failures({(0, shape): duplicate}, TABLES, ())
+    assert old.failures({(1, shape): Error("23502", "null value")}, TABLES, ())
+
+
+@pytest.mark.parametrize(("error", "reason"), [(Error("42804", "wrong type"), False), (Error("02000", NO_ROW), True)])
+def test_a_statement_without_effect_still_uses_its_columns(error: Error, reason: bool) -> None:
+    old = baseline("SELECT 1 FROM t", "UPDATE t SET a = 1")
+    old = dataclasses.replace(old, errors={(1, Shape("UPDATE t SET a = ?")): error})
+    use = old.use_of(DROPPED, TABLES)
+    assert (use.statements, "met no row" in use.reason) == (1, reason)
 
 
 def test_the_schema_of_a_single_test_is_dropped_from_names() -> None:
@@ -149,13 +194,13 @@ def test_the_schema_of_a_single_test_is_dropped_from_names() -> None:
 
 
 def test_a_worker_is_no_test() -> None:
-    assert sampled("SELECT a FROM t", host="worker").sent == 0
+    assert recorded("SELECT a FROM t", host="worker").sent == 0
 
 
 def test_writes_to_the_applications_database_are_noticed() -> None:
-    assert sampled("TRUNCATE t", database="shop").has_changed_data
-    assert sampled('DROP DATABASE IF EXISTS "shop"').has_changed_data
-    assert not sampled("SELECT 1", "CREATE DATABASE test", database="shop").has_changed_data
+    assert recorded("TRUNCATE t", database="shop").has_changed_data
+    assert recorded('DROP DATABASE IF EXISTS "shop"').has_changed_data
+    assert not recorded("SELECT 1", "CREATE DATABASE test", database="shop").has_changed_data
 
 
 @pytest.mark.parametrize(
@@ -163,13 +208,15 @@ def test_writes_to_the_applications_database_are_noticed() -> None:
     [
         ('invalid input syntax for type integer: "hunter2" x"', "invalid input syntax for type integer: ?"),
         ("Incorrect integer value: 'hunt' er...' for column 'a'", "Incorrect integer value: ? for column 'a'"),
+        ("Duplicate entry 'é-😀 7' for key 'a'", "Duplicate entry ? for key 'a'"),
+        ("cannot update seeded finding of ann@example.com", "cannot update ? of ?"),
         ("hunter2 is not allowed", "? is not allowed"),
         ("Field 'a' doesn't have a default value", "Field 'a' doesn't have a default value"),
     ],
 )
 def test_an_error_shows_names_but_no_values(error: str, shown: str) -> None:
     old = baseline("INSERT INTO t VALUES ('hunter2')")
-    (failure,) = old.failures({(0, 0): Error("1", "22000", error)}, TABLES, (), {})
+    (failure,) = old.failures({(0, *old.counts): Error("22000", error)}, TABLES, ())
     assert (failure.statement, failure.error) == ("INSERT INTO t VALUES (?)", shown)
 
 
@@ -214,14 +261,13 @@ def test_a_failing_statement_fails_the_release_unless_it_is_accepted() -> None:
     assert verdict(accept(audits, [structs.replace(failure.entry, name="another")]))[0].result is Word.FAILED
 
 
-LOOKUP = "INSERT INTO u VALUES (1)", "WITH x AS (SELECT a FROM u) INSERT INTO t VALUES ((SELECT a FROM x))"
+def test_the_verdict_says_what_was_not_tested() -> None:
+    audit = structs.replace(WORKING, sent=9, of_setup=2, omitted={"why": 1}, migrated_rows={"t": 0, "u": 3})
+    conclusion, _ = verdict(Audits(statements=audit))
+    assert "Left out 3 of 9 statements" in conclusion.totals
+    assert any("met no row in t," in warning for warning in conclusion.warnings)
 
 
-def test_an_insert_also_runs_after_the_rows_that_it_looks_up() -> None:
-    assert replayed(*LOOKUP) == [*LOOKUP, "; ".join(LOOKUP)]
-
-
-@pytest.mark.parametrize(("index", "column", "count"), [(1, "a", 1), (1, "u_id", 0), (0, "a", 0)])
-def test_after_those_rows_only_its_own_failure_counts(index: int, column: str, count: int) -> None:
-    errors = {(2, index): Error("23502", "23502", f'null value in column "{column}" of relation "t"')}
-    assert len(baseline(*LOOKUP).failures(errors, TABLES, [DROPPED], ())) == count
+def test_a_failed_suite_without_a_report_is_asked_for_one() -> None:
+    _, problems = verdict(Audits(statements=structs.replace(WORKING, tests_failure="it exited with 1")))
+    assert "$JUNIT_XML" in str(problems)
