@@ -38,7 +38,10 @@ class SqlFinding(FindingKind):
         "JUnit report to $JUNIT_XML, which shows whether half of them pass",
     )
     SQL_NO_ROWS = Severity.CAVEAT, "the migration met no row in {tables}, and may fail on real data: add a --seed"
-    SQL_UNMET = Severity.NOTE, "{count} of the distinct updates and deletes met no row, so no constraint or trigger"
+    SQL_UNMET = (
+        Severity.NOTE,
+        "{count} of the distinct updates and deletes met no row, and so tested no constraint or trigger",
+    )
     SQL_PARTIAL = Severity.CAVEAT, "on the old version, {failure}, so statements may be missing"
     SQL_OMITTED = Severity.CAVEAT, "{count} of the statements were not replayed, because {reason}"
     SQL_INCONCLUSIVE = Severity.CAVEAT, "a statement fails on the new schema, but does not count, as {doubt}: {error}"
@@ -65,7 +68,7 @@ class StatementsAudit(Audit, frozen=True, kw_only=True):
     """The SQL of the old version's tests, replayed on both schemas. Distinct statements differ in more than values."""
 
     sent: int = 0
-    of_setup: Annotated[int, Meta(description="Those that build or inspect the schema; not replayed.")] = 0
+    of_setup: Annotated[int, Meta(description="Those that migrate or clean the tests' database; not judged.")] = 0
     omitted: Annotated[dict[str, int], Meta(description="The others that were not replayed, by the reason.")] = field(
         default_factory=dict
     )

@@ -63,7 +63,7 @@ def migration(*, is_postgres: bool) -> list[str]:
     def trigger(table: str, value: str) -> str:
         head = f"CREATE TRIGGER fill_{table} BEFORE INSERT ON {table} FOR EACH ROW"
         if not is_postgres:
-            return f"{head} SET NEW.d = {value}"
+            return f"{head.replace('CREATE', 'CREATE DEFINER = ann')} SET NEW.d = {value}"
         function = f"CREATE FUNCTION {table}() RETURNS trigger AS 'BEGIN NEW.d = {value}; RETURN NEW; END'"
         return f"{function} LANGUAGE plpgsql; {head} EXECUTE FUNCTION {table}()"
 

@@ -30,6 +30,7 @@ SELECT JSON_ARRAY(routine_type, routine_name, '') FROM information_schema.routin
 SELECT JSON_ARRAY('TRIGGER', trigger_name, '') FROM information_schema.triggers WHERE trigger_schema = DATABASE()
 ORDER BY action_order
 """
+_DEFINER = re.compile(r" DEFINER=\S+")
 _ESCAPE, _ESCAPES = re.compile(r"\\(.)"), {"n": "\n", "t": "\t", "0": "\0"}
 
 
@@ -61,21 +62,23 @@ def _postgres_copy(server: Server, database: str, tables: Collection[str]) -> st
 def _mysql_copy(server: Server, database: str) -> str:
     """Not every image has mysqldump."""
     source = _quoted(database)
-    objects = catalog.rows_of(server.query([f"USE {source}", "SET group_concat_max_len = 1000000", _MYSQL_OBJECTS]))
-    shows = "".join(f"SHOW CREATE {kind} {_quoted(name)};\n" for kind, name, _ in objects or ())
+    queries = [f"USE {source}", "SET group_concat_max_len = 1000000", _MYSQL_OBJECTS]
+    objects = catalog.rows_of(server.query(queries)) or []
+    shows = "".join(f"SHOW CREATE {kind} {_quoted(name)};\n" for kind, name, _ in objects)
     command, environment = server.command()
-    output = server.container.feed([*command, database], environment, [f"{shows}exit\n".encode()], _DUMP_SECONDS)
+    output = server.container.run([*command, "-e", shows, database], environment)
     rows = [line.split("\t") for line in output.text.split("\n")[:-1]]
-    if len(rows) != len(objects or ()):
+    if len(rows) != len(objects):
         raise Unreadable(f"the definitions in {database} could not be read")
-    names = "|".join(re.escape(name) for _, name, _ in objects or ())
+    names = "|".join(re.escape(name) for _, name, _ in objects)
     qualifier = re.compile(rf"(?<!\w)`?{re.escape(database)}`?\.(?=`?(?:{names})\b)")
     lines = ["connect", f"DROP DATABASE IF EXISTS {COPY}; CREATE DATABASE {COPY};", f"connect {COPY}", "DELIMITER ;;;"]
     lines.append("SET foreign_key_checks = 0, sql_mode = 'NO_AUTO_VALUE_ON_ZERO';;;")
     views = []
-    for (kind, name, columns), row in zip(objects or (), rows, strict=True):
+    for (kind, name, columns), row in zip(objects, rows, strict=True):
         escaped = row[1] if kind in ("TABLE", "VIEW") else row[2]
         definition = qualifier.sub("", _ESCAPE.sub(lambda found: _ESCAPES.get(found[1], found[1]), escaped))
+        definition = _DEFINER.sub("", definition, count=1)  # that account has no rights in the copy
         if kind == "TABLE":
             table = _quoted(name)
             lines.append(f"{definition};;;\nINSERT INTO {table} ({columns}) SELECT {columns} FROM {source}.{table};;;")

@@ -32,7 +32,7 @@ _PATTERNS = {
     Kind.SAVEPOINT: r"SAVEPOINT|RELEASE|ROLLBACK (?:\w+ )?TO ",
     Kind.COMMIT: r"COMMIT|END\b",
     Kind.ROLLBACK: r"ROLLBACK|ABORT",
-    Kind.UNSAFE: r"SET .*\b(?:GLOBAL|PERSIST\w*|PASSWORD)\b(?! ?=)|.*\bINTO (?:OUT|DUMP)FILE\b"
+    Kind.UNSAFE: r"SET (?:PASSWORD|.*\b(?:GLOBAL|PERSIST\w*))\b|.*\bINTO (?:OUT|DUMP)FILE\b"
     r"|.*(?<!INTO )\b(?:pg_sleep\w*|sleep|pg_\w+_backend|dblink\w*) ?\(",
     Kind.SETTING: r"SET (?!TRANSACTION|STATEMENT)|RESET (?!MASTER|BINARY|SLAVE|REPLICA)|SELECT [\w.]*set_config ?\(",
     Kind.REBUILD: r"(?:CREATE|DROP) DATABASE |DROP SCHEMA ",

@@ -17,14 +17,16 @@ from pytest_swarm.database.sql.log_formats import Entry
 from pytest_swarm.database.sql.scripts import Step, Transaction
 from pytest_swarm.database.sql.shapes import Shape, Statement, statements_in
 from pytest_swarm.database.sql.suite_setup import Sent, classified
+from pytest_swarm.observers.container_access import Unreadable
 
 _MAX_BYTES, _SHAPE_BYTES = 96 << 20, 2000
 """An estimate of the memory, beyond which no new shape is kept."""
 _MAX_SETTINGS = 100
+_OF_THE_SESSION = (Kind.BEGIN, Kind.COMMIT, Kind.ROLLBACK, Kind.SAVEPOINT, Kind.SETTING)
 _OF_A_DATABASE = re.compile(r"(?:CREATE|DROP) DATABASE (?:IF (?:NOT )?EXISTS )?[\"`]?([^\"` ]+)", re.IGNORECASE)
 _COPY = re.compile(r"^COPY\s+([^\s(]+)\s*\(([^()]+)\)\s*(?:FROM|TO)\s.*", re.IGNORECASE | re.DOTALL)
 _COPY_IN = re.compile(r"COPY [^()]+\([^()]+\) ?FROM ", re.IGNORECASE)
-_AUTOCOMMIT = re.compile(r"[\w.@ ]*\bautocommit\s*=\s*'?(\w+)'?(?=\s*(?:,|$))", re.IGNORECASE)
+_AUTOCOMMIT = re.compile(r"\bautocommit\s*=\s*'?(\w+)", re.IGNORECASE)
 _IN_ORDER = """
 SELECT unit, copy, session, is_explicit, settings, shape, text, is_judged
 FROM (SELECT unit, copy, max(rowid) AS last FROM steps GROUP BY unit ORDER BY copy, last LIMIT -1)
@@ -41,6 +43,15 @@ class _Session:
     unit: int = 0
     """The number of its open transaction, or 0."""
     copy: int = 0
+
+    def set(self, text: str, shape: Shape) -> None:
+        name = text.partition(",")[0] if shape.verb == "SELECT" else shape.text
+        self.settings.pop(name, None)
+        if len(self.settings) < _MAX_SETTINGS:
+            self.settings[name] = text
+        self.joined = "\0".join(self.settings.values()).encode(errors="surrogateescape")
+        if autocommit := _AUTOCOMMIT.search(text):
+            self.autocommits = autocommit[1].upper() not in ("0", "OFF", "FALSE")
 
 
 class Recording:
@@ -63,9 +74,10 @@ class Recording:
         self._sessions: dict[str, _Session] = collections.defaultdict(_Session)
         self._numbers = itertools.count(1)
         self._copies: dict[str, int] = collections.defaultdict(self._numbers.__next__)
+        self._used: set[int] = set()
         self._bytes = 0
         self._file = sqlite3.connect("", check_same_thread=False)  # SQLite unlinks it at once
-        weakref.finalize(self, self._file.close)
+        weakref.finalize(self, self._file.close).atexit = False
         self._file.execute("CREATE TABLE steps (unit, copy, session, is_explicit, settings, shape, text, is_judged)")
 
     def read(self, entries: Iterable[Entry], is_service: Callable[[str], bool]) -> None:
@@ -81,8 +93,11 @@ class Recording:
                     self.omitted["they are longer than 1 MB"] += 1
 
         rows = itertools.starmap(self._row, classified(of_the_tests(), self._dialect))
-        self._file.executemany("INSERT INTO steps VALUES (?, ?, ?, ?, ?, ?, ?, ?)", filter(None, rows))
-        self._file.execute("CREATE INDEX units ON steps (unit, copy)")
+        try:
+            self._file.executemany("INSERT INTO steps VALUES (?, ?, ?, ?, ?, ?, ?, ?)", filter(None, rows))
+            self._file.execute("CREATE INDEX units ON steps (unit, copy)")
+        except sqlite3.Error as error:
+            raise Unreadable(f"its log could not be kept in the temporary folder: {error}") from None
 
     def transactions(self) -> Iterator[Transaction]:
         """Those on one database follow each other. A statement outside a transaction is one by itself."""
@@ -104,7 +119,7 @@ class Recording:
         number, kind = self.shapes[shape]
         session = self._sessions[sent.session]
         if kind is Kind.SETTING:
-            kind = _set(session, Statement(text, shape))
+            session.set(text, shape)
         self._note_effect(sent.database, shape, kind)
         if kind is Kind.BEGIN:
             session.is_in_transaction = True
@@ -116,8 +131,11 @@ class Recording:
             self.omitted[f"they begin with {shape.verb}"] += 1
         else:
             is_judged = kind is not Kind.HOUSEKEEPING and not (sent.is_fixture or is_migration)
+            self.of_setup += not is_judged
             is_explicit = session.is_in_transaction or not session.autocommits
             copy = self._copies[sent.database]
+            if kind not in _OF_THE_SESSION:
+                self._used.add(copy)
             unit = session.unit if session.unit and session.copy == copy else next(self._numbers)
             has_ended = kind in (Kind.COMMIT, Kind.ROLLBACK)
             session.is_in_transaction &= not has_ended
@@ -146,21 +164,6 @@ class Recording:
         if kind is Kind.REBUILD:
             named = _OF_A_DATABASE.match(shape.text)
             database = named[1] if named else database
-            self._copies.pop(database, None)
+            if self._copies[database] in self._used:
+                del self._copies[database]
         self.has_changed_data |= database in self._databases
-
-
-_OF_THE_SESSION = (Kind.BEGIN, Kind.COMMIT, Kind.ROLLBACK, Kind.SAVEPOINT, Kind.SETTING)
-
-
-def _set(session: _Session, statement: Statement) -> Kind:
-    """Note a setting, and return what the statement amounts to."""
-    text, shape = statement
-    name = text.partition(",")[0] if shape.verb == "SELECT" else shape.text
-    session.settings.pop(name, None)
-    if len(session.settings) < _MAX_SETTINGS:
-        session.settings[name] = text
-    session.joined = "\0".join(session.settings.values()).encode(errors="surrogateescape")
-    if autocommit := _AUTOCOMMIT.match(text):
-        session.autocommits = autocommit[1].upper() not in ("0", "OFF", "FALSE")
-    return Kind.SETTING

@@ -73,7 +73,7 @@ def _errors(
         path += "".join(', "{}"'.format(name.replace('"', '""')) for name in schemas)
         options = (re.sub(r"[\s\\]", r"\\\g<0>", option) for option in (*settings, path, *_OPTIONS, *_QUIET))
         environment["PGOPTIONS"] = " ".join(f"-c {option}" for option in options)
-        command += ["-q", "-f", "-"]
+        command += ["-q", "-v", "VERBOSITY=verbose", "-v", "SHOW_CONTEXT=never", "-f", "-"]
     else:
         command += [*_MYSQL_OPTIONS, f"--database={database}"]
     output = server.container.feed([*_WITHOUT_RESULTS, *command], environment, script.chunks(transactions), _SECONDS)

@@ -21,8 +21,6 @@ NO_ROW = "no row"
 _CHUNK_BYTES = 16 << 10
 # An error does not abort the transaction, so that the later statements are judged too.
 _FUNCTION = f"""
-\\set VERBOSITY verbose
-\\set SHOW_CONTEXT never
 CREATE FUNCTION pg_temp.run(hex text, needs_row bool) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE count bigint;
 BEGIN

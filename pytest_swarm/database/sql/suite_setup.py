@@ -94,7 +94,7 @@ def classified(entries: Iterable[Entry], dialect: str) -> Iterator[tuple[Sent, b
         statements = list(statements_in(entry.query, syntax, entry.parameters))
         roles = list(map(_role, statements))
         is_migration = _Role.WRITES_HISTORY in roles or _Role.CHANGES_COLUMNS in roles
-        is_fixture = len(roles) > 1 and any(roles)
+        is_fixture = len(roles) > 1 and any(roles) and statements[-1].shape.verb != "ROLLBACK"
         for statement, role in zip(statements, roles, strict=True):
             if role:
                 _advance(session, role, sessions.values())

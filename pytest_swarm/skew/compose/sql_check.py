@@ -85,7 +85,7 @@ class SqlCheck:
                 with self._noting(name):
                     self._replay_on_new(name)
         inserted = {shape.written for old in self._baselines for shape in old.judged if shape.verb == "INSERT"}
-        if self._touched & inserted and not self._unreadable:
+        if self._touched & inserted and not (self._failures or self._unreadable):
             with self._step("migrating the tests' rows in a second stack"), another_stack() as backend:
                 self._migrate_rows(backend)
 
