@@ -14,7 +14,7 @@ from pytest_swarm.database.sql.shapes import Shape
 
 _ENOUGH_ROWS = 2
 """A unique index needs as many."""
-_COMMIT = Step(Shape("COMMIT"), Kind.COMMIT, b"", b"", is_judged=False)
+_COMMIT = Step(Shape("COMMIT"), Kind.COMMIT, "COMMIT", is_judged=False)
 
 
 def until_fullest(transactions: Callable[[], Iterable[Transaction]], wanted: Collection[str]) -> Iterator[Transaction]:
@@ -49,7 +49,7 @@ def _period(transactions: Iterable[Transaction], wanted: Collection[str]) -> tup
                 savepoints.append(rows.copy())
             elif shape.verb == "RELEASE" and savepoints[1:]:
                 savepoints.pop()
-            elif shape.verb == "ROLLBACK":
+            elif shape.verb == "ROLLBACK" and transaction.is_explicit:
                 rows = savepoints[-1].copy()
             elif shape.verb == "INSERT" and shape.written in wanted:
                 rows[shape.written] += 1

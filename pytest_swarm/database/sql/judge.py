@@ -14,7 +14,7 @@ from pytest_swarm.database.catalog import name_of
 from pytest_swarm.database.comparison import Table
 from pytest_swarm.database.sql.masking import masked, words_in
 from pytest_swarm.database.sql.scripts import NO_ROW, Error, Place
-from pytest_swarm.database.sql.shapes import Shape
+from pytest_swarm.database.sql.shapes import Shape, bare
 
 _MAX_QUOTED = 4000
 _TIMEOUTS = ("57014", "1969", "3024")
@@ -147,10 +147,6 @@ def implied_schemas(shapes: Iterable[Shape], tables: Iterable[str]) -> list[str]
 def quoted(shape: Shape) -> str:
     text = name_of(shape.text.encode(errors="replace").decode())
     return text if len(text) <= _MAX_QUOTED else f"{text[: _MAX_QUOTED // 2]} ... {text[-_MAX_QUOTED // 2 :]}"
-
-
-def bare(table: str) -> str:
-    return table.rpartition(".")[2].lower()
 
 
 def _words_of(tables: Mapping[str, Table]) -> set[str]:

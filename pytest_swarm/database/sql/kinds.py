@@ -9,7 +9,7 @@ from collections.abc import Collection
 from pytest_swarm.database.sql.shapes import Shape
 
 
-class Kind(enum.Enum):
+class Kind(enum.IntEnum):
     BEGIN = enum.auto()
     COMMIT = enum.auto()
     ROLLBACK = enum.auto()

@@ -14,9 +14,10 @@ from pytest_swarm.database.logins import MYSQL, POSTGRES
 from pytest_swarm.database.servers import Server
 from pytest_swarm.database.sql.copies import COPY, copying
 from pytest_swarm.database.sql.fullest import until_fullest
-from pytest_swarm.database.sql.judge import Baseline, bare, implied_schemas
+from pytest_swarm.database.sql.judge import Baseline, implied_schemas
 from pytest_swarm.database.sql.recording import Recording
 from pytest_swarm.database.sql.scripts import Error, Place, Script, Transaction
+from pytest_swarm.database.sql.shapes import bare
 from pytest_swarm.observers.container_access import Unreadable
 
 _SECONDS = 1800.0

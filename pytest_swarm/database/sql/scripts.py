@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 from pytest_swarm.database.logins import MYSQL, POSTGRES
 from pytest_swarm.database.sql.kinds import Kind
-from pytest_swarm.database.sql.shapes import Shape
+from pytest_swarm.database.sql.shapes import Shape, bare
 
 NO_ROW = "no row"
 """The text of the error for an UPDATE or a DELETE that has met none."""
@@ -66,16 +66,14 @@ _SYNTAX = {
 }
 # A test's own schema does not exist in the copy.
 _DEFAULT_PATH = "DO $$BEGIN IF current_schema() IS NULL THEN RESET search_path; END IF; END$$;"
-_PLAIN_SAVEPOINT = re.compile(rb"""[\w ]+(?:"[\w .-]+"|`[\w .-]+`)?""")
+_PLAIN_SAVEPOINT = re.compile(r"""[\w ]+(?:"[\w .-]+"|`[\w .-]+`)?""")
 _TRUNCATE = re.compile(r"TRUNCATE\s+(?:TABLE\s)?(.*?)(\s+\w+\s+IDENTITY)?(?:\s+CASCADE|\s+RESTRICT)?", re.I | re.DOTALL)
 
 
 class Step(NamedTuple):
     shape: Shape
     kind: Kind
-    text: bytes
-    settings: bytes
-    """The session's SET statements so far, separated by NUL."""
+    text: str
     is_judged: bool
 
 
@@ -83,6 +81,8 @@ class Transaction(NamedTuple):
     copy: int
     """Differs for each database, and after the tests have rebuilt one."""
     session: str
+    settings: tuple[str, ...]
+    """The session's SET statements before it."""
     is_explicit: bool
     steps: Iterable[Step]
 
@@ -113,6 +113,8 @@ class Script:
         self._lines = array.array("L")
         self._copying: set[int] = set()
         self._count = 0
+        self._settings: tuple[str, ...] | None = None
+        """Those of the connection, if they are known."""
 
     def chunks(self, transactions: Iterable[Transaction]) -> Iterator[bytes]:
         chunk = bytearray()
@@ -140,51 +142,48 @@ class Script:
 
     def _texts(self, transactions: Iterable[Transaction]) -> Iterator[str]:
         copy = session = None
-        settings = b""
         for transaction in transactions:
-            is_open = False
-            for index, step in enumerate(transaction.steps):
-                if transaction.copy != copy:
-                    self._copying.update(range(self._count + 1, self._count + self._new_copy.count("\n") + 1))
-                    yield self._new_copy + self._syntax.connected
-                    copy = transaction.copy
-                    session = None
-                if session is None or (transaction.session != session and step.settings != settings):
-                    yield self._syntax.new_session
-                    yield from map(self._setting, filter(None, step.settings.split(b"\0")))
-                session = transaction.session
-                settings = step.settings
-                if index == 0 and transaction.is_explicit:
-                    yield self._syntax.begin
-                is_open = transaction.is_explicit and step.kind not in (Kind.COMMIT, Kind.ROLLBACK)
+            if transaction.copy != copy:
+                self._copying.update(range(self._count + 1, self._count + self._new_copy.count("\n") + 1))
+                yield self._new_copy + self._syntax.connected
+                copy = transaction.copy
+                self._settings = session = None
+            if transaction.session != session and transaction.settings != self._settings:
+                yield self._syntax.new_session
+                yield from map(self._setting, transaction.settings)
+            session = transaction.session
+            self._settings = transaction.settings
+            if transaction.is_explicit:
+                yield self._syntax.begin
+            for step in transaction.steps:
                 if step.is_judged:
                     self._lines.append(self._count + 1)
                     self.shapes.append(step.shape)
-                yield self._statement(step)
-            if is_open:
+                yield self._query(step.shape, step.text) if step.kind is Kind.QUERY else self._control(step)
+            if transaction.is_explicit:  # the connection may have closed instead
                 yield self._syntax.end.format("ROLLBACK")
 
-    def _statement(self, step: Step) -> str:
-        shape, kind, text, *_ = step
-        if kind in (Kind.COMMIT, Kind.ROLLBACK):
-            return self._syntax.end.format(kind.name)
-        if kind is Kind.SETTING:
-            return self._setting(text)
-        if kind is Kind.SAVEPOINT and _PLAIN_SAVEPOINT.fullmatch(text):
-            return f"{text.decode()};"
+    def _query(self, shape: Shape, text: str) -> str:
         if shape.verb in ("UPDATE", "DELETE") and not shape.empties:
-            return self._syntax.run_on_rows.format(text.hex())
-        if shape.verb == "TRUNCATE" and self._dialect == POSTGRES:
-            text = self._truncation(text)
-        line = self._syntax.run.format(text.hex())
+            return self._syntax.run_on_rows.format(_hex(text))
+        if self._dialect == POSTGRES and (cleanup := _TRUNCATE.fullmatch(text)):
+            names = [name for name in cleanup[1].split(",") if bare(name).strip('" ') not in self._gone]
+            text = f"TRUNCATE {','.join(names)} {cleanup[2] or ''} CASCADE" if names else "SELECT"
+        line = self._syntax.run.format(_hex(text))
         is_unchecked = self._dialect == MYSQL and shape.verb == "INSERT" and self._new_copy
         return _UNCHECKED.format(line) if is_unchecked else line
 
-    def _setting(self, text: bytes) -> str:
-        return self._syntax.run.format(text.hex()) + (_DEFAULT_PATH if self._dialect == POSTGRES else "")
+    def _control(self, step: Step) -> str:
+        if step.kind is Kind.SAVEPOINT and _PLAIN_SAVEPOINT.fullmatch(step.text):
+            return f"{step.text};"
+        if step.kind in (Kind.COMMIT, Kind.ROLLBACK):
+            return self._syntax.end.format(step.kind.name)
+        return self._setting(step.text)
 
-    def _truncation(self, text: bytes) -> bytes:
-        found = _TRUNCATE.fullmatch(text.decode(errors="replace"))
-        assert found is not None
-        names = [name for name in found[1].split(",") if name.rpartition(".")[2].strip('" ').lower() not in self._gone]
-        return f"TRUNCATE {','.join(names)} {found[2] or ''} CASCADE".encode() if names else b"SELECT"
+    def _setting(self, text: str) -> str:
+        self._settings = None
+        return self._syntax.run.format(_hex(text)) + (_DEFAULT_PATH if self._dialect == POSTGRES else "")
+
+
+def _hex(text: str) -> str:
+    return text.encode(errors="surrogateescape").hex()

@@ -68,6 +68,10 @@ _CLEANUP = re.compile(r"TRUNCATE |SELECT [\w.]*(?:truncate|clean|reset)\w*\(\??\
 _VERB = re.compile(r"[( ]*(\w*)")
 
 
+def bare(table: str) -> str:
+    return table.rpartition(".")[2].lower()
+
+
 def _unquoted(name: str) -> str:
     return name.strip('"`').lower()
 
@@ -119,26 +123,20 @@ def statements_in(query: str, syntax: str, parameters: Mapping[str, str] | None 
         yield Statement(query, _cached_shape(savepoint[1]))
         return
     tokens = _cached_tokens if parameters and len(query) < CACHED_CHARACTERS else _tokens
-    pieces: list[str] = []
-    values: list[str] = []
-    piece = ""
-    for found in tokens(query, syntax):
-        piece += found[0]
-        token = parameters.get(found[1], found[1]) if parameters else found[1]
+    text = masked = ""
+    for plain, found, *_ in tokens(query, syntax):
+        token = parameters.get(found, found) if parameters else found
         if token in ("", ";"):
-            if values or piece.strip():
-                masked = "?".join([*pieces, piece])
-                shape = _cached_shape(masked) if len(masked) < CACHED_CHARACTERS else _shape(masked)
-                yield Statement(("".join(map(str.__add__, pieces, values)) + piece).strip(), shape)
-            pieces, values, piece = [], [], ""
-        elif token == "NULL":
-            piece += token
+            if text := (text + plain).strip():
+                masked += plain
+                yield Statement(text, _cached_shape(masked) if len(masked) < CACHED_CHARACTERS else _shape(masked))
+            text = masked = ""
         elif token.startswith(_COMMENTS):
-            piece += " "
+            text += f"{plain} "
+            masked += f"{plain} "
         else:
-            pieces.append(piece)
-            values.append(token)
-            piece = ""
+            text += plain + token
+            masked += plain + (token if token == "NULL" else "?")
 
 
 def _tokens(query: str, syntax: str) -> Sequence[Sequence[str]]:

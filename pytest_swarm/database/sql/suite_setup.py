@@ -48,6 +48,9 @@ class _Role(enum.Enum):
     CLEANS = enum.auto()
 
 
+_OF_MIGRATIONS = {_Role.READS_HISTORY, _Role.WRITES_HISTORY, _Role.CHANGES_COLUMNS}
+
+
 class Sent(NamedTuple):
     statement: Statement
     session: str
@@ -93,7 +96,7 @@ def classified(entries: Iterable[Entry], dialect: str) -> Iterator[tuple[Sent, b
         syntax = _syntax_of(dialect, session.mode) if session.mode else dialect
         statements = list(statements_in(entry.query, syntax, entry.parameters))
         roles = list(map(_role, statements))
-        is_migration = _Role.WRITES_HISTORY in roles or _Role.CHANGES_COLUMNS in roles
+        is_migration = any(roles) and not _OF_MIGRATIONS.isdisjoint(roles)
         is_fixture = len(roles) > 1 and any(roles) and statements[-1].shape.verb != "ROLLBACK"
         for statement, role in zip(statements, roles, strict=True):
             if role:
@@ -101,7 +104,7 @@ def classified(entries: Iterable[Entry], dialect: str) -> Iterator[tuple[Sent, b
             elif dialect == MYSQL and _MODE.match(statement.shape.text):
                 session.mode = statement.text
             sent = Sent(statement, entry.session, entry.database, syntax, is_fixture)
-            waiting.append((sent, certain if is_migration or role is _Role.READS_HISTORY else session.span))
+            waiting.append((sent, certain if is_migration else session.span))
             size += len(statement.text) + _STATEMENT_BYTES
         while size > _LOOKAHEAD_BYTES:
             sent, span = waiting.popleft()

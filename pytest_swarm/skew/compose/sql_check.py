@@ -16,8 +16,8 @@ from pytest_swarm.database.audit import SchemaChange, TableUse
 from pytest_swarm.database.comparison import breaking_changes
 from pytest_swarm.database.probes import ServerProbe
 from pytest_swarm.database.sql import replay
-from pytest_swarm.database.sql.judge import Baseline, bare, quoted
-from pytest_swarm.database.sql.shapes import Shape
+from pytest_swarm.database.sql.judge import Baseline, quoted
+from pytest_swarm.database.sql.shapes import Shape, bare
 from pytest_swarm.observers.container_access import Unreadable, read_errors
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
