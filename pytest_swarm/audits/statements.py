@@ -13,6 +13,8 @@ from pytest_swarm.audits.base import Audit
 from pytest_swarm.database.audit import SchemaChange
 
 KEY = "statements_failed"
+ON_ROWS = "the migration, on the rows that the old tests wrote"
+"""Stands for the statement if the migration itself fails."""
 
 
 class SqlFinding(FindingKind):

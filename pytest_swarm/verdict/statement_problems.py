@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from pytest_swarm.audits.statements import KEY, FailedStatement, StatementsAudit
+from pytest_swarm.audits.statements import KEY, ON_ROWS, FailedStatement, StatementsAudit
 from pytest_swarm.verdict.drafts import Draft, Logged, Rank
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.wording import counted
@@ -31,6 +31,11 @@ def statement_drafts(audit: StatementsAudit | None) -> Iterator[Draft]:
         draft.known_changes = [first.change] if first.change else []
         draft.accept = [first.entry.key]
         draft.logged.append(Logged(first.service, first.error))
+        if first.statement == ON_ROWS:
+            draft.title = "The migration fails on the rows that the old tests wrote"
+            draft.fix = "Make the migration succeed on the data that the old version has written."
+            yield draft
+            continue
         draft.add("fails", f"{counted(len(statements), 'statement')} of the old tests, on the new schema only")
         column = first.change.column if first.change else ""
         draft.add("sql", *dict.fromkeys(_abridged(each, f"{column} {first.error}") for each in statements[:_QUOTED]))

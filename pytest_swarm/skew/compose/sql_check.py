@@ -8,9 +8,10 @@ from collections.abc import Callable, Iterator
 
 from msgspec import structs
 
+from pytest_swarm.analysis.exceptions import relevant_line
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.combinations import Outcome
-from pytest_swarm.audits.statements import FailedStatement, StatementsAudit
+from pytest_swarm.audits.statements import ON_ROWS, FailedStatement, StatementsAudit
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.database.audit import SchemaChange, TableUse
 from pytest_swarm.database.comparison import breaking_changes
@@ -129,8 +130,10 @@ class SqlCheck:
         try:
             self._migrate(backend)
         except OperationFailed as error:
-            reason = used[0].masked(str(error).partition(": ")[2], " ".join(shape.text for shape in self._migration))
-            raise OperationFailed(f"the migration fails on the rows that the old tests wrote: {reason}") from None
+            log = [line for run in backend.release_audit().migrations for line in run.log] or [str(error)]
+            names = " ".join(shape.text for shape in self._migration)
+            reason = used[0].masked(relevant_line(log) or log[-1], names)
+            self._failures.append(FailedStatement(service=used[0].service, statement=ON_ROWS, error=reason))
 
     def _count_rows(self, backend: ComposeBackend) -> None:
         for server, schema in backend.schemas.servers().values():

@@ -16,7 +16,7 @@ from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.audits.collection import Audits
 from pytest_swarm.audits.known_problems import accept
 from pytest_swarm.audits.release import ReleaseAudit
-from pytest_swarm.audits.statements import FailedStatement, StatementsAudit
+from pytest_swarm.audits.statements import ON_ROWS, FailedStatement, StatementsAudit
 from pytest_swarm.cluster.statement_lines import without_statements
 from pytest_swarm.database.audit import SchemaAudit, SchemaChange
 from pytest_swarm.database.comparison import Column, Table
@@ -257,6 +257,13 @@ def test_a_failing_statement_fails_the_release_unless_it_is_accepted() -> None:
     assert {"SELECT a FROM t", "db: no column a"} <= {each.text for each in problem.evidence}
     assert verdict(accept(audits, [failure.entry]))[0].safety[Step.ROLLOUT] is Safety.ACCEPTED
     assert verdict(accept(audits, [structs.replace(failure.entry, name="another")]))[0].result is Word.FAILED
+
+
+def test_a_migration_that_fails_on_rows_fails_the_release() -> None:
+    failure = FailedStatement(service="db", statement=ON_ROWS, error="invalid input")
+    conclusion, (problem,) = verdict(Audits(statements=structs.replace(WORKING, failures=(failure,))))
+    assert conclusion.result is Word.FAILED
+    assert problem.title.startswith("The migration fails on the rows")
 
 
 def test_the_verdict_says_what_was_not_tested() -> None:
