@@ -97,8 +97,8 @@ class Container:
         run = self.api.exec_create(self.id, list(command), environment=environment, stdin=True)["Id"]
         stream = self.api.exec_start(run, socket=True)
         connection = getattr(stream, "_sock", stream)
-        chunks = map(memoryview, data)
-        unsent = next(chunks, None)
+        chunks = iter(data)
+        unsent = next(chunks, b"")
 
         def read(size: int) -> bytes:
             """Send while there is nothing to read: a program whose output is not read stops reading."""
@@ -106,7 +106,7 @@ class Container:
             received = b""
             while len(received) < size:
                 while unsent and select.select([connection], [connection], [], seconds)[:2] == ([], [connection]):
-                    unsent = unsent[connection.send(bytes(unsent[:_SEND_BYTES])) :] or next(chunks, None)
+                    unsent = unsent[connection.send(unsent[:_SEND_BYTES]) :] or next(chunks, b"")
                 if not (chunk := connection.recv(size - len(received))):
                     break
                 received += chunk

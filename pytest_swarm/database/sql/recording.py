@@ -127,12 +127,13 @@ class Recording:
 
     def transactions(self) -> Iterator[Transaction]:
         """Those on one database follow each other."""
-        shapes = [(shape, kind) for shape, (_, kind) in self.shapes.items()]
+        shapes = list(self.shapes)
+        kinds = [kind for _, kind in self.shapes.values()]
         for _, rows in itertools.groupby(self._file.execute(_IN_ORDER), operator.itemgetter(0)):
             batches = (marshal.loads(data) for _, data in rows)
             (copy, session, settings, is_explicit), first = next(batches)
             saved = itertools.chain(first, itertools.chain.from_iterable(batch for _, batch in batches))
-            steps = (Step(*shapes[number], text, is_judged) for number, text, is_judged in saved)
+            steps = (Step(shapes[number], kinds[number], text, is_judged) for number, text, is_judged in saved)
             yield Transaction(copy, session, settings, is_explicit, steps)
 
     def _step(self, sent: Sent, is_migration: bool) -> tuple[_Unit, tuple[int, str, bool]] | None:
