@@ -109,7 +109,8 @@ class StatementsAudit(Audit, frozen=True, kw_only=True):
             found.append(SqlFinding.SQL_NOT_JUDGED(count=self.rejected, example=self.rejections[0].error))
         if self.without_rows:
             found.append(SqlFinding.SQL_UNMET(count=self.without_rows))
-        if empty := [table for table, rows in self.migrated_rows.items() if not rows]:
+        empty = [table for table, rows in self.migrated_rows.items() if not rows]
+        if empty and not self.failures:
             found.append(SqlFinding.SQL_NO_ROWS(tables=", ".join(empty)))
         return found
 
