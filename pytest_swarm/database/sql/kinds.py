@@ -34,7 +34,7 @@ _PATTERNS = {
     Kind.ROLLBACK: r"ROLLBACK|ABORT",
     Kind.UNSAFE: r"SET (?:PASSWORD|.*\b(?:GLOBAL|PERSIST\w*))\b|.*\bINTO (?:OUT|DUMP)FILE\b"
     r"|.*(?<!INTO )\b(?:pg_sleep\w*|sleep|pg_\w+_backend|dblink\w*) ?\(",
-    Kind.SETTING: r"SET (?!TRANSACTION|STATEMENT)|RESET (?!MASTER|BINARY|SLAVE|REPLICA)|SELECT [\w.]*set_config ?\(",
+    Kind.SETTING: r"SET (?!TRANSACTION |STATEMENT )|RESET (?!MASTER|BINARY|SLAVE|REPLICA)|SELECT [\w.]*set_config ?\(",
     Kind.REBUILD: r"(?:CREATE|DROP) DATABASE |DROP SCHEMA ",
     Kind.HOUSEKEEPING: r"SELECT [\w.]*setval ?\(|ALTER SEQUENCE \S+ RESTART|ALTER TABLE \S+ AUTO_INCREMENT\b",
     # The last is the query with which a cleanup, such as Laravel's, checks every table for rows.

@@ -151,6 +151,7 @@ def test_a_schema_is_implied_only_by_a_table_that_no_other_has() -> None:
 
 def test_whatever_is_not_replayed_is_counted() -> None:
     own = ["INSERT INTO sleep (a) VALUES (1)", "CREATE TEMP TABLE r AS SELECT a FROM t", "REFRESH MATERIALIZED VIEW v"]
+    own += ["SET statement_timeout = 0"]
     others = ["SELECT pg_sleep(9)", "SET GLOBAL general_log = 0", "KILL 5", "COPY t (a) FROM STDIN", "SHOW ALL"]
     recording = recorded(*own, *others)
     assert replayed(*own, *others) == [*own, "SELECT a FROM t"]
