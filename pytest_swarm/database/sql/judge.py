@@ -19,6 +19,8 @@ from pytest_swarm.database.sql.shapes import Shape, bare
 _MAX_QUOTED = 4000
 _TIMEOUTS = ("57014", "1969", "3024")
 _NO_TABLE = ("42P01", "1146")
+_CONSEQUENCES = ("34000", "26000", "1243")
+"""A cursor or a prepared statement is missing, because the statement that creates it has failed."""
 _NO_NAME = ("42703", "1054", *_NO_TABLE)
 _STAR = re.compile(r"(?:SELECT|RETURNING|DISTINCT|,) ?\*", re.IGNORECASE)
 
@@ -64,7 +66,7 @@ class Baseline:
         known = self._words | _words_of(new) | words_in(code)
         for shape, error in distinct:
             text = masked(error.text, known | words_in(shape.text))[:_MAX_QUOTED]
-            if (shape, text) in found or (shape.empties and error.code in _NO_TABLE):
+            if (shape, text) in found or error.code in _CONSEQUENCES or (shape.empties and error.code in _NO_TABLE):
                 continue
             tables = self.tables_in(shape)
             own = [change for change in changes if bare(change.table) in tables or not tables]

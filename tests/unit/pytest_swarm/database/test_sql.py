@@ -176,6 +176,7 @@ def test_only_an_error_that_the_old_schema_lacks_counts() -> None:
     duplicate = Error("23505", "duplicate key")
     old = dataclasses.replace(old, errors={(1, shape): duplicate})
     assert not old.failures({(1, shape): duplicate}, TABLES, ())
+    assert not old.failures({(0, shape): Error("34000", "no such cursor")}, TABLES, ())
     assert old.failures({(0, shape): duplicate}, TABLES, ())
     assert old.failures({(1, shape): Error("23502", "null value")}, TABLES, ())
 
