@@ -95,6 +95,11 @@ BREAKING = {
             ["ALTER TABLE t MODIFY a varchar(99) COLLATE utf8mb4_unicode_ci"],
             ["ALTER TABLE t MODIFY a varchar(99) COLLATE utf8mb4_bin UNIQUE"],
         ),
+        "trigger of a dropped column": Case(
+            [ROW, "DELETE FROM t WHERE id = 1"],
+            ["ALTER TABLE t DROP version"],
+            ["CREATE TRIGGER f AFTER DELETE ON t FOR EACH ROW INSERT INTO u VALUES (OLD.n, OLD.version)"],
+        ),
         "locked table": Case(["LOCK TABLES u WRITE", "UNLOCK TABLES", ROW], ["DROP TABLE u"]),
         "view of a view": Case(
             ["SELECT a FROM v"],

@@ -27,9 +27,10 @@ SELECT JSON_ARRAY(IF(t.table_type = 'VIEW', 'VIEW', 'TABLE'), t.table_name, (
   WHERE c.table_schema = DATABASE() AND c.table_name = t.table_name AND COALESCE(generation_expression, '') = ''))
 FROM information_schema.tables t WHERE t.table_schema = DATABASE();
 SELECT JSON_ARRAY(routine_type, routine_name, '') FROM information_schema.routines WHERE routine_schema = DATABASE();
-SELECT JSON_ARRAY('TRIGGER', trigger_name, '') FROM information_schema.triggers WHERE trigger_schema = DATABASE()
-ORDER BY action_order
+SELECT JSON_ARRAY('TRIGGER', trigger_name, event_object_table) FROM information_schema.triggers
+WHERE trigger_schema = DATABASE() ORDER BY action_order
 """
+_OF_THE_ROW = re.compile(r"\b(?:old|new)`?\.`?(\w+)")
 _DEFINER = re.compile(r" DEFINER=\S+")
 _ESCAPE, _ESCAPES = re.compile(r"\\(.)"), {"n": "\n", "t": "\t", "0": "\0"}
 
@@ -75,17 +76,24 @@ def _mysql_copy(server: Server, database: str) -> str:
     lines = ["connect", f"DROP DATABASE IF EXISTS {COPY}; CREATE DATABASE {COPY};", f"connect {COPY}", "DELIMITER ;;;"]
     lines.append("SET foreign_key_checks = 0, sql_mode = 'NO_AUTO_VALUE_ON_ZERO';;;")
     views = []
-    for (kind, name, columns), row in zip(objects, rows, strict=True):
+    tables: dict[str, str] = {}
+    for (kind, name, detail), row in zip(objects, rows, strict=True):
         escaped = row[1] if kind in ("TABLE", "VIEW") else row[2]
         definition = qualifier.sub("", _ESCAPE.sub(lambda found: _ESCAPES.get(found[1], found[1]), escaped))
         definition = _DEFINER.sub("", definition, count=1)  # that account has no rights in the copy
         if kind == "TABLE":
+            tables[name] = definition.lower()
             table = _quoted(name)
-            lines.append(f"{definition};;;\nINSERT INTO {table} ({columns}) SELECT {columns} FROM {source}.{table};;;")
+            lines.append(f"{definition};;;\nINSERT INTO {table} ({detail}) SELECT {detail} FROM {source}.{table};;;")
         elif kind == "VIEW":
             views.append(f"{definition};;;")
         else:
+            # A trigger outlives a column that it uses, but cannot be created without it.
+            used = set(_OF_THE_ROW.findall(definition.lower())) if kind == "TRIGGER" else set()
+            dropped = [column for column in used if f"\n  `{column}` " not in tables[detail]]
+            lines += [f"ALTER TABLE {_quoted(detail)} ADD `{column}` int;;;" for column in dropped]
             lines.append(f"SET sql_mode = '{row[1]}';;;\n{definition}\n;;;")
+            lines += [f"ALTER TABLE {_quoted(detail)} DROP `{column}`;;;" for column in dropped]
     # A view may need another, and the migration may have broken one. So these share the first unchecked line.
     return "\n".join([*lines, "DELIMITER ;", " ".join(views * min(len(views), 5)).replace(";;;", ";")])
 
