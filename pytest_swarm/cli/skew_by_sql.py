@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from collections.abc import Callable
 
 from msgspec import structs
 
@@ -23,22 +24,32 @@ from pytest_swarm.skew.compose.first_run import SuiteSql
 from pytest_swarm.skew.compose.sql_check import SqlCheck
 
 
+def another_stack(engine: Engine, compose: ComposeConfig) -> contextlib.AbstractContextManager[ComposeBackend]:
+    """Start the old version quietly: the first stack has printed the same steps and notes."""
+    return deployed(engine.for_another_stack(), compose, Progress(None), lambda *_: None)
+
+
 def started_again(
     engine: Engine, compose: ComposeConfig, progress: Progress, stacks: contextlib.ExitStack
 ) -> ComposeBackend:
     """Replace the `stacks` by a new one. The tests may have dropped its tables, or emptied its list of migrations."""
     progress(step := "starting the old version again, because the tests have changed its database")
     stacks.close()
-    with progress.durations.of(step):  # the first stack has printed the same steps and notes
-        return stacks.enter_context(deployed(engine.for_another_stack(), compose, Progress(None), lambda *_: None))
+    with progress.durations.of(step):
+        return stacks.enter_context(another_stack(engine, compose))
 
 
 def check_sql(
-    backend: ComposeBackend, sql: SuiteSql, config: CheckConfig, measure: MeasureConfig, progress: Progress
+    backend: ComposeBackend,
+    sql: SuiteSql,
+    config: CheckConfig,
+    measure: MeasureConfig,
+    progress: Progress,
+    second_stack: Callable[[], contextlib.AbstractContextManager[ComposeBackend]],
 ) -> Result:
     check, failure, started = SqlCheck(backend, sql, progress), "", clock.now()
     try:
-        check.run()
+        check.run(second_stack)
     except (OperationFailed, DeadlineExceeded) as error:
         failure = str(error)
     audits = check.audits()  # before the restart, in which the old version may change the schema
