@@ -13,6 +13,7 @@ from pytest_swarm.analysis.classification import Rules
 from pytest_swarm.load import read_back, validation, workers
 from pytest_swarm.load.routes import RouteSettings, check_routes, distinct_routes
 from pytest_swarm.load.url import Destination, destination, read_connect_to, read_url
+from pytest_swarm.load.workers import MAX_WORKERS
 from pytest_swarm.runtime.arguments import annotations_of, read, read_keywords
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.messages import Message
@@ -105,8 +106,8 @@ class SharedOptions(TypedDict, total=False):
     websocket: str | None
     websocket_message: str | None
     websocket_heartbeat: str | None
-    workers: int
-    remote_workers: int
+    workers: Annotated[int, integer_between(0, MAX_WORKERS)]
+    remote_workers: Annotated[int, integer_between(0, MAX_WORKERS)]
     master_address: str | None
 
 

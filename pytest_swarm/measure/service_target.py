@@ -278,7 +278,8 @@ class ServiceTarget:
         ended = max((record.finished for record in output.records), default=math.inf)
         is_awaited = any(not operation.is_fault and operation.finished > ended for operation in self.operations)
         findings = []
-        for service in dict.fromkeys([self.service, *self.swarm.services]):
+        others = [service for service in self.swarm.services if service is not self.service]
+        for service in (self.service, *others):
             # The service may be removed, and a fault may keep the managers from responding.
             with contextlib.suppress(*api_errors()):
                 state = service.inspect()

@@ -49,7 +49,7 @@ FAKE_LOAD = """
         engine = SimpleNamespace(name="orchestrator")
         return SimpleNamespace(
             directory=directory, services=[], reset=nothing, heal=nothing, engine=engine, confidential=set(),
-            _log_archive=LogArchive(), progress=print,
+            _log_archive=LogArchive(), progress=print, service=lambda name: None,
         )
 
 
@@ -92,7 +92,7 @@ def test_a_marker_wins_for_the_keys_it_names(project: pytest.Pytester) -> None:
 
         @pytest.mark.loss_budget(lost=3, refused=0)
         def test_it(load):
-            with load(None) as run:
+            with load("web") as run:
                 pass
             print(f"allowed: {run.budget}")
     """
@@ -159,7 +159,7 @@ def test_github_annotates_the_test_that_exceeded_its_budget(
 
         @pytest.mark.loss_budget(duplicates=0)
         def test_it(load):
-            with load(None):
+            with load("web"):
                 pass
     """
     run(project, source).stdout.no_fnmatch_line("::error*")
@@ -183,7 +183,7 @@ def test_reports_say_that_a_test_expects_its_exceeded_budget(
         @pytest.mark.loss_budget(duplicates=0)
         @pytest.mark.parametrize("passes", [True, False])
         def test_it(load, passes):
-            with pytest.raises(BudgetBroken), load(None):
+            with pytest.raises(BudgetBroken), load("web"):
                 pass
             assert passes
     """
@@ -205,9 +205,9 @@ def test_reports_say_that_a_test_expects_its_exceeded_budget(
 def test_a_junit_file_has_the_metrics_of_each_load(project: pytest.Pytester) -> None:
     source = """
         def test_it(load):
-            with load(None):
+            with load("web"):
                 pass
-            with load(None):
+            with load("web"):
                 pass
     """
     project.makepyfile(source)
@@ -236,12 +236,12 @@ UNPROVEN = """
         finish = Target.finish
         findings = [Code.NO_TASK_REPLACED()]
         monkeypatch.setattr(Target, "finish", lambda *args: dataclasses.replace(finish(*args), findings=findings))
-        with load(None):
+        with load("web"):
             pass
 
     @pytest.mark.loss_budget(lost=0)
     def test_proven(load):
-        with load(None):
+        with load("web"):
             pass
 """
 

@@ -114,6 +114,8 @@ def subjects(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, objec
     owner = SimpleNamespace(run="run")
     plan = SimpleNamespace(host=host, owner=owner, directory=tmp_path, engine=Orchestrator(), image="", managers=1)
     booted = SimpleNamespace(nodes=(OfflineNode(),), network=None, times=None, docker_version="")
+    booted.link, booted.close = None, None
+    monkeypatch.setattr("pytest_swarm.providers.local.guard_addresses", lambda *_: contextlib.nullcontext())
     cluster = Cluster(plan, booted, Progress(None))
     service = Service(cluster, "id", Deployment("app:1", "web", publish={8080: 8080}))
     return {

@@ -110,7 +110,7 @@ def test_a_missing_engine_is_one_line(monkeypatch: pytest.MonkeyPatch, capsys: p
         ("app.yml --reuse dev --keep never", "--keep is 'never', but --reuse keeps the cluster: remove one of them\n"),
         ("--context x --through web:80 --port 81", "--through is web:80, but --port is 81: remove one of them\n"),
         ("--context x --path orders", "--path is 'orders'"),
-        ("--context x --rate 0", "--rate is 0.0: expected a number above 0 for an open load"),
+        ("--context x --rate 0", "--rate is 0: expected a number above 0 for an open load"),
         ("--context x --expect good", "--expect is 'good'"),
         ("--context x --locustfile /nowhere.py", "there is no locustfile /nowhere.py"),
         ("--swarm-host ssh://", "ssh:// cannot be used: expected ssh://USER@HOST:PORT, without a password\n"),

@@ -12,7 +12,7 @@ import pytest
 import pytest_swarm.plugin.watch
 import pytest_swarm.session.reports  # noqa: F401
 from pytest_swarm.load import rate_selection
-from pytest_swarm.plugin.watch import _KEYWORDS
+from pytest_swarm.plugin.watch import WatchKeywords
 
 HEADER = """
 from pathlib import Path
@@ -146,7 +146,7 @@ def test_a_bad_keyword_gives_one_line_in_keyword_spelling(pytester: pytest.Pytes
         "rate=0": "rate is 0: expected 1 to 1000 requests per second",
         "rate='fast'": "rate is 'fast': expected a number",
         "timeout='soon'": "timeout is 'soon': expected seconds, or a duration such as '5s'",
-        "users=3": f"watch has no setting 'users'; it has {', '.join(_KEYWORDS)}",
+        "users=3": f"watch has no setting 'users'; it has {', '.join(WatchKeywords.__annotations__)}",
         "after='100ms'": "after and timeout must be at least 0.5 s",
         "websocket_message='hello'": "websocket_message and websocket_heartbeat need websocket=",
         "contains='x', method='HEAD'": "contains needs a body, which a response to HEAD lacks: remove it, or change "

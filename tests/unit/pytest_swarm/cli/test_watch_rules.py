@@ -65,7 +65,7 @@ def run_of(records: Sequence[ClientRecord], began: float = 10.0, finished: float
     target = UrlTarget(WatchOptions(), Console(Progress(None)))
     target.workload = parse_settings({"url": "http://shop/", "rate": 20.0})
     target._began, target._finished, target._since, target._rate = began, finished, -1.0, 20.0
-    target._websockets = target._streams = HeldConnections("none", Path("none"))
+    target._websockets = target._streams = HeldConnections("streams", Path("none"))
     observed = target._observe(LoadOutput(records, len(records), in_flight=0, control=Control(1, 0, 0.1)))
     config = MeasureConfig("watch::http://shop/", Path(), Budget.parse("lost=0"))
     return evaluate(observed, config, ChangeOutcome(**{"command": "./deploy.sh", **change}))

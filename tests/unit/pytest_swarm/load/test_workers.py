@@ -45,7 +45,7 @@ def test_the_master_listens_on_loopback_unless_an_address_is_named(
     [
         ({"workers": 0}, "workers is 0: expected 1 to 64"),
         ({"workers": "many"}, "workers is 'many': expected an integer"),
-        ({"remote_workers": -1}, "remote_workers is -1: expected 0 to 64"),
+        ({"remote_workers": -1}, "remote_workers is -1: expected an integer from 0 to 64"),
         ({"master_address": "10.0.0.5"}, "master_address is only for workers on other machines"),
         ({"remote_workers": 1, "master_address": "*"}, "master_address is '*': expected an IPv4 address"),
         ({"remote_workers": 1, "master_address": "10.0.0.5:0"}, "master_address is '10.0.0.5:0': expected"),
