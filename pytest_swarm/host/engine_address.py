@@ -65,15 +65,22 @@ class Endpoint:
 def engine_address(environment: Mapping[str, str] = os.environ) -> EngineAddress:
     """Find the engine that hosts the clusters: DOCKER_HOST, DOCKER_CONTEXT, the current context, the default sockets.
 
-    Skips a cluster node, as exported by `cluster env`. Raises NoSuchContext.
+    Skips a cluster node, as exported by `cluster env`, and a remote current context if there is a local engine.
+    Raises NoSuchContext.
     """
     host = environment.get("DOCKER_HOST", "")
     if host and not is_node(host):
         return EngineAddress(host)
     context = environment.get("DOCKER_CONTEXT") or current_context(environment)
+    socket = _default_socket(environment)
+    local = EngineAddress(f"{_UNIX}{socket}")
     if context == _DEFAULT:
-        return EngineAddress(f"{_UNIX}{_default_socket(environment)}")
-    return EngineAddress(read_context(context, environment).url, context)
+        return local
+    url = read_context(context, environment).url
+    # The current context is often left from a deploy.
+    if not url.startswith(_UNIX) and not environment.get("DOCKER_CONTEXT") and socket.exists():
+        return local
+    return EngineAddress(url, context)
 
 
 def engine_environment(environment: Mapping[str, str] = os.environ) -> dict[str, str]:

@@ -63,6 +63,16 @@ def test_the_order_is_that_of_the_docker_command(
     assert chosen == ({"DOCKER_CONTEXT": "staging"} if address.context == "staging" else {"DOCKER_HOST": address.url})
 
 
+def test_a_remote_current_context_yields_to_a_local_engine(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    use(home, "staging")
+    monkeypatch.setattr(module, "_SOCKET", home / "docker.sock")
+    assert engine_address().context == "staging"
+
+    (home / "docker.sock").touch()
+
+    assert engine_address() == EngineAddress(f"unix://{home}/docker.sock")
+
+
 def test_rootless_docker_is_found_if_there_is_no_other_engine(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     use(home, "")
     monkeypatch.setattr(module, "_SOCKET", home / "none.sock")
