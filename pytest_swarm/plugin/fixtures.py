@@ -159,6 +159,8 @@ def _boot(
             with sigterm_as_interrupt(), session_cluster(session, engine, host, node_image, found, reuse=reuse) as new:
                 session.notes += filter(None, [new.engine.header_note()])
                 session.progress.clear()
+                if _is_local(new):
+                    new._given_images.update(found)
                 yield new
         except CannotReuse as error:
             raise pytest.fail.Exception(f"--swarm-reuse is {reuse!r}: {error}", pytrace=False) from None

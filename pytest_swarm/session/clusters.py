@@ -59,7 +59,6 @@ def session_cluster(
         return bool(name) or session.wants_to_keep_cluster()
 
     error: BaseException | None = None
-    names = set(images)
     with contextlib.ExitStack() as stack:
         claim = stack.enter_context(claimed(host, spec)) if name else None
         unpacked = None
@@ -75,7 +74,6 @@ def session_cluster(
             )
             cluster = stack.enter_context(booting)
         session.clusters[engine] = cluster
-        cluster._given_images |= names
         try:
             distribute_images(cluster, images, unpacked)
             if name:
