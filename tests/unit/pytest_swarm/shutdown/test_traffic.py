@@ -65,7 +65,7 @@ def test_a_port_is_a_published_one_or_the_containers(port: dict, used: int) -> N
     assert traffic_of_keywords(port, {80: 8080}, "n1").port == used
 
 
-@pytest.mark.parametrize("keywords", [{"rate": 20}, {"path": "slow"}, {"port": "80"}, {"body": "x" * 100_000}])
+@pytest.mark.parametrize("keywords", [{"rate": 20}, {"path": "slow"}, {"port": "http"}, {"body": "x" * 100_000}])
 def test_a_bad_setting_is_refused_by_its_name(keywords: dict) -> None:
     with pytest.raises(BadLoad, match=next(iter(keywords))):
         traffic_of_keywords(keywords, {}, "n1")
