@@ -19,7 +19,8 @@ from typing import NamedTuple
 
 import pytest_swarm
 from pytest_swarm.cluster.service_options import ServiceOptions
-from pytest_swarm.load.settings import LoadOptions, LoadSettings
+from pytest_swarm.load.keywords import LoadOptions
+from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.plugin import fixtures
 from tests import command_reference
 

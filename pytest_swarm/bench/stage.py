@@ -14,7 +14,7 @@ from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_options import Healthcheck, Spec
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.images.sample_service import COMMAND, NAME
-from pytest_swarm.load.settings import LoadOptions
+from pytest_swarm.load.keywords import LoadOptions
 from pytest_swarm.observers.listening_ports import listening_ports
 from pytest_swarm.observers.service_inspection import read_proc
 from pytest_swarm.providers.local import Cluster

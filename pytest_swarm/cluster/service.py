@@ -25,7 +25,7 @@ from pytest_swarm.cluster.task_failures import permanent_failure
 from pytest_swarm.cluster.task_logs import LogReader, healthcheck_output, last_lines, plain_log
 from pytest_swarm.cluster.update_limits import keep_alive_hint, longest_drain, longest_start, longest_update
 from pytest_swarm.host.engine_client import API_TIMEOUT_SECONDS, SERVICE_LABEL, engine_errors
-from pytest_swarm.load.settings import RequestOptions
+from pytest_swarm.load.keywords import RequestOptions
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected

@@ -8,10 +8,11 @@ from typing import Any, cast
 
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.load.keywords import Scheme
 from pytest_swarm.load.node_targets import port_of
 from pytest_swarm.load.probe import Result
 from pytest_swarm.load.proxy_route import DISCOVERY_SECONDS, NO_ROUTE, NOT_STARTED, probe_ports
-from pytest_swarm.load.settings import LoadSettings, Scheme
+from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.load.url import Destination
 from pytest_swarm.stack.translation import BadStack
 

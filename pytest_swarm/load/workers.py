@@ -26,11 +26,8 @@ _NEEDS_ONE_PROCESS = {
 
 def read_workers(local: int, remote: int, address: str | None) -> Workers | None:
     """Return the workers of a load; None for a load in one process."""
-    if type(remote) is not int or not 0 <= remote <= MAX_WORKERS:
-        raise unexpected("remote_workers", remote, f"0 to {MAX_WORKERS}")
-    fewest = 0 if remote else 1
-    if type(local) is not int or not fewest <= local <= MAX_WORKERS:
-        raise unexpected("workers", local, f"{fewest} to {MAX_WORKERS}")
+    if not (local or remote):
+        raise unexpected("workers", local, f"1 to {MAX_WORKERS}")
     if remote:
         return Workers(local, remote, *_read_address(LOOPBACK if address is None else address))
     if address is not None:

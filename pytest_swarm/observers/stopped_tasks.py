@@ -1,7 +1,7 @@
 """Records how the tasks of a service were stopped.
 
 When a load ends, the processes of the stopped version are gone. So each version is inspected once, in the background,
-as soon as its first task is told to stop.
+as soon as the desired state of its first task is shutdown.
 """
 
 from __future__ import annotations

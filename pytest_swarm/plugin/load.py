@@ -14,7 +14,8 @@ from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import UpdatePolicy
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.generator import InvalidRun
-from pytest_swarm.load.settings import LoadOptions, LoadSettings, parse_settings
+from pytest_swarm.load.keywords import LoadOptions
+from pytest_swarm.load.settings import LoadSettings, parse_settings
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import Location
 from pytest_swarm.measure.series import Series

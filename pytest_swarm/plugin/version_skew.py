@@ -12,9 +12,10 @@ import pytest
 
 from pytest_swarm.audits.combinations import Combination
 from pytest_swarm.cluster.service import Service
+from pytest_swarm.load.keywords import LoadOptions
 from pytest_swarm.load.node_targets import published_port, resolve_url
 from pytest_swarm.load.proxy_route import wait_for_route
-from pytest_swarm.load.settings import LoadOptions, LoadSettings, parse_settings
+from pytest_swarm.load.settings import LoadSettings, parse_settings
 from pytest_swarm.measure.release_change import ReleaseChange, ReleaseSteps
 from pytest_swarm.plugin.load import Load, LoadRun, prepare_run
 from pytest_swarm.plugin.markers import CONTROL, HAS_PASSED_KEY, LAST_REQUESTS_KEY, VERSION_SKEW

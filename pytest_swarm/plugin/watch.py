@@ -7,7 +7,8 @@ import dataclasses
 from collections.abc import Callable
 from typing import Any, Unpack
 
-from pytest_swarm.load.settings import BadLoad, LoadSettings, SharedOptions
+from pytest_swarm.load.keywords import SharedOptions
+from pytest_swarm.load.settings import BadLoad, LoadSettings
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import MeasureConfig, Status
 from pytest_swarm.measure.url_target import UrlTarget

@@ -6,7 +6,8 @@ import dataclasses
 from collections.abc import Mapping
 from typing import Any
 
-from pytest_swarm.load.settings import BadLoad, LoadSettings, RequestOptions, parse_settings
+from pytest_swarm.load.keywords import RequestOptions
+from pytest_swarm.load.settings import BadLoad, LoadSettings, parse_settings
 from pytest_swarm.runtime.arguments import read_keywords
 from pytest_swarm.runtime.values import BadArgument
 from swarm_loadgen.config import METHODS_WITH_BODY, SAFE_METHODS, Route

@@ -9,7 +9,8 @@ import re
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from pytest_swarm.stack.translation import lookup, note
+from pytest_swarm.cluster.service_options import lookup
+from pytest_swarm.stack.translation import note
 
 VOLUME_PIN = "the-machine-with-"
 """Part of each constraint that keeps a service on the node with its volumes."""

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import copy
 
+from pytest_swarm.cluster.service_options import lookup
 from pytest_swarm.cluster.service_spec import Spec, constraints_of, ports_of, without_empty
 from pytest_swarm.stack.adaptation import VOLUME_PIN
-from pytest_swarm.stack.translation import Body, lookup
+from pytest_swarm.stack.translation import Body
 
 
 def draft_body(body: Body) -> Body:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import copy
 
-from pytest_swarm.stack.translation import COMPLETED, Body, awaited_services, lookup, note, word_set
+from pytest_swarm.cluster.service_options import lookup
+from pytest_swarm.stack.translation import COMPLETED, Body, awaited_services, note, word_set
 
 _STEP = "-pre-start-"
 _INHERITED = word_set("configs dns dns_search extra_hosts secrets volumes working_dir")

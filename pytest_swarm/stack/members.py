@@ -6,11 +6,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from pytest_swarm.cluster.conditions import ApiObject, has_run_once, may_exit
+from pytest_swarm.cluster.service_options import lookup
 from pytest_swarm.cluster.service_spec import pinned_image_of
 from pytest_swarm.stack.compose_files import Merged
 from pytest_swarm.stack.plan import StackPlan, is_one_shot
 from pytest_swarm.stack.release_plan import Member
-from pytest_swarm.stack.translation import lookup
 
 
 def planned_members(plan: StackPlan) -> dict[str, Member]:

@@ -10,9 +10,10 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 
 from pytest_swarm.audits.release import SkippedMigration
+from pytest_swarm.cluster.service_options import lookup
 from pytest_swarm.stack.release_plan import ReleaseRequest, repository_of
 from pytest_swarm.stack.selection import LEFT_OUT, NOT_CHOSEN
-from pytest_swarm.stack.translation import Body, lookup, note
+from pytest_swarm.stack.translation import Body, note
 
 _NAME = re.compile(r"(?:.*[-_.]|db)?migrat(?:e|ions?|or)(?:[-_.](?:db|database|job|schema|up))?")
 _COMMAND = re.compile(

@@ -14,13 +14,14 @@ from pathlib import Path
 from typing import Any
 
 from pytest_swarm.cluster.engines import PublishMode, host_mode_note
+from pytest_swarm.cluster.service_options import lookup
 from pytest_swarm.images.services import Build
 from pytest_swarm.stack import adaptation
 from pytest_swarm.stack.compose_files import BadStack, Merged
 from pytest_swarm.stack.hooks import owner_of
 from pytest_swarm.stack.mounts import Mount, Origin, adds_nothing, find_mount, payload_problem
 from pytest_swarm.stack.release_plan import ReleaseRequest
-from pytest_swarm.stack.translation import Dependencies, lookup, note, word_set
+from pytest_swarm.stack.translation import Dependencies, note, word_set
 
 _BUILD_KEYS = word_set("args cache_from cache_to context dockerfile labels no_cache platforms pull tags target")
 """The keys of `build` that the local engine's builder supports or can ignore."""

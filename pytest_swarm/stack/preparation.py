@@ -14,6 +14,7 @@ from pytest_swarm.cluster.conditions import AT_REST, has_run_once, is_running, p
 from pytest_swarm.cluster.leftovers import STACK_LABELS
 from pytest_swarm.cluster.one_shot import remove_service, with_command
 from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.service_options import lookup
 from pytest_swarm.cluster.service_spec import Spec, pinned_image_of, with_image
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime import clock
@@ -38,7 +39,7 @@ from pytest_swarm.stack.release_plan import (
     repository_of,
 )
 from pytest_swarm.stack.same_code import ServiceVersion, same_code
-from pytest_swarm.stack.translation import BadStack, lookup
+from pytest_swarm.stack.translation import BadStack
 
 __tracebackhide__ = is_expected
 _EXIT_SECONDS = 30.0

@@ -14,6 +14,7 @@ from pytest_swarm.audits.release import ReleaseCode
 from pytest_swarm.cluster.conditions import LIVE_STATES, OperationFailed, describe_tasks, may_exit, state_of
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, QUOTED_LINES, Service, removal_steps
+from pytest_swarm.cluster.service_options import lookup
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.images.services import has_image
@@ -29,7 +30,7 @@ from pytest_swarm.stack.provisioning import StackCluster, image_sources, provide
 from pytest_swarm.stack.release import Release
 from pytest_swarm.stack.release_plan import ReleaseRequest, parse_command
 from pytest_swarm.stack.start_order import Wait, is_optional, start_order
-from pytest_swarm.stack.translation import BadStack, lookup
+from pytest_swarm.stack.translation import BadStack
 
 __tracebackhide__ = is_expected
 _NOT_STARTED = LIVE_STATES - {"starting", "running"}

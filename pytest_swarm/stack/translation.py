@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from pytest_swarm.cluster.service_options import lookup as lookup
 from pytest_swarm.runtime.errors import ExpectedError
 
 Body = dict[str, Any]

@@ -39,7 +39,15 @@ ROW_OF = {part: row for row, parts in enumerate(PLUGIN_LAYERS) for part in parts
 def part_of(module: str) -> str:
     """The result of the schema comparison is an audit like the others, and a request's settings are options."""
     names = module.split(".")[1:]
-    if names[0] == "load" and names[-1] in ("settings", "validation", "url", "routes", "read_back", "workers"):
+    if names[0] == "load" and names[-1] in (
+        "settings",
+        "keywords",
+        "validation",
+        "url",
+        "routes",
+        "read_back",
+        "workers",
+    ):
         return "options"
     return "audits" if names[:2] == ["database", "audit"] else ".".join(names[: 2 if names[0] == "skew" else 1])
 

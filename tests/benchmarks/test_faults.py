@@ -25,7 +25,7 @@ from pytest_swarm.cluster.conditions import AT_REST, OperationFailed, is_running
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.faults.fault import Fault
-from pytest_swarm.load.settings import Targets
+from pytest_swarm.load.keywords import Targets
 from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.benchmarks.result_log import ResultLog, print_uncaptured

@@ -6,13 +6,14 @@ import dataclasses
 import re
 from collections.abc import Collection, Mapping
 
+from pytest_swarm.cluster.service_options import lookup
 from pytest_swarm.load.port_discovery import find_entrance
 from pytest_swarm.load.url import Destination
 from pytest_swarm.stack.accessories import STORE_PORTS, is_accessory
 from pytest_swarm.stack.compose_files import Merged
 from pytest_swarm.stack.migrations import appears_to_migrate
 from pytest_swarm.stack.release_plan import Member, ReleaseRequest, main_service
-from pytest_swarm.stack.translation import BadStack, Body, lookup
+from pytest_swarm.stack.translation import BadStack, Body
 
 _TRAEFIK_PORT = re.compile(r"traefik\.http\.services\..+\.loadbalancer\.server\.port")
 _MAIL_PORTS = frozenset([25, 1025])

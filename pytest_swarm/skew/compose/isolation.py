@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from pytest_swarm.stack.translation import Body, lookup, note, word_set
+from pytest_swarm.cluster.service_options import lookup
+from pytest_swarm.stack.translation import Body, note, word_set
 
 _NAMESPACES = word_set("cgroup ipc network_mode pid userns_mode uts")
 _PRIVILEGES = word_set("device_cgroup_rules devices gpus privileged provider use_api_socket volumes_from")

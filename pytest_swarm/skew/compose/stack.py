@@ -10,6 +10,7 @@ from pathlib import Path
 
 from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.cluster.service_options import lookup
 from pytest_swarm.host.short_lived import output_of
 from pytest_swarm.measure.saved_logs import write_logs
 from pytest_swarm.observers.container_access import read_errors
@@ -22,7 +23,7 @@ from pytest_swarm.skew.compose.tunnel import Tunnel
 from pytest_swarm.skew.compose.volumes import kept_volumes
 from pytest_swarm.stack.release import MIGRATION_SECONDS
 from pytest_swarm.stack.start_order import Wait, awaited_until_healthy, is_optional, start_order
-from pytest_swarm.stack.translation import Dependencies, lookup
+from pytest_swarm.stack.translation import Dependencies
 
 _PROBE_SECONDS = 2.0
 _CONNECT_SECONDS = 15.0

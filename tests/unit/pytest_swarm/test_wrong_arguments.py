@@ -22,7 +22,7 @@ from pytest_swarm.cluster.engines import Orchestrator
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service_options import ServiceOptions
 from pytest_swarm.cluster.service_spec import Deployment, service_spec
-from pytest_swarm.load.settings import LoadOptions, RequestOptions
+from pytest_swarm.load.keywords import LoadOptions, RequestOptions
 from pytest_swarm.measure.series import Series
 from pytest_swarm.plugin.watch import WatchKeywords
 from pytest_swarm.runtime.progress import Progress

@@ -9,7 +9,7 @@ import pytest
 
 import pytest_swarm
 from pytest_swarm.cli.main import _parser
-from pytest_swarm.load.settings import LoadOptions
+from pytest_swarm.load.keywords import LoadOptions
 from pytest_swarm.measure.url_workload import WatchOptions
 from pytest_swarm.runtime.messages import KEYWORDS, Message
 

@@ -12,9 +12,9 @@ import pytest
 
 from pytest_swarm.cluster.observer import Follower
 from pytest_swarm.cluster.service import Service
+from pytest_swarm.load.keywords import Targets as Wanted
 from pytest_swarm.load.node_targets import FILE_NAME, NodeTargets
 from pytest_swarm.load.settings import BadLoad
-from pytest_swarm.load.settings import Targets as Wanted
 from pytest_swarm.providers.local import Cluster
 from swarm_loadgen.targets import Targets
 

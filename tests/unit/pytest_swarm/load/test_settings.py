@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 
 from pytest_swarm.load.generator_config import build_config, builtin_workload, user_workload
-from pytest_swarm.load.settings import MAX_LOAD_SECONDS, BadLoad, LoadOptions, LoadSettings, parse_settings
+from pytest_swarm.load.keywords import LoadOptions
+from pytest_swarm.load.settings import MAX_LOAD_SECONDS, BadLoad, LoadSettings, parse_settings
 from pytest_swarm.load.validation import check_path
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.runtime.messages import Dialect
