@@ -61,8 +61,8 @@ $(PARTS) lint: SHELL := nice -n 5 $(SHELL)
 COMMANDS := tests/unit/pytest_swarm/cli
 LOAD := $(addprefix tests/unit/,pytest_swarm/load pytest_swarm/measure pytest_swarm/test_ruler.py workloads)
 PLUGIN := tests/unit/pytest_swarm
-SKEW := tests/unit/pytest_swarm/skew
-SHUTDOWN := tests/unit/pytest_swarm/shutdown
+SKEW := tests/unit/pytest_swarm/release/skew
+SHUTDOWN := tests/unit/pytest_swarm/cluster/shutdown
 API := tests/fuzz tests/unit/api tests/unit/executor tests/unit/raft
 MANAGER := $(addprefix tests/unit/,admission assignments control manager state)
 CLUSTERS := clusters-shared clusters-own
@@ -334,7 +334,7 @@ reference: environment
 
 ## Build swarmd as a Debian package, to install on your own machines: docs/own-machines.md.
 package: environment
-	@.venv/bin/python -m pytest_swarm.images.debian_package dist
+	@.venv/bin/python -m pytest_swarm.cluster.images.debian_package dist
 
 # Build the images of the nodes and of the sample service.
 images: environment

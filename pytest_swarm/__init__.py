@@ -11,28 +11,31 @@ from typing import TYPE_CHECKING, Any
 from pytest_swarm.compat.finder import install as _install_compat
 
 if TYPE_CHECKING:
+    from pytest_swarm.analysis.audits.shutdown import ShutdownAudit as ShutdownAudit
     from pytest_swarm.analysis.budget import BadBudget as BadBudget
     from pytest_swarm.analysis.budget import Budget as Budget
     from pytest_swarm.analysis.entry import Entry as Entry
     from pytest_swarm.analysis.findings import RunFinding as RunFinding
     from pytest_swarm.analysis.ledger import Ledger as Ledger
+    from pytest_swarm.analysis.load_settings.settings import BadLoad as BadLoad
     from pytest_swarm.analysis.phases import Operation as Operation
-    from pytest_swarm.audits.shutdown import ShutdownAudit as ShutdownAudit
+    from pytest_swarm.cluster.compose.compose_files import BadStack as BadStack
     from pytest_swarm.cluster.conditions import OperationFailed as OperationFailed
+    from pytest_swarm.cluster.dns.ledger import DnsLedger as DnsLedger
+    from pytest_swarm.cluster.dns.watcher import DnsWatch as DnsWatch
+    from pytest_swarm.cluster.existing import ExistingSwarm as ExistingSwarm
+    from pytest_swarm.cluster.existing import Refused as Refused
+    from pytest_swarm.cluster.faults.fault import Fault as Fault
+    from pytest_swarm.cluster.faults.fault import NodeIsDown as NodeIsDown
+    from pytest_swarm.cluster.images.services import BadImage as BadImage
+    from pytest_swarm.cluster.local import Cluster as Cluster
     from pytest_swarm.cluster.node import Node as Node
     from pytest_swarm.cluster.service import Service as Service
     from pytest_swarm.cluster.service_options import Healthcheck as Healthcheck
     from pytest_swarm.cluster.swarm import NoSuchService as NoSuchService
     from pytest_swarm.cluster.swarm import ShutdownNotTested as ShutdownNotTested
-    from pytest_swarm.dns.ledger import DnsLedger as DnsLedger
-    from pytest_swarm.dns.watcher import DnsWatch as DnsWatch
-    from pytest_swarm.faults.fault import Fault as Fault
-    from pytest_swarm.faults.fault import NodeIsDown as NodeIsDown
-    from pytest_swarm.host.engine_client import DockerUnavailable as DockerUnavailable
-    from pytest_swarm.images.services import BadImage as BadImage
     from pytest_swarm.load.generator import InvalidRun as InvalidRun
     from pytest_swarm.load.generator import LoadFailed as LoadFailed
-    from pytest_swarm.load.settings import BadLoad as BadLoad
     from pytest_swarm.measure.result import Result as Result
     from pytest_swarm.plugin.compose_switch import ComposeSwitch as ComposeSwitch
     from pytest_swarm.plugin.load import Load as Load
@@ -43,17 +46,14 @@ if TYPE_CHECKING:
     from pytest_swarm.plugin.version_skew import Recording as Recording
     from pytest_swarm.plugin.version_skew import VersionSwitch as VersionSwitch
     from pytest_swarm.plugin.watch import Watch as Watch
-    from pytest_swarm.providers.existing import ExistingSwarm as ExistingSwarm
-    from pytest_swarm.providers.existing import Refused as Refused
-    from pytest_swarm.providers.local import Cluster as Cluster
+    from pytest_swarm.release.skew.replay.recording import NothingRecorded as NothingRecorded
+    from pytest_swarm.release.stack.release import MigrationFailed as MigrationFailed
+    from pytest_swarm.release.stack.release import Release as Release
+    from pytest_swarm.release.stack.stack import Stack as Stack
     from pytest_swarm.runtime.errors import SwarmError as SwarmError
+    from pytest_swarm.runtime.host.engine_client import DockerUnavailable as DockerUnavailable
     from pytest_swarm.runtime.values import BadArgument as BadArgument
     from pytest_swarm.runtime.waiting import DeadlineExceeded as DeadlineExceeded
-    from pytest_swarm.skew.replay.recording import NothingRecorded as NothingRecorded
-    from pytest_swarm.stack.compose_files import BadStack as BadStack
-    from pytest_swarm.stack.release import MigrationFailed as MigrationFailed
-    from pytest_swarm.stack.release import Release as Release
-    from pytest_swarm.stack.stack import Stack as Stack
 
 _EXPORTS = {
     "analysis.budget": ("BadBudget", "Budget"),
@@ -61,34 +61,34 @@ _EXPORTS = {
     "analysis.findings": ("RunFinding",),
     "analysis.ledger": ("Ledger",),
     "analysis.phases": ("Operation",),
-    "audits.shutdown": ("ShutdownAudit",),
+    "analysis.audits.shutdown": ("ShutdownAudit",),
     "cluster.conditions": ("OperationFailed",),
     "cluster.node": ("Node",),
     "cluster.service": ("Service",),
     "cluster.service_options": ("Healthcheck",),
     "cluster.swarm": ("NoSuchService", "ShutdownNotTested"),
-    "dns.ledger": ("DnsLedger",),
-    "dns.watcher": ("DnsWatch",),
-    "faults.fault": ("Fault", "NodeIsDown"),
-    "host.engine_client": ("DockerUnavailable",),
-    "images.services": ("BadImage",),
+    "cluster.dns.ledger": ("DnsLedger",),
+    "cluster.dns.watcher": ("DnsWatch",),
+    "cluster.faults.fault": ("Fault", "NodeIsDown"),
+    "runtime.host.engine_client": ("DockerUnavailable",),
+    "cluster.images.services": ("BadImage",),
     "load.generator": ("InvalidRun", "LoadFailed"),
-    "load.settings": ("BadLoad",),
+    "analysis.load_settings.settings": ("BadLoad",),
     "measure.result": ("Result",),
     "plugin.load": ("Load", "LoadRun"),
     "plugin.run": ("BudgetBroken", "Run"),
     "plugin.compose_switch": ("ComposeSwitch",),
     "plugin.version_skew": ("Record", "Recording", "VersionSwitch"),
     "plugin.watch": ("Watch",),
-    "providers.existing": ("ExistingSwarm", "Refused"),
-    "providers.local": ("Cluster",),
-    "skew.replay.recording": ("NothingRecorded",),
+    "cluster.existing": ("ExistingSwarm", "Refused"),
+    "cluster.local": ("Cluster",),
+    "release.skew.replay.recording": ("NothingRecorded",),
     "runtime.errors": ("SwarmError",),
     "runtime.values": ("BadArgument",),
     "runtime.waiting": ("DeadlineExceeded",),
-    "stack.compose_files": ("BadStack",),
-    "stack.release": ("MigrationFailed", "Release"),
-    "stack.stack": ("Stack",),
+    "cluster.compose.compose_files": ("BadStack",),
+    "release.stack.release": ("MigrationFailed", "Release"),
+    "release.stack.stack": ("Stack",),
 }
 _MODULE_OF = {name: module for module, names in _EXPORTS.items() for name in names}
 __all__ = sorted(_MODULE_OF)

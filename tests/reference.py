@@ -18,9 +18,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest_swarm
+from pytest_swarm.analysis.load_settings.keywords import LoadOptions
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.cluster.service_options import ServiceOptions
-from pytest_swarm.load.keywords import LoadOptions
-from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.plugin import fixtures
 from tests import command_reference
 

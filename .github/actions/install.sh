@@ -15,7 +15,7 @@ extras=http2
 if grep -qE '^\s*--explore\s*$' <<< "$2" || grep -qsE '^\s*explore\s*=\s*true' "${settings[@]}"; then
   extras+=,browser
 fi
-locked=pytest_swarm/images/locked_versions.txt
+locked=pytest_swarm/cluster/images/locked_versions.txt
 "$VIRTUAL_ENV/bin/python" -m pip install --quiet --disable-pip-version-check --constraint "$locked" uv
 "$VIRTUAL_ENV/bin/uv" pip install --quiet --no-config --python "$VIRTUAL_ENV/bin/python" \
   --constraint "$locked" --build-constraint "$locked" ".[$extras]"

@@ -137,7 +137,7 @@ jobs:
         run: .venv/bin/pytest -m soak tests/simulation
         timeout-minutes: 15
       - if: always()
-        run: git diff pytest_swarm/images/locked_versions.txt
+        run: git diff pytest_swarm/cluster/images/locked_versions.txt
 
   # Docker 28 with the containerd image store on the host, and Docker 28 in the nodes.
   current-docker:

@@ -4,10 +4,10 @@ import contextlib
 import sys
 from pathlib import Path
 
-from pytest_swarm.host.engine_client import connect_host
-from pytest_swarm.host.entry_point import CommandError, run_command
-from pytest_swarm.images.building import Build, BuildFailed, build_image
-from pytest_swarm.images.python_base import ensure_python_image
+from pytest_swarm.cluster.images.building import Build, BuildFailed, build_image
+from pytest_swarm.cluster.images.python_base import ensure_python_image
+from pytest_swarm.runtime.host.engine_client import connect_host
+from pytest_swarm.runtime.host.entry_point import CommandError, run_command
 from pytest_swarm.runtime.progress import Progress
 
 SHOP = Path(__file__).parent

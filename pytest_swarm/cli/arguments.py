@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any, TypeAlias, TypeVar
 
 from pytest_swarm.analysis.budget import BadBudget
-from pytest_swarm.host.entry_point import UsageError
 from pytest_swarm.options import DECLARATIONS, ENGINES, Options, build_options, positive
+from pytest_swarm.runtime.host.entry_point import UsageError
 from pytest_swarm.runtime.values import parse_seconds
 
 T = TypeVar("T")

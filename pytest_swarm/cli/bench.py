@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.bench.plan import Plan
 from pytest_swarm.bench.scenarios import Scenario
 from pytest_swarm.bench.stage import prepare_stage
@@ -20,21 +21,20 @@ from pytest_swarm.bench.table import NAMES, Row, cells, failures
 from pytest_swarm.cli.reporting import FAILED, PASSED, add_result
 from pytest_swarm.cluster import engines
 from pytest_swarm.cluster.engines import docker_named
+from pytest_swarm.cluster.images.node import ensure_service_images
+from pytest_swarm.cluster.images.services import Found, find_images
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.preflight import usable_node_image
-from pytest_swarm.host.engine_client import connect_host, docker_host_warning
-from pytest_swarm.host.entry_point import INTERRUPTED, UsageError
-from pytest_swarm.host.error_format import format_error
-from pytest_swarm.host.writable import write_atomically
-from pytest_swarm.images.node import ensure_service_images
-from pytest_swarm.images.services import Found, find_images
-from pytest_swarm.load.settings import parse_settings
 from pytest_swarm.measure.measurement import results_directory
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Result
 from pytest_swarm.measure.series import Series
-from pytest_swarm.providers.local import Cluster
 from pytest_swarm.report.model import Overview
 from pytest_swarm.report.terminal import overview_lines
 from pytest_swarm.runtime.console import Console
+from pytest_swarm.runtime.host.engine_client import connect_host, docker_host_warning
+from pytest_swarm.runtime.host.entry_point import INTERRUPTED, UsageError
+from pytest_swarm.runtime.host.error_format import format_error
+from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.session.clusters import session_cluster

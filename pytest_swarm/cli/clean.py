@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.cli.arguments import Commands, add_examples
 from pytest_swarm.cluster import cleanup
-from pytest_swarm.host.entry_point import with_engine
-from pytest_swarm.host.folders import cache_path
-from pytest_swarm.host.ownership import LABEL, PREFIX, OwnerState
-from pytest_swarm.images.unpacked import VOLUME_KIND
+from pytest_swarm.cluster.images.unpacked import VOLUME_KIND
+from pytest_swarm.runtime.host.entry_point import with_engine
+from pytest_swarm.runtime.host.folders import cache_path
+from pytest_swarm.runtime.host.ownership import LABEL, PREFIX, OwnerState
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
 

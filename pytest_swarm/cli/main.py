@@ -12,11 +12,11 @@ from pytest_swarm.cli.arguments import add_examples
 from pytest_swarm.cli.bench_options import add_bench_command
 from pytest_swarm.cli.clean import add_clean_command
 from pytest_swarm.cli.cluster_commands import add_cluster_commands
-from pytest_swarm.cli.stack_options import add_stack_commands
+from pytest_swarm.cli.release.stack_options import add_stack_commands
 from pytest_swarm.cli.watch_options import add_watch_command
 from pytest_swarm.cli.worker import add_worker_command
-from pytest_swarm.host.entry_point import USAGE, run_command
-from pytest_swarm.host.error_format import format_error
+from pytest_swarm.runtime.host.entry_point import USAGE, run_command
+from pytest_swarm.runtime.host.error_format import format_error
 from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.runtime.progress import Progress
 
@@ -38,7 +38,7 @@ def main(arguments: list[str] | None = None) -> int:
     def run() -> int:
         try:
             if "no_settings" in args:
-                from pytest_swarm.cli.settings import apply_settings  # imported late, to keep --help fast
+                from pytest_swarm.cli.release.settings import apply_settings  # imported late, to keep --help fast
 
                 apply_settings(args, args.skew_parser, arguments)
                 _write_junit_error(args.junitxml, arguments[0], _NO_RESULT)

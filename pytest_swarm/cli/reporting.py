@@ -4,24 +4,26 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from pytest_swarm.audits.release import VersionNames
-from pytest_swarm.cluster.log_archive import LOGS_FOLDER
-from pytest_swarm.host.entry_point import INTERRUPTED, UsageError
-from pytest_swarm.host.error_format import format_error
-from pytest_swarm.host.writable import write_problem
+from pytest_swarm.analysis.audits.release import VersionNames
+from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER
 from pytest_swarm.measure.measurement import results_directory
 from pytest_swarm.measure.result import MeasureConfig, Result, Status
 from pytest_swarm.options import Options
+from pytest_swarm.release.stack.changes import NothingToRelease
+from pytest_swarm.release.verdict.explainers import RELEASE_EXPLAINERS
 from pytest_swarm.report.junit import figures_in, properties_of, write_junit, write_junit_error, write_junit_pass
 from pytest_swarm.runtime.console import Console
+from pytest_swarm.runtime.host.entry_point import INTERRUPTED, UsageError
+from pytest_swarm.runtime.host.error_format import format_error
+from pytest_swarm.runtime.host.writable import write_problem
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.session.reports import remove_reports, write_reports
 from pytest_swarm.session.session import Session, has_regressed, load_baseline
-from pytest_swarm.stack.changes import NothingToRelease
 from pytest_swarm.verdict.conclusion import verdict_of
 from pytest_swarm.verdict.model import Conclusion, Evidence, Problem, Word
 from pytest_swarm.verdict.text import brief, quiet, warnings
 from pytest_swarm.verdict.wording import sentence
+from pytest_swarm.watch.verdict import DeployExplainer
 
 PASSED, FAILED, UNPROVEN = 0, 1, 6
 """Exit statuses. UNPROVEN is 6 because pytest uses 0 to 5."""
@@ -67,7 +69,16 @@ class Reporter:
         self._results = results_directory(self._report_dir, scenario, name)
         budget = self.session.options.loss_budget
         tests_shutdown = self._command == "check"
-        return MeasureConfig(scenario, self._results, budget, name, names=self.names, tests_shutdown=tests_shutdown)
+        explainers = (*RELEASE_EXPLAINERS, DeployExplainer())
+        return MeasureConfig(
+            scenario,
+            self._results,
+            budget,
+            name,
+            names=self.names,
+            tests_shutdown=tests_shutdown,
+            explainers=explainers,
+        )
 
     def record(self, result: Result, status: int) -> int:
         """Add the command's only result, and print its verdict. Return the exit status, which a baseline may change."""

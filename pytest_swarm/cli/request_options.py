@@ -10,10 +10,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from pytest_swarm.analysis.load_settings.validation import METHODS, SCHEMES
+from pytest_swarm.analysis.load_settings.workers import DEFAULT_PORT
 from pytest_swarm.cli.arguments import duration
-from pytest_swarm.host.entry_point import UsageError
-from pytest_swarm.load.validation import METHODS, SCHEMES
-from pytest_swarm.load.workers import DEFAULT_PORT
+from pytest_swarm.runtime.host.entry_point import UsageError
 from swarm_loadgen.config import LOOPBACK, is_grpc
 
 _FORM = "application/x-www-form-urlencoded"

@@ -8,37 +8,36 @@ import dataclasses
 import functools
 from collections.abc import Callable
 
-from pytest_swarm.audits.collection import Audits
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings
 from pytest_swarm.cli.arguments import options_from
-from pytest_swarm.cli.replay_options import sources_from
+from pytest_swarm.cli.release.replay_options import sources_from
 from pytest_swarm.cli.reporting import UNPROVEN, Reporter, exit_status
 from pytest_swarm.cli.request_options import request_keywords
-from pytest_swarm.host.entry_point import UsageError
-from pytest_swarm.load import preconditions, rate_selection
 from pytest_swarm.load.generator import InvalidRun, LoadFailed
 from pytest_swarm.load.host_target import NoSuchHost, unused_proxy
-from pytest_swarm.load.settings import BadLoad, LoadSettings
-from pytest_swarm.measure import undo_command
-from pytest_swarm.measure.deploy_command import DeployCommand
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.process import CannotRun, display_name, require_command
 from pytest_swarm.measure.result import ChangeOutcome
-from pytest_swarm.measure.url_target import UrlTarget
-from pytest_swarm.measure.url_workload import WatchOptions, address_of, fixed_rate, url_workload
+from pytest_swarm.release.skew.core.backend import UrlBackend
+from pytest_swarm.release.skew.core.check import Check
+from pytest_swarm.release.skew.core.control import establish, record
+from pytest_swarm.release.skew.core.plan import Choices
+from pytest_swarm.release.skew.core.stages import Stages
+from pytest_swarm.release.skew.replay.comparison import record_of
+from pytest_swarm.release.skew.replay.messages import Request
+from pytest_swarm.release.skew.replay.recording import NothingRecorded
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.errors import message_of
+from pytest_swarm.runtime.host.entry_point import UsageError
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.waiting import DeadlineExceeded
-from pytest_swarm.skew.core.backend import UrlBackend
-from pytest_swarm.skew.core.check import Check
-from pytest_swarm.skew.core.control import establish, record
-from pytest_swarm.skew.core.plan import Choices
-from pytest_swarm.skew.core.stages import Stages
-from pytest_swarm.skew.replay.comparison import record_of
-from pytest_swarm.skew.replay.messages import Request
-from pytest_swarm.skew.replay.recording import NothingRecorded
-from pytest_swarm.verdict.deploy import NAME_THE_VERSION
+from pytest_swarm.watch import preconditions, rate_selection, undo_command
+from pytest_swarm.watch.deploy_command import DeployCommand
+from pytest_swarm.watch.url_target import UrlTarget
+from pytest_swarm.watch.url_workload import WatchOptions, address_of, fixed_rate, url_workload
+from pytest_swarm.watch.verdict import NAME_THE_VERSION
 from swarm_loadgen.config import HELD_CLIENTS
 from swarm_loadgen.masking import Mask
 

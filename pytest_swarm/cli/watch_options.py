@@ -6,7 +6,7 @@ import argparse
 
 from pytest_swarm.cli.arguments import Commands, add_examples, add_report_options, duration, not_empty
 from pytest_swarm.cli.dialects import UrlDialect
-from pytest_swarm.cli.replay_options import add_replay_options
+from pytest_swarm.cli.release.replay_options import add_replay_options
 from pytest_swarm.cli.request_options import add_request_options
 from pytest_swarm.runtime.progress import Progress
 

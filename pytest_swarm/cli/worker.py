@@ -13,10 +13,10 @@ import time
 from pathlib import Path
 
 import swarm_loadgen
+from pytest_swarm.analysis.load_settings.workers import DEFAULT_PORT, split_address
 from pytest_swarm.cli.arguments import Commands, add_examples, argument
-from pytest_swarm.host.entry_point import CommandError, UsageError
 from pytest_swarm.load.locust_output import exit_reason
-from pytest_swarm.load.workers import DEFAULT_PORT, split_address
+from pytest_swarm.runtime.host.entry_point import CommandError, UsageError
 from pytest_swarm.runtime.progress import Progress
 from swarm_loadgen.distributed.protocol import NO_MASTER, TRY_AGAIN
 

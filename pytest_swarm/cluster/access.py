@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
+from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.audits.shutdown import ShutdownAudit
 from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service_options import Spec

@@ -21,9 +21,16 @@ from pytest_swarm.cluster.link import Link
 from pytest_swarm.cluster.node import BootPlan as BootPlan
 from pytest_swarm.cluster.node import Node, NodePlan, start_node
 from pytest_swarm.cluster.submission import api_errors
-from pytest_swarm.host.ownership import DIRECTORY_LABEL
-from pytest_swarm.host.subnets import SUBNETS, dynamic_range, free_subnets, gateway_of, node_address, parse_routes
 from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.host.ownership import DIRECTORY_LABEL
+from pytest_swarm.runtime.host.subnets import (
+    SUBNETS,
+    dynamic_range,
+    free_subnets,
+    gateway_of,
+    node_address,
+    parse_routes,
+)
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.signals import defer_interrupts

@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.cluster.folder import is_abandoned, is_in_use, is_persistent, lock_cluster, mark_disposable, mark_kept
 from pytest_swarm.cluster.submission import api_errors
-from pytest_swarm.host.engine_address import engine_address
-from pytest_swarm.host.entry_point import run_command, with_engine
-from pytest_swarm.host.folders import new_folder, owned_folders, remove_folders
-from pytest_swarm.host.ownership import DIRECTORY_LABEL, LABEL, Owner, OwnerState, owner_state
+from pytest_swarm.runtime.host.engine_address import engine_address
+from pytest_swarm.runtime.host.entry_point import run_command, with_engine
+from pytest_swarm.runtime.host.folders import new_folder, owned_folders, remove_folders
+from pytest_swarm.runtime.host.ownership import DIRECTORY_LABEL, LABEL, Owner, OwnerState, owner_state
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.signals import defer_interrupts

@@ -12,7 +12,7 @@ from typing import Any
 from pytest_swarm.cluster.leftovers import STACK_LABELS, Removals, record_stack, remove_all, remove_paths
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service_options import lookup
-from pytest_swarm.host.ownership import LABEL
+from pytest_swarm.runtime.host.ownership import LABEL
 
 _TEST_LABEL = f"{LABEL}.test"
 _OF_TESTS = {"label": _TEST_LABEL}

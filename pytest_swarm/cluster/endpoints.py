@@ -7,11 +7,11 @@ import os
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from pytest_swarm.host.engine_address import Endpoint as Endpoint
-from pytest_swarm.host.engine_address import NoSuchContext, endpoint_of_named_context
-from pytest_swarm.host.engine_address import endpoint_of_host as endpoint_of_host
-from pytest_swarm.host.engine_client import LOCAL, DockerUnavailable, connect_endpoint
 from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.host.engine_address import Endpoint as Endpoint
+from pytest_swarm.runtime.host.engine_address import NoSuchContext, endpoint_of_named_context
+from pytest_swarm.runtime.host.engine_address import endpoint_of_host as endpoint_of_host
+from pytest_swarm.runtime.host.engine_client import LOCAL, DockerUnavailable, connect_endpoint
 
 if TYPE_CHECKING:
     import docker

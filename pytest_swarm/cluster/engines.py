@@ -9,8 +9,8 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from pytest_swarm.cluster.service_spec import PublishMode as PublishMode
-from pytest_swarm.host.engine_client import API_MOUNT
-from pytest_swarm.host.short_lived import output_of
+from pytest_swarm.runtime.host.engine_client import API_MOUNT
+from pytest_swarm.runtime.host.short_lived import output_of
 
 if TYPE_CHECKING:
     import docker
@@ -87,7 +87,7 @@ def docker_named(version: str) -> str:
 @functools.cache
 def has_ipvs(host: docker.DockerClient, node_image: str) -> bool:
     """Whether the host's kernel has IPVS. Tries to load the module, because a node's engine cannot."""
-    from pytest_swarm.images.node import node_run_options
+    from pytest_swarm.cluster.images.node import node_run_options
 
     # The nodes' capabilities, because some hosts reject a request for SYS_MODULE by name.
     options = node_run_options(host)

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from pytest_swarm.images.services import Archive, Found
+from pytest_swarm.cluster.images.services import Archive, Found
 
 _LOCK_FILE = "use.lock"
 _OWNER_LOCK_FILE = "run.lock"

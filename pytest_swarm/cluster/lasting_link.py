@@ -16,8 +16,8 @@ from pathlib import Path
 
 from pytest_swarm.cluster.link import Link
 from pytest_swarm.cluster.persistent import ClusterInfo, find
-from pytest_swarm.host.engine_client import connect_host
-from pytest_swarm.host.entry_point import CommandError, run_command
+from pytest_swarm.runtime.host.engine_client import connect_host
+from pytest_swarm.runtime.host.entry_point import CommandError, run_command
 from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until

@@ -17,8 +17,8 @@ from typing import Any
 from pytest_swarm.cluster.folder import read_state
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.submission import submit
-from pytest_swarm.host.engine_client import SERVICE_LABEL as SERVICE_ID_LABEL
-from pytest_swarm.host.ownership import SERVICE_LABEL
+from pytest_swarm.runtime.host.engine_client import SERVICE_LABEL as SERVICE_ID_LABEL
+from pytest_swarm.runtime.host.ownership import SERVICE_LABEL
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 REMOVAL_SECONDS = 60.0

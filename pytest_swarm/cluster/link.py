@@ -14,11 +14,11 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pytest_swarm.host.engine_client import engine_errors
-from pytest_swarm.host.ownership import Owner
-from pytest_swarm.host.relay.container import Relay, RelayFailed, Target
-from pytest_swarm.host.relay.listeners import LOOPBACK, Listeners
 from pytest_swarm.runtime.clock import EngineClock, following
+from pytest_swarm.runtime.host.engine_client import engine_errors
+from pytest_swarm.runtime.host.ownership import Owner
+from pytest_swarm.runtime.host.relay.container import Relay, RelayFailed, Target
+from pytest_swarm.runtime.host.relay.listeners import LOOPBACK, Listeners
 
 if TYPE_CHECKING:
     import docker

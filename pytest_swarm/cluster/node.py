@@ -8,12 +8,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.cluster.engines import API_SOCKET, Engine
+from pytest_swarm.cluster.images.unpacked import VOLUME_MOUNT, Unpacked
 from pytest_swarm.cluster.link import SOCKET_NAME as SOCKET_NAME
 from pytest_swarm.cluster.link import Link, socket_mount
 from pytest_swarm.cluster.submission import api_errors
-from pytest_swarm.host.engine_client import API_MOUNT, connect_node
-from pytest_swarm.host.ownership import Owner
-from pytest_swarm.images.unpacked import VOLUME_MOUNT, Unpacked
+from pytest_swarm.runtime.host.engine_client import API_MOUNT, connect_node
+from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.runtime.waiting import Done, NotYet
 
 if TYPE_CHECKING:
@@ -137,7 +137,7 @@ class Node:
 
 def start_node(plan: NodePlan) -> Node:
     """Start a node's container without waiting for its engine."""
-    from pytest_swarm.images.node import node_run_options
+    from pytest_swarm.cluster.images.node import node_run_options
 
     cluster, network = plan.cluster, plan.network.name
     socket = cluster.directory / plan.name / SOCKET_NAME

@@ -15,13 +15,13 @@ from typing import Any
 from pytest_swarm.analysis.exceptions import SEARCHED_LINES, excerpt
 from pytest_swarm.cluster.conditions import FAILED_STATES, ApiObject, describe_tasks, service_converged, state_of
 from pytest_swarm.cluster.confidential import OutputFilter
+from pytest_swarm.cluster.logs.swarm_logs import Logged, keep_log
+from pytest_swarm.cluster.logs.task_logs import last_lines
 from pytest_swarm.cluster.service_spec import Spec, with_container
 from pytest_swarm.cluster.submission import api_errors, submit
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.cluster.swarm_logs import Logged, keep_log
-from pytest_swarm.cluster.task_logs import last_lines
-from pytest_swarm.host.ownership import SERVICE_LABEL
 from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.host.ownership import SERVICE_LABEL
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until

@@ -13,12 +13,12 @@ from pytest_swarm.cluster.boot import BootPlan, boot, node_names
 from pytest_swarm.cluster.cleanup import owned_resources
 from pytest_swarm.cluster.engines import engine_on
 from pytest_swarm.cluster.folder import is_in_use, mark_persistent, record_images
+from pytest_swarm.cluster.images.services import Archive, load_into_all
 from pytest_swarm.cluster.node import SOCKET_NAME
-from pytest_swarm.host.engine_client import API_MOUNT
-from pytest_swarm.host.ownership import DIRECTORY_LABEL, LABEL, REUSE_LABEL, Owner, OwnerState, owner_state
-from pytest_swarm.images.services import Archive, load_into_all
 from pytest_swarm.options import DEFAULT_DOCKER
 from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.host.engine_client import API_MOUNT
+from pytest_swarm.runtime.host.ownership import DIRECTORY_LABEL, LABEL, REUSE_LABEL, Owner, OwnerState, owner_state
 from pytest_swarm.runtime.progress import Progress
 
 if TYPE_CHECKING:

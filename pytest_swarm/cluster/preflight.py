@@ -14,14 +14,14 @@ from typing import Any
 import docker
 from docker.errors import APIError
 
-from pytest_swarm.host.engine_client import DockerUnavailable, connect_host
-from pytest_swarm.host.entry_point import UsageError, run_command
-from pytest_swarm.host.error_format import advice_for
-from pytest_swarm.host.folders import cache_directory
-from pytest_swarm.host.ownership import Owner
-from pytest_swarm.host.short_lived import short_lived_container
-from pytest_swarm.images.node import ensure_node_image, ensure_service_images, node_run_options
+from pytest_swarm.cluster.images.node import ensure_node_image, ensure_service_images, node_run_options
 from pytest_swarm.options import DEFAULT_DOCKER, docker_major
+from pytest_swarm.runtime.host.engine_client import DockerUnavailable, connect_host
+from pytest_swarm.runtime.host.entry_point import UsageError, run_command
+from pytest_swarm.runtime.host.error_format import advice_for
+from pytest_swarm.runtime.host.folders import cache_directory
+from pytest_swarm.runtime.host.ownership import Owner
+from pytest_swarm.runtime.host.short_lived import short_lived_container
 from pytest_swarm.runtime.progress import Progress
 
 _PROBE_SECONDS = 60

@@ -7,28 +7,28 @@ import time
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any, Unpack
 
+from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.exceptions import SEARCHED_LINES, excerpt
+from pytest_swarm.analysis.load_settings.keywords import RequestOptions
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.task_lifetimes import Transition
-from pytest_swarm.audits.shutdown import ShutdownAudit
 from pytest_swarm.cluster import conditions, service_spec
 from pytest_swarm.cluster.access import SwarmAccess
 from pytest_swarm.cluster.conditions import AT_REST, ROLLED_BACK, UPDATED, OperationFailed, is_running
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.hold import Hold
 from pytest_swarm.cluster.image_names import version_names
+from pytest_swarm.cluster.logs.task_logs import LogReader, healthcheck_output, last_lines, plain_log
 from pytest_swarm.cluster.observer import TaskObserver, replacements
 from pytest_swarm.cluster.service_options import ServiceOptions, read_options
 from pytest_swarm.cluster.service_spec import Deployment, Replicas, Spec, pinned_image_of, with_image
 from pytest_swarm.cluster.submission import api_errors, send_spec, submit
 from pytest_swarm.cluster.task_failures import permanent_failure
-from pytest_swarm.cluster.task_logs import LogReader, healthcheck_output, last_lines, plain_log
 from pytest_swarm.cluster.update_limits import keep_alive_hint, longest_drain, longest_start, longest_update
-from pytest_swarm.host.engine_client import API_TIMEOUT_SECONDS, SERVICE_LABEL, engine_errors
-from pytest_swarm.load.keywords import RequestOptions
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.host.engine_client import API_TIMEOUT_SECONDS, SERVICE_LABEL, engine_errors
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.values import BadArgument, Duration
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until

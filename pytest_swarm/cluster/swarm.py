@@ -7,13 +7,13 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, TypeAlias, TypeVar
 
+from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
+from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.phases import Operation, Replacement
-from pytest_swarm.audits.orchestration import OrchestrationAudit
-from pytest_swarm.audits.shutdown import ShutdownAudit
 from pytest_swarm.cluster.access import SwarmNode
 from pytest_swarm.cluster.conditions import AT_REST, is_running, node_is_empty, slot_of
 from pytest_swarm.cluster.engines import Engine
-from pytest_swarm.cluster.log_archive import LogArchive
+from pytest_swarm.cluster.logs.log_archive import LogArchive
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.service_options import COMPOSE_FIELDS, Spec, with_options
 from pytest_swarm.cluster.service_spec import deployment_of

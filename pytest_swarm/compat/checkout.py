@@ -18,7 +18,7 @@ MOVED = {
 }
 RENAMED = {
     "pytest_swarm.cluster.cleanup": {"find_dead_owners": "tests.cluster.run_resources"},
-    "pytest_swarm.images.node": {"ensure_edge_image": "tests.cluster.proxies.edge"},
+    "pytest_swarm.cluster.images.node": {"ensure_edge_image": "tests.cluster.proxies.edge"},
     "tests.fakes.cluster_backend": {"cluster_of_one": "single_node_cluster"},
     "tests.fakes.conformance_engine": {
         "tells_the_log": "streams_the_log",

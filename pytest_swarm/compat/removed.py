@@ -10,11 +10,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.analysis.scenario_names import by_itself
-from pytest_swarm.faults.fault import STOPPED, Kind
-from pytest_swarm.host.engine_address import engine_environment
-from pytest_swarm.images.packages import cached_package
-from pytest_swarm.images.sample_service import COMMAND
+from pytest_swarm.cluster.faults.fault import STOPPED, Kind
+from pytest_swarm.cluster.images.packages import cached_package
+from pytest_swarm.cluster.images.sample_service import COMMAND
 from pytest_swarm.report.terminal import without_repetition
+from pytest_swarm.runtime.host.engine_address import engine_environment
 
 if TYPE_CHECKING:
     import docker

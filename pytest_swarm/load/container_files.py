@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import IO
 
 import swarm_loadgen
-from pytest_swarm.load.settings import BadLoad
+from pytest_swarm.analysis.load_settings.settings import BadLoad
 
 GENERATOR = Path(swarm_loadgen.__file__).parent
 MAX_MEGABYTES = 500

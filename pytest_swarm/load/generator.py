@@ -14,15 +14,15 @@ from pathlib import Path
 from typing import Protocol
 
 from pytest_swarm.analysis.guards import Control, LoadOutput
+from pytest_swarm.analysis.load_settings.read_back import trial_failure
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.load.first_responses import diagnose, has_success, warm_up_timeout
 from pytest_swarm.load.generator_config import END_FILE, STOP_FILE, build_config, builtin_workload, user_workload
 from pytest_swarm.load.launcher import CONFIG_FILE, Launcher
 from pytest_swarm.load.locust_output import exit_reason, user_errors
 from pytest_swarm.load.node_targets import NodeTargets
 from pytest_swarm.load.overload import DECISION_SECONDS, Capacity, Overload, assess
-from pytest_swarm.load.read_back import trial_failure
 from pytest_swarm.load.record_reader import RecordReader
-from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.runtime.errors import ExpectedError, SwarmError
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until

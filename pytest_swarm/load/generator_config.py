@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import importlib.metadata
 
+from pytest_swarm.analysis.load_settings.routes import distinct_routes
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.analysis.load_settings.workers import read_workers
 from pytest_swarm.load.node_targets import FILE_NAME
-from pytest_swarm.load.routes import distinct_routes
-from pytest_swarm.load.settings import LoadSettings
-from pytest_swarm.load.workers import read_workers
 from swarm_loadgen.config import ClosedLoad, Config, HeldClients, OpenLoad, ReadBack, Route, UrlClients, UserLocustfile
 
 STOP_FILE = "stop"

@@ -12,8 +12,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from urllib.request import getproxies_environment, proxy_bypass_environment  # type: ignore[attr-defined]
 
-from pytest_swarm.host.writable import write_atomically
 from pytest_swarm.load.node_targets import FILE_NAME
+from pytest_swarm.runtime.host.writable import write_atomically
 from swarm_loadgen.config import OR_ADDRESS
 
 _RESOLVE_SECONDS = 5.0

@@ -20,21 +20,21 @@ from concurrent.futures import Future, ThreadPoolExecutor, wait
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeGuard
 
+from pytest_swarm.cluster.images.locust import LOCUST_MOUNT
 from pytest_swarm.cluster.link import BROKEN, LOADS_MOUNT, loads_mount
-from pytest_swarm.host.engine_client import API_TIMEOUT_SECONDS, engine_errors
-from pytest_swarm.host.relay.mirror import Mirror
-from pytest_swarm.host.relay.program import FILES, RESULTS
-from pytest_swarm.host.writable import write_atomically
-from pytest_swarm.images.locust import LOCUST_MOUNT
 from pytest_swarm.load.container_files import GENERATOR, archive_of
+from pytest_swarm.runtime.host.engine_client import API_TIMEOUT_SECONDS, engine_errors
+from pytest_swarm.runtime.host.relay.mirror import Mirror
+from pytest_swarm.runtime.host.relay.program import FILES, RESULTS
+from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from swarm_loadgen.config import Config
 
 if TYPE_CHECKING:
+    from pytest_swarm.cluster.local import Cluster
     from pytest_swarm.cluster.swarm import Swarm
-    from pytest_swarm.providers.local import Cluster
 
 CONFIG_FILE = "config.json"
 _CONTROL_MODULE = "swarm_loadgen.control_target"

@@ -14,13 +14,13 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from pytest_swarm.analysis.load_settings.keywords import TARGET_CHOICES, Targets
+from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings
+from pytest_swarm.analysis.load_settings.url import Destination
 from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.host.writable import write_atomically
-from pytest_swarm.load.keywords import TARGET_CHOICES, Targets
-from pytest_swarm.load.settings import BadLoad, LoadSettings
-from pytest_swarm.load.url import Destination
+from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.values import unexpected
 

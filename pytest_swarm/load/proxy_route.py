@@ -7,15 +7,15 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.analysis.load_settings.validation import read_statuses
 from pytest_swarm.cluster.conditions import is_running, parse_timestamp
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.host.short_lived import output_of
 from pytest_swarm.load import probe
 from pytest_swarm.load.launcher import has_local_network
-from pytest_swarm.load.settings import LoadSettings
-from pytest_swarm.load.validation import read_statuses
 from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.host.short_lived import output_of
 
 DISCOVERY_SECONDS = 30.0
 """How long a proxy may take to discover a change: Traefik polls every 15 s."""

@@ -12,9 +12,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Generic, Protocol, TypeVar
 
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.scenario_names import folder_name
-from pytest_swarm.cluster.log_archive import LOGS_FOLDER
-from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, evaluate
 from pytest_swarm.measure.writes import with_writes
 from swarm_loadgen.write_record import TRIAL_FILE, WRITES_FILE

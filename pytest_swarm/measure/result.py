@@ -9,17 +9,19 @@ from pathlib import Path
 from msgspec import structs
 
 from pytest_swarm.analysis import loss_groups
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.release import VersionNames
 from pytest_swarm.analysis.budget import ABANDONED_KEY, Budget, Verdict
 from pytest_swarm.analysis.causes import Finding
 from pytest_swarm.analysis.findings import Code, RunFinding, Severity
 from pytest_swarm.analysis.guards import Control, Expectations, blind_spots, not_judged, verdict, violations
 from pytest_swarm.analysis.ledger import Ledger
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.audits.collection import Audits
-from pytest_swarm.audits.release import VersionNames
-from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
-from pytest_swarm.verdict.conclusion import verdict_of
+from pytest_swarm.verdict.conclusion import first_text, verdict_of
+from pytest_swarm.verdict.explainer import Explainer
+from pytest_swarm.verdict.explainers import explainers_of
 from pytest_swarm.verdict.outcome import SURVIVED as SURVIVED
 from pytest_swarm.verdict.outcome import ChangeOutcome as ChangeOutcome
 from pytest_swarm.verdict.outcome import ServiceInfo as ServiceInfo
@@ -46,6 +48,8 @@ class MeasureConfig:
     names: VersionNames | None = None
     tests_shutdown: bool = False
     """Whether the shutdown check follows, which then judges the key `abandoned`."""
+    explainers: Sequence[Explainer] = ()
+    """What the optional checks contribute to the verdict."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -104,6 +108,10 @@ class Result:
     def broken(self) -> list[Verdict]:
         return [each for each in self.verdicts if not each.is_kept]
 
+    @property
+    def explainers(self) -> list[Explainer]:
+        return explainers_of(self, self.config.explainers)
+
     def messages(self, *severities: str) -> list[str]:
         """Return the messages of the findings with these severities."""
         return [str(each) for each in self.findings if each.severity in severities]
@@ -111,18 +119,8 @@ class Result:
     def verdict(self, dialect: Dialect = KEYWORDS) -> str:
         """Return one line with what the run proves, or why it proves nothing."""
         titles = titles_beyond_losses(self)
-        if self.measures_update:
-            return "; ".join([verdict(self.ledger, self.findings).render(dialect), *titles])
-        lost = [f"{self.ledger.lost} of {self.ledger.sent} lost during the migration"] * bool(self.ledger.lost)
-        doubts, caveats = (
-            [each.message.render(dialect) for each in self.findings if each.severity is severity]
-            for severity in (Severity.UNPROVEN, Severity.CAVEAT)
-        )
-        accepted = self.audits.acceptance.accepted if self.audits.acceptance else ()
-        titles += [f"accepted: {each.entry}" for each in accepted]
-        found = [*(f"unproven: {each}" for each in doubts), *titles, *lost]
-        passed = "the old tests' SQL works on the new schema" if self.audits.statements else "no version skew found"
-        return "; ".join([*(found or [passed]), *caveats])
+        summary = first_text(explainer.summary(self, titles, dialect) for explainer in self.explainers)
+        return summary or "; ".join([verdict(self.ledger, self.findings).render(dialect), *titles])
 
     def explain(self, dialect: Dialect = KEYWORDS) -> str:
         """Return the verdict, each problem with its evidence and fix, the counts, and the first lost requests."""

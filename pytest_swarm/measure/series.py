@@ -4,19 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from pytest_swarm.analysis.load_settings.routes import distinct_routes
+from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings
+from pytest_swarm.analysis.load_settings.validation import read_body
+from pytest_swarm.analysis.load_settings.workers import NOT_ON_LOCAL_CLUSTER
 from pytest_swarm.cluster.confidential import secret_values
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.swarm import Swarm, log_archive_of
 from pytest_swarm.load.launcher import ContainerLauncher, files_of, has_local_network
 from pytest_swarm.load.node_targets import published_port, require_nodes, resolve_url
-from pytest_swarm.load.routes import distinct_routes
-from pytest_swarm.load.settings import BadLoad, LoadSettings
-from pytest_swarm.load.validation import read_body
-from pytest_swarm.load.workers import NOT_ON_LOCAL_CLUSTER
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.measure.saved_logs import notes_on_logs, save_logs_of
 from pytest_swarm.measure.service_target import ServiceTarget
+from pytest_swarm.measure.stack_watch import SchemaSource
 from swarm_loadgen import routes
 from swarm_loadgen.masking import request_values
 
@@ -29,12 +30,18 @@ class Series:
     """
 
     def __init__(
-        self, swarm: Swarm, configure: Callable[[str], MeasureConfig], notes: Callable[[str], None] | None = None
+        self,
+        swarm: Swarm,
+        configure: Callable[[str], MeasureConfig],
+        notes: Callable[[str], None] | None = None,
+        *,
+        schemas: SchemaSource | None = None,
     ) -> None:
         log_archive_of(swarm).clear()  # of an earlier test
         self._notes = notes or swarm.progress
         self.swarm = swarm
         self._configure = configure
+        self._schemas = schemas
         self._targets: list[ServiceTarget] = []
         self._prepared: ContainerLauncher | None = None
 
@@ -68,7 +75,9 @@ class Series:
         self._close_targets()
         config = self._configure(f"load{len(self._targets) + 1}")
         prepared = None if self._targets else self._prepared
-        target = ServiceTarget(self.swarm, service, config.name, through, prepared, expect_change=expect_change)
+        target = ServiceTarget(
+            self.swarm, service, config.name, through, prepared, expect_change=expect_change, schemas=self._schemas
+        )
         self._targets.append(target)
         return Measurement(target, workload, config)
 

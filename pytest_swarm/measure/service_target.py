@@ -9,19 +9,20 @@ import secrets
 from collections.abc import Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.replay import ReplayAudit
 from pytest_swarm.analysis.causes import Cause, Finding, find_causes
 from pytest_swarm.analysis.entry import ServerEvent
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.fixes import Form
 from pytest_swarm.analysis.guards import Expectations, LoadOutput
 from pytest_swarm.analysis.ledger import Ledger, balance
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation, images_in_service, split_into_phases, with_first_served
 from pytest_swarm.analysis.proxies import recognise, version_of
 from pytest_swarm.analysis.reachability import Route, route_findings, saw_change
 from pytest_swarm.analysis.stalls import migration_stalls
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
-from pytest_swarm.audits.collection import Audits
-from pytest_swarm.audits.replay import ReplayAudit
 from pytest_swarm.cluster.conditions import is_updating, was_updating_at
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.service import Service
@@ -33,19 +34,18 @@ from pytest_swarm.load.generator import AFTER_SECONDS, LoadGenerator, Overloaded
 from pytest_swarm.load.launcher import Launcher, files_of, has_local_network, launcher_for
 from pytest_swarm.load.node_targets import NodeTargets
 from pytest_swarm.load.proxy_route import wait_for_route
-from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.live_status import LiveStatus
 from pytest_swarm.measure.measurement import clear_results
+from pytest_swarm.measure.observers.connections import ConnectionFollower
+from pytest_swarm.measure.observers.held_connections import STREAMS, WEBSOCKETS, HeldConnections, add_disconnects
+from pytest_swarm.measure.observers.proxy_traffic import ArrivalCounter, wait_for_stale_upstreams
+from pytest_swarm.measure.observers.server_log import LogCollector, first_served
+from pytest_swarm.measure.observers.service_inspection import add_container_facts, facts_from_spec, form_of
+from pytest_swarm.measure.observers.stale_addresses import find_stale_addresses
+from pytest_swarm.measure.observers.stopped_tasks import StoppedTasks
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, ServiceInfo
 from pytest_swarm.measure.saved_logs import save_logs
-from pytest_swarm.measure.stack_watch import StackWatch
-from pytest_swarm.observers.connections import ConnectionFollower
-from pytest_swarm.observers.held_connections import STREAMS, WEBSOCKETS, HeldConnections, add_disconnects
-from pytest_swarm.observers.proxy_traffic import ArrivalCounter, wait_for_stale_upstreams
-from pytest_swarm.observers.server_log import LogCollector, first_served
-from pytest_swarm.observers.service_inspection import add_container_facts, facts_from_spec, form_of
-from pytest_swarm.observers.stale_addresses import find_stale_addresses
-from pytest_swarm.observers.stopped_tasks import StoppedTasks
+from pytest_swarm.measure.stack_watch import SchemaSource, StackWatch
 from pytest_swarm.runtime import clock
 from swarm_loadgen.record import ANSWERED
 
@@ -80,6 +80,7 @@ class ServiceTarget:
         prepared: Launcher | None = None,
         *,
         expect_change: bool = False,
+        schemas: SchemaSource | None = None,
     ) -> None:
         self.swarm = swarm
         self.service = service
@@ -89,6 +90,7 @@ class ServiceTarget:
         self._name = name
         self._prepared = prepared
         self._expect_change = expect_change
+        self._schemas = schemas
         self._is_proxied = self.entrance is not service
         self._began = self._warmed_up = 0.0
         self._operations_end: int | None = None
@@ -114,7 +116,7 @@ class ServiceTarget:
         self._facts = dataclasses.replace(facts, form=form_of(swarm, spec))
         self._stopped_tasks = StoppedTasks(swarm)
         self._logs = LogCollector(swarm.nodes if has_local_network(swarm) else (), service.id)
-        self.stack = StackWatch(swarm, service, spec)
+        self.stack = StackWatch(swarm, service, spec, self._schemas)
         # Behind a proxy, the client's connections end at the proxy.
         ports = [] if self._is_proxied else service.published_ports
         self._connections = ConnectionFollower(swarm, service, workload.port or ports[0]) if ports else None
@@ -159,7 +161,7 @@ class ServiceTarget:
         observed = self._observe(output, events, route, change.audits.replay)
         if unfinished:
             observed = dataclasses.replace(observed, findings_if_passing=unfinished)
-        elif self._needs_change and not saw_change(observed.ledger, observed.operations, self._task_changes()):
+        elif self._needs_change and not saw_change(observed.ledger, observed.operations, self._changes_of_all_tasks()):
             observed = dataclasses.replace(observed, findings_if_passing=[Code.NO_CHANGE_DURING_LOAD()])
         return dataclasses.replace(observed, findings=[*observed.findings, *self._save_logs()])
 
@@ -194,7 +196,7 @@ class ServiceTarget:
     def _timed(self, step: str) -> contextlib.AbstractContextManager[None]:
         return self.swarm.progress.durations.of(f"{self._name}: {step}")
 
-    def _task_changes(self) -> list[float]:
+    def _changes_of_all_tasks(self) -> list[float]:
         """A test may change any of its services, such as the database behind the measured one."""
         return [each.time for service in (self.service, *self.swarm.services) for each in service.transitions]
 

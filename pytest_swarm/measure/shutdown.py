@@ -7,17 +7,17 @@ from collections.abc import Collection
 
 from msgspec import structs
 
+from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY, Verdict
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
-from pytest_swarm.audits.shutdown import ShutdownAudit
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import Spec
+from pytest_swarm.cluster.shutdown.check import ShutdownCheck, Subject, check_errors
+from pytest_swarm.cluster.shutdown.traffic import Traffic, traffic_of_load
 from pytest_swarm.cluster.swarm import ON_EXISTING_SWARM, Swarm
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.result import Result
 from pytest_swarm.runtime.one_line import one_line
-from pytest_swarm.shutdown.check import ShutdownCheck, Subject, check_errors
-from pytest_swarm.shutdown.traffic import Traffic, traffic_of_load
 
 _START_SECONDS = 2.0
 """The tasks have already served the load."""

@@ -4,37 +4,52 @@ from __future__ import annotations
 
 import contextlib
 import time
-from collections.abc import Iterator, Mapping, Sequence
-from typing import Any
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Any, Protocol
 
 from msgspec import structs
 
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.quotes import LogLine, TaskLog, may_have_exception, quote_exceptions
+from pytest_swarm.analysis.audits.schema import SchemaAudit
+from pytest_swarm.analysis.audits.services import LoggedException, ServicesAudit
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.audits.collection import Audits
-from pytest_swarm.audits.quotes import LogLine, TaskLog, may_have_exception, quote_exceptions
-from pytest_swarm.audits.services import LoggedException, ServicesAudit
 from pytest_swarm.cluster.conditions import ApiObject, state_of
 from pytest_swarm.cluster.confidential import OutputFilter
-from pytest_swarm.cluster.log_archive import bounded_log
+from pytest_swarm.cluster.logs.log_archive import bounded_log
+from pytest_swarm.cluster.logs.swarm_logs import source_of
+from pytest_swarm.cluster.logs.task_output import read_task_log
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm, log_archive_of
-from pytest_swarm.cluster.swarm_logs import source_of
-from pytest_swarm.database.schemas import StackSchemas
 from pytest_swarm.load.launcher import has_local_network
-from pytest_swarm.observers.server_log import LogCollector
-from pytest_swarm.observers.stack_tasks import StackTasks, version_of
-from pytest_swarm.observers.task_output import read_task_log
+from pytest_swarm.measure.observers.server_log import LogCollector
+from pytest_swarm.measure.observers.stack_tasks import StackTasks, version_of
 
 _REMOTE_LINES = 10_000  # per task of an existing swarm
 _REMOTE_SECONDS = 10.0  # for all of its tasks
 
 
+class SchemaWatch(Protocol):
+    """Observes the databases of a stack during a change."""
+
+    def read_before(self) -> None: ...
+    def watching_migration(self) -> contextlib.AbstractContextManager[None]: ...
+    def counting_table_use(self) -> contextlib.AbstractContextManager[None]: ...
+    def compare(self) -> SchemaAudit | None: ...
+
+
+SchemaSource = Callable[[Swarm, str], SchemaWatch]
+"""Takes the swarm and the name of the stack."""
+
+
 class StackWatch:
     """For a service outside a stack, it sends no request of its own unless requests were lost."""
 
-    def __init__(self, swarm: Swarm, service: Service, spec: Mapping[str, Any]) -> None:
+    def __init__(
+        self, swarm: Swarm, service: Service, spec: Mapping[str, Any], schemas: SchemaSource | None = None
+    ) -> None:
         self._swarm = swarm
         self._service = service
         self._spec = spec
@@ -42,7 +57,7 @@ class StackWatch:
         namespace = (spec.get("Labels") or {}).get(NAMESPACE_LABEL)
         one_shots = [each.id for each in swarm.services if each.is_declared_one_shot] if namespace else []
         self._tasks = StackTasks(swarm, namespace, one_shots) if namespace else None
-        self.schemas = StackSchemas(swarm, namespace) if namespace else None
+        self.schemas = schemas(swarm, namespace) if schemas and namespace else None
 
     @contextlib.contextmanager
     def watching(self) -> Iterator[None]:

@@ -7,8 +7,8 @@ import http
 import json
 from pathlib import Path
 
-from pytest_swarm.audits.collection import Audits
-from pytest_swarm.audits.writes import WriteFinding, audit_writes
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.writes import WriteFinding, audit_writes
 from pytest_swarm.measure.result import Observation
 from swarm_loadgen.record import ANSWERED
 from swarm_loadgen.write_record import WRITES_FILE, WriteRecord

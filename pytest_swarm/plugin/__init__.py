@@ -13,13 +13,12 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.host.entry_point import UsageError
 from pytest_swarm.options import Options
 from pytest_swarm.plugin import errors, failures, fixtures, locust_plugin, markers, options, workers
 from pytest_swarm.plugin.stash import SESSION_KEY, session_of
+from pytest_swarm.runtime.host.entry_point import UsageError
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.session import Session, has_regressed, load_baseline
-from pytest_swarm.skew.replay import pytest_hook
 
 _EXITS_WITHOUT_FAILURE = (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED)
 _FIXTURES_NAME = "pytest_swarm.fixtures"
@@ -49,9 +48,12 @@ def pytest_load_initial_conftests(early_config: pytest.Config) -> Generator[None
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    # A command of --run that replaces PYTHONPATH hides the entry point of these hooks.
-    pytest_hook.pytest_cmdline_main(config)
-    pytest_hook.pytest_configure(config)
+    if "SWARM_ROLLOUT_HOOKS" in os.environ:
+        # This pytest is the command of --run. If it replaces PYTHONPATH, it hides the entry point of these hooks.
+        from pytest_swarm.release.skew.replay import pytest_hook
+
+        pytest_hook.pytest_cmdline_main(config)
+        pytest_hook.pytest_configure(config)
     markers.register(config)
     session = Session(options.resolve(config.getoption, os.environ, config.getini), Progress.on_standard_error())
     config.stash[SESSION_KEY] = session

@@ -9,21 +9,21 @@ from pathlib import Path
 
 import pytest
 
-from pytest_swarm.load.settings import parse_settings
+from pytest_swarm.analysis.load_settings.settings import parse_settings
+from pytest_swarm.cluster.compose.selection import Selection
+from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.plugin.errors import as_failure
+from pytest_swarm.release.skew.compose.deployment import ComposeConfig, deployed
+from pytest_swarm.release.skew.compose.engine import connected
+from pytest_swarm.release.skew.compose.obstacles import StackRequest, chosen_stack, vet_ref
+from pytest_swarm.release.skew.core.switch import Switch
+from pytest_swarm.release.stack.changes import NothingToRelease
+from pytest_swarm.release.stack.git_ref import versions_from
+from pytest_swarm.release.stack.release_plan import ReleaseRequest, parse_command
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.session import Session
-from pytest_swarm.skew.compose.deployment import ComposeConfig, deployed
-from pytest_swarm.skew.compose.engine import connected
-from pytest_swarm.skew.compose.obstacles import StackRequest, chosen_stack, vet_ref
-from pytest_swarm.skew.core.switch import Switch
-from pytest_swarm.stack.changes import NothingToRelease
-from pytest_swarm.stack.git_ref import versions_from
-from pytest_swarm.stack.release_plan import ReleaseRequest, parse_command
-from pytest_swarm.stack.selection import Selection
-from pytest_swarm.stack.translation import BadStack
 
 __tracebackhide__ = is_expected
 

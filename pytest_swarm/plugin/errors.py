@@ -8,8 +8,8 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.host.engine_client import DockerUnavailable
-from pytest_swarm.host.error_format import advice_for, format_error
+from pytest_swarm.runtime.host.engine_client import DockerUnavailable
+from pytest_swarm.runtime.host.error_format import advice_for, format_error
 from pytest_swarm.session.session import Session
 
 

@@ -18,7 +18,7 @@ def record_failure(session: Session, item: pytest.Item, report: pytest.TestRepor
     cluster = getattr(item, "funcargs", {}).get("swarm")
     if cluster is None:
         return
-    from pytest_swarm.providers.local import Cluster
+    from pytest_swarm.cluster.local import Cluster
     from pytest_swarm.report import failure_archive
 
     test = item.nodeid

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, TypeGuard, TypeVar, cast
 
 import pytest
 
-from pytest_swarm.host.engine_client import connect_host, docker_host_warning
 from pytest_swarm.plugin.errors import as_failure
 from pytest_swarm.plugin.markers import (
     CONTROL,
@@ -24,21 +23,23 @@ from pytest_swarm.plugin.markers import (
 )
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.report.junit import properties_of
+from pytest_swarm.runtime.host.engine_client import connect_host, docker_host_warning
 from pytest_swarm.runtime.signals import sigterm_as_interrupt
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 
 if TYPE_CHECKING:
     import docker
 
+    from pytest_swarm.cluster.existing import ExistingSwarm
+    from pytest_swarm.cluster.local import Cluster
     from pytest_swarm.cluster.service import Service
     from pytest_swarm.cluster.swarm import Swarm
     from pytest_swarm.measure.result import MeasureConfig
+    from pytest_swarm.measure.stack_watch import SchemaWatch
     from pytest_swarm.plugin.compose_switch import ComposeSwitch
     from pytest_swarm.plugin.load import Load
     from pytest_swarm.plugin.version_skew import Record, VersionSwitch
     from pytest_swarm.plugin.watch import Watch
-    from pytest_swarm.providers.existing import ExistingSwarm
-    from pytest_swarm.providers.local import Cluster
 
 Measuring = TypeVar("Measuring", "Load", "Watch")
 
@@ -70,7 +71,7 @@ def swarm_host(request: pytest.FixtureRequest) -> Iterator[docker.DockerClient]:
 @pytest.fixture(scope="session")
 def swarm_sample_images(request: pytest.FixtureRequest, swarm_host: docker.DockerClient) -> Mapping[str, Path]:
     """The sample service, as docker-swarm-test:1 and :2, for `swarm_images`. It listens on port 8080."""
-    from pytest_swarm.images.node import ensure_service_images
+    from pytest_swarm.cluster.images.node import ensure_service_images
 
     session = session_of(request.config)
     with as_failure(session):
@@ -81,8 +82,8 @@ def swarm_sample_images(request: pytest.FixtureRequest, swarm_host: docker.Docke
 def swarm_node_image(request: pytest.FixtureRequest, swarm_host: docker.DockerClient) -> str:
     """The tag of the image that every node runs, which is built if necessary."""
     from pytest_swarm.cluster.preflight import usable_node_image
-    from pytest_swarm.host.folders import cache_path
-    from pytest_swarm.host.writable import write_problem
+    from pytest_swarm.runtime.host.folders import cache_path
+    from pytest_swarm.runtime.host.writable import write_problem
 
     session = session_of(request.config)
     if session.options.is_existing:
@@ -147,8 +148,8 @@ def _boot(
     images: Mapping[str, Path | str],
     reuse: str | None,
 ) -> Iterator[Cluster]:
-    from pytest_swarm.images.services import find_images
-    from pytest_swarm.providers.reuse import CannotReuse
+    from pytest_swarm.cluster.images.services import find_images
+    from pytest_swarm.cluster.reuse import CannotReuse
     from pytest_swarm.session.clusters import session_cluster
 
     session = session_of(request.config)
@@ -174,7 +175,8 @@ def load(request: pytest.FixtureRequest, swarm: Swarm) -> Iterator[Load]:
 
     session = session_of(request.config)
     root = session.report_dir or swarm.directory / "results"
-    with contextlib.closing(Series(swarm, lambda name: _configure(request, root, name, tests_shutdown=True))) as series:
+    series = Series(swarm, lambda name: _configure(request, root, name, tests_shutdown=True), schemas=_stack_schemas)
+    with contextlib.closing(series):
         if _is_local(swarm):
             series.prepare()
         yield _recording(request, Load(series, fails_unproven=session.options.fail_unproven))
@@ -248,10 +250,27 @@ def _swarm_version_routing(request: pytest.FixtureRequest) -> Iterator[None]:
 def _configure(request: pytest.FixtureRequest, root: Path, name: str, *, tests_shutdown: bool = False) -> MeasureConfig:
     from pytest_swarm.measure.measurement import results_directory
     from pytest_swarm.measure.result import MeasureConfig
+    from pytest_swarm.release.verdict.explainers import RELEASE_EXPLAINERS
+    from pytest_swarm.watch.verdict import DeployExplainer
 
     item = request.node
     results = results_directory(root.resolve(), item.nodeid, name)
-    return MeasureConfig(item.nodeid, results, budget_of(item), name, location_of(item), tests_shutdown=tests_shutdown)
+    explainers = (*RELEASE_EXPLAINERS, DeployExplainer())
+    return MeasureConfig(
+        item.nodeid,
+        results,
+        budget_of(item),
+        name,
+        location_of(item),
+        tests_shutdown=tests_shutdown,
+        explainers=explainers,
+    )
+
+
+def _stack_schemas(swarm: Swarm, namespace: str) -> SchemaWatch:
+    from pytest_swarm.release.database.schemas import StackSchemas
+
+    return StackSchemas(swarm, namespace)
 
 
 def _recording(request: pytest.FixtureRequest, fixture: Measuring) -> Measuring:
@@ -314,6 +333,6 @@ def _restore(cluster: Cluster | ExistingSwarm, another_test_follows: bool, lasti
 
 def _is_local(swarm: Swarm) -> TypeGuard[Cluster]:
     """A project may override the fixture `swarm` with something else."""
-    from pytest_swarm.providers.local import Cluster
+    from pytest_swarm.cluster.local import Cluster
 
     return type(swarm) is Cluster

@@ -9,13 +9,13 @@ from typing import Unpack
 
 import pytest
 
+from pytest_swarm.analysis.load_settings.keywords import LoadOptions
+from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_settings
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import UpdatePolicy
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.generator import InvalidRun
-from pytest_swarm.load.keywords import LoadOptions
-from pytest_swarm.load.settings import LoadSettings, parse_settings
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import Location
 from pytest_swarm.measure.series import Series

@@ -7,16 +7,16 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
 
+from pytest_swarm.analysis.audits.writes import WritesAudit
 from pytest_swarm.analysis.budget import Budget, Verdict, breach_report
 from pytest_swarm.analysis.causes import Finding
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.guards import Control
 from pytest_swarm.analysis.ledger import Ledger
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.audits.writes import WritesAudit
-from pytest_swarm.cluster.log_archive import LOGS_FOLDER
+from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER
 from pytest_swarm.load.generator import InvalidRun
-from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import ChangeOutcome, Location, Result, Status
 from pytest_swarm.runtime.errors import SwarmError

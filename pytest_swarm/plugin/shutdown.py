@@ -10,8 +10,8 @@ from collections.abc import Callable, Collection
 
 import pytest
 
+from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY, Budget, Verdict, breach_report
-from pytest_swarm.audits.shutdown import ShutdownAudit
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.swarm import Swarm, shutdown_checks_of
 from pytest_swarm.measure.shutdown import ShutdownAfterLoads

@@ -10,29 +10,29 @@ from typing import Self, Unpack
 
 import pytest
 
-from pytest_swarm.audits.combinations import Combination
+from pytest_swarm.analysis.audits.combinations import Combination
+from pytest_swarm.analysis.load_settings.keywords import LoadOptions
+from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_settings
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.load.keywords import LoadOptions
 from pytest_swarm.load.node_targets import published_port, resolve_url
 from pytest_swarm.load.proxy_route import wait_for_route
-from pytest_swarm.load.settings import LoadSettings, parse_settings
-from pytest_swarm.measure.release_change import ReleaseChange, ReleaseSteps
 from pytest_swarm.plugin.load import Load, LoadRun, prepare_run
 from pytest_swarm.plugin.markers import CONTROL, HAS_PASSED_KEY, LAST_REQUESTS_KEY, VERSION_SKEW
 from pytest_swarm.plugin.run import apply_change
-from pytest_swarm.providers.local import Cluster
+from pytest_swarm.release.skew.core.check import Check
+from pytest_swarm.release.skew.core.control import Visit, establish, recording
+from pytest_swarm.release.skew.core.plan import Choices
+from pytest_swarm.release.skew.core.stages import Stages
+from pytest_swarm.release.skew.core.switch import Switch
+from pytest_swarm.release.skew.replay.explorer import Scope
+from pytest_swarm.release.skew.replay.recording import Recorder
+from pytest_swarm.release.skew.swarm.backend import SwarmBackend
+from pytest_swarm.release.stack.release import Release
+from pytest_swarm.release.stack.release_change import ReleaseChange, ReleaseSteps
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.values import Duration
-from pytest_swarm.skew.core.check import Check
-from pytest_swarm.skew.core.control import Visit, establish, recording
-from pytest_swarm.skew.core.plan import Choices
-from pytest_swarm.skew.core.stages import Stages
-from pytest_swarm.skew.core.switch import Switch
-from pytest_swarm.skew.replay.explorer import Scope
-from pytest_swarm.skew.replay.recording import Recorder
-from pytest_swarm.skew.swarm.backend import SwarmBackend
-from pytest_swarm.stack.release import Release
 
 __tracebackhide__ = is_expected
 _DEFAULT_RATE = 20.0

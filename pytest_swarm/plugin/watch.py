@@ -7,16 +7,16 @@ import dataclasses
 from collections.abc import Callable
 from typing import Any, Unpack
 
-from pytest_swarm.load.keywords import SharedOptions
-from pytest_swarm.load.settings import BadLoad, LoadSettings
+from pytest_swarm.analysis.load_settings.keywords import SharedOptions
+from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import MeasureConfig, Status
-from pytest_swarm.measure.url_target import UrlTarget
-from pytest_swarm.measure.url_workload import WatchOptions, url_workload
 from pytest_swarm.plugin.run import Run
 from pytest_swarm.runtime.arguments import annotations_of, read_keywords, reads_arguments
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.values import Duration
+from pytest_swarm.watch.url_target import UrlTarget
+from pytest_swarm.watch.url_workload import WatchOptions, url_workload
 
 
 class WatchKeywords(SharedOptions, total=False):

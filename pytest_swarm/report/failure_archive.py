@@ -23,8 +23,8 @@ from pytest_swarm.report.redaction import redact
 from pytest_swarm.runtime import clock
 
 if TYPE_CHECKING:
+    from pytest_swarm.cluster.local import Cluster
     from pytest_swarm.cluster.node import Node
-    from pytest_swarm.providers.local import Cluster
 
 DEADLINE_SECONDS = 20.0
 COMMAND_TIMEOUT_SECONDS = 10

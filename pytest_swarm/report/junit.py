@@ -9,18 +9,18 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
+from pytest_swarm.analysis.audits.combinations import Outcome
 from pytest_swarm.analysis.baseline import Figures
 from pytest_swarm.analysis.budget import figures_of, is_figure
 from pytest_swarm.analysis.findings import Severity
-from pytest_swarm.audits.combinations import Outcome
-from pytest_swarm.host.writable import add_path_to_disk_full
+from pytest_swarm.runtime.host.writable import add_path_to_disk_full
 from swarm_loadgen.masking import printable
 
 if TYPE_CHECKING:
-    from pytest_swarm.audits.replay import ReplayAudit
-    from pytest_swarm.audits.shutdown import ShutdownAudit
-    from pytest_swarm.audits.skew import SkewAudit
-    from pytest_swarm.audits.statements import StatementsAudit
+    from pytest_swarm.analysis.audits.replay import ReplayAudit
+    from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
+    from pytest_swarm.analysis.audits.skew import SkewAudit
+    from pytest_swarm.analysis.audits.statements import StatementsAudit
     from pytest_swarm.measure.result import Result
 
 _PREFIX = "swarm"

@@ -10,9 +10,9 @@ from typing import Annotated, Any
 
 from msgspec import UNSET, Meta, Struct, UnsetType, field
 
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.ledger import TaskCounts
-from pytest_swarm.audits.collection import Audits
-from pytest_swarm.audits.shutdown import ShutdownAudit
 from pytest_swarm.verdict.model import Conclusion, Problem
 
 # Increase it whenever a reader of the old format would misread the new one.

@@ -16,11 +16,11 @@ from typing import TYPE_CHECKING
 from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 
 from pytest_swarm.cluster.engines import docker_named
-from pytest_swarm.cluster.log_archive import LOGS_FOLDER
-from pytest_swarm.host.writable import write_atomically
+from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER
 from pytest_swarm.report.figure import COLOURS, figure_of, packed
 from pytest_swarm.report.model import Drawing, Overview, RunSummary, Summary
 from pytest_swarm.report.timeline import MOST_SUCCESS_BARS, build_timeline
+from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.verdict.model import Word
 from pytest_swarm.verdict.wording import counted
 from swarm_loadgen.record import CLASSES

@@ -13,7 +13,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any
 
 from pytest_swarm.cluster.confidential import secret_values
-from pytest_swarm.host.ownership import LABEL
+from pytest_swarm.runtime.host.ownership import LABEL
 from swarm_loadgen.masking import Mask
 
 REDACTED = "***"

@@ -19,7 +19,6 @@ from pytest_swarm.analysis.loss_groups import group_losses
 from pytest_swarm.analysis.phases import Operation, Phase
 from pytest_swarm.analysis.resolution import shortest_gap_seen
 from pytest_swarm.analysis.scenario_names import folder_name, name_with_file
-from pytest_swarm.host.writable import write_atomically
 from pytest_swarm.report.model import (
     BootSeconds,
     CauseSummary,
@@ -41,13 +40,14 @@ from pytest_swarm.report.model import (
     Summary,
     WebSocketsSummary,
 )
+from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.verdict.conclusion import verdict_of
 from swarm_loadgen.record import CLASSES
 
 if TYPE_CHECKING:
+    from pytest_swarm.cluster.local import Cluster
     from pytest_swarm.measure.result import Result
-    from pytest_swarm.providers.local import Cluster
     from pytest_swarm.report.failure_archive import FailureArchive
 
 SCHEMA_FILE = Path(__file__).with_name("summary.schema.json")

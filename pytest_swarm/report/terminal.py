@@ -21,7 +21,7 @@ from pytest_swarm.verdict.text import WIDTH, footnotes, problem_lines
 from swarm_loadgen.record import CLASSES, DUPLICATE, LOST_CLASSES, UNSENT
 
 if TYPE_CHECKING:
-    from pytest_swarm.providers.local import Cluster
+    from pytest_swarm.cluster.local import Cluster
 
 REGRESSION = "REGRESSION: "
 # The repetition number that the plugin adds to the parameters in a test id.

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from pytest_swarm.analysis.baseline import Figures
-from pytest_swarm.host.writable import write_atomically
+from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.messages import KEYWORDS
 
 # Increase it whenever a reader of the old format would misread the new one.

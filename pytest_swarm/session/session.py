@@ -9,17 +9,17 @@ from typing import TYPE_CHECKING
 
 from pytest_swarm.analysis.baseline import Comparison, Figures, compare, with_full_names
 from pytest_swarm.analysis.budget import ABANDONED_KEY
-from pytest_swarm.host.entry_point import UsageError
-from pytest_swarm.host.writable import write_problem
 from pytest_swarm.options import Options
+from pytest_swarm.runtime.host.entry_point import UsageError
+from pytest_swarm.runtime.host.writable import write_problem
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session import baseline_store
 from pytest_swarm.verdict.model import Conclusion
 
 if TYPE_CHECKING:
+    from pytest_swarm.cluster.local import Cluster
     from pytest_swarm.measure.result import Result
-    from pytest_swarm.providers.local import Cluster
     from pytest_swarm.report.failure_archive import FailureArchive
     from pytest_swarm.report.model import Outcome, ShutdownSummary
 

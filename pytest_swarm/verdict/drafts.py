@@ -9,8 +9,8 @@ from typing import Literal, NamedTuple
 
 from msgspec import structs
 
+from pytest_swarm.analysis.audits.schema import SchemaChange, changes_named_in
 from pytest_swarm.analysis.entry import Entry
-from pytest_swarm.database.audit import SchemaChange, changes_named_in
 from pytest_swarm.verdict.model import Evidence, Step
 from swarm_loadgen.ids import without_ids
 
@@ -58,6 +58,8 @@ class Draft:
     """The budget keys that count its symptoms, apart from its losses."""
     accept: list[str] = dataclasses.field(default_factory=list)
     """The keys of the settings that accept its symptoms."""
+    accept_lines: tuple[str, ...] = ()
+    """The lines that the verdict offers for the settings."""
     has_failed_step: bool = False
     """Whether it made the update or the rollback fail, which no budget allows."""
     known_changes: Sequence[SchemaChange] | None = None

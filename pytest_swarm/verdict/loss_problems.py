@@ -6,6 +6,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.advice import VERSION_SKEW_CAUSES, Cause
+from pytest_swarm.analysis.audits.quotes import may_have_exception
+from pytest_swarm.analysis.audits.release import ReleaseCode
 from pytest_swarm.analysis.causes import Finding
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.findings import Severity
@@ -13,8 +15,6 @@ from pytest_swarm.analysis.kinds import MISSING_ASSET, format_times
 from pytest_swarm.analysis.loss_groups import group_losses, groups_with_entries
 from pytest_swarm.analysis.phases import ROLLBACK, describe_moment, is_named
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
-from pytest_swarm.audits.quotes import may_have_exception
-from pytest_swarm.audits.release import ReleaseCode
 from pytest_swarm.verdict.drafts import Draft, Logged, Rank, Route
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured

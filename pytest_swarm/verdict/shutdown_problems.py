@@ -6,7 +6,9 @@ from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.budget import ABANDONED_KEY
+from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.drafts import Draft, Rank
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
 from pytest_swarm.verdict.wording import capitalized
@@ -16,6 +18,37 @@ _RELEASE_IS_THE_FIX = (
     "This release is the fix: the new version shuts down correctly, so these losses are the old version's last. Allow "
     "them for this release."
 )
+
+
+class ShutdownExplainer(Explainer):
+    def diagnose(self, run: ExplainedRun, drafts: list[Draft]) -> list[Draft]:
+        credit_new_version(run, drafts)
+        return [*drafts, *shutdown_drafts(run)]
+
+    def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+        audit = run.audits.shutdown
+        if audit is None:
+            return
+        yield from audit.caveats()
+        if audit.fault is not None and not _is_limited(run):
+            details = f"{audit.abandoned} abandoned; {audit.stops[0]}"
+            yield f"{audit.headline} ({details}); the budget abandoned=0 fails on this"
+            settings = [line for line in audit.fault.config.splitlines() if not line.startswith("#")]
+            yield f"to fix the shutdown: {audit.fault.fix} {' and '.join(settings)}"
+            yield audit.fault.cost
+
+    def facts(self, run: ExplainedRun) -> Iterator[str]:
+        audit = run.audits.shutdown
+        if audit is not None and not audit.not_tested and audit.fault is None:
+            yield audit.headline
+
+    def notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+        audit = run.audits.shutdown
+        if audit is None:
+            return
+        if audit.not_tested and not _is_limited(run):
+            yield audit.headline
+        yield from audit.limits()
 
 
 def shutdown_drafts(run: Measured) -> Iterator[Draft]:
@@ -40,33 +73,6 @@ def credit_new_version(run: Measured, drafts: Sequence[Draft]) -> None:
             draft.add("seen", f"only in the old version, {audit.fault_of_old.title}")
             draft.fix = _RELEASE_IS_THE_FIX
             draft.config = ""
-
-
-def shutdown_warnings(run: Measured) -> Iterator[str]:
-    audit = run.audits.shutdown
-    if audit is None:
-        return
-    yield from audit.caveats()
-    if audit.fault is not None and not _is_limited(run):
-        yield f"{audit.headline} ({audit.abandoned} abandoned; {audit.stops[0]}); the budget abandoned=0 fails on this"
-        settings = [line for line in audit.fault.config.splitlines() if not line.startswith("#")]
-        yield f"to fix the shutdown: {audit.fault.fix} {' and '.join(settings)}"
-        yield audit.fault.cost
-
-
-def shutdown_facts(run: Measured) -> Iterator[str]:
-    audit = run.audits.shutdown
-    if audit is not None and not audit.not_tested and audit.fault is None:
-        yield audit.headline
-
-
-def shutdown_notes(run: Measured) -> Iterator[str]:
-    audit = run.audits.shutdown
-    if audit is None:
-        return
-    if audit.not_tested and not _is_limited(run):
-        yield audit.headline
-    yield from audit.limits()
 
 
 def _is_limited(run: Measured) -> bool:

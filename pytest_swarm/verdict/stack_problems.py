@@ -1,21 +1,21 @@
-"""The problems of a stack itself: failed steps, crashed services and lost writes. Pure."""
+"""The problems of a stack itself: failed steps and crashed services. Pure."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.advice import Cause
+from pytest_swarm.analysis.audits.acceptance import FAILED_RESTART
+from pytest_swarm.analysis.audits.services import VERBS, ServiceFailure, ServicesFinding
 from pytest_swarm.analysis.exceptions import relevant_line
 from pytest_swarm.analysis.phases import MIGRATION, ROLLBACK, is_named
 from pytest_swarm.analysis.skew_causes import SkewCause
-from pytest_swarm.audits.acceptance import FAILED_RESTART
-from pytest_swarm.audits.services import VERBS, ServiceFailure
 from pytest_swarm.verdict.drafts import Draft, Logged, Rank
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
 from pytest_swarm.verdict.wording import Versions, capitalized, sentence
 
-WRITES_LOST, WRITES_DISTURBED = "writes-lost", "writes-disturbed"
 _CRASH_FIXES = {
     "old": sentence(SkewCause.RESTART.fix),
     "new": "Correct the new version or its configuration: the saved log has the whole error.",
@@ -25,24 +25,14 @@ _AFTER_A_FAILED_STEP = {
     each.code for each in (Cause.ONE_REPLICA, Cause.ALL_REPLICAS, Cause.NO_TASK_LEFT, Cause.NOT_LISTENING, Cause.PROXY)
 }
 _OF_A_CRASH = {Cause.OWN_FAILURE.code, Cause.UNEXPLAINED.code}
-_JOB_FIX = (
-    "A worker that is stopped may drop the jobs that it has taken: acknowledge each job after it has run, and set the "
-    "worker's stop_grace_period (default: 10s) above the longest job."
-)
-_JOB_SETTINGS = """\
-Celery:  task_acks_late and task_reject_on_worker_lost; with Redis, a killed worker's
-         jobs return only after visibility_timeout (1 hour)
-Sidekiq: stop_grace_period above its timeout (-t, 25 s), after which it requeues its jobs
-RQ:      a killed worker's job is repeated only with retry=Retry(...)"""
-_BACKGROUND_FIX = (
-    "A stopped task drops the work that continues after its response: on the stop signal, wait for that work before "
-    "exiting, or hand it to a durable queue."
-)
-_STORAGE_FIX = (
-    "The change dropped stored data: look for a migration on a copy of the database, a restored backup, or data in "
-    "memory or in a container's own file system."
-)
-_DELIVERY_FIX = "Make each job idempotent, and let a stopping worker finish or return its jobs."
+
+
+class ServicesExplainer(Explainer):
+    warning_kinds = (ServicesFinding.SERVICE_FAILED_BEFORE,)
+
+    def symptoms(self, run: ExplainedRun) -> Iterator[Draft]:
+        yield from crash_drafts(run, Versions.of(run))
+        yield from restart_drafts(run)
 
 
 def crash_drafts(run: Measured, versions: Versions) -> Iterator[Draft]:
@@ -125,41 +115,3 @@ def _failed_step(run: Measured) -> Draft:
         # The error ends with the service's log, and the terminal has room only for its first lines.
         draft.logged += [Logged("", line)] if (line := relevant_line(lines[1:])) else []
     return draft
-
-
-def write_drafts(run: Measured) -> Iterator[Draft]:
-    writes = run.audits.writes
-    if writes is None or not (headline := writes.headline()):
-        return
-    draft = Draft(
-        Rank.DATA,
-        WRITES_LOST if writes.lost else WRITES_DISTURBED,
-        f"Stored data is wrong: {headline}",
-        _DELIVERY_FIX,
-    )
-    draft.steps, draft.keys = {Step.ROLLOUT}, {key for key, count in writes.metrics().items() if count}
-    if writes.lost_between is not None:
-        never, (first, last) = writes.lost - writes.vanished, writes.lost_between
-        how = {"never appeared": never, "had been read before": writes.vanished}
-        fates = " and ".join(f"{count} {text}" for text, count in how.items() if count)
-        draft.add("lost", f"{fates}, such as {', '.join(writes.lost_markers)}")
-        draft.add("when", f"sent {first:+.1f} s to {last:+.1f} s from the start of the change")
-        is_of_jobs = writes.is_asynchronous and never > writes.vanished
-        if not is_of_jobs:
-            draft.fix = _STORAGE_FIX
-        elif _replaced_no_worker(run):
-            draft.title = f"Background work was dropped: {headline}"
-            draft.fix = _BACKGROUND_FIX
-        else:
-            draft.fix = _JOB_FIX
-            draft.config = _JOB_SETTINGS
-    yield draft
-
-
-def _replaced_no_worker(run: Measured) -> bool:
-    """Whether every new task served requests, which a worker does not."""
-    if run.audits.release and len(run.audits.release.services) > 1:
-        return False  # Its operations list the tasks of one service only.
-    started = {replacement.task for operation in run.operations for replacement in operation.replacements}
-    serving = {task_id for entry in run.ledger.entries for task_id in entry.task_ids}
-    return bool(started) and started <= serving

@@ -3,6 +3,8 @@
 import ast
 import functools
 import re
+import subprocess
+import sys
 from pathlib import Path
 
 from tests.architecture.imports import ROOT, module_name, sources, violations, within
@@ -13,20 +15,17 @@ PLUGIN_LAYERS = (
     ("compat",),
     ("runtime",),
     ("analysis",),
-    ("audits",),
-    ("options", "host"),
-    ("images",),
+    ("analysis.audits", "analysis.load_settings"),
+    ("options", "runtime.host"),
+    ("cluster.images",),
     ("cluster",),
-    ("faults", "dns", "shutdown", "stack"),
-    ("providers",),
     ("load",),
-    ("observers", "verdict"),
-    ("database",),
+    ("verdict", "measure.observers"),
     ("measure",),
-    ("bench", "skew.replay"),
-    ("skew.core",),
-    ("skew.compose", "skew.swarm"),
-    ("report",),
+    ("bench", "report", "watch", "release.stack", "release.database", "release.verdict"),
+    ("release.skew.replay",),
+    ("release.skew.core",),
+    ("release.skew.compose", "release.skew.swarm"),
     ("session",),
     ("cli", "plugin"),
     ("entry", "__main__"),
@@ -34,42 +33,60 @@ PLUGIN_LAYERS = (
 """A part of the plugin imports only itself and the parts in earlier rows."""
 
 ROW_OF = {part: row for row, parts in enumerate(PLUGIN_LAYERS) for part in parts}
+MAX_FOLDERS = 14
+OPTIONAL = ("pytest_swarm.release", "pytest_swarm.watch")
+FRONT_ENDS = ("pytest_swarm.cli", "pytest_swarm.plugin")
+RETURNING_A_STACK = ("pytest_swarm.cluster.local", "pytest_swarm.cluster.existing")
+"""`deploy_stack()` and `stack()` import the class that they return when they are called."""
 
 
 def part_of(module: str) -> str:
-    """The result of the schema comparison is an audit like the others, and a request's settings are options."""
-    names = module.split(".")[1:]
-    if names[0] == "load" and names[-1] in (
-        "settings",
-        "keywords",
-        "validation",
-        "url",
-        "routes",
-        "read_back",
-        "workers",
-    ):
-        return "options"
-    return "audits" if names[:2] == ["database", "audit"] else ".".join(names[: 2 if names[0] == "skew" else 1])
+    name = module.removeprefix("pytest_swarm.")
+    return max((part for part in ROW_OF if within(name, part)), key=len)
 
 
 def plugin_sources() -> list[Path]:
     """All but the packages that span several layers, and the functions that only old programs call."""
-    exempt = ("pytest_swarm", "pytest_swarm.skew", "pytest_swarm.compat.removed")
+    exempt = ("pytest_swarm", "pytest_swarm.release", "pytest_swarm.release.skew", "pytest_swarm.compat.removed")
     return [path for path in sources() if within(name := module_name(path), "pytest_swarm") and name not in exempt]
+
+
+def returns_a_stack(module: str, imported: str) -> bool:
+    return module in RETURNING_A_STACK and imported == "pytest_swarm.release.stack.stack"
 
 
 def test_each_part_of_the_plugin_imports_only_lower_layers() -> None:
     def is_allowed(module: str, imported: str) -> bool:
         if not imported.startswith("pytest_swarm.") or module.startswith(f"{imported}."):
             return True
-        own, other = part_of(module), part_of(imported)
-        return own == other or ROW_OF[other] < ROW_OF[own]
+        own = part_of(module)
+        other = part_of(imported)
+        return own == other or ROW_OF[other] < ROW_OF[own] or returns_a_stack(module, imported)
 
     assert {part_of(module_name(path)) for path in plugin_sources()} == set(ROW_OF)
     assert violations(plugin_sources(), is_allowed) == []
 
 
-def test_plugin_architecture_page_lists_every_subpackage() -> None:
+def test_only_the_front_ends_and_the_methods_that_return_a_stack_import_the_optional_parts() -> None:
+    def is_allowed(module: str, imported: str) -> bool:
+        for optional in OPTIONAL:
+            if within(imported, optional):
+                return within(module, optional, *FRONT_ENDS) or returns_a_stack(module, imported)
+        return True
+
+    assert violations(plugin_sources(), is_allowed) == []
+
+
+def test_the_classes_of_a_plain_test_load_no_optional_module() -> None:
+    program = "import sys; from pytest_swarm import Cluster, ExistingSwarm, Load; print(*sys.modules)"
+    loaded = subprocess.run([sys.executable, "-c", program], cwd=ROOT, capture_output=True, text=True, check=True)
+
+    assert "pytest_swarm.measure.result" in loaded.stdout.split()
+    assert [module for module in loaded.stdout.split() if within(module, *OPTIONAL)] == []
+
+
+def test_the_plugin_has_few_folders_and_its_architecture_page_lists_each_part() -> None:
+    assert len(list((ROOT / "pytest_swarm").glob("*/__init__.py"))) <= MAX_FOLDERS
     page = (ROOT / "pytest_swarm/ARCHITECTURE.md").read_text("utf-8")
     folders = [path for part in ROW_OF if (ROOT / "pytest_swarm" / (path := part.replace(".", "/"))).is_dir()]
     assert [part for part in folders if f"`{part}/`" not in page] == []

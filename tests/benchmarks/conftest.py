@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 import pytest
 
-from pytest_swarm.providers.local import Cluster
+from pytest_swarm.cluster.local import Cluster
 from tests.benchmarks.result_log import ResultLog, result_log_of
 from tests.cluster.conftest import deploy, swarm_images
 

@@ -22,14 +22,14 @@ from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.cli.reporting import Reporter
 from pytest_swarm.load.generator import LoadGenerator
-from pytest_swarm.measure import url_target
 from pytest_swarm.measure.measurement import Measurement
+from pytest_swarm.measure.observers.server_log import parse_line
 from pytest_swarm.measure.result import ChangeOutcome
-from pytest_swarm.measure.url_workload import WatchOptions, url_workload
-from pytest_swarm.observers.server_log import parse_line
 from pytest_swarm.options import Options
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.watch import url_target
+from pytest_swarm.watch.url_workload import WatchOptions, url_workload
 from swarm_loadgen.config import CONTROL_FILE, REQUESTS_FILE, SUMMARY_FILE
 
 VARIANTS = ("clean", "losses", "log")

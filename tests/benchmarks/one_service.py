@@ -8,11 +8,11 @@ from collections.abc import Callable
 from typing import Any
 
 from pytest_swarm.cluster.conditions import is_running
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service_spec import Spec
 from pytest_swarm.cluster.submission import send_spec, submit
-from pytest_swarm.host.engine_client import SERVICE_LABEL
-from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.host.engine_client import SERVICE_LABEL
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.conftest import COMMAND, IMAGE
 

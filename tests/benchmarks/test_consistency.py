@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from pytest_swarm.providers.local import Cluster
+from pytest_swarm.cluster.local import Cluster
 from tests.benchmarks.result_log import print_uncaptured
 from tests.consistency.cluster_target import ClusterTarget
 from tests.consistency.live_run import LiveRun

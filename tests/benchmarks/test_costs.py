@@ -9,9 +9,9 @@ from functools import partial
 
 import pytest
 
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service_spec import with_image, with_replicas
-from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.benchmarks.one_service import TIMEOUT_SECONDS, change, mode, template, until_running, usage, wait_gone
 from tests.cluster.conftest import IMAGE

@@ -12,8 +12,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from tabulate import tabulate
 
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.waiting import wait_until
 
 pytestmark = pytest.mark.benchmark

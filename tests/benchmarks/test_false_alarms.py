@@ -12,8 +12,8 @@ from collections.abc import Callable
 import pytest
 from tabulate import tabulate
 
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.providers.local import Cluster
 
 pytestmark = [
     pytest.mark.benchmark,

@@ -16,8 +16,8 @@ from pathlib import Path
 
 import pytest
 
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.providers.local import Cluster
 
 pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(600)]
 

@@ -18,12 +18,12 @@ import pytest
 from tabulate import tabulate
 
 from pytest_swarm import Load
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import Deployment
 from pytest_swarm.cluster.submission import send_spec, submit
 from pytest_swarm.plugin.stash import session_of
-from pytest_swarm.providers.local import Cluster
 from tests.benchmarks.growth import Sample, trends
 from tests.benchmarks.one_service import PATTERNS, TIMEOUT_SECONDS, mode, template
 from tests.benchmarks.result_log import DEFAULT_DIRECTORY, print_uncaptured

@@ -13,8 +13,8 @@ import pytest
 
 from pytest_swarm import Load
 from pytest_swarm.bench.stage import wait_listening
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.providers.local import Cluster
 from tests.cluster.conftest import NEXT_IMAGE
 
 TIMEOUT_SECONDS = 600

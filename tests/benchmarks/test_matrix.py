@@ -13,7 +13,7 @@ import pytest
 from pytest_swarm import InvalidRun, Load, LoadRun
 from pytest_swarm.bench.scenarios import MATRIX, Scenario, obstacle
 from pytest_swarm.bench.stage import prepare_stage
-from pytest_swarm.providers.local import Cluster
+from pytest_swarm.cluster.local import Cluster
 from swarm_loadgen.record import LOST_CLASSES
 from tests.benchmarks.pairs import all_pairs
 from tests.benchmarks.result_log import ResultLog

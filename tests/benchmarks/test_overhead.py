@@ -20,9 +20,9 @@ import pytest
 from tabulate import tabulate
 
 from pytest_swarm.analysis.ledger import balance
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.load.generator_config import build_config, user_workload
-from pytest_swarm.load.settings import LoadSettings
 from swarm_loadgen.config import ClosedLoad, Config
 from tests.benchmarks.fast_server import FastServer, fast_server
 from tests.unit.pytest_swarm.locust_runs import ROOT, config_for, records_in

@@ -13,8 +13,8 @@ from typing import Any, NamedTuple
 
 import pytest
 
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.providers.local import Cluster
 from tests.benchmarks.one_service import mode, template, until_running, usage, wait_gone
 from tests.benchmarks.result_log import ResultLog
 

@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from pytest_swarm.providers.local import Cluster
+from pytest_swarm.cluster.local import Cluster
 from tests.benchmarks.result_log import ResultLog
 from tests.cluster.conftest import IMAGE, command_of
 

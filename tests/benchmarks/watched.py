@@ -15,10 +15,10 @@ from pathlib import Path
 import docker
 
 from pytest_swarm.cluster.engines import docker_named
-from pytest_swarm.host.engine_address import engine_address
-from pytest_swarm.host.engine_client import connect_host
-from pytest_swarm.host.short_lived import output_of
-from pytest_swarm.images.node import ensure_node_image
+from pytest_swarm.cluster.images.node import ensure_node_image
+from pytest_swarm.runtime.host.engine_address import engine_address
+from pytest_swarm.runtime.host.engine_client import connect_host
+from pytest_swarm.runtime.host.short_lived import output_of
 from tests.benchmarks.results import system_named
 
 RATE = "100"

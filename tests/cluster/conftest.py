@@ -11,9 +11,9 @@ from typing import Any
 
 import pytest
 
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.host.folders import cache_directory
-from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.host.folders import cache_directory
 from tests.cluster.proxies.images import TRAEFIK, NoBinary, ensure_archive
 
 IMAGE = "docker-swarm-test"

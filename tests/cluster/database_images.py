@@ -5,8 +5,8 @@ from __future__ import annotations
 import dataclasses
 from typing import TYPE_CHECKING, Any
 
-from pytest_swarm.images.debian_base import stream_root_file_system
-from pytest_swarm.images.services import has_image
+from pytest_swarm.cluster.images.debian_base import stream_root_file_system
+from pytest_swarm.cluster.images.services import has_image
 
 if TYPE_CHECKING:
     import docker

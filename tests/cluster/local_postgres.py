@@ -12,9 +12,9 @@ from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import cast
 
-from pytest_swarm.database.logins import POSTGRES, Login
-from pytest_swarm.database.servers import Server
-from pytest_swarm.observers.container_access import Container, Output
+from pytest_swarm.release.database.container_access import Container, Output
+from pytest_swarm.release.database.logins import POSTGRES, Login
+from pytest_swarm.release.database.servers import Server
 
 PROGRAMS = max(Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None)
 

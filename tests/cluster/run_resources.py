@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.cluster.cleanup import find_run_resources
-from pytest_swarm.host.ownership import LABEL, PREFIX, Owner
+from pytest_swarm.runtime.host.ownership import LABEL, PREFIX, Owner
 
 if TYPE_CHECKING:
     import docker

@@ -6,10 +6,10 @@ import json
 from pathlib import Path
 from typing import Any
 
-from pytest_swarm.providers.local import Cluster
-from pytest_swarm.stack.compose_files import resolve
-from pytest_swarm.stack.plan import plan_stack
-from pytest_swarm.stack.stack import Stack, deploy
+from pytest_swarm.cluster.compose.compose_files import resolve
+from pytest_swarm.cluster.compose.plan import plan_stack
+from pytest_swarm.cluster.local import Cluster
+from pytest_swarm.release.stack.stack import Stack, deploy
 from tests.cluster.conftest import COMMAND, IMAGE
 
 OLD = f"{IMAGE}:1"

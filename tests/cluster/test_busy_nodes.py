@@ -17,9 +17,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from pytest_swarm import Load
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.providers.local import Cluster
 from tests.cluster.command_line import read
 from tests.cluster.conftest import COMMAND, IMAGE, QUICK
 

@@ -12,9 +12,9 @@ import pytest
 
 from pytest_swarm import InvalidRun, Load, LoadRun
 from pytest_swarm.analysis.causes import Cause
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import Healthcheck
-from pytest_swarm.providers.local import Cluster
 from tests.cluster.conftest import IMAGE, NEXT_IMAGE, QUICK, command_of
 
 pytestmark = pytest.mark.cluster

@@ -8,8 +8,8 @@ import pytest
 
 from pytest_swarm import Load
 from pytest_swarm.analysis.entry import Entry
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.providers.local import Cluster
 
 pytestmark = pytest.mark.cluster
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm import Load
-from pytest_swarm.providers.local import Cluster
+from pytest_swarm.cluster.local import Cluster
 from tests.documents import CHECKOUT, Example, examples
 
 pytestmark = [pytest.mark.cluster, pytest.mark.shutdown_check]

@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from pytest_swarm import Load
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.providers.local import Cluster
 from tests.cluster.command_line import update_and_wait
 from tests.cluster.conftest import overlay_network
 

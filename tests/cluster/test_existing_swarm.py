@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from pytest_swarm.cluster.conditions import is_running
+from pytest_swarm.cluster.existing import connect
 from pytest_swarm.cluster.lasting_link import lasting_socket
 from pytest_swarm.cluster.persistent import find
-from pytest_swarm.host.engine_client import connect_node
-from pytest_swarm.providers.existing import connect
+from pytest_swarm.runtime.host.engine_client import connect_node
 from pytest_swarm.runtime.progress import Progress
 
 if TYPE_CHECKING:

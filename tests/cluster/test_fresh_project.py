@@ -25,8 +25,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from pytest_swarm.host.ownership import LABEL, Owner
-from pytest_swarm.images.sample_service import PACKED, pack
+from pytest_swarm.cluster.images.sample_service import PACKED, pack
+from pytest_swarm.runtime.host.ownership import LABEL, Owner
 from tests.archives import extract
 
 if TYPE_CHECKING:

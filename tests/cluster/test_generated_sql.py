@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from pytest_swarm.database.comparison import breaking_changes
-from pytest_swarm.database.logins import POSTGRES
-from pytest_swarm.database.servers import Server, log_in, server_processes
-from pytest_swarm.database.sql import capture, replay
-from pytest_swarm.database.sql.recording import Recording
+from pytest_swarm.release.database.comparison import breaking_changes
+from pytest_swarm.release.database.logins import POSTGRES
+from pytest_swarm.release.database.servers import Server, log_in, server_processes
+from pytest_swarm.release.database.sql import capture, replay
+from pytest_swarm.release.database.sql.recording import Recording
 from tests.cluster.database_images import MARIADB
 from tests.cluster.local_postgres import PROGRAMS, local_postgres
 from tests.cluster.sql_generator import SETUP, VALUES, Case

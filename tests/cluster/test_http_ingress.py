@@ -12,9 +12,9 @@ from functools import partial
 import pytest
 
 from pytest_swarm import Load
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.host.engine_client import SERVICE_LABEL
-from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.host.engine_client import SERVICE_LABEL
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.command_line import begin_update, recorded_operation, succeed
 from tests.cluster.conftest import COMMAND, IMAGE, NEXT_IMAGE, QUICK, command_of

@@ -13,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.providers.local import Cluster
 from tests.cluster.conftest import IMAGE
 
 pytestmark = pytest.mark.cluster

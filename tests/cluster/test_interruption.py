@@ -19,7 +19,7 @@ import pytest
 
 from pytest_swarm.cluster.cleanup import main as clean_up
 from pytest_swarm.cluster.cleanup import remove_owned
-from pytest_swarm.host.ownership import Owner
+from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.run_resources import find_dead_owners, folders, labelled, runs_of
 

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from pytest_swarm.database.audit import MAX_ROWS, SchemaAudit, TableUse
-from pytest_swarm.database.schemas import Schemas
-from pytest_swarm.host.ownership import Owner
-from pytest_swarm.observers.container_access import Container
+from pytest_swarm.analysis.audits.schema import MAX_ROWS, SchemaAudit, TableUse
+from pytest_swarm.release.database.container_access import Container
+from pytest_swarm.release.database.schemas import Schemas
+from pytest_swarm.runtime.host.ownership import Owner
 from tests.cluster.database_images import MARIADB, PASSWORD, POSTGRES, Database, built
 
 if TYPE_CHECKING:

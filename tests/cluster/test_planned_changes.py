@@ -12,8 +12,8 @@ import pytest
 
 from pytest_swarm import Load
 from pytest_swarm.analysis.causes import Cause
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.command_line import begin_update, recorded_operation, succeed, wait_for_update
 from tests.cluster.conftest import COMMAND, IMAGE, NEXT_IMAGE, QUICK

@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from pytest_swarm import Load
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.providers.local import Cluster
 from tests.cluster.command_line import command, read, update_and_wait
 from tests.cluster.conftest import overlay_network
 

@@ -11,8 +11,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.command_line import (
     IMAGE,

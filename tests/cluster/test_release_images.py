@@ -10,14 +10,14 @@ from pathlib import Path
 
 import pytest
 
-from pytest_swarm.audits.release import SameCode
+from pytest_swarm.analysis.audits.release import SameCode
+from pytest_swarm.cluster.compose.translation import BadStack
+from pytest_swarm.release.skew.compose.engine import Engine, connected, owning
+from pytest_swarm.release.skew.compose.files import File, archive_of
+from pytest_swarm.release.skew.compose.project import Project, create_project
+from pytest_swarm.release.skew.compose.volumes import kept_volumes
+from pytest_swarm.release.stack.release_plan import ReleaseRequest
 from pytest_swarm.runtime.progress import Progress
-from pytest_swarm.skew.compose.engine import Engine, connected, owning
-from pytest_swarm.skew.compose.files import File, archive_of
-from pytest_swarm.skew.compose.project import Project, create_project
-from pytest_swarm.skew.compose.volumes import kept_volumes
-from pytest_swarm.stack.release_plan import ReleaseRequest
-from pytest_swarm.stack.translation import BadStack
 
 pytestmark = pytest.mark.cluster
 

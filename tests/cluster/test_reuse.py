@@ -15,7 +15,7 @@ from tests.cluster.run_resources import find_dead_owners
 pytestmark = pytest.mark.cluster
 
 INNER_TEST = """
-    from pytest_swarm.host.ownership import SERVICE_LABEL
+    from pytest_swarm.runtime.host.ownership import SERVICE_LABEL
 
     def test_it(swarm):
         names = "+".join(sorted(service["Spec"]["Name"] for service in swarm.api.services()))

@@ -7,12 +7,12 @@ from typing import NamedTuple
 
 import pytest
 
-from pytest_swarm.database.comparison import breaking_changes
-from pytest_swarm.database.logins import MYSQL, POSTGRES
-from pytest_swarm.database.servers import Server
-from pytest_swarm.database.sql import replay
-from pytest_swarm.database.sql.log_formats import Entry
-from pytest_swarm.database.sql.recording import Recording
+from pytest_swarm.release.database.comparison import breaking_changes
+from pytest_swarm.release.database.logins import MYSQL, POSTGRES
+from pytest_swarm.release.database.servers import Server
+from pytest_swarm.release.database.sql import replay
+from pytest_swarm.release.database.sql.log_formats import Entry
+from pytest_swarm.release.database.sql.recording import Recording
 from tests.cluster.test_plain_databases import start as start
 from tests.cluster.test_sql_replay import server as server
 

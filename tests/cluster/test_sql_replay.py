@@ -7,13 +7,13 @@ from pathlib import Path
 
 import pytest
 
-from pytest_swarm.audits.statements import FailedStatement
-from pytest_swarm.database.comparison import breaking_changes
-from pytest_swarm.database.servers import Server, log_in, server_processes
-from pytest_swarm.database.sql import capture, replay
-from pytest_swarm.database.sql.log_formats import Entry
-from pytest_swarm.database.sql.recording import Recording
-from pytest_swarm.observers.task_output import read_lines
+from pytest_swarm.analysis.audits.statements import FailedStatement
+from pytest_swarm.cluster.logs.task_output import read_lines
+from pytest_swarm.release.database.comparison import breaking_changes
+from pytest_swarm.release.database.servers import Server, log_in, server_processes
+from pytest_swarm.release.database.sql import capture, replay
+from pytest_swarm.release.database.sql.log_formats import Entry
+from pytest_swarm.release.database.sql.recording import Recording
 from tests.cluster.database_images import MARIADB, POSTGRES
 from tests.cluster.test_plain_databases import Start, serve
 from tests.cluster.test_plain_databases import start as start

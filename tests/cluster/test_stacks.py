@@ -19,14 +19,14 @@ from docker.errors import ImageNotFound
 
 from pytest_swarm.cli import main
 from pytest_swarm.cli.reporting import UNPROVEN
-from pytest_swarm.host.entry_point import INTERRUPTED
-from pytest_swarm.host.folders import cache_directory
-from pytest_swarm.providers.local import Cluster
+from pytest_swarm.cluster.compose.compose_files import resolve
+from pytest_swarm.cluster.compose.plan import plan_stack
+from pytest_swarm.cluster.compose.provisioning import stack_archive
+from pytest_swarm.cluster.compose.translation import BadStack
+from pytest_swarm.cluster.local import Cluster
+from pytest_swarm.runtime.host.entry_point import INTERRUPTED
+from pytest_swarm.runtime.host.folders import cache_directory
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
-from pytest_swarm.stack.compose_files import resolve
-from pytest_swarm.stack.plan import plan_stack
-from pytest_swarm.stack.provisioning import stack_archive
-from pytest_swarm.stack.translation import BadStack
 from tests.cluster.proxies.conftest import PROXIES
 from tests.cluster.proxies.images import NoBinary, ensure_archive
 from tests.printed import unwrapped

@@ -10,8 +10,8 @@ from ipaddress import ip_interface, ip_network
 
 import pytest
 
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.providers.local import Cluster
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.command_line import IMAGE, command, docker, remove_services, succeed, tasks_of
 

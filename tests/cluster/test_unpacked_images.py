@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.plugin.stash import session_of
-from pytest_swarm.providers.local import Cluster
 from tests.cluster.command_line import read
 
 pytestmark = pytest.mark.cluster

@@ -18,14 +18,14 @@ import pytest
 from orchestrator.state.levels import MAX_FEATURE_LEVEL
 from pytest_swarm import Load
 from pytest_swarm.cluster import persistent
+from pytest_swarm.cluster.images.node import ENTRYPOINT, SITE_PACKAGES
+from pytest_swarm.cluster.images.packages import download
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import with_forced_update
-from pytest_swarm.host.engine_client import engine_errors
-from pytest_swarm.host.ownership import LABEL, Owner
-from pytest_swarm.images.node import ENTRYPOINT, SITE_PACKAGES
-from pytest_swarm.images.packages import download
-from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.host.engine_client import engine_errors
+from pytest_swarm.runtime.host.ownership import LABEL, Owner
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests import earlier_code
 from tests.archives import extract
@@ -47,9 +47,9 @@ VERSIONS = (
 )
 NODE_IMAGE = {
     earlier_code.OLDEST: "pytest_swarm/node_image",
-    earlier_code.FIRST_LEVEL: "pytest_swarm/images/node_image",
-    earlier_code.THIRD_LEVEL: "pytest_swarm/images/node_image",
-    earlier_code.PUBLISHED: "pytest_swarm/images/node_image",
+    earlier_code.FIRST_LEVEL: "pytest_swarm/cluster/images/node_image",
+    earlier_code.THIRD_LEVEL: "pytest_swarm/cluster/images/node_image",
+    earlier_code.PUBLISHED: "pytest_swarm/cluster/images/node_image",
 }
 """The path of the node image's files in each version."""
 OLD_PACKAGES = {"aiodocker": "0.27.0", "pyroute2": "0.9.8"}

@@ -13,7 +13,7 @@ import pytest
 
 from pytest_swarm import Load, LoadRun
 from pytest_swarm.analysis.advice import VERSION_SKEW_CAUSES, Cause
-from pytest_swarm.providers.local import Cluster
+from pytest_swarm.cluster.local import Cluster
 from tests.cluster.conftest import IMAGE, NEXT_IMAGE, command_of, overlay_network
 
 pytestmark = pytest.mark.cluster

@@ -6,10 +6,10 @@ import dataclasses
 
 import pytest
 
-from pytest_swarm.load.routes import RouteSettings
-from pytest_swarm.load.settings import parse_settings
+from pytest_swarm.analysis.load_settings.routes import RouteSettings
+from pytest_swarm.analysis.load_settings.settings import parse_settings
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.plugin.load import Load, prepare_run
-from pytest_swarm.providers.local import Cluster
 from tests.cluster.conftest import IMAGE, NEXT_IMAGE, command_of
 
 pytestmark = pytest.mark.cluster

@@ -4,8 +4,8 @@ import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-from pytest_swarm.faults.fault import Fault as ActiveFault
-from pytest_swarm.providers.local import Cluster
+from pytest_swarm.cluster.faults.fault import Fault as ActiveFault
+from pytest_swarm.cluster.local import Cluster
 from tests.consistency.nemesis import FAULTS, Fault, FaultKind
 
 _SWARMD_FAULTS = (FaultKind.CRASH, FaultKind.SKEW)

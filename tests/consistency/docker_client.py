@@ -12,7 +12,7 @@ from typing import Any
 import docker
 import requests
 
-from pytest_swarm.host.transport import ClosingAdapter
+from pytest_swarm.runtime.host.transport import ClosingAdapter
 from tests.consistency.history import Action, FailureReason, Outcome
 from tests.consistency.workload import Request, Response
 

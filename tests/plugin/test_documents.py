@@ -20,12 +20,12 @@ import yaml
 
 from pytest_swarm import options
 from pytest_swarm.analysis.budget import Budget
-from pytest_swarm.cli.check_config import skew_config
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.cli.main import _parser
-from pytest_swarm.cli.replay_options import LOGIN_VARIABLE
-from pytest_swarm.cli.settings import apply_settings
-from pytest_swarm.faults.methods import FaultMethods
-from pytest_swarm.load.settings import LoadSettings
+from pytest_swarm.cli.release.check_config import skew_config
+from pytest_swarm.cli.release.replay_options import LOGIN_VARIABLE
+from pytest_swarm.cli.release.settings import apply_settings
+from pytest_swarm.cluster.faults.methods import FaultMethods
 from tests.commands import PROGRAMS, parse, words_of
 from tests.documents import CHECKOUT, DOCUMENTS, Example, anchors, commands, examples, first_column, inline, languages
 
@@ -47,7 +47,7 @@ PRELUDE = """\
 from pathlib import Path
 from typing import Any
 import pytest
-from pytest_swarm.providers.local import Cluster
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm import Load
 from pytest_swarm.cluster.service import Service
 """
@@ -327,21 +327,21 @@ def test_every_python_name_in_the_prose_exists(path: Path) -> None:
     """`swarm.x`, `run.x` and the like in inline code."""
     from pytest_swarm import LoadRun
     from pytest_swarm.analysis.ledger import Ledger
-    from pytest_swarm.dns.ledger import DnsLedger
-    from pytest_swarm.dns.watcher import DnsWatch
-    from pytest_swarm.faults.fault import Fault
-    from pytest_swarm.providers.local import Cluster
+    from pytest_swarm.cluster.dns.ledger import DnsLedger
+    from pytest_swarm.cluster.dns.watcher import DnsWatch
+    from pytest_swarm.cluster.faults.fault import Fault
+    from pytest_swarm.cluster.local import Cluster
 
     owners = {
         "swarm": {
             *dir(Cluster),
-            *names_of("providers/local", "Cluster"),
-            *names_of("providers/existing", "ExistingSwarm"),
+            *names_of("cluster/local", "Cluster"),
+            *names_of("cluster/existing", "ExistingSwarm"),
         },
         "run": {*names_of("plugin/load", "LoadRun"), *names_of("plugin/run", "Run")},
         "ledger": {*dir(Ledger), *dir(DnsLedger), *(field.name for field in dataclasses.fields(DnsLedger))},
         "watch": {*dir(DnsWatch), "samples"},
-        "fault": {*dir(Fault), *names_of("faults/fault", "Fault")},
+        "fault": {*dir(Fault), *names_of("cluster/faults/fault", "Fault")},
         "web": names_of("cluster/service", "Service"),
     }
     assert "ledger" in dir(LoadRun)

@@ -12,7 +12,7 @@ from pytest_swarm.report.failure_archive import FailureArchive
 
 CONFTEST = """
     import pytest
-    from pytest_swarm.providers.local import Cluster
+    from pytest_swarm.cluster.local import Cluster
 
 
     class Fake(Cluster):

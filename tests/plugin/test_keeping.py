@@ -14,7 +14,7 @@ FAKE_CLUSTER = """
 
     import pytest
     import pytest_swarm.cluster.cleanup
-    import pytest_swarm.providers.local
+    import pytest_swarm.cluster.local
     from pytest_swarm.cluster.boot import Booted, BootTimes
 
 
@@ -67,7 +67,7 @@ FAKE_CLUSTER = """
         network = SimpleNamespace(attrs={"IPAM": {"Config": [{"Gateway": "127.0.0.1"}]}})
         link = SimpleNamespace(close=lambda: None)
         booted = Booted((node,), network, BootTimes(1.0, 1.0, 1.0, 1.0), "26.1.5", link)
-        patch.setattr(pytest_swarm.providers.local, "boot", lambda plan, progress: booted)
+        patch.setattr(pytest_swarm.cluster.local, "boot", lambda plan, progress: booted)
         patch.setattr(pytest_swarm.cluster.cleanup, "remove_owned", lambda host, owner: note("removed cluster"))
         yield
         patch.undo()
@@ -176,14 +176,14 @@ def test_a_boot_that_fails_keeps_nothing(
         TWO_TESTS.format(first=True, second=True),
         plugin_that_breaks_the_boot="""
         import pytest
-        import pytest_swarm.providers.local
+        import pytest_swarm.cluster.local
 
         @pytest.fixture(autouse=True, scope="session")
         def broken(fake_cluster):
             def fail(plan, progress):
                 raise RuntimeError("no boot today")
 
-            pytest_swarm.providers.local.boot = fail
+            pytest_swarm.cluster.local.boot = fail
         """,
     )
     # The patch that breaks the boot is never undone.

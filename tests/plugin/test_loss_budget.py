@@ -15,7 +15,7 @@ FAKE_LOAD = """
     from pytest_swarm.analysis.guards import Control, Expectations, LoadOutput
     from pytest_swarm.analysis.ledger import balance
     from pytest_swarm.analysis.phases import split_into_phases
-    from pytest_swarm.cluster.log_archive import LogArchive
+    from pytest_swarm.cluster.logs.log_archive import LogArchive
     from pytest_swarm.measure import series, shutdown
     from pytest_swarm.measure.result import Observation
 
@@ -27,7 +27,7 @@ FAKE_LOAD = """
     class Target:
         run_id, operations = "run", ()
 
-        def __init__(self, swarm, service, name, through, prepared, expect_change):
+        def __init__(self, swarm, service, name, through, prepared, **settings):
             self.swarm, self.service, self.entrance = swarm, service, service
 
         def start(self, workload, config):

@@ -10,7 +10,7 @@ import pytest
 from tests.plugin.test_loss_budget import FAKE_LOAD, NO_REWRITING
 
 FAKE_CHECK = """
-    from pytest_swarm.audits.shutdown import ShutdownAudit, ShutdownFault, TaskStop
+    from pytest_swarm.analysis.audits.shutdown import ShutdownAudit, ShutdownFault, TaskStop
 
 
     class Service(Changed):

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from pytest_swarm.cluster.images.services import Archive, load_into_all
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.images.services import Archive, load_into_all
 from pytest_swarm.plugin.stash import session_of
 from tests.standalone_nodes import add_programs, standalone_nodes
 
@@ -39,7 +39,7 @@ def nodes(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> Iterator[dict[str, Node]]:
     """Node name -> a standalone node with the image loaded."""
-    from pytest_swarm.images.node import ensure_service_images
+    from pytest_swarm.cluster.images.node import ensure_service_images
 
     session = session_of(request.config)
     archives = {}

@@ -24,7 +24,7 @@ def archives(
     request: pytest.FixtureRequest, swarm_host: docker.DockerClient, tmp_path_factory: pytest.TempPathFactory
 ) -> Mapping[str, Path]:
     """The session's images as archives for `docker import`, including the substitute `alpine`."""
-    from pytest_swarm.images.node import ensure_service_images
+    from pytest_swarm.cluster.images.node import ensure_service_images
 
     built = ensure_service_images(swarm_host, progress=session_of(request.config).progress)
     alpine = tmp_path_factory.mktemp("alpine") / "alpine.tar.gz"

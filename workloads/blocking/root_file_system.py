@@ -1,6 +1,6 @@
 """Packs the sample service's image: an interpreter, the few modules that the service imports, and its code.
 
-Run it as root in the Debian system whose Python the image should contain, as `pytest_swarm.images.sample_service` does:
+Run it as root in the Debian system whose Python the image should contain, as the plugin does:
 
     python3 -I root_file_system.py server.py image.tar
 

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import yaml
 
-from pytest_swarm.host.ownership import Owner
+from pytest_swarm.runtime.host.ownership import Owner
 from tests.cluster.proxies.images import Wheel, program_of
 
 FOLDER = Path(__file__).parent

@@ -12,8 +12,8 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.host.folders import cache_directory
-from pytest_swarm.providers.local import Cluster
+from pytest_swarm.cluster.local import Cluster
+from pytest_swarm.runtime.host.folders import cache_directory
 from pytest_swarm.runtime.progress import Progress
 from tests.benchmarks.deploys.machine import CADDY, TRAEFIK, Machine, with_compose
 from tests.benchmarks.deploys.page import MEASURED, SWARM_COMMAND, WAYS, write_rows
@@ -34,8 +34,8 @@ pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(TIMES * 300)]
 @pytest.fixture(scope="module")
 def machine() -> Iterator[Machine]:
     """This machine, with compose and the images that the deploy methods need."""
-    from pytest_swarm.host.engine_client import connect_host
-    from pytest_swarm.images.node import ensure_node_image, ensure_service_images
+    from pytest_swarm.cluster.images.node import ensure_node_image, ensure_service_images
+    from pytest_swarm.runtime.host.engine_client import connect_host
     from tests.cluster.proxies.edge import ensure_edge_image
 
     client, progress, cache = connect_host(), Progress(None), cache_directory()

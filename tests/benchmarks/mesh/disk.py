@@ -11,13 +11,13 @@ import os
 from pathlib import Path
 from typing import Any
 
-from pytest_swarm.host.engine_client import connect_host
-from pytest_swarm.host.folders import cache_directory, staging_folder
-from pytest_swarm.host.ownership import Owner
-from pytest_swarm.host.short_lived import short_lived_container
-from pytest_swarm.images.node import layer_tags, node_run_options
-from pytest_swarm.images.services import stream_images
+from pytest_swarm.cluster.images.node import layer_tags, node_run_options
+from pytest_swarm.cluster.images.services import stream_images
 from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.host.engine_client import connect_host
+from pytest_swarm.runtime.host.folders import cache_directory, staging_folder
+from pytest_swarm.runtime.host.ownership import Owner
+from pytest_swarm.runtime.host.short_lived import short_lived_container
 from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.runtime.progress import Progress
 

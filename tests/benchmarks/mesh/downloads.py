@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import contextlib
 
-from pytest_swarm.host.engine_client import connect_host
-from pytest_swarm.host.folders import cache_directory
-from pytest_swarm.host.ownership import Owner
-from pytest_swarm.images.node import ensure_node_image
+from pytest_swarm.cluster.images.node import ensure_node_image
+from pytest_swarm.runtime.host.engine_client import connect_host
+from pytest_swarm.runtime.host.folders import cache_directory
+from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.runtime.progress import Progress
 from tests.benchmarks.deploys.machine import CADDY, TRAEFIK
 from tests.cluster.proxies.edge import ensure_edge_image

@@ -19,10 +19,10 @@ from pathlib import Path
 
 import psutil
 
-from pytest_swarm.host.entry_point import run_command
-from pytest_swarm.host.folders import cache_directory, staging_folder
-from pytest_swarm.host.ownership import Owner
 from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.host.entry_point import run_command
+from pytest_swarm.runtime.host.folders import cache_directory, staging_folder
+from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.runtime.progress import Progress
 from tests.benchmarks.mesh.disk import ensure_disk

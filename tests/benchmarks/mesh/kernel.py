@@ -15,10 +15,10 @@ import tarfile
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-from pytest_swarm.host.folders import cache_directory, staging_folder
-from pytest_swarm.host.ownership import Owner
-from pytest_swarm.images.debian_base import host_mirrors
+from pytest_swarm.cluster.images.debian_base import host_mirrors
 from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.host.folders import cache_directory, staging_folder
+from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.runtime.one_line import failure_line
 
 OPTIONS = Path(__file__).with_name("kernel.config")

@@ -13,8 +13,8 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm import InvalidRun, Load
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.providers.local import Cluster
 from tests.benchmarks.mesh.guest import LOAD
 from tests.benchmarks.result_log import ResultLog
 from tests.benchmarks.test_matrix import figures

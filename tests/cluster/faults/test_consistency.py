@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_swarm.providers.local import Cluster
+from pytest_swarm.cluster.local import Cluster
 from tests.consistency.cluster_target import ClusterTarget
 from tests.consistency.live_run import LiveRun
 from tests.consistency.nemesis import DEFAULT_TIMING, FAST_TIMING, FaultTiming, Role

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.providers.local import Cluster
 from tests.cluster.command_line import read, succeed
 
 if TYPE_CHECKING:

@@ -7,8 +7,8 @@ from collections.abc import Callable
 import pytest
 
 from pytest_swarm import Load
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.providers.local import Cluster
 from tests.cluster.conftest import NEXT_IMAGE
 from tests.cluster.faults.tasks import containers, others, report, running, updating, wait_running
 

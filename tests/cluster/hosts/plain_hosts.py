@@ -17,10 +17,10 @@ from typing import TYPE_CHECKING, Any
 
 from docker.types import IPAMConfig, IPAMPool
 
-from pytest_swarm.host.ownership import Owner
-from pytest_swarm.images.debian_base import stream_root_file_system
-from pytest_swarm.images.node import node_run_options
-from pytest_swarm.images.sample_service import IMPORT_CHANGES
+from pytest_swarm.cluster.images.debian_base import stream_root_file_system
+from pytest_swarm.cluster.images.node import node_run_options
+from pytest_swarm.cluster.images.sample_service import IMPORT_CHANGES
+from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.documents import CHECKOUT, tokens
 

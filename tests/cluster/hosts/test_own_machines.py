@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from pytest_swarm.images.debian_package import build
+from pytest_swarm.cluster.images.debian_package import build
 from tests.cluster.hosts.plain_hosts import (
     WAIT_SECONDS,
     Hosts,

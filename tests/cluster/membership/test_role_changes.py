@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_swarm.providers.local import Cluster
+from pytest_swarm.cluster.local import Cluster
 from tests.cluster.command_line import succeed
 from tests.cluster.membership.test_nodes import manager_status
 

@@ -13,10 +13,10 @@ from urllib.error import URLError
 
 import pytest
 
+from pytest_swarm.cluster.images.services import Archive, load_archive
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.host.folders import cache_directory
-from pytest_swarm.images.services import Archive, load_archive
-from pytest_swarm.providers.local import Cluster
+from pytest_swarm.runtime.host.folders import cache_directory
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.command_line import command, succeed
 from tests.cluster.conftest import overlay_network

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import docker
 
-from pytest_swarm.host.folders import cache_directory
-from pytest_swarm.host.ownership import Owner
-from pytest_swarm.images.node import build_lock, ensure_base, layer_tags
-from pytest_swarm.images.sample_service import PACKED, pack, remove_old_builds
+from pytest_swarm.cluster.images.node import build_lock, ensure_base, layer_tags
+from pytest_swarm.cluster.images.sample_service import PACKED, pack, remove_old_builds
+from pytest_swarm.runtime.host.folders import cache_directory
+from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.sources import ROOT
 
 NAME = "edge"

@@ -19,7 +19,7 @@ SOURCES = ("workloads/blocking/root_file_system.py", "tests/cluster/proxies/hapr
 
 def ensure_haproxy(client: docker.DockerClient, node_image: str, cache: Path, labels: dict[str, str]) -> Path:
     """The cached archive, built from the node image if it is missing."""
-    from pytest_swarm.images.sample_service import PACKED, pack
+    from pytest_swarm.cluster.images.sample_service import PACKED, pack
     from pytest_swarm.sources import ROOT
 
     archive = cache / f"proxy-haproxy-{hashlib.sha256(node_image.encode()).hexdigest()[:16]}.tar.gz"

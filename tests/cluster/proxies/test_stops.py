@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from pytest_swarm.analysis.service_facts import server_named
-from pytest_swarm.host.ownership import Owner
-from pytest_swarm.images.node import ensure_node_image
-from pytest_swarm.images.sample_service import PACKED, pack
+from pytest_swarm.cluster.images.node import ensure_node_image
+from pytest_swarm.cluster.images.sample_service import PACKED, pack
+from pytest_swarm.runtime.host.ownership import Owner
 from tests.cluster.proxies import stops
 
 if TYPE_CHECKING:

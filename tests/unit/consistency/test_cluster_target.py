@@ -4,7 +4,7 @@ from unittest import mock
 
 import pytest
 
-from pytest_swarm.providers.local import Cluster
+from pytest_swarm.cluster.local import Cluster
 from tests.consistency.cluster_target import ClusterTarget
 
 

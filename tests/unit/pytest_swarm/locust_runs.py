@@ -17,8 +17,8 @@ from pathlib import Path
 from typing import Any
 
 import swarm_loadgen
+from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_settings
 from pytest_swarm.load.generator_config import build_config, builtin_workload, user_workload
-from pytest_swarm.load.settings import LoadSettings, parse_settings
 from swarm_loadgen.config import ClosedLoad, Config, UrlClients
 from swarm_loadgen.record import ClientRecord
 

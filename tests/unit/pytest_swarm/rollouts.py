@@ -12,16 +12,19 @@ from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.guards import Control
 from pytest_swarm.analysis.ledger import ClientRecord, Ledger, ServerEvent, balance
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
 from pytest_swarm.cluster.boot import BootTimes
 from pytest_swarm.cluster.service_spec import update_policy
-from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.result import MeasureConfig, Result, ServiceInfo
 from pytest_swarm.plugin.options import resolve
+from pytest_swarm.release.verdict.explainers import RELEASE_EXPLAINERS
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.session import Session
+from pytest_swarm.watch.verdict import DeployExplainer
 from tests.unit.pytest_swarm.books import record
 
+EXPLAINERS = (*RELEASE_EXPLAINERS, DeployExplainer())
 STARTED = 1_700_000_000.0
 _TASK_ID = "k3id8cs7epkf7pm1wfsp41ea"
 
@@ -86,7 +89,7 @@ def load_run(
     limits = Budget.parse(budget) if budget else Budget()
     policy = update_policy({"UpdateConfig": {"Parallelism": 1, "Order": "stop-first"}})
     return Result(
-        config=MeasureConfig(scenario, Path(), limits, name, ("tests/test_shop.py", 7)),
+        config=MeasureConfig(scenario, Path(), limits, name, ("tests/test_shop.py", 7), explainers=EXPLAINERS),
         settings=LoadSettings(),
         ledger=ledger,
         operations=tuple(operations),

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_swarm.images import sample_service
+from pytest_swarm.cluster.images import sample_service
 
 CHECKOUT = Path(__file__).parents[3]
 
@@ -33,7 +33,7 @@ def python(directory: Path, source: str) -> str:
 
 @pytest.mark.parametrize("name", ["workloads.packing", "workloads.blocking.image"])
 def test_a_moved_module_is_found_by_its_old_name(tmp_path: Path, name: str) -> None:
-    assert python(tmp_path, f"import {name} as old; print(old.__name__)").startswith("pytest_swarm.images.")
+    assert python(tmp_path, f"import {name} as old; print(old.__name__)").startswith("pytest_swarm.cluster.images.")
 
 
 def test_the_old_name_is_the_same_module() -> None:

@@ -18,15 +18,15 @@ import pytest
 
 import pytest_swarm
 from pytest_swarm import BadArgument, Cluster, Healthcheck, Load, Service, Stack, Watch
+from pytest_swarm.analysis.load_settings.keywords import LoadOptions, RequestOptions
+from pytest_swarm.cluster.compose import service_keywords
 from pytest_swarm.cluster.engines import Orchestrator
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service_options import ServiceOptions
 from pytest_swarm.cluster.service_spec import Deployment, service_spec
-from pytest_swarm.load.keywords import LoadOptions, RequestOptions
 from pytest_swarm.measure.series import Series
 from pytest_swarm.plugin.watch import WatchKeywords
 from pytest_swarm.runtime.progress import Progress
-from pytest_swarm.stack import service_keywords
 
 DOCUMENTED = tuple(
     found for name in pytest_swarm.__all__ if issubclass(found := getattr(pytest_swarm, name), Exception)
@@ -104,18 +104,18 @@ class OfflineNode(Node):
 def subjects(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, object]:
     monkeypatch.setattr("pytest_swarm.cluster.observer.TaskObserver.start", lambda self: None)
     monkeypatch.setattr("pytest_swarm.cluster.observer.TaskObserver.follow", lambda self: contextlib.nullcontext())
-    for name in ("cluster.service.wait_until", "providers.local.wait_until", "providers.local.check_running_version"):
+    for name in ("cluster.service.wait_until", "cluster.local.wait_until", "cluster.local.check_running_version"):
         monkeypatch.setattr(f"pytest_swarm.{name}", accept)
     monkeypatch.setattr(service_keywords, "normalize", accept)
-    monkeypatch.setattr("pytest_swarm.faults.faults.Faults.begin", accept)
-    monkeypatch.setattr("pytest_swarm.providers.local.resolve", accept)
-    monkeypatch.setattr("pytest_swarm.images.services.build_image", accept)
+    monkeypatch.setattr("pytest_swarm.cluster.faults.faults.Faults.begin", accept)
+    monkeypatch.setattr("pytest_swarm.release.stack.stack.resolve", accept)
+    monkeypatch.setattr("pytest_swarm.cluster.images.services.build_image", accept)
     host = SimpleNamespace(images=Engine())
     owner = SimpleNamespace(run="run")
     plan = SimpleNamespace(host=host, owner=owner, directory=tmp_path, engine=Orchestrator(), image="", managers=1)
     booted = SimpleNamespace(nodes=(OfflineNode(),), network=None, times=None, docker_version="")
     booted.link, booted.close = None, None
-    monkeypatch.setattr("pytest_swarm.providers.local.guard_addresses", lambda *_: contextlib.nullcontext())
+    monkeypatch.setattr("pytest_swarm.cluster.local.guard_addresses", lambda *_: contextlib.nullcontext())
     cluster = Cluster(plan, booted, Progress(None))
     service = Service(cluster, "id", Deployment("app:1", "web", publish={8080: 8080}))
     return {

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import dataclasses
 
+from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.budget import Budget
-from pytest_swarm.audits.collection import Audits
 from pytest_swarm.measure.result import Result
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.verdict.conclusion import conclude

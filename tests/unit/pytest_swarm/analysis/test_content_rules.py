@@ -9,10 +9,10 @@ import pytest
 
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.classification import classify
+from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.analysis.undo import BudgetMonitor
 from pytest_swarm.cli.request_options import add_request_options, request_keywords
-from pytest_swarm.load.settings import parse_settings
+from pytest_swarm.watch.undo import BudgetMonitor
 from swarm_loadgen.record import ANSWERED, Instant
 from tests.unit.workloads.generator.swarm_loadgen.deploys import COUNT, Reply, deploy, document, page, record_of
 

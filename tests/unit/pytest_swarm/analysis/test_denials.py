@@ -11,11 +11,11 @@ import pytest
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.guards import Control, Expectations, LoadOutput
 from pytest_swarm.analysis.ledger import balance
+from pytest_swarm.analysis.load_settings.routes import RouteSettings
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation, split_into_phases
-from pytest_swarm.analysis.undo import BudgetMonitor
-from pytest_swarm.load.routes import RouteSettings
-from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, Status, evaluate
+from pytest_swarm.watch.undo import BudgetMonitor
 from swarm_loadgen.record import ClientRecord, Instant
 from tests.printed import unwrapped
 from tests.unit.pytest_swarm.verdicts import conclusion_of

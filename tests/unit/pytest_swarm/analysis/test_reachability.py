@@ -13,7 +13,7 @@ from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.ledger import ClientRecord, Ledger, ServerEvent, balance
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
 from pytest_swarm.analysis.reachability import Arrivals, Route, is_reached, route_findings, saw_change
-from pytest_swarm.observers.proxy_traffic import ArrivalCounter, packets_in
+from pytest_swarm.measure.observers.proxy_traffic import ArrivalCounter, packets_in
 from pytest_swarm.report.github import step_summary
 from pytest_swarm.report.junit import properties_of
 from pytest_swarm.report.model import FindingSummary

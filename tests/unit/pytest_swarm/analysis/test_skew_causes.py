@@ -6,9 +6,9 @@ import re
 from typing import get_args
 
 from pytest_swarm.analysis.advice import VERSION_SKEW_CAUSES, Cause
+from pytest_swarm.analysis.audits.skew import CauseCode
 from pytest_swarm.analysis.skew_causes import SkewCause
-from pytest_swarm.audits.skew import CauseCode
-from pytest_swarm.skew.core.diagnosis import CAUSES_BY_CODE
+from pytest_swarm.release.skew.core.diagnosis import CAUSES_BY_CODE
 from tests.documents import CHECKOUT, first_column
 
 

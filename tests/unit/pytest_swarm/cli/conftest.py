@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-import pytest_swarm.measure.url_target
+import pytest_swarm.watch.url_target
 from pytest_swarm.load.launcher import ProcessLauncher
 from tests.unit.pytest_swarm.locust_runs import ForkedLocust
 
@@ -19,7 +19,7 @@ def nowhere(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("GITHUB_STEP_SUMMARY", raising=False)
     monkeypatch.delenv("GITHUB_ACTIONS", raising=False)
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr(pytest_swarm.measure.url_target, "_MEASURE_SECONDS", 0.5)
+    monkeypatch.setattr(pytest_swarm.watch.url_target, "_MEASURE_SECONDS", 0.5)
     monkeypatch.setattr(ProcessLauncher, "_run_locust", _run_locust)
 
 

@@ -135,7 +135,7 @@ def test_it_installs_itself_whatever_the_caller_has_set_for_uv(tmp_path: Path, m
     ended = run(INSTALL, tmp_path)
     assert (ended.returncode, ended.stdout, ended.stderr) == (0, "", "")
     installed = subprocess.check_output([tmp_path / "swarm-rollout/bin/python", "-m", "pip", "freeze"], text=True)
-    locked = (CHECKOUT / "pytest_swarm/images/locked_versions.txt").read_text().lower().split()
+    locked = (CHECKOUT / "pytest_swarm/cluster/images/locked_versions.txt").read_text().lower().split()
     assert "h2==" in installed
     pins = [each.partition("==") for each in installed.lower().split() if "==" in each]
     assert {re.sub("[_.]", "-", name) + f"=={version}" for name, _, version in pins} <= set(locked)

@@ -10,9 +10,9 @@ from types import SimpleNamespace
 
 import pytest
 
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.orchestration import DnsCounts, OrchestrationAudit
 from pytest_swarm.analysis.findings import Code
-from pytest_swarm.audits.collection import Audits
-from pytest_swarm.audits.orchestration import DnsCounts, OrchestrationAudit
 from pytest_swarm.bench.scenarios import DEFAULT, SCENARIOS
 from pytest_swarm.cli import bench
 from pytest_swarm.cli.main import main

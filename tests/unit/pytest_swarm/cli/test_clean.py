@@ -15,9 +15,9 @@ from pytest_swarm.cli import main
 from pytest_swarm.cli.clean import Image, removable
 from pytest_swarm.cluster import cleanup
 from pytest_swarm.cluster.cleanup import RunResources
-from pytest_swarm.host import entry_point
-from pytest_swarm.host.ownership import LABEL, Owner, OwnerState
-from pytest_swarm.images.unpacked import VOLUME_KIND
+from pytest_swarm.cluster.images.unpacked import VOLUME_KIND
+from pytest_swarm.runtime.host import entry_point
+from pytest_swarm.runtime.host.ownership import LABEL, Owner, OwnerState
 
 DEBIAN = Image("sha256:debian", ("debian:trixie-slim",), ("a",), 80, is_ours=False)
 BASE = Image("sha256:base", ("swarm-rollout-base:1",), ("a", "b"), 400, is_ours=True)

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 import pytest_swarm
+from pytest_swarm.analysis.load_settings.keywords import LoadOptions
 from pytest_swarm.cli.main import _parser
-from pytest_swarm.load.keywords import LoadOptions
-from pytest_swarm.measure.url_workload import WatchOptions
 from pytest_swarm.runtime.messages import KEYWORDS, Message
+from pytest_swarm.watch.url_workload import WatchOptions
 
 CHECK = _parser().parse_args(["check", "--update", "web=shop:2"]).dialect
 WATCH = _parser().parse_args(["watch", "http://shop/", "x"]).dialect

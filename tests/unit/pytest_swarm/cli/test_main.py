@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 
 from pytest_swarm.cli import main
-from pytest_swarm.cli.check_config import check_config
-from pytest_swarm.host import entry_point
-from pytest_swarm.host.engine_client import DockerUnavailable
+from pytest_swarm.cli.release.check_config import check_config
+from pytest_swarm.runtime.host import entry_point
+from pytest_swarm.runtime.host.engine_client import DockerUnavailable
 
 
 @pytest.mark.parametrize(
@@ -42,7 +42,7 @@ def test_a_wrong_argument_is_a_usage_error(words: str, complaint: str, capsys: p
 
 def test_a_check_does_not_import_pytest() -> None:
     """Importing pytest takes as long as all other imports of the command together."""
-    program = "import sys; from pytest_swarm.cli import check, main, watch; print('_pytest' in sys.modules)"
+    program = "import sys, pytest_swarm.cli.release.check, pytest_swarm.cli.watch; print('_pytest' in sys.modules)"
 
     printed = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stdout
 
@@ -124,7 +124,7 @@ def test_an_existing_swarm_needs_no_local_engine(
     words: str,
     complaint: str,
 ) -> None:
-    monkeypatch.delattr("pytest_swarm.cli.deployment.connect_host")
+    monkeypatch.delattr("pytest_swarm.cli.release.deployment.connect_host")
 
     # The last one may also be an unhealthy swarm.
     status = 1 if "ssh" in words else 2

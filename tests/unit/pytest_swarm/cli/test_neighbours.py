@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pytest_swarm.observers.container_events import containers_behind
+from pytest_swarm.watch.container_events import containers_behind
 
 
 def container(name: str, ports: str = "", networks: str = "bridge", labels: str = "") -> dict[str, Any]:

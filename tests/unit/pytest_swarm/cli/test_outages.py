@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from pytest_swarm.analysis.ledger import balance
-from pytest_swarm.analysis.outage import Outage, outage_of
 from pytest_swarm.analysis.phases import Operation, split_into_phases
+from pytest_swarm.watch.outage import Outage, outage_of
 from swarm_loadgen.record import ANSWERED, REFUSED, ClientRecord
 
 

@@ -9,11 +9,11 @@ from xml.etree import ElementTree
 
 import pytest
 
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.replay import Combination, Outcome, ReplayAudit, RouteFailure, RouteResult
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
-from pytest_swarm.audits.collection import Audits
-from pytest_swarm.audits.replay import Combination, Outcome, ReplayAudit, RouteFailure, RouteResult
 from pytest_swarm.cli.main import main
 from pytest_swarm.cli.reporting import UNPROVEN, Reporter, exit_status
 from pytest_swarm.options import Options

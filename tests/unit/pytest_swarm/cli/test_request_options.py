@@ -8,9 +8,9 @@ from typing import Any
 
 import pytest
 
+from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_settings
 from pytest_swarm.cli.request_options import add_request_options, request_keywords
-from pytest_swarm.host.entry_point import CommandError
-from pytest_swarm.load.settings import LoadSettings, parse_settings
+from pytest_swarm.runtime.host.entry_point import CommandError
 
 
 def keywords(*arguments: str) -> dict[str, object]:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-import pytest_swarm.measure.url_target
+import pytest_swarm.watch.url_target
 from pytest_swarm.cli.main import main
 from tests.printed import unwrapped
 from tests.unit.pytest_swarm.cli.test_held import once_begun, the_run
@@ -112,7 +112,7 @@ def test_each_stream_that_is_cut_is_counted_once(capfd: pytest.CaptureFixture[st
 
 def test_any_endless_response_is_a_stream(capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     # As in reality: a single response before the command is no baseline.
-    monkeypatch.setattr(pytest_swarm.measure.url_target, "_MEASURE_SECONDS", 2.0)
+    monkeypatch.setattr(pytest_swarm.watch.url_target, "_MEASURE_SECONDS", 2.0)
     with event_server("application/json", "Connection: close") as server:
         # Only two requests a second begin a stream, and one response of a new version is no proof.
         status = watch(server.port, "--timeout", "3s", "--after", "3s")

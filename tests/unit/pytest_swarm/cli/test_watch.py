@@ -17,10 +17,10 @@ from xml.etree import ElementTree
 import pytest
 
 import pytest_swarm.load.generator
-import pytest_swarm.measure.url_target
+import pytest_swarm.watch.url_target
 from pytest_swarm.analysis.kinds import describe_kind
 from pytest_swarm.cli.main import main
-from pytest_swarm.measure.url_target import KEEP_ALIVE_EVERY
+from pytest_swarm.watch.url_target import KEEP_ALIVE_EVERY
 from tests.printed import unwrapped
 from tests.unit.pytest_swarm.scripted_server import refusing_port, scripted_server
 

@@ -11,8 +11,8 @@ import pytest
 # pytester unloads the modules that its run imports, and some extension modules cannot be imported twice.
 import pytest_swarm.plugin.watch
 import pytest_swarm.session.reports  # noqa: F401
-from pytest_swarm.load import rate_selection
 from pytest_swarm.plugin.watch import WatchKeywords
+from pytest_swarm.watch import rate_selection
 
 HEADER = """
 from pathlib import Path

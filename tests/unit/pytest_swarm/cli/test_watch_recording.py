@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
+from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.cli.main import main
 from pytest_swarm.load.generator_config import build_config, builtin_workload
-from pytest_swarm.load.settings import parse_settings
-from pytest_swarm.skew.core.check import Check
-from pytest_swarm.skew.replay import as_load
+from pytest_swarm.release.skew.core.check import Check
+from pytest_swarm.release.skew.replay import as_load
 from swarm_loadgen.config import Config
 from swarm_loadgen.routes import Routes
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
@@ -46,7 +46,7 @@ def test_a_signal_ends_the_replay_and_the_verdict_is_still_reported(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setattr("pytest_swarm.measure.url_target._MEASURE_SECONDS", 0.1)
+    monkeypatch.setattr("pytest_swarm.watch.url_target._MEASURE_SECONDS", 0.1)
     continued: list[bool] = []
 
     def replay(_: Check, **__: bool) -> None:

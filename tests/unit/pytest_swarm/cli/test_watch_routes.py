@@ -11,19 +11,20 @@ from pathlib import Path
 
 import pytest
 
+from pytest_swarm.analysis.load_settings.routes import RouteSettings
+from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_settings
 from pytest_swarm.load.generator_config import build_config, builtin_workload
-from pytest_swarm.load.routes import RouteSettings
-from pytest_swarm.load.settings import LoadSettings, parse_settings
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig
-from pytest_swarm.measure.url_target import UrlTarget
-from pytest_swarm.measure.url_workload import WatchOptions, url_workload
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.watch.url_target import UrlTarget
+from pytest_swarm.watch.url_workload import WatchOptions, url_workload
 from swarm_loadgen.config import Config
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.routes import Routes
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
+from tests.unit.pytest_swarm.rollouts import EXPLAINERS
 
 HOME = RouteSettings(path="/", name="/")
 LOG = RouteSettings(path="/checks/tokenword/log?k=queryword", headers={"Cookie": "s=cookieword"}, name="/checks/*/log")
@@ -72,7 +73,7 @@ def test_routes_are_sent_in_turn_with_their_own_statuses_and_no_secret_is_record
     with function_server(respond) as port, contextlib.closing(target):
         workload = url_workload({"url": f"http://127.0.0.1:{port}/unused", "headers": {"X-Shop": "7"}}, options)
         workload = dataclasses.replace(workload, routes=(HOME, HOME, LOG, HOME, ADD))
-        result = Measurement(target, workload, MeasureConfig("routes", tmp_path)).run(deploy)
+        result = Measurement(target, workload, MeasureConfig("routes", tmp_path, explainers=EXPLAINERS)).run(deploy)
 
     records = sorted((each.record for each in result.ledger.entries), key=lambda each: each.request_id)
     assert [each.path for each in records[:8]] == ["/", LOG.name, ADD.name, "/", "/", LOG.name, "/", ADD.name]

@@ -14,21 +14,16 @@ import pytest
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.classification import classify
 from pytest_swarm.analysis.guards import Control, LoadOutput
+from pytest_swarm.analysis.load_settings.settings import BadLoad, parse_settings
 from pytest_swarm.analysis.phases import Replacement
 from pytest_swarm.analysis.resolution import shortest_seen
-from pytest_swarm.analysis.url_findings import as_sent
 from pytest_swarm.cli.main import _parser
 from pytest_swarm.cli.reporting import exit_status
 from pytest_swarm.load.first_responses import diagnose
 from pytest_swarm.load.host_target import choose_address
-from pytest_swarm.load.rate_selection import rate_for, settle_rate
-from pytest_swarm.load.settings import BadLoad, parse_settings
+from pytest_swarm.measure.observers.held_connections import HeldConnections
 from pytest_swarm.measure.process import display_name
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Result, Undo, evaluate
-from pytest_swarm.measure.url_target import UrlTarget
-from pytest_swarm.measure.url_workload import WatchOptions
-from pytest_swarm.observers.container_events import pair_replacements
-from pytest_swarm.observers.held_connections import HeldConnections
 from pytest_swarm.report.junit import properties_of
 from pytest_swarm.report.summary import summarize_run
 from pytest_swarm.report.terminal import run_lines
@@ -37,9 +32,15 @@ from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.verdict.problems import problems_of
 from pytest_swarm.verdict.text import brief, warnings
+from pytest_swarm.watch.container_events import pair_replacements
+from pytest_swarm.watch.rate_selection import rate_for, settle_rate
+from pytest_swarm.watch.url_findings import as_sent
+from pytest_swarm.watch.url_target import UrlTarget
+from pytest_swarm.watch.url_workload import WatchOptions
 from swarm_loadgen.record import ANSWERED, HTTP_ERROR, MISSING_OLD_ASSET, REFUSED, TIMED_OUT, ClientRecord, Shape
 from swarm_loadgen.targets import BACKOFF_IN_FLIGHT, Pace
 from tests.printed import unwrapped
+from tests.unit.pytest_swarm.rollouts import EXPLAINERS
 from tests.unit.pytest_swarm.verdicts import conclusion_of, evidence
 
 
@@ -67,7 +68,7 @@ def run_of(records: Sequence[ClientRecord], began: float = 10.0, finished: float
     target._began, target._finished, target._since, target._rate = began, finished, -1.0, 20.0
     target._websockets = target._streams = HeldConnections("streams", Path("none"))
     observed = target._observe(LoadOutput(records, len(records), in_flight=0, control=Control(1, 0, 0.1)))
-    config = MeasureConfig("watch::http://shop/", Path(), Budget.parse("lost=0"))
+    config = MeasureConfig("watch::http://shop/", Path(), Budget.parse("lost=0"), explainers=EXPLAINERS)
     return evaluate(observed, config, ChangeOutcome(**{"command": "./deploy.sh", **change}))
 
 

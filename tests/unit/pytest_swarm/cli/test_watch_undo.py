@@ -10,8 +10,8 @@ import psutil
 import pytest
 
 from pytest_swarm.cli.main import main
-from pytest_swarm.measure import undo_command
 from pytest_swarm.measure.process import RunningCommand
+from pytest_swarm.watch import undo_command
 from tests.printed import unwrapped
 from tests.unit.pytest_swarm.scripted_server import scripted_server
 from tests.until import wait_until

@@ -15,7 +15,7 @@ from pytest_swarm.cluster import boot as module
 from pytest_swarm.cluster.boot import form_swarm, prepare_node
 from pytest_swarm.cluster.engines import Orchestrator
 from pytest_swarm.cluster.node import BootPlan, Node, NodePlan
-from pytest_swarm.host.ownership import Owner
+from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.waiting import DeadlineExceeded, NotYet
 

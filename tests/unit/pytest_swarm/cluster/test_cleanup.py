@@ -16,10 +16,10 @@ from docker.errors import APIError, NotFound
 from pytest_swarm.cluster import cleanup
 from pytest_swarm.cluster.cleanup import RunResources
 from pytest_swarm.cluster.folder import lock_cluster, mark_disposable, mark_persistent
-from pytest_swarm.host import entry_point
-from pytest_swarm.host.folders import cache_directory, new_folder, staging_folder
-from pytest_swarm.host.ownership import LABEL, Owner, OwnerState
-from pytest_swarm.images.node import node_run_options
+from pytest_swarm.cluster.images.node import node_run_options
+from pytest_swarm.runtime.host import entry_point
+from pytest_swarm.runtime.host.folders import cache_directory, new_folder, staging_folder
+from pytest_swarm.runtime.host.ownership import LABEL, Owner, OwnerState
 from pytest_swarm.runtime.progress import Progress
 from tests.cluster.run_resources import find_dead_owners
 
@@ -249,7 +249,7 @@ def test_a_folder_that_cannot_be_removed_is_reported(
     def refuse(path: Path) -> None:
         raise PermissionError(13, "Permission denied", str(path))
 
-    monkeypatch.setattr("pytest_swarm.host.folders.shutil.rmtree", refuse)
+    monkeypatch.setattr("pytest_swarm.runtime.host.folders.shutil.rmtree", refuse)
 
     assert cleanup.main([]) == 1
 

@@ -28,7 +28,7 @@ from pytest_swarm.cluster.endpoints import (
     endpoint_of_host,
     open_client,
 )
-from pytest_swarm.host.transport import ssh_command
+from pytest_swarm.runtime.host.transport import ssh_command
 
 
 class Api(http.server.BaseHTTPRequestHandler):

@@ -13,7 +13,7 @@ from docker.errors import APIError
 
 from pytest_swarm.cluster import leftovers
 from pytest_swarm.cluster.leftovers import STACK_LABELS, record_paths, record_stack, remove_stacks, with_stack_labels
-from pytest_swarm.host.engine_client import SERVICE_LABEL as SERVICE_ID_LABEL
+from pytest_swarm.runtime.host.engine_client import SERVICE_LABEL as SERVICE_ID_LABEL
 
 
 def test_all_resources_of_a_stack_are_labelled() -> None:

@@ -12,8 +12,8 @@ import pytest
 
 from pytest_swarm.cluster import link as module
 from pytest_swarm.cluster.link import BROKEN, Link
-from pytest_swarm.host.ownership import Owner
 from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.unit.pytest_swarm.local_relay import Host, listening
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from docker.errors import APIError
 
-from pytest_swarm.cluster import task_logs
+from pytest_swarm.cluster.logs import task_logs
 from pytest_swarm.cluster.one_shot import Exit, run_once
 from tests.unit.pytest_swarm.memory_swarm import MemorySwarm
 

@@ -11,9 +11,9 @@ import pytest
 from docker.errors import APIError
 
 from pytest_swarm.cluster import preflight
+from pytest_swarm.cluster.images.node import ImageError
 from pytest_swarm.cluster.preflight import check_capabilities, main
-from pytest_swarm.host.engine_client import DockerUnavailable
-from pytest_swarm.images.node import ImageError
+from pytest_swarm.runtime.host.engine_client import DockerUnavailable
 
 
 class Trial:

@@ -13,8 +13,8 @@ from requests import Response
 
 from pytest_swarm.analysis.phases import images_in_service
 from pytest_swarm.cluster import service as service_module
-from pytest_swarm.cluster import task_logs
 from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.cluster.logs import task_logs
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import ChangedSince, Deployment, reverted, with_image, with_policy
 

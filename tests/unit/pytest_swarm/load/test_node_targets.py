@@ -10,12 +10,12 @@ from typing import Any, cast
 
 import pytest
 
+from pytest_swarm.analysis.load_settings.keywords import Targets as Wanted
+from pytest_swarm.analysis.load_settings.settings import BadLoad
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.observer import Follower
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.load.keywords import Targets as Wanted
 from pytest_swarm.load.node_targets import FILE_NAME, NodeTargets
-from pytest_swarm.load.settings import BadLoad
-from pytest_swarm.providers.local import Cluster
 from swarm_loadgen.targets import Targets
 
 NODES = {"n1": "id1", "n2": "id2", "n3": "id3"}

@@ -8,9 +8,9 @@ from collections.abc import Callable
 
 import pytest
 
+from pytest_swarm.analysis.load_settings.routes import RouteSettings
+from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_settings
 from pytest_swarm.load.overload import DECISION_SECONDS, Capacity, Overload, assess
-from pytest_swarm.load.routes import RouteSettings
-from pytest_swarm.load.settings import LoadSettings, parse_settings
 from swarm_loadgen.record import ClientRecord
 from tests.unit.pytest_swarm.books import record
 

@@ -11,8 +11,8 @@ from unittest import mock
 
 import pytest
 
-from pytest_swarm.analysis.url_findings import as_sent
 from pytest_swarm.load.record_reader import RecordReader
+from pytest_swarm.watch.url_findings import as_sent
 from swarm_loadgen.record import ClientRecord, Shape
 from tests.unit.pytest_swarm.books import record
 

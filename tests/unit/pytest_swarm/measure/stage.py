@@ -15,17 +15,17 @@ import pytest
 import pytest_swarm.load.launcher
 import pytest_swarm.measure.service_target
 from pytest_swarm import LoadRun
+from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.budget import Budget
-from pytest_swarm.audits.orchestration import OrchestrationAudit
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.cluster.engines import engine_named
-from pytest_swarm.cluster.log_archive import LogArchive
+from pytest_swarm.cluster.logs.log_archive import LogArchive
 from pytest_swarm.cluster.service_spec import Deployment
-from pytest_swarm.host.ownership import Owner
-from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.runtime.clock import EngineClock
+from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.runtime.progress import Progress
 from swarm_loadgen.record import ClientRecord
 

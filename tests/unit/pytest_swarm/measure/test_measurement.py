@@ -12,8 +12,8 @@ import pytest
 
 from pytest_swarm import BudgetBroken, InvalidRun, Load, LoadRun
 from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.analysis.load_settings.settings import BadLoad, parse_settings
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.load.settings import BadLoad, parse_settings
 from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.measure.series import Series
 from tests.unit.pytest_swarm.measure.stage import Stage, behind_a_proxy
@@ -144,7 +144,7 @@ def test_a_missing_locust_file(tmp_path: Path) -> None:
 def test_a_load_that_ends_too_early_to_detect_stale_upstreams_has_a_caveat(
     stage: Stage, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("pytest_swarm.observers.proxy_traffic._PAUSE_SECONDS", 0.0)
+    monkeypatch.setattr("pytest_swarm.measure.observers.proxy_traffic._PAUSE_SECONDS", 0.0)
     run = behind_a_proxy(stage)
     run.cluster.engine.name = "orchestrator"
     run.cluster.nodes[0].is_down, run.cluster.nodes[0].read_command = False, lambda command: ""

@@ -10,10 +10,10 @@ import pytest
 
 import pytest_swarm.load.generator
 from pytest_swarm import InvalidRun, LoadFailed
+from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.load.generator import cooldown_for
 from pytest_swarm.load.launcher import CONFIG_FILE
-from pytest_swarm.load.settings import parse_settings
 from pytest_swarm.measure.service_target import cooldown_after
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from swarm_loadgen.record import ClientRecord

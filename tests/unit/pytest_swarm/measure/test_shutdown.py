@@ -8,9 +8,9 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_swarm import Result, ShutdownAudit
+from pytest_swarm.analysis.audits.shutdown import ShutdownFault, TaskStop
 from pytest_swarm.analysis.causes import Cause, Finding
 from pytest_swarm.analysis.task_lifetimes import Transition
-from pytest_swarm.audits.shutdown import ShutdownFault, TaskStop
 from pytest_swarm.measure import shutdown
 from tests.unit.pytest_swarm.rollouts import STARTED, books, load_run
 

@@ -11,15 +11,15 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.host.entry_point import INTERRUPTED, run_command
-from pytest_swarm.images.services import Archive, BadImage
-from pytest_swarm.images.unpacked import Unpacked
-from pytest_swarm.providers.reuse import changed_images, note_images
+from pytest_swarm.cluster.compose.compose_files import BadStack
+from pytest_swarm.cluster.images.services import Archive, BadImage
+from pytest_swarm.cluster.images.unpacked import Unpacked
+from pytest_swarm.cluster.reuse import changed_images, note_images
+from pytest_swarm.runtime.host.entry_point import INTERRUPTED, run_command
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session import clusters as module
 from pytest_swarm.session.clusters import distribute_images
 from pytest_swarm.session.outcome import noting_kept_clusters
-from pytest_swarm.stack.compose_files import BadStack
 from tests.unit.pytest_swarm.rollouts import session_of
 
 

@@ -6,18 +6,18 @@ import dataclasses
 from collections.abc import Sequence
 
 from pytest_swarm.analysis.advice import Cause
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.combinations import OF_A_RELEASE, Combination, Outcome
+from pytest_swarm.analysis.audits.release import MigrationRun, ReleaseAudit, ReleasedService
+from pytest_swarm.analysis.audits.replay import MissingAsset, ReplayAudit, RouteFailure, RouteResult
+from pytest_swarm.analysis.audits.schema import SchemaAudit, SchemaChange
+from pytest_swarm.analysis.audits.services import LoggedException, ServiceFailure, ServicesAudit
+from pytest_swarm.analysis.audits.skew import LoggedError, Method, SkewAudit, SkewProblem
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.causes import Finding
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.loss_groups import group_losses
 from pytest_swarm.analysis.phases import Operation, split_into_phases
-from pytest_swarm.audits.collection import Audits
-from pytest_swarm.audits.combinations import OF_A_RELEASE, Combination, Outcome
-from pytest_swarm.audits.release import MigrationRun, ReleaseAudit, ReleasedService
-from pytest_swarm.audits.replay import MissingAsset, ReplayAudit, RouteFailure, RouteResult
-from pytest_swarm.audits.services import LoggedException, ServiceFailure, ServicesAudit
-from pytest_swarm.audits.skew import LoggedError, Method, SkewAudit, SkewProblem
-from pytest_swarm.database.audit import SchemaAudit, SchemaChange
 from pytest_swarm.measure.result import ChangeOutcome, Result
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.rollouts import STARTED, load_run

@@ -9,20 +9,20 @@ from typing import Any
 import pytest
 
 from pytest_swarm.analysis.advice import Cause
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.combinations import Combination
+from pytest_swarm.analysis.audits.release import ReleaseAudit, ReleasedService
+from pytest_swarm.analysis.audits.services import ServiceFailure, ServicesAudit
+from pytest_swarm.analysis.audits.skew import Method, SkewAudit
+from pytest_swarm.analysis.audits.writes import WritesAudit
 from pytest_swarm.analysis.budget import Budget, Verdict
 from pytest_swarm.analysis.causes import Finding
 from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.ledger import balance
+from pytest_swarm.analysis.load_settings.routes import RouteSettings
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation, split_into_phases
-from pytest_swarm.audits.collection import Audits
-from pytest_swarm.audits.combinations import Combination
-from pytest_swarm.audits.release import ReleaseAudit, ReleasedService
-from pytest_swarm.audits.services import ServiceFailure, ServicesAudit
-from pytest_swarm.audits.skew import Method, SkewAudit
-from pytest_swarm.audits.writes import WritesAudit
 from pytest_swarm.cli.reporting import FAILED, Reporter
-from pytest_swarm.load.routes import RouteSettings
-from pytest_swarm.load.settings import LoadSettings
 from pytest_swarm.measure.result import ChangeOutcome, Result, Undo
 from pytest_swarm.options import Options
 from pytest_swarm.runtime.console import Console

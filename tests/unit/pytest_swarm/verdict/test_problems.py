@@ -9,13 +9,13 @@ import pytest
 from msgspec import structs
 
 from pytest_swarm.analysis.advice import Cause
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.combinations import Combination
+from pytest_swarm.analysis.audits.release import MigrationRun, ReleaseAudit
+from pytest_swarm.analysis.audits.schema import SchemaAudit
+from pytest_swarm.analysis.audits.skew import TestResult as SuiteTest
 from pytest_swarm.analysis.findings import Code
-from pytest_swarm.audits.collection import Audits
-from pytest_swarm.audits.combinations import Combination
-from pytest_swarm.audits.release import MigrationRun, ReleaseAudit
-from pytest_swarm.audits.skew import TestResult as SuiteTest
 from pytest_swarm.cli.main import _parser
-from pytest_swarm.database.audit import SchemaAudit
 from pytest_swarm.measure.result import Result
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.progress import Progress

@@ -13,9 +13,9 @@ from typing import Any
 import pytest
 
 from pytest_swarm.analysis.ledger import ClientRecord, balance
+from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.load.locust_output import user_errors
-from pytest_swarm.load.settings import parse_settings
 from tests.unit.pytest_swarm.locust_runs import records_in, run_user_file
 from tests.unit.pytest_swarm.scripted_server import refusing_port
 

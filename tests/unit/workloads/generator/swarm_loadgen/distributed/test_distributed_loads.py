@@ -16,7 +16,7 @@ from typing import Any
 import psutil
 import pytest
 
-from pytest_swarm.load.settings import parse_settings
+from pytest_swarm.analysis.load_settings.settings import parse_settings
 from swarm_loadgen.config import Config, UrlClients
 from tests.unit.pytest_swarm.locust_runs import (
     ForkedLocust,

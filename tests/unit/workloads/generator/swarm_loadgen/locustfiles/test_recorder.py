@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.analysis.ledger import Ledger, balance
+from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.analysis.phases import split_into_phases
-from pytest_swarm.load.settings import parse_settings
 from tests.unit.pytest_swarm.locust_runs import records_in, run_user_file
 from tests.unit.pytest_swarm.scripted_server import ScriptedServer, scripted_server
 

@@ -1,0 +1,66 @@
+"""The audits of one measurement. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from msgspec import Struct, structs
+
+from pytest_swarm.analysis.audits.acceptance import AcceptanceAudit
+from pytest_swarm.analysis.audits.base import Audit
+from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
+from pytest_swarm.analysis.audits.proof import missing_evidence, missing_of_release
+from pytest_swarm.analysis.audits.release import ReleaseAudit
+from pytest_swarm.analysis.audits.replay import ReplayAudit
+from pytest_swarm.analysis.audits.schema import SchemaAudit, SchemaChange
+from pytest_swarm.analysis.audits.services import ServicesAudit
+from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
+from pytest_swarm.analysis.audits.skew import SkewAudit
+from pytest_swarm.analysis.audits.statements import StatementsAudit
+from pytest_swarm.analysis.audits.writes import WritesAudit
+from pytest_swarm.analysis.findings import RunFinding
+
+
+class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
+    """The checks of a release beyond its requests. One that did not run is omitted."""
+
+    release: ReleaseAudit | None = None
+    replay: ReplayAudit | None = None
+    skew: SkewAudit | None = None
+    statements: StatementsAudit | None = None
+    acceptance: AcceptanceAudit | None = None
+    services: ServicesAudit | None = None
+    writes: WritesAudit | None = None
+    schema: SchemaAudit | None = None
+    orchestration: OrchestrationAudit | None = None
+    shutdown: ShutdownAudit | None = None
+
+    def present(self) -> dict[str, Audit]:
+        """Return the audits that ran, by name."""
+        return {name: audit for name, audit in structs.asdict(self).items() if audit is not None}
+
+    def merged(self, other: Audits) -> Audits:
+        """Return the audits of both. The schema changes that a failed route's exception names come first."""
+        both = structs.replace(self, **other.present())
+        if both.schema is None or both.replay is None:
+            return both
+        lines = [each.exception for each in both.replay.failures]
+        lines += [each.line for problem in (both.skew.problems if both.skew else ()) for each in problem.errors]
+        return structs.replace(both, schema=both.schema.explaining(lines))
+
+    def schema_changes(self) -> Sequence[SchemaChange]:
+        return self.schema.changes if self.schema else ()
+
+    def doubts(self) -> list[RunFinding]:
+        """Return why a run that would pass is unproven."""
+        audits = (self.replay, self.skew, self.acceptance)
+        return self.missing_evidence() + [each for one in audits if one for each in one.doubts()]
+
+    def missing_evidence(self) -> list[RunFinding]:
+        if self.statements:
+            return [*missing_of_release(self.release or ReleaseAudit()), *self.statements.missing_evidence()]
+        return missing_evidence(self.release or ReleaseAudit(), self.skew.exercised) if self.skew else []
+
+    def metrics(self) -> dict[str, float]:
+        """Return the measured values by budget key."""
+        return {key: value for audit in self.present().values() for key, value in audit.metrics().items()}

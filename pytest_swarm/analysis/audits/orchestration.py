@@ -1,0 +1,47 @@
+"""What a test observed of the orchestrator during a load: its DNS responses and its leader failovers. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Annotated
+
+from msgspec import Meta, Struct
+
+from pytest_swarm.analysis.audits.base import Audit
+
+
+class DnsCounts(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """The responses of one DNS watch, summed over all nodes."""
+
+    name: str
+    queries: int
+    changes: Annotated[int, Meta(description="How often a node saw the set of addresses change.")]
+    ttl_seconds: Annotated[int, Meta(description="The longest TTL of a response.")]
+    wrong: Annotated[int, Meta(description="Responses with an address that no container had held.")]
+    stale: Annotated[int, Meta(description="Responses with a container that stopped before their TTL expired.")]
+    incomplete: Annotated[int, Meta(description="Responses that omitted a running container.")]
+    gaps: Annotated[int, Meta(description="Periods in which a node received no address.")]
+
+    def __str__(self) -> str:
+        counts = f"{self.wrong} wrong, {self.stale} stale, {self.incomplete} incomplete, {self.gaps} gaps"
+        return f"DNS for {self.name}: {self.queries} queries saw {self.changes} changes; {counts}"
+
+
+class OrchestrationAudit(Audit, frozen=True, kw_only=True):
+    """The DNS watches that ended during the load, and the leader failovers that were timed during it."""
+
+    dns: tuple[DnsCounts, ...] = ()
+    failover_seconds: tuple[float, ...] = ()
+
+    def metrics(self) -> Mapping[str, float]:
+        fields = ("wrong", "stale", "incomplete", "gaps") if self.dns else ()
+        counts = {f"dns_{name}": sum(getattr(each, name) for each in self.dns) for name in fields}
+        return {**counts, "failover": max(self.failover_seconds)} if self.failover_seconds else counts
+
+    def facts(self) -> list[str]:
+        return [*map(str, self.dns), *(f"leader failover: {each:.2f} s" for each in self.failover_seconds)]
+
+    def since(self, earlier: OrchestrationAudit) -> OrchestrationAudit | None:
+        """Return what a cluster has added to its `earlier` record, if anything."""
+        dns, failovers = self.dns[len(earlier.dns) :], self.failover_seconds[len(earlier.failover_seconds) :]
+        return OrchestrationAudit(dns=dns, failover_seconds=failovers) if dns or failovers else None

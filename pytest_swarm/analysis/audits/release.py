@@ -1,0 +1,169 @@
+"""What a release changed, and how its migrations ended. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Annotated
+
+from msgspec import Meta, Struct, field
+
+from pytest_swarm.analysis.audits.base import Audit
+from pytest_swarm.analysis.findings import Code, FindingKind, RunFinding, Severity
+
+
+class ReleaseCode(FindingKind):
+    """The findings about a release."""
+
+    MIGRATION_NOT_RUN = (
+        Severity.UNPROVEN,
+        "the one-shot service {service} still has {image}, so the new version's migration did not run: {use.image} "
+        "updates every service that runs the image, or name it with {use.update}",
+    )
+    ONE_SHOT_UNDECLARED = (
+        Severity.UNPROVEN,
+        "{service} was taken for a long-running service, but has exited, so it did not run before the update: let a "
+        "service depend on it with the condition service_completed_successfully, or set deploy.mode to replicated-job",
+    )
+    MIGRATION_SKIPPED = (
+        Severity.UNPROVEN,
+        "the service {service} {reason}, so the migration did not run: pass its command with {use.migrate}",
+    )
+    NO_REPLICAS = (
+        Severity.CAVEAT,
+        "{service} has 0 replicas, so its new version did not run: if it is a migration, pass its command with "
+        "{use.migrate}",
+    )
+    HELPER_FAILS = (
+        Severity.CAVEAT,
+        "{service} already failed before the release, so it was not judged (--without {service} leaves it out): {why}",
+    )
+    ONLY_HELPERS = (
+        Severity.UNPROVEN,
+        "the release changes only {services}, which already failed before it: let the old version of that start",
+    )
+    ONLY_ADDED = Severity.CAVEAT, "the release added {services}, and replaced no task of the measured service"
+    OLD_IMAGE_KEPT = (
+        Severity.NOTE,
+        "{service} still runs {image}: {use.image} updates every service that runs the image",
+    )
+
+
+class ReleasedService(Struct, frozen=True, forbid_unknown_fields=True):
+    """A long-running service that the release changes or adds."""
+
+    name: str
+    old_image: Annotated[str | None, Meta(description="Null for a new service.")]
+    new_image: Annotated[str, Meta(description="The same as `old_image` if only other settings change.")]
+    has_exited: Annotated[bool, Meta(description="Whether it turned out to be a one-shot service.")] = False
+    is_idle: Annotated[bool, Meta(description="Whether it has 0 replicas before and after the release.")] = False
+    is_healthy: Annotated[
+        bool | None, Meta(description="Whether the new version has passed its healthcheck; null if it has none.")
+    ] = None
+    was_reached: Annotated[
+        bool | None, Meta(description="Whether the new version received a request; null if that was not observed.")
+    ] = None
+
+    def __str__(self) -> str:
+        if self.old_image is None:
+            return f"{self.name} is added with {self.new_image}"
+        if self.old_image == self.new_image:
+            return f"{self.name} is updated, and keeps the image {self.new_image}"
+        return f"{self.name} is updated from {self.old_image} to {self.new_image}"
+
+
+class MigrationRun(Struct, frozen=True, forbid_unknown_fields=True):
+    """One run of a one-shot service or of the migration command."""
+
+    service: str
+    image: str
+    is_command: Annotated[bool, Meta(description="Whether the migration command ran in place of the service's own.")]
+    seconds: float
+    failure: Annotated[str, Meta(description="Why it failed; empty if it succeeded.")] = ""
+    log: Annotated[tuple[str, ...], Meta(description="The end of its log if it failed, with secrets masked.")] = ()
+
+
+class KeptService(Struct, frozen=True, forbid_unknown_fields=True):
+    """A service that keeps an image which the release replaces in another service."""
+
+    name: str
+    image: str
+    is_one_shot: bool
+
+
+class SameCode(Struct, frozen=True, forbid_unknown_fields=True):
+    """A service whose new image does not change the code that runs."""
+
+    service: str
+    mount: Annotated[str, Meta(description="The mount that hides the new code; empty if the images are equal.")] = ""
+
+
+class SkippedMigration(Struct, frozen=True, forbid_unknown_fields=True):
+    """A service of the release that appears to be a migration, and did not run."""
+
+    service: str
+    reason: Annotated[str, Meta(description="Such as `has 0 replicas`.")]
+
+
+class VersionNames(Struct, frozen=True, forbid_unknown_fields=True):
+    """What the versions of `--from` are called, in place of the generated tags of their images."""
+
+    old: str
+    new: str
+    old_images: tuple[str, ...] = ()
+    new_images: tuple[str, ...] = ()
+    note: Annotated[str, Meta(description="Set if the ref is not known to be an ancestor of the working tree.")] = ""
+
+    @property
+    def pair(self) -> tuple[str, str]:
+        return self.old, self.new
+
+    def apply(self, text: str) -> str:
+        """Replace the generated tags."""
+        for image in (*self.old_images, *self.new_images):
+            text = text.replace(image, self.old if image in self.old_images else self.new)
+        return text
+
+    def __str__(self) -> str:
+        return f"{self.old} -> {self.new}"
+
+
+class ReleaseAudit(Audit, frozen=True, kw_only=True):
+    """What a release changed, and how its migrations ended."""
+
+    services: tuple[ReleasedService, ...] = ()
+    migrations: Annotated[tuple[MigrationRun, ...], Meta(description="In the order in which they ran.")] = ()
+    kept: tuple[KeptService, ...] = ()
+    same_code: tuple[SameCode, ...] = ()
+    skipped_migrations: tuple[SkippedMigration, ...] = ()
+    failing_before: Annotated[
+        dict[str, str], Meta(description="The helpers that kept failing before the release, each with the reason.")
+    ] = field(default_factory=dict)
+    names: VersionNames | None = None
+
+    def named(self, text: object) -> str:
+        return self.names.apply(str(text)) if self.names else str(text)
+
+    def findings(self) -> Sequence[RunFinding]:
+        # The migration command takes the place of a one-shot service.
+        is_migrated = any(each.is_command for each in self.migrations)
+        unproven, warning = ReleaseCode.MIGRATION_NOT_RUN, ReleaseCode.OLD_IMAGE_KEPT
+        kinds = [unproven if each.is_one_shot and not is_migrated else warning for each in self.kept]
+        kept = [
+            kind(service=each.name, image=self.named(each.image)) for kind, each in zip(kinds, self.kept, strict=True)
+        ]
+        skipped = {each.service: each.reason for each in self.skipped_migrations}
+        kept += [ReleaseCode.MIGRATION_SKIPPED(service=name, reason=reason) for name, reason in skipped.items()]
+        idle = [each.name for each in self.services if each.is_idle and each.name not in skipped]
+        kept += [ReleaseCode.NO_REPLICAS(service=name) for name in idle if not is_migrated]
+        kept += [ReleaseCode.HELPER_FAILS(service=name, why=why) for name, why in self.failing_before.items()]
+        changed = {*(each.name for each in self.services), *(each.service for each in self.migrations)}
+        if changed and changed <= self.failing_before.keys():
+            kept.append(ReleaseCode.ONLY_HELPERS(services=", ".join(sorted(changed))))
+        return kept + [ReleaseCode.ONE_SHOT_UNDECLARED(service=each.name) for each in self.services if each.has_exited]
+
+    def explaining(self, finding: RunFinding) -> RunFinding:
+        """Return the finding, or a caveat if it says that nothing was replaced although services were added."""
+        started = [each.name for each in self.services if each.old_image is None and not each.is_idle]
+        if finding.kind is Code.NO_TASK_REPLACED and started:
+            return ReleaseCode.ONLY_ADDED(services=", ".join(started))
+        return finding

@@ -1,0 +1,1 @@
+"""The settings of a load, and their parsers. Pure."""

@@ -1,0 +1,338 @@
+"""The settings of a load, and how they are parsed from the keywords of `load()`. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import math
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
+from typing import Any, Literal
+
+from pytest_swarm.analysis.classification import Rules
+from pytest_swarm.analysis.load_settings import read_back, validation, workers
+from pytest_swarm.analysis.load_settings.keywords import LoadOptions, Scheme, Targets
+from pytest_swarm.analysis.load_settings.routes import RouteSettings, check_routes, distinct_routes
+from pytest_swarm.analysis.load_settings.url import Destination, destination, read_connect_to, read_url
+from pytest_swarm.runtime.arguments import annotations_of, read_keywords
+from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.messages import Message
+from pytest_swarm.runtime.values import (
+    invalid,
+    unexpected,
+)
+from swarm_loadgen.config import METHODS_WITH_BODY, READABLE_ENCODINGS, Method
+from swarm_loadgen.request import SUCCESS_STATUSES, Request
+
+MAX_LOAD_SECONDS = 3600.0
+"""The time limit of an open-ended load, whatever happens to the cluster."""
+
+_CLOSED_ONLY = ("users", "requests", "failure_pause", "first_source_port", "deadline")
+_OPEN_ONLY = ("rate", "duration", "late_after")
+_LOCUSTFILE_ONLY = ("env", "options", "tags", "exclude_tags")
+_WITH_LOCUSTFILE = (
+    *("locustfile", "users", "duration", "targets", "port", "scheme", "read_timeout", "minimum_rate", "status_only"),
+    *_LOCUSTFILE_ONLY,
+    *workers.KEYWORDS,
+)
+_READ_LATER = (
+    *("path", "url", "connect_to", "cacert", "headers", "body", "expect", "contains", "until"),
+    *_LOCUSTFILE_ONLY,
+)
+"""The keywords whose type does not say enough, and that have parsers of their own."""
+_HELD = ("websocket", "stream")
+
+
+class BadLoad(ExpectedError, TypeError):
+    """The settings of a load are invalid; the message explains how to fix them."""
+
+
+@dataclasses.dataclass(frozen=True)
+class LoadSettings:
+    """The settings of a load. Times are seconds.
+
+    A closed load has `users`. Each sends its next request when the previous one has ended, or `failure_pause` after it
+    has failed, until all together have sent `requests`. Nothing is sent after `deadline`.
+
+    An open load sends `rate` requests a second for a `duration`. Latency counts from when a request was due. A request
+    that is more than `late_after` overdue is not sent, which makes the run invalid.
+
+    A load with `requests=None`, or with a `rate` or `locustfile` but no `duration`, is open-ended: it lasts until five
+    seconds after the `with` block, at most an hour. A run that averages less than `minimum_rate` is invalid.
+
+    `locustfile` runs your Locust file unchanged, with `users` for a `duration`; its users then have `read_timeout` to
+    finish. `env` sets its environment variables; `options`, `tags` and `exclude_tags` go to Locust's command line.
+
+    Requests go to `port`, by default the first that the service publishes, with `headers` and a `body`. A `body` makes
+    POST the default method. A POST, PUT or PATCH without one sends `body_bytes` of filler. The upload takes
+    `body_seconds`.
+
+    `expect` lists the successful statuses, by default 2xx: 307, (200, 404), range(200, 400) or "200-399". Redirects are
+    not followed. A response must also contain `contains` and end with `until`, ignoring whitespace. Without `until`, a
+    stream that a stopping task ends cleanly counts as a success. With `status_only`, no other content makes a response
+    lost, such as a maintenance page or a login form.
+
+    With `read_back`, such as "/orders/{id}", each request is a write: `{id}` in its path, headers and body becomes a
+    unique marker. An acknowledged write must appear at that path within `read_back_timeout`, with the text
+    `read_back_contains` if that is set, and must still be there at the end.
+
+    `url` sets the scheme, the host name and the path, as a proxy in front of the service sees them. Requests go to the
+    URL's port if it is published. `connect_to` redirects them, as in curl: "shop.example:443::8443". Unless `insecure`
+    is set, the certificate must be valid for the host name; `cacert` is the text of a PEM file with the trusted CAs.
+    `scheme="https"` without a URL accepts any certificate.
+
+    With `cookies`, each client has a cookie jar. With `assets`, an open load also requests the scripts, styles and
+    images of a page, up to five times a second.
+
+    Beside the requests, ten clients hold a WebSocket open at the path `websocket`, and ten an event stream at `stream`.
+    Each WebSocket sends `websocket_message` when it connects, and `websocket_heartbeat` every five seconds.
+
+    `targets` selects the nodes, which get requests in turn: one-node (the first), all-nodes, task-nodes (those that run
+    a task, according to the managers), or node names. For host-mode ports, nodes without a task are always skipped. A
+    locustfile uses only the first target.
+
+    `workers` processes on this machine share the users or the rate, with `remote_workers` that join from other machines
+    at `master_address`.
+    """
+
+    users: int = 10
+    requests: int | None = 500
+    rate: float | None = None
+    duration: float | None = None
+    late_after: float = 0.5
+    deadline: float = 300.0
+    failure_pause: float = 0.2
+    minimum_rate: float = 0.0
+    targets: Targets = "one-node"
+    port: int | None = None
+    first_source_port: int | None = None
+    connect_timeout: float = 5.0
+    read_timeout: float = 30.0
+    keep_alive: bool = False
+    cookies: bool = False
+    assets: bool = False
+    method: Method = "GET"
+    scheme: Scheme = "http"
+    # Failed assertions print the repr, so fields that may hold secrets are omitted from it.
+    path: str = dataclasses.field(default="/", repr=False)
+    headers: Mapping[str, str] = dataclasses.field(default_factory=dict, repr=False)
+    body: str | bytes | None = dataclasses.field(default=None, repr=False)
+    body_bytes: int = 1
+    body_seconds: float = 0.0
+    url: str | None = dataclasses.field(default=None, repr=False)
+    connect_to: str | Sequence[str] = ()
+    insecure: bool = False
+    cacert: str | None = dataclasses.field(default=None, repr=False)
+    expect: int | str | Iterable[int] = SUCCESS_STATUSES
+    contains: str | None = None
+    until: str | None = None
+    status_only: bool = False
+    read_back: str | None = dataclasses.field(default=None, repr=False)
+    read_back_contains: str | None = None
+    read_back_timeout: float = 30.0
+    websocket: str = dataclasses.field(default="", repr=False)
+    websocket_message: str = dataclasses.field(default="", repr=False)
+    websocket_heartbeat: str = dataclasses.field(default="", repr=False)
+    stream: str = dataclasses.field(default="", repr=False)
+    locustfile: Path | None = None
+    env: Mapping[str, str] = dataclasses.field(default_factory=dict, repr=False)
+    options: Sequence[str] = dataclasses.field(default=(), repr=False)
+    tags: Sequence[str] = ()
+    exclude_tags: Sequence[str] = ()
+    workers: int = 1
+    remote_workers: int = 0
+    master_address: str | None = None
+    routes: tuple[RouteSettings, ...] = dataclasses.field(default=(), repr=False)
+    """Requests that are sent in turn instead of the single one. Not a keyword of `load()`."""
+    masked: tuple[str, ...] = dataclasses.field(default=(), repr=False)
+    """Secrets to mask although no route has them, such as the password of a recorded login. Not a keyword either."""
+    on_overload: Literal["continue", "lower", "stop"] = dataclasses.field(default="continue", repr=False)
+    """What an open-ended load does if its rate overloads a service before the change. Not a keyword either."""
+
+    def __post_init__(self) -> None:
+        check_routes(self.routes)
+        workers.check_settings(vars(self))
+
+    @property
+    def is_open_ended(self) -> bool:
+        """Whether the load runs until it is stopped, rather than for a duration or a number of requests."""
+        return self.duration is None and (self.requests is None or self.locustfile is not None)
+
+    @property
+    def minimum_sent(self) -> int:
+        return self.requests or 1
+
+    @property
+    def rules(self) -> Rules:
+        return Rules(self.status_only, {(each.method, each.name): each.is_stateful for each in self.routes})
+
+    @property
+    def request(self) -> Request:
+        url = None if self.url is None else read_url(self.url)
+        has_host = any(name.lower() == "host" for name in self.headers)
+        return Request(
+            scheme=self.scheme,
+            expect=validation.read_statuses(self.expect),
+            headers={**self.headers, **({} if url is None or has_host else {"Host": url.host_header})},
+            body=None if self.body is None else validation.read_body(self.body),
+            contains=self.contains or "",
+            until=self.until or "",
+            tls_name="" if url is None else url.host.strip("[]"),
+            is_verified=url is not None and url.scheme == "https" and not self.insecure,
+            cacert=self.cacert or "",
+        )
+
+    @property
+    def shown_path(self) -> str:
+        """The path as it is recorded: without its query, which may contain a secret."""
+        return self.path.partition("?")[0]
+
+    @property
+    def destination(self) -> Destination | None:
+        return None if self.url is None else destination(read_url(self.url), self.connect_to)
+
+    @property
+    def longest_request(self) -> float:
+        """The time after which a request has ended, whatever the service does."""
+        return self.connect_timeout + self.body_seconds + self.read_timeout
+
+    @property
+    def warm_up(self) -> int:
+        """How many requests must end before the load counts as running: one per user, or those of one second."""
+        if self.locustfile is not None:
+            return 1
+        # Slow uploads need at least two requests, because `watch` sends its first request at full speed.
+        count = self.users if self.rate is None else max(2 if self.body_seconds else 1, int(self.rate))
+        # Every route needs a response before the change, to compare later ones with.
+        count += len(distinct_routes(self.routes)) * (2 if self.read_back else 1)
+        return count if self.requests is None else min(self.requests, count)
+
+
+def parse_settings(keywords: Mapping[str, Any]) -> LoadSettings:
+    """Validate the keywords of a load. Raises BadLoad."""
+    try:
+        return _parse(keywords)
+    except ValueError as error:
+        raise BadLoad(error.args[0] if isinstance(error.args[0], Message) else str(error)) from None
+
+
+def _parse(keywords: Mapping[str, Any]) -> LoadSettings:
+    annotations = {**annotations_of(LoadOptions), **dict.fromkeys(_READ_LATER, Any)}
+    read_keywords("a load", keywords, dict.fromkeys(annotations, Any))
+    has_locustfile = keywords.get("locustfile") is not None
+    # None selects the default, except that it makes a closed load open-ended, as a locustfile is anyway.
+    given = {name: value for name, value in keywords.items() if value is not None}
+    if "requests" in keywords and not has_locustfile:
+        given["requests"] = keywords["requests"]
+    values = read_keywords("a load", given, annotations)
+    if has_locustfile and (extra := [name for name in values if name not in _WITH_LOCUSTFILE]):
+        raise invalid("locustfile", "defines its own requests: remove {extra}", extra=_names(extra))
+    _read_request(values)
+    if has_locustfile:
+        return _locustfile_load(values)
+    if extra := [name for name in _LOCUSTFILE_ONLY if values.get(name)]:
+        raise invalid("locustfile", "is missing: add {use.locustfile}, or remove {extra}", extra=_names(extra))
+    for name in _LOCUSTFILE_ONLY:
+        values.pop(name, None)
+    has_body = values.get("body") is not None or values.get("method") in METHODS_WITH_BODY
+    if not has_body and (extra := [name for name in ("body_bytes", "body_seconds") if values.get(name)]):
+        raise invalid("body", "is missing: add it or {use.method:'POST'}, or remove {extra}", extra=_names(extra))
+    if any(values.get(name) is not None for name in _OPEN_ONLY):
+        return _open_load(values)
+    if values.get("requests", 0) is None:
+        values.setdefault("deadline", MAX_LOAD_SECONDS)
+    return LoadSettings(**values)
+
+
+def _open_load(values: Mapping[str, Any]) -> LoadSettings:
+    if extra := [name for name in _CLOSED_ONLY if name in values]:
+        problem = (
+            "and {name.duration} define an open load: remove them, or remove {extra}, which only a closed load has"
+        )
+        raise invalid("rate", problem, extra=_names(extra))
+    rate, duration = values.get("rate"), values.get("duration")
+    if not rate or rate < 0:
+        raise unexpected("rate", rate, "a number above 0 for an open load")
+    _check_duration(duration)
+    settings = LoadSettings(**values, users=0, requests=None, deadline=MAX_LOAD_SECONDS)
+    if duration is None:
+        return settings
+    # The last request is due one interval before the end. Rounding makes 0.1 * 30 exactly 3.
+    requests = max(1, math.ceil(round(rate * duration, 6)))
+    return dataclasses.replace(settings, requests=requests, deadline=duration + settings.late_after)
+
+
+def _locustfile_load(values: dict[str, Any]) -> LoadSettings:
+    _check_duration(values.get("duration"))
+    values["env"] = validation.read_environment(values.get("env") or {})
+    values["options"] = validation.read_options(values.get("options") or ())
+    values |= {name: validation.read_tags(name, values[name]) for name in ("tags", "exclude_tags") if values.get(name)}
+    # The number of requests is known only at the end, and must be at least 1.
+    return LoadSettings(**values, requests=1, deadline=values.get("duration") or MAX_LOAD_SECONDS)
+
+
+def _check_duration(duration: float | None) -> None:
+    if duration is not None and duration <= 0:
+        raise unexpected("duration", duration, "a number above 0, or None")
+
+
+def _read_request(values: dict[str, Any]) -> None:
+    """Validate and normalise the keywords that describe a request."""
+    if values.get("body") is not None:
+        if values.get("body_bytes"):
+            raise invalid("body", "and {name.body_bytes} both set the body: remove {name.body_bytes}")
+        values["body"] = validation.read_body(values["body"])
+        values.setdefault("method", "POST")
+    method = values.get("method", "GET")
+    values["headers"] = validation.read_headers(values.get("headers") or {})
+    values["expect"] = validation.read_statuses(values.get("expect", SUCCESS_STATUSES))
+    for name in ("contains", "until"):
+        if values.get(name) is not None:
+            validation.check_text(name, values[name])
+            if method == "HEAD":
+                raise invalid(name, "needs a body, which a response to HEAD lacks: remove it, or change {name.method}")
+            _check_encodings(name, values["headers"])
+    if values.get("assets"):
+        if values.get("rate") is None:
+            raise invalid("assets", "needs an open load: add {use.rate}")
+        if method != "GET":
+            raise invalid("assets", "needs GET requests, not {method}: remove it, or change the method", method=method)
+        _check_encodings("assets", values["headers"])
+    _read_url(values)
+    validation.check_path(values.get("path", "/"))
+    read_back.read_keywords(values)
+    for name in _HELD:
+        if values.get(name):
+            validation.check_path(values[name], name=name)
+    if not values.get("websocket") and (values.get("websocket_message") or values.get("websocket_heartbeat")):
+        raise invalid("websocket_message", "and {name.websocket_heartbeat} need {use.websocket}")
+    if values.get("scheme") == "https" and values.get("first_source_port") is not None:
+        raise invalid("first_source_port", "does not work with TLS: remove it, or use {use.scheme:'http'}")
+
+
+def _check_encodings(setting: str, headers: Mapping[str, str]) -> None:
+    accepted = next((value for name, value in headers.items() if name.lower() == "accept-encoding"), "")
+    for encoding in (each.partition(";")[0].strip().lower() for each in accepted.split(",")):
+        if encoding and encoding not in READABLE_ENCODINGS:
+            raise invalid(setting, "cannot read pages in {encoding}: remove it from Accept-Encoding", encoding=encoding)
+
+
+def _read_url(values: dict[str, Any]) -> None:
+    """Set the scheme and the path from the URL, and validate the keywords that need a URL."""
+    if values.get("url") is None:
+        if extra := [name for name in ("connect_to", "cacert") if values.get(name)]:
+            problem = "is missing: add {use.url:'https://shop.example/'}, or remove {extra}"
+            raise invalid("url", problem, extra=_names(extra))
+        return
+    url = read_url(values["url"])
+    if extra := [name for name in ("scheme", "path") if name in values]:
+        raise invalid("url", "includes the scheme and the path: remove {extra}", extra=_names(extra))
+    values["scheme"], values["path"] = url.scheme, url.path
+    values["connect_to"] = read_connect_to(values.get("connect_to") or ())
+    if values.get("cacert") is not None:
+        if url.scheme != "https" or values.get("insecure"):
+            raise invalid("cacert", "applies only to an https URL without {name.insecure}: remove it")
+        values["cacert"] = validation.read_certificates(values["cacert"])
+
+
+def _names(settings: Iterable[str]) -> Message:
+    return Message(" and ".join(f"{{name.{each}}}" for each in settings))

@@ -1,0 +1,1 @@
+"""The commands `check`, `skew` and `advise`."""

@@ -1,0 +1,136 @@
+"""`swarm-rollout advise`: finds the fastest update policy that stays within the budget, by trying several."""
+
+from __future__ import annotations
+
+import dataclasses
+import itertools
+import statistics
+from collections.abc import Iterator, Sequence
+
+from tabulate import tabulate
+
+from pytest_swarm.analysis.findings import Severity
+from pytest_swarm.cli.release.check_config import CheckConfig
+from pytest_swarm.cli.release.deployment import Deploying, Deployment
+from pytest_swarm.cli.reporting import FAILED, PASSED, UNPROVEN, Reporter
+from pytest_swarm.cluster.compose.translation import BadStack
+from pytest_swarm.cluster.conditions import is_running
+from pytest_swarm.cluster.service_spec import pinned_image_of, with_policy
+from pytest_swarm.load.generator import InvalidRun, LoadFailed
+from pytest_swarm.measure.result import Status
+from pytest_swarm.release.stack.rolling_update import RollingUpdate
+from pytest_swarm.runtime.errors import message_of
+from pytest_swarm.runtime.waiting import DeadlineExceeded
+from pytest_swarm.session.session import Session
+
+
+@dataclasses.dataclass
+class Trial:
+    """One update policy, and the results of its runs."""
+
+    order: str
+    parallelism: int
+    seconds: list[float] = dataclasses.field(default_factory=list)
+    lost: int = 0
+    sent: int = 0
+    problem: str = ""
+    """Why the policy is ruled out."""
+    is_unproven: bool = False
+
+    def compose_lines(self) -> str:
+        return f"deploy:\n  update_config:\n    order: {self.order}\n    parallelism: {self.parallelism}\n    delay: 0s"
+
+
+def candidates(replicas: int) -> Iterator[Trial]:
+    """Yield each update order with three values of parallelism: all replicas, half of them, and one."""
+    sizes = dict.fromkeys([max(1, replicas), max(1, (replicas + 1) // 2), 1])
+    return itertools.starmap(Trial, itertools.product(("start-first", "stop-first"), sizes))
+
+
+def advise(deploying: Deploying, config: CheckConfig, reporter: Reporter) -> int:
+    """Try each policy once, then repeat the fastest until one passes `runs` times. Returns the exit status."""
+    with deploying as deployment:
+        change = deployment.release.changes.get(deployment.name)
+        if change is None:
+            raise BadStack("--update names a one-shot service, which has no update policy: name a long-running one")
+        images = itertools.cycle(map(pinned_image_of, [change.new_spec, change.old_spec]))
+        trials = list(_allowed(deployment, config, reporter))
+        for trial in trials:
+            _try(trial, next(images), deployment, config, reporter.session)
+        best = None
+        while best is None and (left := [trial for trial in trials if not trial.problem]):
+            fastest = min(left, key=lambda trial: statistics.median(trial.seconds))
+            while not fastest.problem and len(fastest.seconds) < config.runs:
+                _try(fastest, next(images), deployment, config, reporter.session)
+            best = None if fastest.problem else fastest
+        reporter.session.any_failed = best is None
+    is_unproven = all(trial.is_unproven for trial in trials)
+    status = reporter.write(PASSED if best and deployment.is_restored else UNPROVEN if is_unproven else FAILED)
+    cluster = deployment.service.cluster
+    engine = cluster.engine.title_on(cluster.docker_version)
+    unproven = f"unproven: no update showed what {deployment.name} loses"
+    reporter.console.result([_table(trials), "", unproven if is_unproven else _advice(best, engine, reporter.session)])
+    return status
+
+
+def _allowed(deployment: Deployment, config: CheckConfig, reporter: Reporter) -> Iterator[Trial]:
+    """Yield the policies to try. One that takes the service down needs the user's consent."""
+    for trial in candidates(deployment.service.deployment.replicas):
+        is_risky = trial.order == "stop-first" and not config.allow_downtime
+        if is_risky and trial.parallelism >= sum(map(is_running, deployment.service.tasks())):
+            reporter.console.notes(
+                f"stop-first with parallelism {trial.parallelism} is not tried, because it stops all tasks of "
+                f"{deployment.name}: --allow-downtime tries it"
+            )
+        else:
+            yield trial
+
+
+def _try(trial: Trial, image: str, deployment: Deployment, config: CheckConfig, session: Session) -> None:
+    """Measure one update with the trial's policy."""
+    session.progress(f"trying {trial.order} with parallelism {trial.parallelism}")
+    deployment.service.reconfigure(lambda spec: with_policy(spec, trial.order, trial.parallelism))
+    try:
+        result = deployment.measure(RollingUpdate(image))
+    except (InvalidRun, LoadFailed, DeadlineExceeded) as error:
+        trial.problem = message_of(error, config.dialect).partition("\n")[0]
+        return
+    if result.change.failure:
+        trial.problem = result.change.failure.partition("\n")[0]
+        return
+    session.runs.append(result)
+    trial.lost += result.ledger.lost
+    trial.sent += result.ledger.sent
+    trial.seconds.append(result.ledger.operations_seconds)
+    trial.is_unproven = bool(result.messages(Severity.UNPROVEN))
+    if result.status is Status.OVER_BUDGET:
+        trial.problem = "; ".join(map(str, result.broken))
+    elif result.status is not Status.PASSED:
+        trial.problem = result.verdict(config.dialect)
+
+
+def _table(trials: Sequence[Trial]) -> str:
+    rows = [
+        {
+            "order": trial.order,
+            "parallelism": trial.parallelism,
+            "runs": len(trial.seconds),
+            "seconds": statistics.median(trial.seconds) if trial.seconds else None,
+            "lost": f"{trial.lost} of {trial.sent}",
+            "": trial.problem,
+        }
+        for trial in trials
+    ]
+    return tabulate(rows, headers="keys", floatfmt=".1f", missingval="-")
+
+
+def _advice(best: Trial | None, engine: str, session: Session) -> str:
+    budget = session.options.loss_budget
+    if best is None:
+        causes = {finding.cause: str(finding) for run in session.runs for finding in run.causes}
+        return "\n".join([f"No policy stays within {budget}: the service needs another change.", *causes.values()])
+    what = "lost nothing" if budget.limits.get("lost") == 0 else f"stayed within {budget}"
+    runs, seconds = len(best.seconds), statistics.median(best.seconds)
+    return (
+        f"The fastest update by {engine} that {what}, in {runs} runs, takes {seconds:.1f} s:\n\n{best.compose_lines()}"
+    )

@@ -1,0 +1,74 @@
+"""`swarm-rollout check`: measures one release of a stack."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+from collections.abc import Iterator
+
+from pytest_swarm.cli.release.check_config import CheckConfig
+from pytest_swarm.cli.release.deployment import Deploying, Deployment
+from pytest_swarm.cli.reporting import FAILED, PASSED, Reporter, exit_status
+from pytest_swarm.load.generator import InvalidRun, LoadFailed, Overloaded
+from pytest_swarm.load.node_targets import resolve_url
+from pytest_swarm.load.proxy_route import wait_for_route
+from pytest_swarm.measure.result import Result
+from pytest_swarm.measure.shutdown import ShutdownAfterLoads
+from pytest_swarm.release.skew.core.check import Check
+from pytest_swarm.release.skew.core.control import establish, record
+from pytest_swarm.release.skew.core.stages import Stages
+from pytest_swarm.release.skew.replay.recording import NothingRecorded
+from pytest_swarm.release.skew.swarm.backend import SwarmBackend
+from pytest_swarm.release.stack.release_change import ReleaseChange, ReleaseSteps
+from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.errors import message_of
+
+
+def check(deploying: Deploying, config: CheckConfig, reporter: Reporter) -> int:
+    """Apply the release under load, report, and return the exit status."""
+    # Print the verdict before the slow teardown, and the reports after it: they mention the cluster if it was kept.
+    with deploying as deployment:
+        status = _measure(deployment, config, reporter)
+    return reporter.write(status or (PASSED if deployment.is_restored else FAILED))
+
+
+def _measure(deployment: Deployment, config: CheckConfig, reporter: Reporter) -> int:
+    service, began = deployment.service, clock.now()
+    try:
+        with _change(deployment, config) as change:
+            result = deployment.measure(change)
+    except (NothingRecorded, Overloaded) as error:
+        return reporter.unproven(message_of(error, config.dialect))
+    except (InvalidRun, LoadFailed) as error:
+        return reporter.invalid("\n".join([message_of(error, config.dialect), *getattr(error, "__notes__", ())]))
+    result = _with_shutdown(result, deployment, reporter)
+    reporter.console.notes(service.kept_connections(began), deployment.hint)
+    return reporter.record(result, exit_status(result, if_invalid=FAILED))
+
+
+def _with_shutdown(result: Result, deployment: Deployment, reporter: Reporter) -> Result:
+    check = ShutdownAfterLoads(
+        deployment.swarm,
+        obstacle="the release failed" if result.change.failure else "",
+        is_turned_off=reporter.session.options.no_shutdown_check,
+        spares_tasks=reporter.session.options.keep != "never",
+        starts_copies=True,
+    )
+    return check.add_to(result, deployment.service, deployment.through or deployment.service)
+
+
+@contextlib.contextmanager
+def _change(deployment: Deployment, config: CheckConfig) -> Iterator[ReleaseChange]:
+    """Record a visit, if the configuration has a source for one, and make it the deployment's load."""
+    steps = ReleaseSteps(deployment.release, config.hold)
+    if config.sources is None:
+        yield ReleaseChange(steps, functools.partial(steps.take_all, rollback=config.rollback))
+        return
+    swarm, workload, entrance = deployment.swarm, deployment.workload, deployment.through or deployment.service
+    wait_for_route(swarm, deployment.service, entrance, workload)
+    backend = SwarmBackend(steps, entrance, resolve_url(swarm, entrance, workload))
+    with contextlib.closing(Stages(backend)) as stages:
+        visit = record(stages, config.sources, workload, swarm.progress)
+        control = establish(stages, visit, workload, config.given_rate, config.choices, swarm.progress)
+        deployment.workload, skew = control.workload, Check(stages, control, config.choices, swarm.progress)
+        yield ReleaseChange(steps, skew.run, skew.audits)

@@ -1,0 +1,129 @@
+"""Deploys the stack of `check` and `advise` on a disposable cluster."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import functools
+import os
+from collections.abc import Callable, Iterator
+
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.cli.release.check_config import CheckConfig
+from pytest_swarm.cli.release.stack_plans import plan_versions
+from pytest_swarm.cli.reporting import Reporter
+from pytest_swarm.cluster.compose.compose_files import find_file
+from pytest_swarm.cluster.compose.plan import StackPlan
+from pytest_swarm.cluster.compose.provisioning import image_sources
+from pytest_swarm.cluster.compose.translation import BadStack
+from pytest_swarm.cluster.conditions import has_run_once
+from pytest_swarm.cluster.engines import engine_on
+from pytest_swarm.cluster.images.services import find_images
+from pytest_swarm.cluster.local import Cluster
+from pytest_swarm.cluster.preflight import usable_node_image
+from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.swarm import Swarm, log_archive_of
+from pytest_swarm.measure.result import ChangeOutcome, Result
+from pytest_swarm.measure.series import Series
+from pytest_swarm.measure.service_target import ServiceTarget
+from pytest_swarm.options import Options
+from pytest_swarm.release.database.schemas import StackSchemas
+from pytest_swarm.release.stack.port_discovery import discover_port, find_entrance
+from pytest_swarm.release.stack.preparation import prepare
+from pytest_swarm.release.stack.release import MIGRATION_SECONDS, Release
+from pytest_swarm.release.stack.stack import caveats_of, deploy, starting
+from pytest_swarm.runtime.host.engine_client import connect_host, docker_host_warning, host_route_warning
+from pytest_swarm.session.clusters import session_cluster
+from pytest_swarm.session.outcome import noting_kept_clusters
+
+
+@dataclasses.dataclass
+class Deployment:
+    """A running stack with a prepared release. The load measures `service`, and its requests enter at `through`."""
+
+    series: Series
+    swarm: Swarm
+    release: Release
+    name: str
+    """The measured service, as the user calls it."""
+    service: Service
+    through: Service | None
+    workload: LoadSettings
+    hint: str = ""  # a note that suggests --reuse
+    is_restored: bool = True
+    """Set to False at the end if a service of an existing swarm could not be restored."""
+
+    def measure(self, change: Callable[[ServiceTarget], ChangeOutcome]) -> Result:
+        return self.series.add(self.service, self.workload, self.through).run(change)
+
+
+Deploying = contextlib.AbstractContextManager[Deployment]
+
+
+@contextlib.contextmanager
+def on_new_cluster(config: CheckConfig, reporter: Reporter) -> Iterator[Deployment]:
+    """Boot a cluster, deploy the stack, and remove both at the end unless the options keep them."""
+    session, notes = reporter.session, reporter.console.notes
+    options, progress = session.options, session.progress
+    with contextlib.ExitStack() as resources:
+        host = resources.enter_context(contextlib.closing(connect_host()))
+        notes(docker_host_warning(host))
+        files = [find_file(path) for path in config.files]
+        node_image = usable_node_image(host, progress, options.docker_version)
+        engine = engine_on(options.engines[0], host, node_image)
+        plans = plan_versions(config, engine.publish_mode(), progress)
+        plan, main = plans.old, plans.request.service
+        entrance, port = find_entrance(
+            plan.configuration["services"], main, config.through, config.workload.destination
+        )
+        # Everything that may be missing is reported before a cluster boots.
+        images = find_images(image_sources(host, plans.needs), host, progress)
+        notes(*plans.notes, host_route_warning(host.version()["ApiVersion"]))
+
+        resources.enter_context(noting_kept_clusters(session))
+        booting = session_cluster(session, engine.name, host, node_image, images, reuse=options.reuse)
+        cluster = resources.enter_context(booting)
+        if config.release.names:
+            log_archive_of(cluster).named = config.release.names.apply
+        series = Series(
+            cluster, functools.partial(reporter.configure, f"{files[0].name}::{main}"), notes, schemas=StackSchemas
+        )
+        resources.callback(series.close)
+        if config.workload.locustfile is None:
+            series.prepare()
+        _require_free_names(cluster, plan)
+        progress(f"deploying the stack {plan.name}")
+        with starting():
+            stack = deploy(cluster, plan, config.start_timeout, MIGRATION_SECONDS, notes)
+        if has_run_once(stack[main].inspect(), stack[main].tasks()) and not config.release.service:
+            main = entrance  # the file did not declare it as one-shot
+        service, through = stack[main], stack[entrance] if entrance != main else None
+        workload, note = discover_port(
+            cluster,
+            stack[entrance],
+            config.workload,
+            port,
+            is_proxied=bool(through),
+            scheme_is_given=config.scheme_is_given,
+        )
+        notes(note)
+        hint = _reuse_hint(options, plan.name, cluster.boot_times.total)
+        request = dataclasses.replace(plans.request, service=main)
+        with starting():  # this waits for one-shot services that the file does not declare
+            release = prepare(cluster, dict(stack), request, plan, plans.new)
+        notes(*caveats_of(stack))
+        yield Deployment(series, cluster, release, main, service, through, workload, hint)
+
+
+def _reuse_hint(options: Options, name: str, boot_seconds: float) -> str:
+    """Suggest --reuse, except in CI: each job there has a new machine, so a kept cluster saves nothing."""
+    if options.reuse is not None or options.keep != "never" or os.environ.get("CI"):
+        return ""
+    return f"--reuse {name} keeps the cluster, and saves later checks its boot time of {boot_seconds:.0f} s"
+
+
+def _require_free_names(cluster: Cluster, plan: StackPlan) -> None:
+    """Raise BadStack if the deploy would update services that it does not own."""
+    names = sorted({f"{plan.name}_{service}" for service in plan.configuration["services"]} & cluster.names_of_others)
+    if names:
+        raise BadStack(f"this cluster already has {' and '.join(names)}: remove that, or use another cluster")

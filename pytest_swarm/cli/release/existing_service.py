@@ -1,0 +1,149 @@
+"""`check` and `advise` on an existing swarm: announce what will change, and restore it on every exit."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+from collections.abc import Collection, Iterator, Sequence
+from typing import cast
+
+from pytest_swarm.cli.release.check_config import CheckConfig
+from pytest_swarm.cli.release.deployment import Deployment
+from pytest_swarm.cli.reporting import Reporter
+from pytest_swarm.cluster.change_log import IMAGE, POLICY
+from pytest_swarm.cluster.compose.translation import BadStack
+from pytest_swarm.cluster.conditions import AT_REST, has_run_once
+from pytest_swarm.cluster.existing import ExistingService, ExistingSwarm, NotRestored
+from pytest_swarm.cluster.one_shot import is_temporary
+from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL, pinned_image_of
+from pytest_swarm.cluster.submission import api_errors
+from pytest_swarm.measure.series import Series
+from pytest_swarm.release.database.schemas import StackSchemas
+from pytest_swarm.release.stack.members import running_member
+from pytest_swarm.release.stack.port_discovery import discover_port
+from pytest_swarm.release.stack.preparation import prepare
+from pytest_swarm.release.stack.release import Release
+from pytest_swarm.release.stack.release_plan import repository_of
+from pytest_swarm.release.stack.rolling_update import update_timeout
+from pytest_swarm.runtime.console import Console
+from pytest_swarm.runtime.signals import defer_interrupts
+from pytest_swarm.session.clusters import existing_swarm
+
+
+@contextlib.contextmanager
+def on_existing_swarm(config: CheckConfig, reporter: Reporter) -> Iterator[Deployment]:
+    """Yield the running services. Their update policies are restored at the end, and with `restore` their images."""
+    console = reporter.console
+    with existing_swarm(reporter.session) as swarm:
+        name, _, port = config.through.partition(":")
+        if port and not port.isdecimal():
+            raise BadStack(f"--through is {config.through}: expected SERVICE or SERVICE:PORT")
+        release = prepare(swarm, _services_in_scope(swarm, config), config.release, through=name)
+        service = release.services[release.main]
+        through = swarm.service(name) if name and name != release.main else None
+        entrance, number = through or service, int(port) if port else None
+        workload, note = discover_port(
+            swarm, entrance, config.workload, number, is_proxied=bool(through), scheme_is_given=config.scheme_is_given
+        )
+        config.require_replicas(release.main, running_member(service.inspect(), ()).replicas)
+        console.notes(note)
+        console.alert(f"{swarm.name}: {_announcement(release, config)}")
+        series = Series(
+            swarm, functools.partial(reporter.configure, f"{swarm.name}::{release.main}"), schemas=StackSchemas
+        )
+        deployment = Deployment(series, swarm, release, release.main, service, through, workload)
+        try:
+            with contextlib.closing(series):
+                yield deployment
+        finally:
+            changed = [cast(ExistingService, each.service) for each in release.changes.values()]
+            deployment.is_restored = _restore_all(changed, (IMAGE, *POLICY) if config.restore else POLICY, console)
+
+
+def _services_in_scope(swarm: ExistingSwarm, config: CheckConfig) -> dict[str, Service]:
+    """Return the services that the user named, and those of their stack that run one of the repositories."""
+    request = config.release
+    named = {name: swarm.service(name) for name in filter(None, [*request.updates, request.service])}
+    specs = {each["Spec"]["Name"]: each["Spec"] for each in swarm.api.services()}
+    stacks = {name: str((spec.get("Labels") or {}).get(NAMESPACE_LABEL, "")) for name, spec in specs.items()}
+    for name, service in named.items():
+        if config.stack and stacks[service.name] != config.stack:
+            raise BadStack(f"{name} is not in the stack {config.stack}: name one of its services, or omit --stack")
+    images = [*request.images, *(pinned_image_of(specs[each.name]) for each in named.values())]
+    repositories = set(map(repository_of, images))
+    related = [name for name in sorted(specs) if repository_of(pinned_image_of(specs[name])) in repositories]
+    related = [name for name in related if not is_temporary(specs[name])]
+    chosen = {config.stack} if config.stack else {stacks[each.name] for each in named.values()}
+    scope = chosen or {stacks[name] for name in related}
+    if request.images and len(scope) > 1:
+        # One of them may be production.
+        found = ", ".join(sorted(each or "no stack" for each in scope))
+        raise BadStack(f"--image matches services of several stacks ({found}): choose one with --stack NAME")
+    wanted = set(map(repository_of, request.images))
+    loose = [name for name in related if not stacks[name] and repository_of(pinned_image_of(specs[name])) in wanted]
+    if "" in scope and len(loose) > 1:
+        # Nothing says that they belong together.
+        found = ", ".join(loose)
+        raise BadStack(f"--image matches several services without a stack ({found}): name each with --update")
+    known = {each.name for each in named.values()}
+    services = named | {name: swarm.service(name) for name in related if stacks[name] in scope and name not in known}
+    if not services:
+        where = f"the stack {config.stack}" if config.stack else swarm.name
+        raise BadStack(f"--image is {request.images[0]}, but no service of {where} runs {repository_of(images[0])}")
+    return services
+
+
+def _announcement(release: Release, config: CheckConfig) -> str:
+    text, count = release.summary(), len(release.changes)
+    if config.runs:
+        text += " and back several times, with other update policies; its image and its policy are restored afterwards"
+    elif config.restore and count:
+        text += ", and back afterwards" if count == 1 else "; their images are restored afterwards"
+    if config.hold and count:
+        policies = "its update policy is" if count == 1 else "their update policies are"
+        text += f"; {policies} changed for the hold, and restored"
+    if release.migrations:
+        text += "; what a migration does to the data is not undone"
+    return f"{text}; nothing else is touched"
+
+
+def _restorable(service: ExistingService, settings: Collection[str], console: Console) -> Collection[str]:
+    """Leave out the image of a service that turned out to be one-shot: it would run the old migration again."""
+    with contextlib.suppress(*api_errors()):
+        if IMAGE in settings and service.has_changed([IMAGE]) and has_run_once(service.inspect(), service.tasks()):
+            console.notes(
+                f"{service.name} has exited, so it keeps the new image: restoring the old one would run it again; "
+                f"if that is safe, run docker service update --image OLD_IMAGE {service.name}"
+            )
+            return [each for each in settings if each != IMAGE]
+    return settings
+
+
+def _restore_all(services: Sequence[ExistingService], settings: Collection[str], console: Console) -> bool:
+    """Restore these settings, wait until the old images run, and return whether everything was restored."""
+    is_restored, replacing = True, []
+    # All requests are sent before the first wait, which may fail or be interrupted.
+    with defer_interrupts():
+        for service in services:
+            own = _restorable(service, settings, console)
+            if not service.has_changed(own):
+                continue
+            try:
+                replaced, restoration = service.restore(own)
+            except NotRestored as error:
+                console.notes(str(error))
+                is_restored = False
+                continue
+            image = pinned_image_of(restoration.spec)
+            console.notes(*(f"{service.name} is not fully restored: {each}" for each in restoration.conflicts))
+            is_restored = is_restored and not restoration.conflicts
+            if image != pinned_image_of(replaced):
+                replacing.append((service, image))
+            elif restoration.spec != replaced:
+                console.notes(f"{service.name} has its own update policy again, and its image is {image}")
+    for service, image in replacing:
+        console.progress(f"restoring {service.name} to {image}")
+        service.wait_converged(image, timeout=update_timeout(service), ends=AT_REST)
+        console.progress.clear()
+    return is_restored

@@ -1,0 +1,33 @@
+"""Prints the first confirmed problem of a release while the check goes on."""
+
+from __future__ import annotations
+
+import dataclasses
+
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.runtime.console import Console
+
+
+@dataclasses.dataclass
+class FirstProblem:
+    """Later combinations refine the cause, so this states only what has failed, and where."""
+
+    console: Console
+    budget: Budget
+    stops: bool
+    is_printed: bool = False
+
+    def __call__(self, audits: Audits) -> bool:
+        """Return whether the check should stop."""
+        skew, replay = audits.skew, audits.replay
+        if not (skew and replay and skew.problems) or self.budget.allows(audits.metrics(), skew.covered()):
+            return False
+        if not self.is_printed:
+            first = skew.problems[0]
+            routes = (each for each in replay.failures if f"{each.method} {each.route}" in first.routes)
+            tests = (f"{each.name}: {each.message}" for each in first.tests)
+            what = [*routes, *tests, *first.errors, first.message][0]
+            self.console.alert(f"failure {first.combinations[0].describe('old', 'new')}: {what}")
+            self.is_printed = True
+        return self.stops

@@ -1,0 +1,72 @@
+"""Plans both versions of the stack of `check` and `advise`, before anything boots."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable, Collection
+
+from pytest_swarm.cli.release.check_config import CheckConfig
+from pytest_swarm.cluster.compose.compose_files import find_file, resolve
+from pytest_swarm.cluster.compose.plan import StackPlan, plan_stack, stack_name
+from pytest_swarm.cluster.compose.translation import note
+from pytest_swarm.cluster.engines import PublishMode
+from pytest_swarm.release.stack.members import planned_members
+from pytest_swarm.release.stack.preparation import with_new_images
+from pytest_swarm.release.stack.release_plan import NoChange, ReleaseRequest, main_service, new_images
+
+
+@dataclasses.dataclass(frozen=True)
+class Plans:
+    """The stack before the release, and after it if `--to` names other files."""
+
+    old: StackPlan
+    new: StackPlan | None
+    needs: StackPlan
+    """Lists the images of both versions, and what is missing."""
+    request: ReleaseRequest
+    """Names the main service, and the images as the nodes know them."""
+    notes: tuple[str, ...]
+
+
+def plan_versions(config: CheckConfig, publish_mode: PublishMode, progress: Callable[[str], None]) -> Plans:
+    """Read the compose files, and choose the service to measure. Raises BadStack."""
+    request = config.release
+    files, next_files = ([find_file(path) for path in each] for each in (config.files, request.to))
+    name, given = stack_name(files[0].parent), config.external_files
+    merged, next_merged = resolve(files, progress), resolve(next_files, progress) if next_files else None
+
+    def plan(updated: Collection[str]) -> tuple[StackPlan, StackPlan | None]:
+        old = plan_stack(name, merged, publish_mode, given, updated)
+        return old, plan_stack(name, next_merged, publish_mode, given, updated, old) if next_merged else None
+
+    # Placement depends on which services change, and the first plan shows that.
+    old, new = plan(())
+    members, before = planned_members(old), old.configuration["services"]
+    final = new or old
+    after = final.configuration["services"]
+    changed = [*new_images(request, members | planned_members(final))]
+    changed += [each for each in after if after[each] != before.get(each)]
+    main = main_service(request, members, changed, config.through.partition(":")[0])
+    config.require_replicas(main, members[main].replicas)
+    if new and new.configuration == old.configuration and not (changed or request.migrate):
+        raise NoChange(f"--to {request.to[-1]} describes the same stack: change an image or a setting in it")
+    old, new = plan({*changed, main})
+    needs, request = with_new_images(_both(old, new), dataclasses.replace(request, service=main), old)
+    removed = [each for each in before if each not in after]
+    notes = note("the new file lacks {}, which docker stack deploy leaves running", removed)
+    late = [each for each in sorted(final.one_shots) if each in changed and main in final.depends_on[each]]
+    notes += note(f"{{}} depends on {main}, but one-shot services run before its update", late, " and ")
+    return Plans(old, new, needs, request, tuple(dict.fromkeys([*old.notes, *(new.notes if new else ()), *notes])))
+
+
+def _both(old: StackPlan, new: StackPlan | None) -> StackPlan:
+    if new is None:
+        return old
+    return dataclasses.replace(
+        old,
+        images={**old.images, **new.images},
+        builds={**old.builds, **new.builds},
+        other_names={**new.other_names, **old.other_names},
+        missing=tuple(dict.fromkeys([*old.missing, *new.missing])),
+        hint=old.hint or new.hint,
+    )

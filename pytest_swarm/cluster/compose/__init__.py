@@ -1,0 +1,1 @@
+"""Reads Compose files, and adapts them to a test cluster."""

@@ -1,0 +1,309 @@
+"""Reads compose files with `docker compose config`, so that they mean exactly what they mean to Docker Compose.
+
+That command needs no engine. It merges the files, substitutes variables and makes paths absolute.
+"""
+
+from __future__ import annotations
+
+import codecs
+import contextlib
+import dataclasses
+import json
+import os
+import re
+import subprocess
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from pytest_swarm.cluster.compose.compose_program import compose_command
+from pytest_swarm.cluster.compose.env_errors import env_file_error, missing_env_file
+from pytest_swarm.cluster.compose.env_files import readable_values, values_of
+from pytest_swarm.cluster.compose.export_view import VIEW_FILE, VIEW_KEY, ExportView
+from pytest_swarm.cluster.compose.hooks import with_one_shots
+from pytest_swarm.cluster.compose.selection import SELECTION_FILE, Selection, override_for
+from pytest_swarm.cluster.compose.translation import BadStack, Body, Dependencies, awaited_services, note, translate
+from pytest_swarm.cluster.confidential import private_values, secret_values
+from swarm_loadgen.masking import Mask, printable
+
+__all__ = ["BadStack", "Merged", "find_file", "resolve"]
+
+HINT_KEY = "x-swarm-rollout-hint"
+"""In a file that `--from` generates: text for `Merged.hint`."""
+_TIMEOUT = 60
+_MAX_BYTES = 4_000_000
+# A swarm accepts some files that Compose finds inconsistent, such as one with a dependency on an undefined service.
+_CONFIG = ("config", "--format=json", "--no-normalize", "--no-consistency")
+_VARIABLE = re.compile(r"\$\{?([A-Za-z_]\w*)")
+_NAME = re.compile(r"[A-Za-z_]\w*", re.ASCII)
+_UNSET = re.compile(r'The \\"(\w+)\\" variable is not set')
+_NEEDS_VARIABLES = re.compile(r"required variable|variable is not set")
+_WARNING = re.compile(r"^time=\S+ level=(?:warning|info)")
+_ERROR_LINE = re.compile(r"(?:\bL(?=\d+\.C\d)|yaml: line )(\d+)")  # in newer and in older versions of Compose
+
+
+@dataclasses.dataclass(frozen=True)
+class Merged:
+    """The merged compose files, in the format of `docker stack deploy`."""
+
+    configuration: Mapping[str, Any]
+    project: str = ""
+    """The Compose project name, which prefixes the images that Compose builds."""
+    notes: tuple[str, ...] = ()
+    hint: str = ""
+    """A possible reason for a missing image or file."""
+    confidential: tuple[str, ...] = dataclasses.field(default=(), repr=False)
+    """Values that no message may show: those from `.env` and `env_file`, and those of variables that look secret."""
+    depends_on: Mapping[str, Dependencies] = dataclasses.field(default_factory=dict)
+    awaited: frozenset[str] = frozenset()
+    """The services whose completion another service waits for."""
+    folder: Path = Path()  # of the first file, where relative paths begin
+    model: Mapping[str, Any] = dataclasses.field(default_factory=dict, repr=False)
+    """The merged files in Compose's own format."""
+    all_services: Mapping[str, Body] = dataclasses.field(default_factory=dict, repr=False)
+    """The services and jobs of all profiles, in the same format."""
+
+
+def find_file(path: Path) -> Path:
+    """Return the absolute path of the file, or of the only case-insensitive match for its name. Raises BadStack.
+
+    Symlinks are not resolved, because paths in a compose file are relative to the folder of the link.
+    """
+    if os.path.isfile(path):  # unlike Path.is_file, this returns False if the folder is unreadable
+        return Path(os.path.abspath(path))
+    folder = path.parent
+    try:
+        files = [each for each in folder.iterdir() if each.is_file()] if folder.is_dir() else []
+    except OSError as error:
+        raise BadStack(f"cannot read {folder}: {error.strerror}") from None
+    matches = [each for each in files if each.name.lower() == path.name.lower()]
+    if len(matches) == 1:
+        return Path(os.path.abspath(matches[0]))
+    available = ", ".join(sorted(each.name for each in files if each.suffix.lower() in (".yml", ".yaml")))
+    raise BadStack(f"there is no file {path}: {folder.resolve()} has {available or 'no .yml file'}")
+
+
+def resolve(files: Sequence[Path], progress: Callable[[str], None], *, needs_dotenv: bool = False) -> Merged:
+    """Merge the files as `docker compose` does, with this process's environment and `.env`. Raises BadStack.
+
+    An invalid `.env` is an error only with `needs_dotenv`, because `docker stack deploy` does not read it.
+    """
+    compose, referenced = _Compose(compose_command(progress), files), _referenced(files)
+    from_shell = _secrets_in_shell(referenced)
+    with _masking(compose, files):
+        model, warnings = compose.read(needs_dotenv=needs_dotenv)
+    whole = compose.read_all_profiles()
+    (model, hook_notes), (declared, _) = with_one_shots(model), with_one_shots(whole)
+    services = _services_and_jobs(whole) | (model.get("services") or {})
+    inactive = [name for name in declared.get("services") or () if name not in (model.get("services") or ())]
+    notes = compose.notes + note("skipped, because COMPOSE_PROFILES does not include their profiles: {}", inactive)
+    values = compose.dotenv_values(declared, referenced)
+    if values:
+        notes.append(f"{', '.join(values)} from {compose.dotenv_file}, which docker stack deploy does not read")
+    unset = list(dict.fromkeys(_UNSET.findall(warnings)))
+    if not referenced.issuperset(unset):
+        # The variable's name may be part of a password, so it is not shown.
+        notes.append("a value in .env or an env_file has a $, which docker compose expands: 'quote' it to keep it")
+    unset = [name for name in unset if name in referenced]
+    hint = f"{', '.join(unset)} {'is' if len(unset) == 1 else 'are'} not set" if unset else ""
+    hint = "; ".join(filter(None, [hint, model.get(HINT_KEY)]))
+    configuration, ignored = translate(model, {**os.environ, **values})
+    # A prebuilt image may contain the project's `.env` too.
+    in_files = dict.fromkeys([*values_of(files[0].parent / ".env"), *readable_values(model)])
+    confidential = (
+        *from_shell,
+        *private_values(values.items()),
+        *_confidential_environment(model, declared),
+        *in_files,
+    )
+    depends_on = {name: body.get("depends_on") or {} for name, body in (model.get("services") or {}).items()}
+    all_notes = tuple(filter(None, [*notes, hint, *hook_notes, *ignored]))
+    awaited, folder = awaited_services(model), files[0].parent
+    return Merged(
+        configuration, str(model["name"]), all_notes, hint, confidential, depends_on, awaited, folder, model, services
+    )
+
+
+def outline(files: Sequence[Path], progress: Callable[[str], None]) -> Merged:
+    """As `resolve`, but an `env_file` may be missing, and nothing is collected for masking. Raises BadStack."""
+    compose = _Compose(compose_command(progress), files)
+    with _masking(compose, files):
+        model, _ = with_one_shots(compose.read("--no-env-resolution", needs_dotenv=True)[0])
+    has_payloads = model.get("secrets") or model.get("configs")
+    configuration, _ = translate(model, {**os.environ, **(compose.dotenv_values(model, ()) if has_payloads else {})})
+    return Merged(
+        configuration,
+        depends_on={name: body.get("depends_on") or {} for name, body in model["services"].items()},
+        awaited=awaited_services(model),
+        folder=files[0].parent,
+        model=model,
+        all_services=compose.unselected or model["services"] or _services_and_jobs(compose.read_all_profiles()),
+    )
+
+
+def compose_variables(folder: Path, names: Sequence[str], progress: Callable[[str], None]) -> list[str]:
+    """Return the values that Compose sees in a folder, from the environment or else `.env`. Raises BadStack."""
+    in_file = _Compose(compose_command(progress), [folder / ".env"]).dotenv_values({}, names)
+    return [os.environ.get(name, in_file.get(name, "")) for name in names]
+
+
+def _referenced(files: Sequence[Path]) -> set[str]:
+    for file in files:
+        if (size := file.stat().st_size) > _MAX_BYTES:
+            raise BadStack(f"{file} has {size:,} bytes: expected a compose file of at most {_MAX_BYTES:,}")
+    return {name for file in files for name in _VARIABLE.findall(_read_text(file).replace("$$", ""))}
+
+
+def _secrets_in_shell(names: Collection[str]) -> list[str]:
+    return list(secret_values((name, os.environ.get(name, "")) for name in sorted(names)))
+
+
+@contextlib.contextmanager
+def _masking(compose: _Compose, files: Sequence[Path]) -> Iterator[None]:
+    """Compose quotes a rejected value after substitution. Values that are part of a path stay, to keep it readable."""
+    referenced = _referenced(files)
+    try:
+        yield
+    except BadStack as error:
+        paths, hidden = " ".join(map(str, files)), _secrets_in_shell(referenced)
+        with contextlib.suppress(BadStack):  # `.env` itself may be unreadable
+            hidden += compose.dotenv_values({}, referenced).values()
+        mask = Mask.of(" ".join(each.split()) for each in hidden if each not in paths)
+        raise BadStack(printable(mask(str(error)))) from None
+
+
+def declared_services(file: Path, progress: Callable[[str], None]) -> dict[str, Body]:
+    """Return the services and jobs of all profiles; none if the file is invalid by itself."""
+    return _services_and_jobs(_Compose(compose_command(progress), [file]).read_all_profiles())
+
+
+def _services_and_jobs(model: Body) -> dict[str, Body]:
+    return {**(model.get("jobs") or {}), **(model.get("services") or {})}
+
+
+def _confidential_environment(model: Body, declared: Body) -> Iterator[str]:
+    """Yield the values that look secret, and those from an `env_file`, which are the ones that `declared` lacks."""
+    for name, body in (model.get("services") or {}).items():
+        variables = {key: value for key, value in (body.get("environment") or {}).items() if value}
+        inline = ((declared.get("services") or {}).get(name) or {}).get("environment") or {}
+        yield from secret_values(variables.items())
+        yield from private_values((key, value) for key, value in variables.items() if key not in inline)
+
+
+class _Compose:
+    """Runs Docker Compose on a set of files. Its errors are raised as BadStack."""
+
+    def __init__(self, command: Sequence[str], files: Sequence[Path]) -> None:
+        self._command = [*command, "--project-directory", str(files[0].parent)]
+        self._files = files
+        self.dotenv_file = os.environ.get("COMPOSE_ENV_FILES") or str(files[0].parent / ".env")
+        self.notes: list[str] = []
+        self.unselected: dict[str, Body] = {}
+        """If there is a selection, all services as they were before it."""
+        self._override = ""
+        views = (file.read_bytes().replace(b"$$", b"$") for file in files if file.name == VIEW_FILE)
+        self._view = next((ExportView(*json.loads(text)[VIEW_KEY]) for text in views), None)
+
+    def read(self, *options: str, needs_dotenv: bool) -> tuple[Body, str]:
+        """Return the merged model and Compose's warnings."""
+        try:
+            return self._run(self._files, *self._select(), *_CONFIG, *options)
+        except BadStack as error:
+            if needs_dotenv or "COMPOSE_ENV_FILES" in os.environ or self.dotenv_file not in str(error):
+                raise
+            # The `.env` may belong to another tool. If it is a service's env_file, the retry fails too.
+            self._command += ["--env-file", os.devnull]
+            self.notes.append(f"ignored: {error}")
+            return self._run(self._files, *self._select(), *_CONFIG, *options)
+
+    def read_all_profiles(self) -> Body:
+        """Return the model with all profiles and without `env_file` values; empty if it is invalid."""
+        try:
+            return self._run(self._files, "--profile=*", *_CONFIG, "--no-env-resolution")[0]
+        except BadStack:  # an inactive service may be incomplete
+            return {}
+
+    def dotenv_values(self, declared: Body, referenced: Collection[str]) -> dict[str, str]:
+        """Return the variables from `.env` that services inherit, or that the compose files reference."""
+        services = (declared.get("services") or {}).values()
+        pairs = {pair for body in services for pair in (body.get("environment") or {}).items()}
+        payloads = [body for kind in ("secrets", "configs") for body in (declared.get(kind) or {}).values()]
+        needed = {body["environment"] for body in payloads if body and "environment" in body} | set(referenced)
+        names = sorted(needed | {name for name, _ in pairs if _NAME.fullmatch(name)})
+        query = {name: f"${{{name}-}}" for name in names if name not in os.environ and name != "COMPOSE_PROJECT_NAME"}
+        model, _ = self._run(["-"], "config", "--format=json", stdin=json.dumps({"services": {}, "x-values": query}))
+        found: dict[str, str] = model["x-values"]
+        return {name: value for name, value in found.items() if value and (name in needed or (name, value) in pairs)}
+
+    def _select(self) -> list[str]:
+        """Prepare the Compose file that stands for a selection among the files, and return the options for it."""
+        file = next((each for each in self._files if each.name == SELECTION_FILE), None)
+        if file is None:
+            return []
+        selection, earlier = (
+            msgspec.json.decode(file.read_bytes(), type=Selection),
+            self._files[: self._files.index(file)],
+        )
+        env_files = map(self._view.path_of, selection.env_files) if self._view else selection.env_files
+        self._command += [f"--env-file={path}" for path in env_files]
+
+        def services(*profiles: str) -> dict[str, Body]:
+            options = [f"--profile={each}" for each in profiles]
+            return self._run(earlier, *options, *_CONFIG, "--no-env-resolution")[0].get("services") or {}
+
+        self.unselected = active = services(*selection.profiles)
+        with contextlib.suppress(BadStack):  # an inactive service may be incomplete
+            self.unselected = services("*")
+        self._override = override_for(selection, self.unselected, active)
+        return ["--profile=swarm-rollout"]  # no service has it, and it replaces COMPOSE_PROFILES
+
+    def _run(self, files: Sequence[Path | str], *arguments: str, stdin: str = "") -> tuple[Body, str]:
+        """Return the model that Compose prints, and its standard error."""
+        files, stdin = ["-" if Path(each).name == SELECTION_FILE else each for each in files], stdin or self._override
+        command = [*self._command, *(each for file in files for each in ("--file", str(file))), *arguments]
+        variables = self._view.environment() if self._view else None
+        try:
+            result = subprocess.run(
+                command, input=stdin.encode(), env=variables, capture_output=True, timeout=_TIMEOUT, check=False
+            )
+        except subprocess.TimeoutExpired:
+            raise BadStack(f"docker compose did not read {self._files[0]} within {_TIMEOUT} s") from None
+        stderr = result.stderr.decode(errors="replace")
+        if result.returncode == 0:
+            output = result.stdout.replace(b"$$", b"$")  # Compose doubles each literal `$`
+            return json.loads(self._view.without_link(output) if self._view else output), stderr
+        problem = " ".join(" ".join(line for line in stderr.splitlines() if not _WARNING.match(line)).split())
+        if "project name must not be empty" in problem and "--project-name" not in self._command:
+            self._command += ["--project-name", "stack"]
+            return self._run(files, *arguments, stdin=stdin)
+        message = env_file_error(problem) or _character_error(self._files, problem)
+        if _NEEDS_VARIABLES.search(stderr) and not os.path.exists(self.dotenv_file):
+            problem += f"; unless you export the variables, {missing_env_file(Path(self.dotenv_file))}"
+        raise BadStack(message or f"{self._files[0].name}: {problem}")
+
+
+def _read_text(file: Path) -> str:
+    """Decode a file as Compose does, replacing invalid bytes."""
+    content = file.read_bytes()
+    is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    return content.decode("utf-16" if is_utf16 else "utf-8", errors="replace")
+
+
+def _character_error(files: Sequence[Path], problem: str) -> str:
+    """Find a character that breaks the YAML, because Compose names neither the file nor the character."""
+    line = _ERROR_LINE.search(problem)
+    for file in files:
+        lines = ["", *_read_text(file).splitlines(), ""]
+        for number, each in enumerate(lines):
+            if "\N{REPLACEMENT CHARACTER}" in each:
+                return f"{file}, line {number} is not valid UTF-8: save the file as UTF-8"
+        number = int(line[1]) if line else len(lines)
+        if number >= len(lines):
+            continue
+        if lines[number].lstrip(" ").startswith("\t"):
+            return f"{file}, line {number} is indented with a tab: YAML allows only spaces"
+        if "\N{NO-BREAK SPACE}" in "".join(lines[number - 1 : number + 1]):
+            return f"{file}, line {number} or the previous line has a no-break space: use a plain space"
+    return ""

@@ -1,0 +1,259 @@
+"""Plans what a fresh cluster needs to run a stack: images, mounted files, and manually created networks and labels.
+
+Each is found, substituted (with a note that says so) or reported as missing, before anything starts.
+"""
+
+from __future__ import annotations
+
+import copy
+import dataclasses
+import os
+import re
+from collections.abc import Collection, Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from pytest_swarm.cluster.compose import adaptation
+from pytest_swarm.cluster.compose.compose_files import BadStack, Merged
+from pytest_swarm.cluster.compose.hooks import owner_of
+from pytest_swarm.cluster.compose.mounts import Mount, Origin, adds_nothing, find_mount, payload_problem
+from pytest_swarm.cluster.compose.translation import Dependencies, note, word_set
+from pytest_swarm.cluster.engines import PublishMode, host_mode_note
+from pytest_swarm.cluster.images.services import Build
+from pytest_swarm.cluster.service_options import lookup
+
+_BUILD_KEYS = word_set("args cache_from cache_to context dockerfile labels no_cache platforms pull tags target")
+"""The keys of `build` that the local engine's builder supports or can ignore."""
+
+
+@dataclasses.dataclass(frozen=True)
+class StackPlan:
+    """The configuration to deploy, and its prerequisites. Images are keyed by their name in the nodes."""
+
+    name: str
+    configuration: Mapping[str, Any]
+    images: Mapping[str, str]
+    """Each image's name in the compose file."""
+    builds: Mapping[str, Build]
+    """How to build an image if the local engine lacks it."""
+    mounts: tuple[Path, ...]
+    """Files and folders to copy to the same path on every node."""
+    payloads: tuple[Path, ...]
+    """The files of secrets and configs, which the manager needs only during the deploy."""
+    networks: tuple[str, ...]  # external networks to create
+    node_labels: tuple[tuple[str, str], ...]
+    notes: tuple[str, ...]
+    """How the deploy differs from the compose file."""
+    other_names: Mapping[str, tuple[str, ...]] = dataclasses.field(default_factory=dict)
+    """Alternative image names, because older tools named built images differently."""
+    empty: tuple[Mount, ...] = ()
+    """Files and folders to create on the nodes that lack them."""
+    missing: tuple[str, ...] = ()
+    """Unavailable prerequisites other than images. `image_sources` reports them, with the `hint`."""
+    hint: str = ""
+    machines: tuple[str, ...] = ()
+    """Labels that each mark one node as the stand-in for a machine in a constraint."""
+    confidential: tuple[str, ...] = dataclasses.field(default=(), repr=False)
+    depends_on: Mapping[str, Dependencies] = dataclasses.field(default_factory=dict)
+    one_shots: frozenset[str] = frozenset()
+    """The services that the file declares to run to completion."""
+    updated: Collection[str] = ()
+    folder: Path = Path()
+    all_services: Mapping[str, Any] = dataclasses.field(default_factory=dict, repr=False)
+    """As the files declare them, including those of inactive profiles."""
+
+
+def plan_stack(
+    name: str,
+    merged: Merged,
+    publish_mode: PublishMode,
+    given: Mapping[str, Path] | None = None,
+    updated: Collection[str] = (),
+    previous: StackPlan | None = None,
+) -> StackPlan:
+    """Plan a stack. `given` maps the names of external secrets and configs to files.
+
+    The `updated` services are placed so that their new versions find the data of the old ones. The images of a
+    `previous` version keep their names in the nodes. Raises BadStack if there are no services, or one has no image;
+    unavailable prerequisites are listed in `missing` instead.
+    """
+    configuration = copy.deepcopy(dict(merged.configuration))
+    services: dict[str, Any] = configuration.get("services") or {}
+    if not services:
+        raise BadStack("; ".join(["the compose file has no services", *merged.notes]))
+    images: dict[str, str] = {}
+    builds, other_names, projects = {}, {}, dict.fromkeys([merged.project or name, name])
+    for service, body in services.items():
+        build = body.pop("build", None)
+        if "image" not in body and build is None:
+            raise BadStack(f"service {service} has neither an image nor a build")
+        names = [f"{each}{mark}{owner_of(service)}" for each in projects for mark in "-_"]
+        image = body.get("image") or names[0]
+        tag = name_in_nodes(image, {**(previous.images if previous else {}), **images})
+        known = None if build is None else build_of(build)
+        if previous and known and previous.builds.get(tag, known) != known:
+            tag = image = f"{tag}-new"  # one name, built from other sources
+        body["image"], images[tag] = tag, image
+        if image == names[0]:
+            other_names[tag] = tuple(names[1:])
+        if known is not None:
+            builds[tag] = known
+    kept = _keep_mounts(configuration, merged.folder, previous) if previous else []
+    mounts, notes, missing = _mounts(configuration)
+    notes = [*merged.notes, *kept, *notes, *adaptation.adapt_tasks(services), *adaptation.proxy_caveats(services)]
+    notes += _publish_on_hosts(services) if publish_mode == "host" else []
+    networks, network_notes = adaptation.adapt_networks(configuration)
+    folders = {str(each.path) for each in mounts if each.is_data}
+    machine_of, volume_notes = adaptation.colocate_services(configuration, folders, updated)
+    node_labels, machines, placement_notes = adaptation.adapt_placement(services, machine_of)
+    payloads, missing_payloads = _payloads(configuration, given or {})
+    return StackPlan(
+        name,
+        configuration,
+        images,
+        builds,
+        tuple(each.path for each in mounts if each.origin is Origin.COPY),
+        payloads,
+        networks,
+        node_labels,
+        (*notes, *network_notes, *volume_notes, *placement_notes),
+        other_names,
+        tuple(each for each in mounts if each.origin in (Origin.NODE, Origin.EMPTY_FOLDER, Origin.EMPTY_FILE)),
+        tuple(dict.fromkeys([*missing, *missing_payloads])),
+        merged.hint,
+        machines,
+        merged.confidential,
+        merged.depends_on,
+        frozenset(service for service, body in services.items() if is_one_shot(body, service in merged.awaited)),
+        updated,
+        merged.folder,
+        merged.all_services,
+    )
+
+
+def is_one_shot(body: Mapping[str, Any], is_awaited: bool) -> bool:
+    return lookup(body, "deploy.replicas") != 0 and (is_awaited or str(lookup(body, "deploy.mode")).endswith("-job"))
+
+
+def stack_name(folder: Path) -> str:
+    """Derive a stack's name from its folder. Docker allows letters, digits, '-' and '_'."""
+    return re.sub(r"[^a-z0-9_-]+", "-", folder.name.lower()).strip("-_") or "stack"
+
+
+def tagged(image: str) -> str:
+    """Return the image's name with a tag and without a digest, which nodes cannot resolve."""
+    name, _, digest = image.partition("@")
+    if ":" in name.rpartition("/")[2]:
+        return name
+    return f"{name}:{'as-pinned' if digest else 'latest'}"
+
+
+def name_in_nodes(image: str, taken: Mapping[str, str]) -> str:
+    """Return the tagged name, made unique if `taken` has that name for another digest of the same repository."""
+    name, digest = tagged(image), image.partition("@")[2]
+    if taken.get(name, image).partition("@")[2] == digest:
+        return name
+    return f"{name}-{digest.rpartition(':')[2][:12] or 'unpinned'}"
+
+
+def build_of(settings: Mapping[str, Any]) -> Build | None:
+    """Return None for a build that needs more than a plain engine; the user must build that image first."""
+    context = str(settings["context"])
+    if set(settings) - _BUILD_KEYS or "://" in context or context.startswith("git@"):
+        return None
+    arguments = {
+        key: os.environ.get(key) if value is None else value for key, value in (settings.get("args") or {}).items()
+    }
+    return Build(
+        Path(context),
+        str(settings.get("dockerfile") or "Dockerfile"),
+        {key: value for key, value in arguments.items() if value is not None},
+        str(settings.get("target") or ""),
+    )
+
+
+def _publish_on_hosts(services: Mapping[str, Any]) -> list[str]:
+    """Use host-mode ports instead of Docker's routing mesh, and DNS round robin instead of virtual IPs."""
+    for body in services.values():
+        for port in body.get("ports") or ():
+            port["mode"] = "host"
+        body.setdefault("deploy", {})["endpoint_mode"] = "dnsrr"
+    return [host_mode_note([service for service, body in services.items() if body.get("ports")])]
+
+
+def _payloads(configuration: Mapping[str, Any], given: Mapping[str, Path]) -> tuple[tuple[Path, ...], list[str]]:
+    """Return the files of secrets and configs, and a message for each unavailable one."""
+    files, missing = [], []
+    for kind in ("secrets", "configs"):
+        external = []
+        for key, value in (configuration.get(kind) or {}).items():
+            what = f"the {kind[:-1]} {key}"
+            name = value.get("name") or key
+            if value.get("external") and (file := given.get(name, given.get(key))):
+                value.pop("external")
+                value["file"] = str(file.absolute())
+            if value.get("external"):
+                external.append(key)
+            elif value.get("driver"):
+                missing.append(f"{what} needs the driver {value['driver']}, which a fresh cluster lacks")
+            elif "file" in value:
+                if problem := payload_problem(Path(value["file"])):
+                    missing.append(f"{what}: {problem}")
+                files.append(Path(value["file"]))
+        if external:
+            example = ", ".join(f"{key}: {{file: ./{key}}}" for key in external)
+            missing.append(
+                f"external {kind}, which a fresh cluster lacks: {', '.join(external)} "
+                f"(for the test, give them files: --{kind[:-1]} {external[0]}=FILE, or in a second compose file "
+                f"{kind}: {{{example}}})"
+            )
+    return tuple(dict.fromkeys(files)), missing
+
+
+def _keep_mounts(configuration: Mapping[str, Any], folder: Path, previous: StackPlan) -> list[str]:
+    """Give a second checkout the first one's path for each mount that it does not change, and return notes.
+
+    On a server, both versions are deployed from one folder, so their relative paths are the same.
+    """
+    mounted = {*previous.mounts, *(each.path for each in previous.empty)}
+    kept, changed = set[str](), set[str]()
+    for _, _, entry, key in _bind_mounts(configuration):
+        new, relative = Path(entry[key]), os.path.relpath(entry[key], folder)
+        if new not in mounted and (old := Path(os.path.normpath(previous.folder / relative))) in mounted:
+            is_kept = adds_nothing(new, old)
+            entry[key] = str(old if is_kept else new)
+            (kept if is_kept else changed).add(relative)
+    notes = note("unchanged or empty in the new version's folder, so both versions share: {}", sorted(kept))
+    return notes + note("changed in the new version's folder, so it mounts its own copy of: {}", sorted(changed))
+
+
+def _mounts(configuration: Mapping[str, Any]) -> tuple[list[Mount], list[str], list[str]]:
+    """Return the bind mounts, notes, and a message for each unavailable mount."""
+    notes, missing = adaptation.adapt_volumes(configuration), []
+    mounts: dict[Path, Mount] = {}
+    for what, body, entry, key in _bind_mounts(configuration):
+        source = str(entry[key])
+        mount = find_mount(source, str(entry.get("target", "")))
+        if mount.origin is Origin.MISSING:
+            missing.append(f"{what}: {mount.problem}")
+        elif mount.origin is Origin.NO_DEVICE:
+            body["volumes"] = [each for each in body["volumes"] if each.get("source") != source]
+            notes.append(f"{what}: nodes have no {source}, so it is not mounted")
+        mounts.setdefault(mount.path, mount)
+    if missing:
+        missing[-1] += " (a second compose file can mount another one for the test)"
+    created = [str(each.path) for each in mounts.values() if each.origin in (Origin.EMPTY_FOLDER, Origin.EMPTY_FILE)]
+    notes += note("not on this machine, so created empty on the nodes: {}", created)
+    return list(mounts.values()), notes, missing
+
+
+def _bind_mounts(configuration: Mapping[str, Any]) -> Iterator[tuple[str, dict[str, Any], dict[str, Any], str]]:
+    """Yield a description, the service's body, and the entry and key that hold the path on the node."""
+    for service, body in configuration["services"].items():
+        for volume in list(body.get("volumes") or ()):
+            if volume.get("type") == "bind" and volume.get("source"):
+                yield f"a volume of service {service}", body, volume, "source"
+    for name, volume in (configuration.get("volumes") or {}).items():
+        options = (volume or {}).get("driver_opts") or {}
+        if "bind" in str(options.get("o", "")).split(",") and options.get("device"):
+            yield f"the volume {name}", {"volumes": []}, options, "device"

@@ -1,0 +1,210 @@
+"""Gives a cluster what a planned stack needs, and runs the unmodified `docker stack deploy` on a manager node."""
+
+from __future__ import annotations
+
+import copy
+import dataclasses
+import io
+import json
+import os
+import re
+import tarfile
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Protocol
+
+from pytest_swarm.cluster.access import ClusterAccess
+from pytest_swarm.cluster.compose.plan import StackPlan
+from pytest_swarm.cluster.compose.translation import BadStack
+from pytest_swarm.cluster.confidential import values_in_file
+from pytest_swarm.cluster.images.services import Source, has_image
+from pytest_swarm.cluster.leftovers import STACK_LABELS, record_paths, record_stack, with_stack_labels
+from pytest_swarm.cluster.node import Node
+from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.progress import Progress
+from swarm_loadgen.masking import Mask, printable
+
+if TYPE_CHECKING:
+    import docker
+
+__tracebackhide__ = is_expected
+_FOLDER = "var/lib/swarm-stack"
+# Creates the missing folders and, after `--`, files, writable by any service.
+_CREATE_PATHS = """
+kind=folder
+for path; do
+  if [ "$path" = -- ]; then
+    kind=file
+  elif [ ! -e "$path" ] && [ $kind = folder ]; then
+    mkdir -p -m 777 "$path"
+  elif [ ! -e "$path" ]; then
+    mkdir -p "${path%/*}" && : >"$path"
+    chmod 666 "$path"
+    case $path in
+      */acme.json) chmod 600 "$path" ;; # Traefik rejects keys that other users can read
+      /etc/timezone) echo Etc/UTC >"$path" ;;
+    esac
+  fi
+done
+exit 0  # the task that mounts a path reports if it is missing
+"""
+_YAML_ESCAPES = re.compile("[\x7f-\x84\x86-\x9f\ufffe\uffff]")  # must be escaped in YAML, but not in JSON
+# Deploys from a folder and removes it. `env -i` hides the node's variables: the stack's are already substituted.
+_DEPLOY = """
+env -i /usr/bin/docker stack deploy --resolve-image never -c "$1/stack.json" "$2"
+status=$?
+rm -r "$1"
+exit $status
+"""
+
+
+class StackCluster(ClusterAccess, Protocol):
+    """A cluster that a stack can be deployed on."""
+
+    progress: Progress
+    directory: Path
+    host: docker.DockerClient
+    _given_images: set[str]
+
+    def _load_sources(self, images: Mapping[str, Source]) -> None: ...
+
+
+def image_sources(host: docker.DockerClient, plan: StackPlan) -> dict[str, Source]:
+    """Return each image's source: the local engine or a build. Raises BadStack listing everything that is missing."""
+    sources: dict[str, Source] = {}
+    missing, problems = [], []
+    for tag, image in plan.images.items():
+        if found := next((name for name in (image, *plan.other_names.get(tag, ())) if has_image(host, name)), None):
+            sources[tag] = found
+        elif tag not in plan.builds:
+            missing.append(image)
+        elif not os.path.isfile(plan.builds[tag].file):
+            problems.append(f"there is no {plan.builds[tag].file}, which the image {image} is built from")
+        else:
+            sources[tag] = plan.builds[tag]
+    if len(missing) == 1:
+        problems.insert(0, f"the image {missing[0]} is not in the local engine: docker pull {missing[0]}, or build it")
+    elif missing:
+        problems.insert(0, f"the images {', '.join(missing)} are not in the local engine: pull or build them")
+    problems += plan.missing
+    if problems:
+        raise BadStack("; ".join([*problems, plan.hint] if plan.hint else problems))
+    return sources
+
+
+def provide(cluster: StackCluster, plan: StackPlan, homes: Mapping[str, str] | None = None) -> None:
+    """Provide the plan's mounts, external networks and node labels. `homes` maps labels of machines to node IDs."""
+    cluster.confidential.update(plan.confidential, _secret_values(plan))
+    record_stack(cluster.directory, {})
+    if plan.mounts or plan.empty:
+        archive = _archive(plan.mounts)
+        with ThreadPoolExecutor(len(cluster.nodes)) as pool:
+            list(pool.map(lambda node: _provide_mounts(node, archive, plan), cluster.nodes))
+    existing = {each["Name"] for each in cluster.api.networks()} if plan.networks else ()
+    for network in plan.networks:
+        if network not in existing:  # a reused cluster may already have it
+            cluster.api.create_network(network, driver="overlay", attachable=True, labels=STACK_LABELS)
+    _label_nodes(cluster, plan, homes or {})
+
+
+def _secret_values(plan: StackPlan) -> Iterator[str]:
+    for secret in (plan.configuration.get("secrets") or {}).values():
+        if "content" in secret:
+            yield from values_in_file(str(secret["content"]).encode())
+        elif "file" in secret:
+            yield from values_in_file(Path(secret["file"]).read_bytes())
+
+
+def _provide_mounts(node: Node, archive: bytes, plan: StackPlan) -> None:
+    folders = sorted(str(each.path) for each in plan.empty if not each.is_file)
+    files = [str(each.path) for each in plan.empty if each.is_file]
+    record_paths(node, [*map(str, plan.mounts), *folders, *files])
+    node.container.put_archive("/", archive)
+    node.run_command(["sh", "-c", _CREATE_PATHS, "sh", *folders, "--", *files])
+
+
+def run_stack_deploy(manager: Node, plan: StackPlan, services: Mapping[str, Any]) -> None:
+    """Deploy these services with the plan's networks, secrets and configs. No file stays on the manager's disk."""
+    plan = dataclasses.replace(plan, configuration=with_stack_labels({**plan.configuration, "services": services}))
+    manager.container.put_archive("/", stack_archive(plan))
+    status, output = manager.container.exec_run(["sh", "-c", _DEPLOY, "sh", f"/{_FOLDER}", plan.name])
+    if status != 0:
+        printed = printable(Mask.of(plan.confidential)(output.decode(errors="replace")))
+        raise BadStack(f"docker stack deploy: {' '.join(printed.split())}")
+
+
+def stack_archive(plan: StackPlan) -> bytes:
+    """Return a tar archive of the configuration and the files that it references."""
+    configuration = copy.deepcopy(dict(plan.configuration))
+    # A `version` selects an older schema, with which `docker stack deploy` rejects newer keys.
+    configuration.pop("version", None)
+    contents: dict[str, bytes] = {}
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w") as archive:
+        for number, path in enumerate(plan.payloads):
+            archive.add(os.path.realpath(path), f"{_FOLDER}/{number}")
+        for kind in ("secrets", "configs"):
+            for key, value in (configuration.get(kind) or {}).items():
+                if "content" in value:
+                    name = f"{_FOLDER}/{kind}-{key}"
+                    contents[name] = str(value.pop("content")).encode()
+                    value["file"] = f"/{name}"
+                elif "file" in value:
+                    value["file"] = f"/{_FOLDER}/{plan.payloads.index(Path(value['file']))}"
+        contents[f"{_FOLDER}/stack.json"] = _as_yaml(_escaped(configuration)).encode()
+        for name, content in contents.items():
+            member = tarfile.TarInfo(name)
+            member.size = len(content)
+            archive.addfile(member, io.BytesIO(content))
+    return buffer.getvalue()
+
+
+def _as_yaml(value: Any) -> str:
+    """Return JSON that is also valid YAML. Docker rejects escaped surrogate pairs."""
+    return _YAML_ESCAPES.sub(lambda found: f"\\u{ord(found[0]):04x}", json.dumps(value, ensure_ascii=False))
+
+
+def _escaped(value: Any) -> Any:
+    """Double every `$` in values (not in keys), so that `docker stack deploy` does not substitute variables again."""
+    if isinstance(value, str):
+        return value.replace("$", "$$")
+    if isinstance(value, list):
+        return [_escaped(each) for each in value]
+    return {key: _escaped(each) for key, each in value.items()} if isinstance(value, dict) else value
+
+
+def _archive(files: Sequence[Path]) -> bytes:
+    """Return a tar archive of the mounts. Raises BadStack for one that has become unreadable since planning."""
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w") as archive:
+        for path in files:
+            try:
+                # As in a bind mount, the path itself is resolved, but symlinks inside it are kept.
+                archive.add(os.path.realpath(path), str(path).lstrip("/"))
+            except OSError as error:
+                raise BadStack(f"{error.filename or path} cannot be copied: {error.strerror}") from None
+    return buffer.getvalue()
+
+
+def _label_nodes(cluster: StackCluster, plan: StackPlan, homes: Mapping[str, str]) -> None:
+    """Add the labels that constraints require. Several values of one label are spread over the nodes."""
+    values: dict[str, list[str]] = {}
+    for name, value in plan.node_labels:
+        values.setdefault(name, []).append(value)
+    nodes = cluster.api.nodes() if values or plan.machines else []
+    # Only managers stand in for machines, because a service that is pinned to one may need a manager.
+    nodes.sort(key=lambda node: node["Spec"]["Role"] != "manager")
+    managers = sum(node["Spec"]["Role"] == "manager" for node in nodes)
+    previous, specs = {}, []
+    for index, node in enumerate(nodes):
+        added = {name: each[index % len(each)] for name, each in values.items()}
+        if index < managers:
+            added |= {name: "true" for name in plan.machines[index::managers] if name not in homes}
+        added |= {name: "true" for name in plan.machines if homes.get(name) == node["ID"]}
+        labels = node["Spec"].get("Labels") or {}
+        previous[node["ID"]] = {name: labels.get(name) for name in added}
+        specs.append({**node["Spec"], "Labels": labels | added})
+    record_stack(cluster.directory, previous)
+    for node, spec in zip(nodes, specs, strict=True):
+        cluster.api.update_node(node["ID"], node["Version"]["Index"], spec)

@@ -1,0 +1,145 @@
+"""A single fault, which is active from its injection until it is healed."""
+
+from __future__ import annotations
+
+import enum
+import logging
+import math
+import threading
+from collections.abc import Callable, Sequence
+from typing import Protocol
+
+from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.cluster.faults.network_rules import Cut
+from pytest_swarm.cluster.node import Node
+from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.errors import SwarmError
+
+logger = logging.getLogger(__name__)
+
+
+class Kind(enum.Enum):
+    """What a fault breaks. Faults are healed in this order, because the later kinds need running nodes."""
+
+    NETWORK = enum.auto()
+    KILLED = enum.auto()
+    PAUSED = enum.auto()
+    PROCESS = enum.auto()
+    DISK = enum.auto()
+    CLOCK = enum.auto()
+
+
+class NodeIsDown(SwarmError, ValueError):
+    """The operation needs a running node, but an active fault keeps the node down."""
+
+
+STOPPED = frozenset([Kind.KILLED, Kind.PAUSED])
+"""The kinds of fault during which nothing runs on the node."""
+OVERDUE_SECONDS = 1.0
+"""The retry interval for healing an expired fault while its node is down."""
+
+
+class FaultRegistry(Protocol):
+    """The part of `Faults` that a fault calls."""
+
+    def remove(self, fault: Fault) -> None: ...
+
+    def settle(self) -> None: ...
+
+
+class Fault:
+    """An injected fault. As a context manager, it is healed at the end of the block. `nodes` are the affected nodes."""
+
+    def __init__(
+        self,
+        registry: FaultRegistry,
+        kind: Kind,
+        name: str,
+        nodes: Sequence[Node],
+        undo: Callable[[], None],
+        cuts: Sequence[Cut] = (),
+    ) -> None:
+        self.kind = kind
+        self.name = name
+        self.nodes = tuple(nodes)
+        self.cuts = tuple(cuts)
+        self.started = clock.now()
+        self.finished = math.inf
+        self.is_ending = False
+        self._registry = registry
+        self._undo = undo
+        self._lock = threading.RLock()
+        self._timer: threading.Timer | None = None
+
+    @property
+    def node(self) -> Node:
+        """The affected node, or the first one if there are several."""
+        return self.nodes[0]
+
+    @property
+    def takes_down(self) -> bool:
+        """Whether the fault makes the Docker API of its nodes unavailable."""
+        return self.kind in STOPPED or self.kind is Kind.PROCESS
+
+    @property
+    def is_active(self) -> bool:
+        return self.finished == math.inf
+
+    @property
+    def operation(self) -> Operation:
+        """The fault's entry on the cluster's timeline. Its end time is infinite while the fault is active."""
+        killed = tuple(node.name for node in self.nodes) if self.kind is Kind.KILLED else ()
+        return Operation(self.name, self.started, self.finished, is_fault=True, killed=killed)
+
+    @property
+    def seconds(self) -> float:
+        """How long the fault lasted; infinite while it is active."""
+        return self.finished - self.started
+
+    def heal(self) -> None:
+        """Undo the fault and, if no other fault is active, wait for the cluster to recover. Safe to call twice.
+
+        Raises DeadlineExceeded if the affected component does not recover; the fault then stays active.
+        """
+        self.end()
+        self._registry.settle()
+
+    def end(self) -> None:
+        """Undo the fault as `heal` does, but do not wait for the rest of the cluster to recover."""
+        with self._lock:
+            if not self.is_active:
+                return
+            cancel_limit(self)
+            self.is_ending = True
+            self._undo()
+            self.finished = clock.now()
+            self._registry.remove(self)
+
+    def limit_to(self, seconds: float) -> None:
+        """End the fault automatically after `seconds`."""
+        self._timer = threading.Timer(seconds, self._expire, [seconds])
+        self._timer.daemon = True
+        self._timer.start()
+
+    def _expire(self, seconds: float) -> None:
+        try:
+            self.end()
+            logger.warning("a fault reached its limit and was healed", extra={"fault": self.name, "seconds": seconds})
+        except NodeIsDown:
+            # Retry: the fault that keeps the node down has a limit too.
+            self.limit_to(OVERDUE_SECONDS)
+        except Exception:
+            # The fault stays active, so the next `heal` raises the same error where the test can see it.
+            logger.exception("the fault could not be healed", extra={"fault": self.name})
+
+    def __enter__(self) -> Fault:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.heal()
+
+
+def cancel_limit(fault: Fault) -> None:
+    """Keep the fault from ending by itself. A method would become part of the public interface."""
+    if fault._timer is not None:
+        fault._timer.cancel()

@@ -1,0 +1,254 @@
+"""Injects, tracks and heals the faults of a cluster. The API for tests is in `methods.py`."""
+
+from __future__ import annotations
+
+import functools
+import math
+import threading
+from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+
+from pytest_swarm.cluster.access import ClusterAccess
+from pytest_swarm.cluster.boot import prepare_node
+from pytest_swarm.cluster.conditions import no_stale_tasks
+from pytest_swarm.cluster.faults.fault import STOPPED, Fault, Kind, NodeIsDown
+from pytest_swarm.cluster.faults.inside_node import Process, process_id
+from pytest_swarm.cluster.faults.network_rules import Cut, rule_set, usable_managers
+from pytest_swarm.cluster.node import Node
+from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
+
+LIMIT_SECONDS = 60.0
+RECOVER_SECONDS = 90.0
+_PROCESS_SECONDS = 60.0
+_FREEZE_SECONDS = 10.0
+
+NodeLike = str | Node
+Group = NodeLike | Iterable[NodeLike]
+
+
+class Faults:
+    """The active faults of a cluster."""
+
+    def __init__(self, cluster: ClusterAccess) -> None:
+        self.cluster = cluster
+        self._active: list[Fault] = []
+        self._timeline_index: dict[Fault, int] = {}
+        self._is_settled = True
+        self._restarted_at: dict[str, float] = {}
+        self._lock = threading.RLock()
+        # Serializes each node's rule updates, so that the rules computed last are applied last.
+        self._network = {node.name: threading.Lock() for node in cluster.nodes}
+
+    @property
+    def active(self) -> tuple[Fault, ...]:
+        """The active faults, oldest first."""
+        with self._lock:
+            return tuple(self._active)
+
+    def heal(self, *, wait: bool = True) -> None:
+        """Heal all faults. With `wait`, also wait until every node is Ready and every manager is reachable.
+
+        Raises ExceptionGroup after trying every fault if some failed, and DeadlineExceeded if the cluster stays broken.
+        """
+        failures: list[BaseException] = []
+        for kind in Kind:
+            if faults := [fault for fault in self.active if fault.kind is kind]:
+                # Concurrently, because nodes that were killed together may need each other to recover.
+                with ThreadPoolExecutor(len(faults)) as pool:
+                    endings = [pool.submit(fault.end) for fault in faults]
+                failures += [error for ending in endings if (error := ending.exception()) is not None]
+        if failures:
+            raise BaseExceptionGroup("faults could not be healed", failures)
+        if wait:
+            self.settle()
+
+    def settle(self) -> None:
+        """Wait for the cluster to recover from its last fault. Return immediately while a fault is active."""
+        with self._lock:
+            if self._active or self._is_settled:
+                return
+        self.cluster.wait_ready(RECOVER_SECONDS)
+        wait_until(self._leader_known, what="every manager to know the leader", timeout=RECOVER_SECONDS)
+        wait_until(self._no_stale_tasks, what="the tasks that ended with a node", timeout=RECOVER_SECONDS)
+        with self._lock:
+            self._restarted_at.clear()
+            self._is_settled = not self._active
+
+    def usable_managers(self) -> list[Node]:
+        """Return the managers in order of preference: those that can reach the most peers first."""
+        nodes = self.cluster.nodes
+        with self._lock:
+            cuts = [cut for fault in self._active for cut in fault.cuts]
+        down = {node.name for node in nodes if node.is_down}
+        managers = [node.name for node in nodes[: self.cluster.managers]]
+        return [self.cluster.node(name) for name in usable_managers(managers, down, cuts)]
+
+    def remove(self, fault: Fault) -> None:
+        """Mark a fault as healed, and record its end on the timeline."""
+        with self._lock:
+            self._active.remove(fault)
+            self.cluster.operations[self._timeline_index.pop(fault)] = fault.operation
+            self._mark_down()
+
+    def _mark_down(self) -> None:
+        down = {node.name for fault in self._active if fault.takes_down for node in fault.nodes}
+        for node in self.cluster.nodes:
+            node.is_down = node.name in down
+
+    def begin(
+        self,
+        kind: Kind,
+        name: str,
+        nodes: Sequence[Node],
+        inject: Callable[[], object],
+        undo: Callable[[], None],
+        limit: float,
+        cuts: Sequence[Cut] = (),
+    ) -> Fault:
+        """Inject a fault for at most `limit` seconds, and add it to the timeline. If injecting fails, undo it."""
+        if not 0.0 < limit < math.inf:
+            raise ValueError(f"a fault needs a limit in seconds, not {limit}")
+        fault = Fault(self, kind, name, nodes, undo, cuts)
+        with self._lock:
+            self._active.append(fault)
+            self._is_settled = False
+            self._timeline_index[fault] = len(self.cluster.operations)
+            self.cluster.operations.append(fault.operation)
+            self._mark_down()
+        try:
+            inject()
+        except BaseException:
+            fault.end()
+            raise
+        fault.limit_to(limit)
+        return fault
+
+    def kill(self, target: Node, name: str, limit: float) -> Fault:
+        """Kill a node. Healing restarts it."""
+        self.require_up(target)
+
+        def inject() -> None:
+            target.container.kill()
+            target.container.wait(timeout=_PROCESS_SECONDS)
+
+        return self.begin(Kind.KILLED, name, [target], inject, functools.partial(self._start, target), limit)
+
+    def _start(self, target: Node) -> None:
+        self._restarted_at[target.name] = clock.now()
+        target.container.start()
+        # Apply the rules before the node contacts the others, which happens well before its API is up.
+        self._apply_cuts(target)
+        prepare_node(target, self.cluster.engine)
+
+    def resume(self, target: Node) -> None:
+        """Unpause a node, and apply the network rules that it missed."""
+        _thaw(target)
+        self._apply_cuts(target)
+
+    def kill_process(
+        self, target: Node, process: Process, limit: float, *, action: str = "killed", signal: str = "KILL"
+    ) -> Fault:
+        """Kill a process that the node's entrypoint restarts. `action` is the verb in the fault's name."""
+        self.require_up(target)
+        before = process_id(target, process)
+
+        def is_back() -> Done[None] | NotYet:
+            if process_id(target, process) in ("", before):
+                return NotYet(f"{target.name} has no new {process.name}")
+            return target.answers()
+
+        def undo() -> None:
+            wait_until(is_back, what=f"{process.name} of {target.name}", timeout=_PROCESS_SECONDS, interval=0.05)
+            target.open_socket_to_owner()
+
+        inject = functools.partial(target.run_command, ["kill", f"-{signal}", before])
+        return self.begin(Kind.PROCESS, f"{process.name} of {target.name} {action}", [target], inject, undo, limit)
+
+    def on_running(self, target: Node, step: Callable[[], None]) -> None:
+        """Run a step that needs the node to be up. Raises NodeIsDown."""
+        self.require_up(target)
+        step()
+
+    def cut(self, name: str, cuts: Sequence[Cut], limit: float) -> Fault:
+        """Inject a network fault."""
+        affected = {node for cut in cuts for node in (*cut.sources, *cut.targets)}
+        nodes = [node for node in self.cluster.nodes if node.name in affected]
+
+        def apply() -> None:
+            # A stopped node gets its rules when it is back. A node whose engine is down can get them now.
+            stopped = {each for fault in self.active if fault.kind in STOPPED for each in fault.nodes}
+            with ThreadPoolExecutor(len(nodes)) as pool:
+                list(pool.map(self._apply_cuts, [node for node in nodes if node not in stopped]))
+
+        return self.begin(Kind.NETWORK, name, nodes, apply, apply, limit, cuts)
+
+    def _apply_cuts(self, node: Node) -> None:
+        addresses = {each.name: each.address for each in self.cluster.nodes}
+        with self._network[node.name]:
+            cuts = [cut for fault in self.active if not fault.is_ending for cut in fault.cuts]
+            node.run_command(["nft", rule_set(node.name, cuts, addresses)])
+
+    def _leader_known(self) -> Done[None] | NotYet:
+        """Check that every manager knows the leader. One that was cut off may be reachable before it does."""
+        results = [node.knows_leader() for node in self.cluster.nodes]
+        return next((result for result in results if isinstance(result, NotYet)), Done(None))
+
+    def _no_stale_tasks(self) -> Done[None] | NotYet:
+        from docker.errors import DockerException
+
+        try:
+            tasks = self.cluster.api.tasks()
+            ids = self.cluster.node_ids()
+        except (DockerException, OSError) as error:
+            return NotYet(str(error))
+        results = (no_stale_tasks(tasks, ids[name], started) for name, started in self._restarted_at.items())
+        return next((result for result in results if isinstance(result, NotYet)), Done(None))
+
+    def find(self, target: Node, kind: Kind) -> Fault | None:
+        """Return the active fault of this kind on the node, if any."""
+        return next((fault for fault in self.active if fault.kind is kind and target in fault.nodes), None)
+
+    def require_up(self, target: NodeLike) -> Node:
+        """Return the node, or raise NodeIsDown if a fault keeps it down."""
+        node = self.cluster.node(target)
+        for fault in self.active:
+            if fault.takes_down and node in fault.nodes:
+                raise NodeIsDown(f"{node.name} is down: {fault.name}")
+        return node
+
+    def names(self, group: Group) -> list[str]:
+        members = [group] if isinstance(group, str | Node) else group
+        return [self.cluster.node(member).name for member in members]
+
+    def others(self, names: Sequence[str]) -> list[str]:
+        """Return the names of all nodes except these."""
+        return [node.name for node in self.cluster.nodes if node.name not in names]
+
+
+def freeze(target: Node) -> None:
+    """Pause the node's container. Retries, because the kernel may refuse while processes are starting in it."""
+    from docker.errors import APIError
+
+    def is_frozen() -> Done[None] | NotYet:
+        try:
+            target.container.pause()
+        except APIError as error:
+            if "unable to freeze" not in str(error.explanation):
+                raise
+            return NotYet(one_line(error))
+        return Done(None)
+
+    wait_until(is_frozen, what=f"{target.name} to be paused", timeout=_FREEZE_SECONDS)
+
+
+def _thaw(target: Node) -> None:
+    """Unpause the node's container, which may still be running if pausing failed."""
+    from docker.errors import APIError
+
+    try:
+        target.container.unpause()
+    except APIError as error:
+        if "is not paused" not in str(error.explanation):
+            raise

@@ -1,0 +1,98 @@
+"""Downloads Python packages for the nodes' Python, in the versions that this release was tested with.
+
+An untested release of a dependency can break a cluster, so `locked_versions.txt` pins every package, including
+transitive dependencies.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import importlib.util
+import os
+import platform
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+
+from packaging.requirements import Requirement
+
+from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.host.folders import cache_directory, staging_folder
+from pytest_swarm.runtime.host.ownership import Owner
+from pytest_swarm.runtime.one_line import failure_line
+from pytest_swarm.runtime.program import run_program
+
+# Debian trixie's Python, which may differ from the one that runs pytest.
+NODE_PYTHON = "3.13"
+LOCKED_VERSIONS = Path(__file__).with_name("locked_versions.txt")
+
+# These have no wheels. They are pure Python, so a wheel built by any Python works on the nodes.
+SOURCE_ONLY = frozenset({"pysyncobj"})
+WHEEL_MACHINES = {"amd64": "x86_64", "arm64": "aarch64"}
+DOWNLOAD_SECONDS = 600.0
+
+
+class DownloadError(ExpectedError):
+    """pip could not fetch the packages. The message is one line."""
+
+
+def cached_package(name: str, progress: Callable[[str], None], what: str) -> Path:
+    """Return the cached folder with a package for Linux on this machine's CPU. Raises DownloadError.
+
+    When a locked version has changed, download the package, shown as `what`.
+    """
+    key = hashlib.sha256(LOCKED_VERSIONS.read_bytes() + f"{NODE_PYTHON} {platform.machine()}".encode()).hexdigest()[:16]
+    target = cache_directory() / f"{name}-{key}"
+    if not target.exists():
+        progress(f"downloading {what}")
+        # Stage and rename, so that an incomplete folder is never mistaken for a complete one.
+        with staging_folder(Owner.current(), cache_directory()) as draft:
+            download([name], platform.machine(), draft / "packages")
+            try:
+                (draft / "packages").rename(target)
+            except OSError:  # another process finished the same download first
+                if not target.exists():
+                    raise
+    return target
+
+
+def download(requirements: Sequence[str], machine: str, target: Path) -> None:
+    """Install packages and their dependencies into `target`, for `machine` (amd64 or x86_64). Raises DownloadError."""
+    machine = WHEEL_MACHINES.get(machine, machine)
+    with _python_with_pip() as python, tempfile.TemporaryDirectory() as wheels:
+        pip = [python, "-m", "pip", "--quiet", "--no-input", "--disable-pip-version-check"]
+        if source_only := [line for line in requirements if Requirement(line).name.lower() in SOURCE_ONLY]:
+            _run([*pip, "wheel", "--no-deps", f"--wheel-dir={wheels}", f"--constraint={LOCKED_VERSIONS}", *source_only])
+        install = [*pip, "install", f"--target={target}", f"--find-links={wheels}", f"--python-version={NODE_PYTHON}"]
+        install += ["--implementation=cp", "--only-binary=:all:", "--no-compile", f"--constraint={LOCKED_VERSIONS}"]
+        # pip matches platforms literally, so every manylinux generation must be listed.
+        install += [f"--platform=manylinux{version}_{machine}" for version in ("_2_28", "_2_17", "2014")]
+        _run([*install, *requirements])
+
+
+@contextlib.contextmanager
+def _python_with_pip() -> Iterator[str]:
+    """Yield this Python, or a temporary virtual environment if it lacks pip, as environments created by uv do."""
+    if importlib.util.find_spec("pip") is not None:
+        yield sys.executable
+        return
+    with tempfile.TemporaryDirectory() as directory:
+        if run_program([sys.executable, "-m", "venv", directory], DOWNLOAD_SECONDS).returncode != 0:
+            raise DownloadError(
+                f"{sys.executable} has neither pip nor ensurepip: install pip into its environment, or python3-venv"
+            )
+        yield str(Path(directory) / "bin" / "python")
+
+
+def _run(command: list[str]) -> None:
+    # Only environment variables reach pip's isolated builds. Before pip 25.3, that is PIP_CONSTRAINT.
+    environment = os.environ | dict.fromkeys(("PIP_BUILD_CONSTRAINT", "PIP_CONSTRAINT"), str(LOCKED_VERSIONS))
+    try:
+        result = run_program(command, DOWNLOAD_SECONDS, environment)
+    except subprocess.TimeoutExpired:
+        raise DownloadError(f"pip timed out after {DOWNLOAD_SECONDS:.0f} s") from None
+    if result.returncode != 0:
+        raise DownloadError(f"pip could not fetch the packages: {failure_line(result.stderr)}")

@@ -1,0 +1,345 @@
+"""A local cluster whose nodes are containers. It extends `Swarm` with deployments and fault injection."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import itertools
+import re
+from collections.abc import Callable, Collection, Iterator, Mapping
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Unpack, cast
+
+from msgspec import structs
+
+from pytest_swarm.analysis.audits.orchestration import DnsCounts
+from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
+from pytest_swarm.cluster import reuse
+from pytest_swarm.cluster.access import SwarmNode
+from pytest_swarm.cluster.boot import Booted, BootPlan, boot, wait_until_ready
+from pytest_swarm.cluster.cleanup import owned_resources
+from pytest_swarm.cluster.compose.service_keywords import Translation, translate_options
+from pytest_swarm.cluster.created import CreatedResources
+from pytest_swarm.cluster.dns.watcher import DnsWatch
+from pytest_swarm.cluster.engines import host_mode_note
+from pytest_swarm.cluster.faults.fault import Fault, cancel_limit
+from pytest_swarm.cluster.faults.faults import Faults
+from pytest_swarm.cluster.faults.methods import FaultMethods
+from pytest_swarm.cluster.folder import lock_cluster
+from pytest_swarm.cluster.images.services import Archive, Source, as_archives, load_into_all
+from pytest_swarm.cluster.images.unpacked import Unpacked
+from pytest_swarm.cluster.leftovers import remove_stacks
+from pytest_swarm.cluster.node import Node
+from pytest_swarm.cluster.persistent import ClusterInfo, ClusterSpec
+from pytest_swarm.cluster.service import Service, removal_steps
+from pytest_swarm.cluster.service_options import COMPOSE_FIELDS, Ports, ServiceOptions, Spec, read_options, with_options
+from pytest_swarm.cluster.service_spec import Deployment, EndpointMode, Replicas, service_spec
+from pytest_swarm.cluster.shutdown.check import check_running_version
+from pytest_swarm.cluster.shutdown.traffic import traffic_of_keywords
+from pytest_swarm.cluster.submission import api_errors, create_from_spec
+from pytest_swarm.cluster.swarm import Swarm, Task, node_named, try_all
+from pytest_swarm.cluster.unreachable import guard_addresses
+from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.arguments import read, reads_arguments
+from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.host.folders import cache_directory
+from pytest_swarm.runtime.host.ownership import SERVICE_LABEL
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.runtime.values import Duration, Port, unexpected
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
+
+if TYPE_CHECKING:
+    import docker
+    from docker.models.networks import Network
+
+    from pytest_swarm.release.stack.stack import Stack
+
+__tracebackhide__ = is_expected
+_NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?")
+
+
+def _read_name(name: str) -> str:
+    if not _NAME.fullmatch(name):
+        raise unexpected("name", name, "1 to 63 letters, digits, '-' or '_'")
+    return name
+
+
+@reads_arguments
+class Cluster(Swarm, FaultMethods):
+    """A local swarm whose nodes are containers. Tests deploy services on it, update them and inject faults."""
+
+    nodes: tuple[Node, ...]
+    network: Network
+
+    def __init__(self, plan: BootPlan, booted: Booted, progress: Progress) -> None:
+        super().__init__(progress)
+        self.host = plan.host
+        self.owner = plan.owner
+        self.directory = plan.directory
+        self.engine = plan.engine
+        self.image = plan.image
+        self.managers = plan.managers
+        self.nodes = booted.nodes
+        self.network = booted.network
+        self.boot_times = booted.times
+        self.docker_version = booted.docker_version
+        self.booted_at = clock.now()
+        self.names_of_others: frozenset[str] = frozenset()
+        """On a reused cluster, the names of the services that no test deployed."""
+        self.faults = Faults(self)
+        self._resources = CreatedResources(self.directory)
+        self._given_images: set[str] = set()
+        self._link = booted.link
+        self._connections = contextlib.ExitStack()
+        self._connections.callback(booted.close)
+        self._connections.enter_context(guard_addresses(booted.network, booted.nodes))
+
+    @property
+    def api(self) -> Any:
+        """The low-level docker-py client of the first manager that no fault has cut off."""
+        return self.faults.usable_managers()[0].client.api
+
+    @property
+    def leader(self) -> Node:
+        """The current leader. Raises DeadlineExceeded if there is none for 30 s."""
+        return self.wait_for_leader()
+
+    def wait_for_leader(self, timeout: Duration = 30.0) -> Node:
+        """Wait until a manager that no fault has cut off reports a leader, and return it. Raises DeadlineExceeded."""
+        return wait_until(self._find_leader, what="a leader", timeout=timeout, interval=0.02)
+
+    def failover_seconds(self, fault: Fault, timeout: Duration = 30.0) -> float:
+        """Wait for a leader and return the seconds since `fault` began. Call it right after injecting the fault.
+
+        Only polling detects a failover. The remaining managers never report a leader that they cannot reach.
+        """
+        self.wait_for_leader(timeout)
+        seconds, record = clock.now() - fault.started, self._orchestration
+        self._orchestration = structs.replace(record, failover_seconds=(*record.failover_seconds, seconds))
+        return seconds
+
+    def node(self, name: str | SwarmNode) -> Node:
+        """Return the node with this name: `n1`, `n2` and so on, managers first. Raises ValueError if there is none."""
+        return node_named(self.nodes, name)
+
+    def node_of(self, task: Task) -> Node:
+        """Return the node of a task from `service.tasks()`. Raises ValueError if the task has none."""
+        return self.node(super().node_of(task))
+
+    def client(self, name: str) -> docker.DockerClient:
+        """Return a docker-py client connected to a node's API."""
+        return self.node(name).client
+
+    def wait_ready(self, timeout: Duration = 60.0) -> None:
+        """Wait until all nodes are Ready and all managers are reachable. Raises DeadlineExceeded."""
+        wait_until_ready(self.faults.usable_managers()[0], len(self.nodes), self.managers, timeout)
+
+    def wait_answering(self, timeout: Duration = 30.0) -> None:
+        """Wait until every node that no fault keeps down responds, such as after a crash. Raises DeadlineExceeded."""
+        if isinstance(self._all_respond(), NotYet):
+            wait_until(self._all_respond, what="every node's API", timeout=timeout)
+            self.wait_for_leader(timeout)  # a restarted daemon has yet to rejoin the swarm
+
+    def load_images(self, images: Mapping[str, Source]) -> None:
+        """Load images into all nodes in parallel, each tagged with its key. Raises BadImage for an invalid source."""
+        self._load_sources(images)
+        self._given_images.update(images)
+
+    def _load_sources(self, images: Mapping[str, Source]) -> None:
+        self.load_archives(as_archives(images, self.host, cache_directory(), self.progress))
+
+    def load_archives(self, archives: Mapping[str, Archive]) -> None:
+        """Load image archives into all nodes in parallel. Raises BadImage for an archive without an image."""
+        load_into_all([node.client for node in self.nodes], archives)
+
+    def deploy(
+        self,
+        image: str,
+        *,
+        name: str | None = None,
+        replicas: Replicas = 3,
+        publish: Ports | None = None,
+        endpoint_mode: EndpointMode | None = None,
+        timeout: Duration | None = None,
+        **settings: Unpack[ServiceOptions],
+    ) -> Service:
+        """Create a service, and wait until all replicas are running. `publish` maps published to target TCP ports
+        (default: `{8080: 8080}`; `{}` for none). `endpoint_mode` is `"vip"`, or `"dnsrr"` for Docker without IPVS.
+
+        Raises BadArgument, docker.errors.APIError if the swarm rejects the service, and DeadlineExceeded after
+        `timeout` seconds (default: 120 plus the time that the healthcheck allows).
+        """
+        options = read_options("deploy", settings, ("image", "name", "replicas", "publish", "endpoint_mode", "timeout"))
+        options = {keyword: value for keyword, value in options.items() if value is not None}
+        name = _read_name(name or self._free_name())
+        ports = {8080: 8080} if publish is None else cast(Mapping[int, int], publish)
+        fields = {keyword: value for keyword, value in options.items() if keyword in Deployment.__annotations__}
+        if (
+            endpoint_mode is None
+            and options.get("networks")
+            and self.engine.needs_ipvs
+            and self.engine.forces_host_mode
+        ):
+            endpoint_mode = "dnsrr"
+            fields["lacks_ipvs"] = True
+            self.progress(host_mode_note([name] if ports else []))
+        mode = self.engine.publish_mode()
+        deployment = Deployment(image, name, replicas, ports, mode, endpoint_mode=endpoint_mode or "vip", **fields)
+        with self.progress.durations.of(f"deploying {name}"):
+            spec = service_spec(deployment)
+            spec = self._configuring(spec, options)(spec)
+            spec["Labels"][SERVICE_LABEL] = self.owner.run
+            service = Service(self, create_from_spec(self.api, spec), deployment)
+            self._services.append(service)
+            service.wait_converged(timeout=timeout)
+            return service
+
+    def create_network(self, name: str) -> str:
+        """Create an overlay network unless it exists, and return its name, for `networks=` and `dns`."""
+        if _read_name(name) not in (network["Name"] for network in self.api.networks()):
+            self.api.create_network(name, driver="overlay", attachable=True, labels=self._resources.labels())
+        return name
+
+    def _configuring(self, spec: Spec, options: Mapping[str, Any]) -> Callable[[Spec], Spec]:
+        resolved = dict(self._with_network_ids(options))
+        translation = Translation({})
+        if any(options.get(name) for name in COMPOSE_FIELDS):
+            translation = translate_options(self, with_options(spec, resolved, {}), options, self._resources.labels())
+        if translation.needs_one_node:
+            resolved["constraints"] = [f"node.hostname=={self._home_of(spec['Name'])}"]
+        return lambda current: with_options(current, resolved, translation.spec)
+
+    def _home_of(self, name: str) -> str:
+        """Return the node for a service's data. The last node is the one that is least likely to be the leader."""
+        running = [node for service in self._services if service.name == name for node in service.nodes()]
+        return running[0] if running else self.nodes[-1].name
+
+    def deploy_stack(self, *files: str | Path, name: str = "", timeout: Duration | None = None) -> Stack:
+        """Deploy Compose files with `docker stack deploy`, and wait until every service is running.
+
+        Images come from the local engine, or are built for services with `build:`. `name` defaults to the first
+        file's folder. Raises BadStack for a stack that cannot be tested, and the errors of `deploy`.
+        """
+        from pytest_swarm.release.stack.stack import deploy_files
+
+        return deploy_files(self, files, name, timeout)
+
+    def _check_shutdown(self, service: Service, request: Mapping[str, Any]) -> ShutdownAudit:
+        port = read("port", request.get("port"), Port | None) or next(iter(service.published_ports), 80)
+        traffic = traffic_of_keywords(request, service.deployment.publish, f"{self.nodes[0].address}:{port}")
+        audit = check_running_version(self, service, traffic)
+        self._shutdown_checks.append(audit)
+        return audit
+
+    def _free_name(self) -> str:
+        numbers = itertools.count(len(self._services) + 1)
+        return next(name for name in (f"web{number}" for number in numbers) if name not in self.names_of_others)
+
+    def dns(self, service: Service, name: str = "", *, network: str, image: str = "") -> DnsWatch:
+        """Query a DNS name (default: the service's) repeatedly from a task on every node. The tasks run `image`
+        (default: the service's), which must contain Python.
+        """
+        image = image or service.deployment.image
+        return DnsWatch(self, service, name or service.name, network, image, self._record_dns)
+
+    def _record_dns(self, counts: DnsCounts) -> None:
+        self._orchestration = structs.replace(self._orchestration, dns=(*self._orchestration.dns, counts))
+
+    def activate_all(self) -> None:
+        """Activate every drained or paused node. Failures are raised together as an ExceptionGroup."""
+        names = [name for name, node in self._inspect_nodes().items() if node["Spec"]["Availability"] != "active"]
+        try_all("nodes could not be activated", [functools.partial(self.activate, name) for name in names])
+
+    def reset(self, *, keep: Collection[Service] = ()) -> None:
+        """Heal all faults, remove all services except those in `keep` and what a test created for them, and activate
+        all nodes.
+
+        Every step is attempted; failures are raised together as an ExceptionGroup.
+        """
+        removals = removal_steps(service for service in self._services if service not in keep)
+        steps = [self.heal, *removals, lambda: self._resources.remove_unused(self.api, self.nodes), self.activate_all]
+        try_all("the cluster could not be reset", steps)
+
+    def close(self) -> None:
+        """Stop observing the services and close the connections to the nodes. The containers keep running."""
+        self._stop_watching()
+        for fault in self.faults.active:
+            cancel_limit(fault)  # its nodes may be gone by then
+        self._connections.close()
+
+    def _all_respond(self) -> Done[None] | NotYet:
+        from docker.errors import APIError
+
+        for node in self.nodes:
+            if not node.is_down:
+                try:
+                    node.client.api.nodes()
+                except APIError:
+                    continue  # an error status, such as a worker's, is a response too
+                except api_errors() as error:
+                    return NotYet(f"{node.name}: {error}")
+        return Done(None)
+
+    def _find_leader(self) -> Done[Node] | NotYet:
+        for manager in self.faults.usable_managers():
+            with contextlib.suppress(*api_errors()):
+                for node in manager.client.api.nodes():
+                    if (node.get("ManagerStatus") or {}).get("Leader"):
+                        return Done(self.node(node["Description"]["Hostname"]))
+        return NotYet("no manager reports a leader")
+
+
+@contextlib.contextmanager
+def running_cluster(
+    host: docker.DockerClient,
+    wanted: ClusterSpec,
+    progress: Progress,
+    unpacked: Unpacked | None = None,
+    *,
+    keep: Callable[[], bool],
+) -> Iterator[Cluster]:
+    """Boot a cluster with the `unpacked` images. Remove it on exit unless `keep()`, and always after an error."""
+    with owned_resources(host, progress, keep=keep) as (owner, directory):
+        plan = wanted.plan(host, owner, directory, unpacked=unpacked)
+        with contextlib.closing(_boot(plan, progress)) as cluster:
+            yield cluster
+
+
+@contextlib.contextmanager
+def persistent_cluster(
+    host: docker.DockerClient, wanted: ClusterSpec, progress: Progress, unpacked: Unpacked | None
+) -> Iterator[Cluster]:
+    """Boot and lock a cluster for reuse. It is removed only if the boot fails."""
+    with contextlib.ExitStack() as stack:
+        with owned_resources(host, progress, keep=lambda: True) as (owner, directory):
+            stack.enter_context(lock_cluster(directory))
+            plan = wanted.plan(host, owner, directory, unpacked=unpacked)
+            cluster = stack.enter_context(contextlib.closing(_boot(plan, progress)))
+        yield cluster
+
+
+def _boot(plan: BootPlan, progress: Progress) -> Cluster:
+    with progress.durations.of("boot"):
+        return Cluster(plan, boot(plan, progress), progress)
+
+
+@contextlib.contextmanager
+def reused_cluster(
+    host: docker.DockerClient, wanted: ClusterSpec, claim: ClusterInfo, progress: Progress
+) -> Iterator[Cluster]:
+    """Attach to a cluster and remove what earlier sessions deployed. Raises CannotReuse if either step fails."""
+    plan = wanted.plan(host, claim.owner, claim.directory)
+    with progress.durations.of("attaching to the cluster"):
+        booted = reuse.attach(plan, claim, progress)
+    with contextlib.closing(Cluster(plan, booted, progress)) as cluster:
+        with progress.durations.of("removing leftovers"):
+            try:
+                cluster.names_of_others = reuse.tidy(cluster.api, cluster.activate_all)
+                remove_stacks(cluster.api, cluster.nodes, cluster.directory)
+            except api_errors(DeadlineExceeded, RuntimeError) as error:
+                raise reuse.CannotReuse(
+                    f"the leftovers of its last session cannot be removed: {one_line(error)}; "
+                    f"remove it: swarm-rollout clean {claim.owner.run}"
+                ) from None
+        yield cluster

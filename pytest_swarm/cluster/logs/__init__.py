@@ -1,0 +1,1 @@
+"""Reads, archives, masks and saves the logs of tasks."""

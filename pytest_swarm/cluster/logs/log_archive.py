@@ -1,0 +1,112 @@
+"""Keeps the logs of tasks after their removal, and saves them as one masked file for each service."""
+
+from __future__ import annotations
+
+import dataclasses
+import threading
+import time
+from collections.abc import Callable, Collection, Iterable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+from pytest_swarm.cluster.logs.log_files import LogSource, RawLog, log_files
+from pytest_swarm.cluster.logs.statement_lines import without_statements
+from pytest_swarm.cluster.logs.task_logs import TIMESTAMP, LogReader
+from pytest_swarm.runtime.host.engine_client import engine_errors
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.waiting import DeadlineExceeded
+
+LOGS_FOLDER = "logs"
+READ_SECONDS = 3.0
+_MAX_LINES = 5000  # per task
+_MAX_BYTES = 1024 * 1024  # per task
+_MASK_SECONDS = 0.5  # of CPU time, for all services
+_READERS = 8
+
+
+class LogArchive:
+    """The logs stay unmasked in memory until `save`, because a run learns cookies and passwords until its end."""
+
+    def __init__(self) -> None:
+        self.named: Callable[[str], str] = str
+        """Replaces a generated tag in the label of a task."""
+        self._logs: dict[str, RawLog] = {}
+        self._final: set[str] = set()
+        self._problems: list[str] = []
+        self._lock = threading.Lock()
+
+    def read(self, api: Any, sources: Sequence[LogSource], *, is_final: bool = False) -> None:
+        """Read these logs now, within `READ_SECONDS` for all. The files report what could not be read.
+
+        With `is_final`, the sources are about to be deleted, so a later read that fails has missed nothing.
+        """
+        deadline = time.monotonic() + READ_SECONDS
+        with ThreadPoolExecutor(_READERS, "log-archive") as threads:
+            logs = list(threads.map(lambda source: _read(api, source, deadline), sources))
+        self.add(logs)
+        with self._lock:
+            self._final.update(log.source.path for log in logs if is_final and not log.error)
+
+    def add(self, logs: Iterable[RawLog]) -> None:
+        """A log replaces the earlier one of its source, unless its read failed before it got as far."""
+        with self._lock:
+            for log in (each for each in logs if each.source.path not in self._final):
+                known = self._logs.get(log.source.path, log)
+                is_behind = log.error and len(log.lines) < len(known.lines)
+                self._logs[log.source.path] = dataclasses.replace(known, error=log.error) if is_behind else log
+
+    def add_problem(self, problem: str) -> None:
+        """Record why the logs of whole services are missing."""
+        with self._lock:
+            self._problems.append(problem)
+
+    def save(self, results: Path, confidential: Collection[str]) -> str:
+        """Write `results/logs/SERVICE.log`. Returns why files are missing, or ""."""
+        with self._lock:
+            logs, problems, self._problems = list(self._logs.values()), self._problems, []
+        deadline = time.thread_time() + _MASK_SECONDS
+        try:
+            files = log_files(logs, set(confidential), lambda: time.thread_time() < deadline, self.named)
+            for service, text in files.items():
+                (results / LOGS_FOLDER).mkdir(parents=True, exist_ok=True)
+                (results / LOGS_FOLDER / f"{service}.log").write_text(text, "utf-8")
+        except OSError as error:
+            problems.insert(0, one_line(error))
+        return problems[0] if problems else ""
+
+    def clear(self) -> None:
+        with self._lock:
+            self._logs, self._final, self._problems = {}, set(), []
+
+
+def bounded_log(source: LogSource, lines: Sequence[str], *, is_cut: bool = False, error: str = "") -> RawLog:
+    """Return as many of the last lines as the archive keeps of a task."""
+    count = size = 0
+    while count < min(len(lines), _MAX_LINES) and size < _MAX_BYTES:
+        count += 1
+        size += len(lines[-count])
+    return RawLog(source, lines[len(lines) - count :], is_cut or count < len(lines), error)
+
+
+def _read(api: Any, source: LogSource, deadline: float) -> RawLog:
+    if (seconds := deadline - time.monotonic()) <= 0:
+        return RawLog(source, error=f"the other logs took the {READ_SECONDS:g} s that all have")
+    data, is_cut, error = bytearray(), False, ""
+    errors: tuple[type[Exception], ...] = engine_errors()
+    try:
+        for chunk in LogReader(api, source.path, {"timestamps": 1, "tail": _MAX_LINES + 1}, seconds):
+            data += chunk
+            if len(data) > 2 * _MAX_BYTES:
+                del data[:-_MAX_BYTES]
+                is_cut = True
+    except DeadlineExceeded:
+        error = f"it did not end within {READ_SECONDS:g} s"
+    except errors as raised:
+        error = one_line(raised)
+    lines = [line.rstrip("\r") for line in data.decode(errors="replace").split("\n")]
+    # Half of a line may have half of a secret, which no mask recognises.
+    lines = lines[is_cut : -1 if error else None]
+    # A manager reports an unreachable node in a line without a timestamp.
+    error = error or next((line for line in lines if line and not TIMESTAMP.match(line)), "")
+    return bounded_log(source, without_statements(list(filter(TIMESTAMP.match, lines))), is_cut=is_cut, error=error)

@@ -1,0 +1,75 @@
+"""Reads the logs of a swarm's services into its archive."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, NamedTuple
+
+from pytest_swarm.cluster.conditions import ApiObject
+from pytest_swarm.cluster.logs.log_archive import READ_SECONDS
+from pytest_swarm.cluster.logs.log_files import LogSource, RawLog
+from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.swarm import Swarm, log_archive_of
+from pytest_swarm.runtime.one_line import one_line
+
+_MAX_TASKS = 50  # per service
+
+
+class Logged(NamedTuple):
+    """A service in the swarm. For a migration or a copy, `spec` is that of the service that it was made from."""
+
+    id: str
+    spec: Mapping[str, Any]
+    role: str = ""
+
+
+def source_of(task: ApiObject, spec: Mapping[str, Any], role: str = "") -> LogSource:
+    name, stack = spec["Name"], (spec.get("Labels") or {}).get(NAMESPACE_LABEL)
+    return LogSource(
+        service=name.removeprefix(f"{stack}_") if stack else name,
+        task=f"{name}.{task.get('Slot') or task['NodeID']}.{task['ID'][:12]}",
+        path=f"tasks/{task['ID']}",
+        spec={"Name": name, "TaskTemplate": task["Spec"]},
+        role=role,
+    )
+
+
+def keep_log(swarm: Swarm, service: Logged) -> None:
+    """Call this before removing a service: its logs are deleted with it."""
+    keep_logs(swarm, lambda: [service])
+
+
+def keep_logs(swarm: Swarm, find_services: Callable[[], Iterable[Logged]]) -> None:
+    """Read the logs of these services. A failure is recorded in the archive, and never raised."""
+    archive = log_archive_of(swarm)
+
+    def read() -> None:
+        try:
+            down = {swarm.node_ids().get(node.name) for node in swarm.nodes if node.is_down}
+            sources = []
+            for service in find_services():
+                tasks = [each for each in swarm.api.tasks(filters={"service": service.id}) if _has_started(each)]
+                tasks.sort(key=lambda each: str(each["CreatedAt"]), reverse=True)
+                for number, task in enumerate(tasks):
+                    source = source_of(task, service.spec, service.role)
+                    if task["NodeID"] in down:  # the request would hang
+                        archive.add([RawLog(source, error="its node is down")])
+                    elif number >= _MAX_TASKS:
+                        archive.add([RawLog(source, error=f"only the latest {_MAX_TASKS} tasks are read")])
+                    else:
+                        sources.append(source)
+            archive.read(swarm.api, sources)
+        except Exception as error:  # noqa: BLE001 - a missing log must not end a release or change its verdict
+            archive.add_problem(one_line(error))
+
+    # Without a quorum, the requests that list the tasks last until the client's long timeout.
+    thread = threading.Thread(target=read, name="swarm-logs", daemon=True)
+    thread.start()
+    thread.join(2 * READ_SECONDS)
+    if thread.is_alive():
+        archive.add_problem(f"the managers did not respond within {2 * READ_SECONDS:g} s")
+
+
+def _has_started(task: ApiObject) -> bool:
+    return bool((task["Status"].get("ContainerStatus") or {}).get("ContainerID"))

@@ -1,0 +1,134 @@
+"""Runs the probe on the node of a task, and adds what the node's engine saw of the stop."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import dataclasses
+import functools
+import json
+from collections.abc import Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+import msgspec
+
+from pytest_swarm.cluster.node import Node
+from pytest_swarm.cluster.service_spec import stop_grace_seconds
+from pytest_swarm.cluster.shutdown.observation import Observation
+from pytest_swarm.cluster.shutdown.traffic import Traffic
+from pytest_swarm.cluster.swarm import ShutdownNotTested
+from pytest_swarm.runtime.host.engine_client import engine_errors
+
+MAX_GRACE_SECONDS = 600.0
+"""A task with a longer grace period is killed after this time, which leaves its shutdown untested."""
+_EXIT_EVENT_SECONDS = 10.0
+_TIMEOUTS_PER_STOP = 8
+_PROBE_MODULES = ("kernel", "clients", "stop")
+_LOADER = """\
+import json, os, sys, types
+for name, source in json.loads(os.environ["PROBE"]):
+    module = sys.modules[name] = types.ModuleType(name)
+    exec(source, vars(module))
+module.main(json.loads(os.environ["PLAN"]))
+"""
+"""The plan is in the environment, because command lines are logged, and its headers may hold secrets."""
+
+
+@dataclasses.dataclass(frozen=True)
+class RunningTask:
+    """A task and its container on a node."""
+
+    node: Node
+    container: Mapping[str, Any]
+    """As `docker inspect` shows it. Its configuration includes that of the image."""
+    grace: float
+    start_seconds: float
+    """How long the task may still need until it serves requests."""
+
+    @classmethod
+    def of(cls, task: Mapping[str, Any], node: Node, start_seconds: float) -> RunningTask:
+        container = node.client.api.inspect_container(task["Status"]["ContainerStatus"]["ContainerID"])
+        return cls(node, container, stop_grace_seconds({"TaskTemplate": task["Spec"]}), start_seconds)
+
+    @property
+    def stop_signal(self) -> str:
+        return str(self.container["Config"].get("StopSignal") or "SIGTERM")
+
+
+def stop(task: RunningTask, traffic: Traffic, server_signal: str = "") -> Observation:
+    """Stop the task with its own signal, or send `server_signal` straight to its server. Raises ShutdownNotTested."""
+    filters = {"container": task.container["Id"], "event": ["kill", "die"]}
+    events = task.node.client.api.events(filters=filters, decode=True)
+    with ThreadPoolExecutor(1, "shutdown") as threads:
+        try:
+            exit_event = threads.submit(_read_exit, events)
+            observation = _run_probe(task, _plan(task, traffic, server_signal))
+            with contextlib.suppress(TimeoutError, *engine_errors()):  # the exit code only adds to the explanation
+                observation = msgspec.structs.replace(observation, **exit_event.result(_EXIT_EVENT_SECONDS))
+        finally:
+            events.close()
+    if observation.was_killed and task.grace > MAX_GRACE_SECONDS:
+        raise ShutdownNotTested(f"the task was still running {MAX_GRACE_SECONDS:g} s after {observation.signal}")
+    return observation
+
+
+def _read_exit(events: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
+    """The probe signals the task directly, so any `kill` event comes from the orchestrator."""
+    seen: dict[str, Any] = {}
+    for event in events:
+        if event["Action"] == "die":
+            return {**seen, "exit_code": int(event["Actor"]["Attributes"]["exitCode"])}
+        seen["was_signalled_again"] = True
+    return seen
+
+
+def _plan(task: RunningTask, traffic: Traffic, server_signal: str) -> dict[str, Any]:
+    grace = min(task.grace, MAX_GRACE_SECONDS)
+    requests = [
+        {
+            "scheme": route.request.scheme,
+            "method": route.method,
+            "path": route.path,
+            "headers": dict(route.request.headers),
+            "body": None if route.request.body is None else base64.b64encode(route.request.body).decode("ascii"),
+            "tls_name": route.request.server_name or "",
+            "expect": sorted(route.request.expect),
+        }
+        for route in traffic.routes
+    ]
+    return {
+        "pid": task.container["State"]["Pid"],
+        "signal": server_signal or task.stop_signal,
+        "signals_server": bool(server_signal),
+        "grace": grace,
+        "start_seconds": task.start_seconds,
+        "port": traffic.port,
+        "requests": requests,
+        "accepts_any_status": traffic.accepts_any_status,
+        "timeout": traffic.timeout,
+        "deadline": task.start_seconds + _TIMEOUTS_PER_STOP * traffic.timeout + grace + _EXIT_EVENT_SECONDS,
+    }
+
+
+def _run_probe(task: RunningTask, plan: Mapping[str, Any]) -> Observation:
+    if not plan["pid"]:
+        raise ShutdownNotTested("the task exited before it was stopped")
+    command = ["nsenter", f"--net=/proc/{plan['pid']}/ns/net", "python3", "-ISc", _LOADER]
+    environment = {"PROBE": _probe_source(), "PLAN": json.dumps(plan)}
+    status, output = task.node.container.exec_run(command, environment=environment)
+    last_line = output.decode(errors="replace").strip().rpartition("\n")[2]
+    if status != 0 or not last_line.startswith("{"):
+        raise ShutdownNotTested(f"the probe on {task.node.name} exited with status {status}: {last_line}".rstrip(": "))
+    result = json.loads(last_line)
+    if "reason" in result:
+        raise ShutdownNotTested(result["reason"])
+    return msgspec.convert(result["observation"], Observation)
+
+
+@functools.cache
+def _probe_source() -> str:
+    folder = Path(__file__).with_name("probe")
+    package = f"{__package__}.probe"
+    return json.dumps([(f"{package}.{name}", (folder / f"{name}.py").read_text("utf-8")) for name in _PROBE_MODULES])

@@ -1,0 +1,100 @@
+"""Chooses the requests that a task receives while it stops. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Mapping
+from typing import Any
+
+from pytest_swarm.analysis.load_settings.keywords import RequestOptions
+from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings, parse_settings
+from pytest_swarm.runtime.arguments import read_keywords
+from pytest_swarm.runtime.values import BadArgument
+from swarm_loadgen.config import METHODS_WITH_BODY, SAFE_METHODS, Route
+from swarm_loadgen.markers import PLACEHOLDER
+from swarm_loadgen.request import Request
+
+_USER_AGENT = "swarm-rollout"
+_MAX_BODY_BYTES = 64 * 1024
+_TIMEOUT_MARGIN = 2.0
+
+
+@dataclasses.dataclass(frozen=True)
+class Traffic:
+    """The requests to try, in order. The first that the task serves is used."""
+
+    routes: tuple[Route, ...]
+    own: int
+    """How many of the first routes are the user's own request."""
+    port: int | None
+    """The container's port; None tries each one that it listens on."""
+    timeout: float
+    accepts_any_status: bool = False
+    """Whether a status below 500 will do if no request gets the expected one."""
+
+
+def traffic_of_keywords(keywords: Mapping[str, Any], publish: Mapping[int, int], address: str) -> Traffic:
+    """Return exactly the request of `Service.check_shutdown`. Raises BadLoad."""
+    try:
+        read_keywords("check_shutdown", keywords, dict.fromkeys(RequestOptions.__annotations__, Any))
+    except BadArgument as error:
+        raise BadLoad(*error.args) from None
+    settings = parse_settings(keywords)
+    request = settings.request
+    if request.body is None and settings.method in METHODS_WITH_BODY:
+        request = dataclasses.replace(request, body=b"")
+    if len(request.body or b"") > _MAX_BODY_BYTES:
+        raise BadLoad(f"body is larger than {_MAX_BODY_BYTES // 1024} KiB: test the shutdown with a smaller one")
+    route = Route(settings.method, settings.path, _addressed(request, address), 0, 0.0)
+    return Traffic((route,), 1, _container_port(settings.port, publish), settings.read_timeout)
+
+
+def traffic_of_load(
+    settings: LoadSettings, publish: Mapping[int, int] | None, address: str, slowest: float, *, is_measured: bool
+) -> Traffic:
+    """Return the load's request if it is a read, and `GET /` as the fallback: a write would change the data.
+
+    `publish` is None if the load did not go straight to the service. `slowest` is the load's longest latency.
+    """
+    read = _slowest_read(settings) if is_measured else None
+    headers = settings.request.headers if is_measured else {}
+    root = Route("GET", "/", Request(headers=headers), 0, 0.0)
+    # Behind a proxy, the load's scheme says nothing about the task's.
+    schemes = ("http", "https") if publish is None else (settings.scheme,)
+    routes = [
+        dataclasses.replace(route, request=dataclasses.replace(_addressed(route.request, address), scheme=scheme))
+        for route in filter(None, (read, root))
+        for scheme in schemes
+    ]
+    return Traffic(
+        tuple(routes),
+        own=len(schemes) if read else 0,
+        port=None if publish is None else _container_port(settings.port, publish),
+        timeout=2 * slowest + _TIMEOUT_MARGIN,
+        accepts_any_status=True,
+    )
+
+
+def _slowest_read(settings: LoadSettings) -> Route | None:
+    if settings.locustfile is not None:
+        return None
+    by_latency = sorted(settings.routes, key=lambda route: -(route.seconds or 0.0))
+    routes = [route.as_route(settings.request) for route in by_latency]
+    for route in routes or [Route(settings.method, settings.path, settings.request, 0, 0.0)]:
+        if route.method in SAFE_METHODS and PLACEHOLDER not in route.path and route.request.body is None:
+            return route
+    return None
+
+
+def _container_port(port: int | None, publish: Mapping[int, int]) -> int | None:
+    if port is None:
+        return next(iter(publish.values()), None)
+    return publish.get(port, port)
+
+
+def _addressed(request: Request, address: str) -> Request:
+    """Add the Host header that a load sends: applications may refuse any other."""
+    request = request.with_user_agent(_USER_AGENT)
+    if request.host_header:
+        return request
+    return dataclasses.replace(request, headers={**request.headers, "Host": address})

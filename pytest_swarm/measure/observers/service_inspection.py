@@ -1,0 +1,207 @@
+"""Collects the facts that explain lost requests from a service's specification, image and running containers."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import re
+import signal
+import time
+from collections.abc import Mapping, Set
+from typing import TYPE_CHECKING, Any
+
+from pytest_swarm.analysis.fixes import Form
+from pytest_swarm.analysis.healthchecks import Command, candidate_checks
+from pytest_swarm.analysis.service_facts import INITS, PHP_FPM, SHELLS, Server, ServiceFacts, StopFacts, server_named
+from pytest_swarm.cluster.conditions import is_running
+from pytest_swarm.cluster.image_names import tag_or_digest
+from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL, image_of, stop_grace_seconds, update_policy
+from pytest_swarm.load.launcher import has_local_network
+from pytest_swarm.measure.observers.listening_ports import listening_ports
+from pytest_swarm.runtime.host.engine_client import engine_errors
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
+
+if TYPE_CHECKING:
+    from pytest_swarm.cluster.engines import Engine
+    from pytest_swarm.cluster.local import Cluster
+    from pytest_swarm.cluster.service import Service
+    from pytest_swarm.cluster.swarm import Swarm
+
+_CANNOT_RUN = (126, 127, 128)  # exit statuses of a command that the container lacks
+_CHECK_SECONDS = 5.0
+_ALL_CHECKS_SECONDS = 20.0
+_BEFORE_COMMAND = re.compile(r"-\w*c|--|[^-].*|")
+"""What may precede a command: a shell's `-c`, an init's `--` or an entrypoint, but no other option."""
+_CAUGHT_SIGNALS = re.compile(r"^SigCgt:\s*([0-9a-f]+)$", re.MULTILINE)
+
+
+def facts_from_spec(spec: Mapping[str, Any], engine: Engine, *, is_proxied: bool) -> ServiceFacts:
+    """Return the facts that the specification alone provides."""
+    mounts = ((spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}).get("Mounts") or ()
+    endpoint = spec.get("EndpointSpec") or {}
+    ports = endpoint.get("Ports") or [{}]
+    labels = spec.get("Labels") or {}
+    facts = ServiceFacts(
+        replicas=((spec.get("Mode") or {}).get("Replicated") or {}).get("Replicas", 0),
+        order=update_policy(spec).order,
+        parallelism=update_policy(spec).parallelism,
+        has_healthcheck=False,
+        target_port=ports[0].get("TargetPort", 80),
+        is_proxied=is_proxied,
+        # Within a stack, other services use the name from the compose file.
+        name=str(spec.get("Name") or "web").removeprefix(f"{labels.get(NAMESPACE_LABEL, '')}_"),
+        labels=frozenset(labels),
+        is_dnsrr=endpoint.get("Mode") == "dnsrr",
+        awaits_listening=engine.name == "orchestrator" and labels.get("swarm.readiness") != "off",
+        shares_data=any(mount.get("Type") != "tmpfs" and not mount.get("ReadOnly") for mount in mounts),
+        # If the engine supports only host mode, the user did not choose it.
+        has_host_ports=engine.publish_mode() != "host" and any(port.get("PublishMode") == "host" for port in ports),
+    )
+    return _with_healthcheck(facts, spec, {})
+
+
+def form_of(cluster: Swarm, spec: Mapping[str, Any]) -> Form:
+    """Only a local cluster has `deploy`, and a service outside a stack is taken to come from it."""
+    is_of_stack = NAMESPACE_LABEL in (spec.get("Labels") or {})
+    return Form.DEPLOY if has_local_network(cluster) and not is_of_stack else Form.COMPOSE
+
+
+def _with_healthcheck(facts: ServiceFacts, spec: Mapping[str, Any], image: Mapping[str, Any]) -> ServiceFacts:
+    """Add whether there is a healthcheck, from the specification or else from the image."""
+    container = (spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}
+    tests = [(source.get("Healthcheck") or {}).get("Test") for source in (container, image)]
+    test = next(filter(None, tests), ["NONE"])
+    return dataclasses.replace(facts, has_healthcheck=test[0] != "NONE")
+
+
+def signal_name(given: str) -> str:
+    """Normalize a signal: Docker accepts `SIGQUIT`, `quit` and `3`."""
+    if given.isdecimal():
+        with contextlib.suppress(ValueError):
+            return signal.Signals(int(given)).name
+    return f"SIG{given.upper().removeprefix('SIG')}"
+
+
+def add_container_facts(facts: ServiceFacts, cluster: Swarm, service: Service, path: str = "/") -> ServiceFacts:
+    """Add facts from the image and a running container. Never runs a command in an existing swarm's containers."""
+    with contextlib.suppress(*engine_errors(), KeyError, RuntimeError, ValueError):
+        spec = service.inspect()["Spec"]
+        if not has_local_network(cluster):
+            image = cluster.api.inspect_image(image_of(spec))["Config"]
+            server = _server_of_command(spec["TaskTemplate"]["ContainerSpec"], image)
+            return _with_server(_with_healthcheck(facts, spec, image), server)
+        if running := [task for task in service.tasks() if is_running(task)]:
+            facts = _with_healthcheck(facts, spec, _container_config(cluster, running[0]))
+            facts = _with_server(facts, _server_of_process(*_main_process(cluster, running[0])))
+            if not service.published_ports:
+                ports = [listening_ports(read_proc(cluster, task, "net/tcp", "net/tcp6")) for task in running]
+                port = min(set().union(*ports), default=facts.target_port)
+                facts = dataclasses.replace(facts, target_port=port, listens=all(ports))
+            if facts.listens:
+                facts = dataclasses.replace(
+                    facts, check=_find_healthcheck(cluster, running[0], facts.target_port, path)
+                )
+    return facts
+
+
+def _with_server(facts: ServiceFacts, server: Server | None) -> ServiceFacts:
+    return dataclasses.replace(facts, speaks_http=server is not PHP_FPM)  # PHP-FPM speaks FastCGI.
+
+
+def declared_stop(task: Mapping[str, Any], image: Mapping[str, Any]) -> StopFacts:
+    """Return how a task is stopped, according to its specification and the configuration of its image."""
+    container = task["Spec"]["ContainerSpec"]
+    return StopFacts(
+        image=tag_or_digest(container["Image"]),
+        signal=signal_name(container.get("StopSignal") or image.get("StopSignal") or "SIGTERM"),
+        grace_seconds=stop_grace_seconds({"TaskTemplate": task["Spec"]}),
+        server=_server_of_command(container, image),
+    )
+
+
+def inspected_stop(cluster: Cluster, task: Mapping[str, Any]) -> StopFacts:
+    """Return how a running task is stopped, according to its container and its main process."""
+    program, caught = _main_process(cluster, task)
+    facts = declared_stop(task, _container_config(cluster, task))
+    is_behind_shell = program in SHELLS and facts.signal not in caught
+    return dataclasses.replace(facts, server=_server_of_process(program, caught), is_behind_shell=is_behind_shell)
+
+
+def _server_of_command(container: Mapping[str, Any], image: Mapping[str, Any]) -> Server | None:
+    entrypoint = container.get("Command") or image.get("Entrypoint") or []
+    argv = [*entrypoint, *(container.get("Args") or ([] if container.get("Command") else image.get("Cmd")) or [])]
+    commands = [word for before, word in zip(["", *argv], argv, strict=False) if _BEFORE_COMMAND.fullmatch(before)]
+    # A shell gets a whole command as one argument: `exec nginx -g 'daemon off;'`.
+    programs = [word.removeprefix("exec ").partition(" ")[0].rpartition("/")[2] for word in commands]
+    # `httpd` is ambiguous: BusyBox has one too.
+    servers = [server_named(program) for program in programs if program != "httpd"]
+    return next(filter(None, servers), None)
+
+
+def _server_of_process(program: str, caught: Set[str]) -> Server | None:
+    server = server_named(program)
+    return server if server and server.signal in caught else None
+
+
+def _container_config(cluster: Cluster, task: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the container's configuration, which includes the image's."""
+    container = task["Status"]["ContainerStatus"]["ContainerID"]
+    return dict(cluster.node_of(task).client.api.inspect_container(container)["Config"])
+
+
+def _main_process(cluster: Cluster, task: Mapping[str, Any]) -> tuple[str, set[str]]:
+    """Return the program that receives the stop signal, and the signals that it handles."""
+    program, caught = process_of(read_proc(cluster, task, "status", "cmdline"))
+    if program not in INITS:
+        return program, caught
+    pid = task["Status"]["ContainerStatus"]["PID"]
+    child = int(read_proc(cluster, task, f"task/{pid}/children").split()[0])
+    return process_of(read_proc(cluster, task, "status", "cmdline", pid=child))
+
+
+def process_of(text: str) -> tuple[str, set[str]]:
+    """Parse /proc/PID/status followed by /proc/PID/cmdline; return the program's name and the signals it handles."""
+    caught = _CAUGHT_SIGNALS.search(text)
+    mask = int(caught[1], 16) if caught else 0
+    # Servers overwrite their command line: `nginx: master process nginx -g ...`.
+    program = re.split(r"[\0 :]", text.rpartition("\n")[2])[0].rpartition("/")[2]
+    return program, {each.name for each in signal.Signals if mask >> (each - 1) & 1}
+
+
+def read_proc(cluster: Cluster, task: Mapping[str, Any], *files: str, pid: int | None = None) -> str:
+    """Read files from /proc on the task's node, by default those of the task's main process."""
+    pid = pid or int(task["Status"]["ContainerStatus"]["PID"])
+    return cluster.node_of(task).read_command(["cat", *(f"/proc/{pid}/{file}" for file in files)])
+
+
+def _find_healthcheck(cluster: Cluster, task: Mapping[str, Any], port: int, path: str) -> Command | None:
+    """Return the first healthcheck that passes in the task; an empty command if all fail, None on timeout."""
+    api, container = cluster.node_of(task).client.api, task["Status"]["ContainerStatus"]["ContainerID"]
+    missing: set[str] = set()
+    deadline = time.monotonic() + _ALL_CHECKS_SECONDS
+    for check in candidate_checks(port, path):
+        if check[0] in missing:
+            continue
+        if time.monotonic() > deadline:
+            return None
+        status = _exit_status(api, container, check)
+        if status == 0:
+            return check
+        if status in _CANNOT_RUN:
+            missing.add(check[0])
+    return ()
+
+
+def _exit_status(api: Any, container: str, command: Command) -> int | None:
+    """Run a command in a container and return its exit status, or None on timeout."""
+    run = api.exec_create(container, list(command))["Id"]
+    with contextlib.suppress(*engine_errors()):  # the exit status also shows a failure to start
+        api.exec_start(run, detach=True)
+
+    def exited() -> Done[int] | NotYet:
+        status = api.exec_inspect(run)["ExitCode"]
+        return NotYet("still running") if status is None else Done(int(status))
+
+    with contextlib.suppress(DeadlineExceeded):
+        return wait_until(exited, what="the healthcheck", timeout=_CHECK_SECONDS, interval=0.05)
+    return None

@@ -1,0 +1,94 @@
+"""Records how the tasks of a service were stopped.
+
+When a load ends, the processes of the stopped version are gone. So each version is inspected once, in the background,
+as soon as the desired state of its first task is shutdown.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import json
+import threading
+from collections.abc import Sequence
+
+from pytest_swarm.analysis.service_facts import StopFacts
+from pytest_swarm.cluster.conditions import ApiObject, is_running, state_of
+from pytest_swarm.cluster.service_spec import image_of
+from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.load.launcher import has_local_network
+from pytest_swarm.measure.observers.service_inspection import declared_stop, inspected_stop
+from pytest_swarm.runtime.host.engine_client import engine_errors
+
+_INSPECTION_SECONDS = 2.0  # an inspection takes longer only on a node that a fault has frozen
+_EXITED = ("shutdown", "complete", "failed")
+
+
+class StoppedTasks:
+    """`on_tasks` follows the service's observer."""
+
+    def __init__(self, swarm: Swarm) -> None:
+        self._swarm = swarm
+        self._ran: dict[str, ApiObject] = {}
+        """The latest state of each task that was seen running, oldest task first."""
+        self._inspections: dict[str, threading.Thread] = {}
+        self._versions: dict[str, StopFacts] = {}
+
+    def on_tasks(self, tasks: Sequence[ApiObject]) -> None:
+        for task in tasks:
+            if state_of(task) == "running" or task["ID"] in self._ran:
+                self._ran[task["ID"]] = task
+        for task in self._ran.values():
+            if not is_running(task) and (version := _version_of(task)) not in self._inspections:
+                self._start_inspection(version)
+
+    def facts(self) -> dict[str, StopFacts]:
+        """Return the facts of each task that ran, by id. One that was deleted at once may never be seen stopping."""
+        for inspection in list(self._inspections.values()):
+            inspection.join(_INSPECTION_SECONDS)
+        facts = {}
+        for task_id, task in dict(self._ran).items():
+            version = _version_of(task)
+            if version not in self._versions:
+                self._versions[version] = self._declared(task)
+            facts[task_id] = dataclasses.replace(self._versions[version], exit_code=self._exit_code(task))
+        return facts
+
+    def _start_inspection(self, version: str) -> None:
+        alive = [task for task in self._ran.values() if state_of(task) == "running" and _version_of(task) == version]
+        # A task that is not stopping yet is the best witness: it cannot exit during the inspection.
+        alive.sort(key=is_running, reverse=True)
+        inspection = threading.Thread(target=self._inspect, args=(version, alive), name="stopped-tasks", daemon=True)
+        inspection.start()
+        self._inspections[version] = inspection
+
+    def _inspect(self, version: str, tasks: Sequence[ApiObject]) -> None:
+        if not has_local_network(self._swarm):
+            return
+        for task in tasks:
+            with contextlib.suppress(*engine_errors(), LookupError, RuntimeError, ValueError):
+                self._versions[version] = inspected_stop(self._swarm, task)
+                return
+
+    def _exit_code(self, task: ApiObject) -> int | None:
+        if state_of(task) not in _EXITED:
+            return None
+        with contextlib.suppress(*engine_errors(), KeyError, ValueError):
+            status = task["Status"]["ContainerStatus"]
+            if self._swarm.engine.name == "docker":
+                return int(status["ExitCode"])
+            # swarmd reports 0 for every task that it has stopped, so only the container has the exit code.
+            if has_local_network(self._swarm) and not (node := self._swarm.node_of(task)).is_down:
+                return int(node.client.api.inspect_container(status["ContainerID"])["State"]["ExitCode"])
+        return None
+
+    def _declared(self, task: ApiObject) -> StopFacts:
+        image = {}
+        with contextlib.suppress(*engine_errors(), KeyError):
+            image = self._swarm.api.inspect_image(image_of({"TaskTemplate": task["Spec"]}))["Config"]
+        return declared_stop(task, image)
+
+
+def _version_of(task: ApiObject) -> str:
+    """Tasks with the same image may still differ in their command or their stop signal."""
+    return json.dumps(task["Spec"], sort_keys=True)

@@ -1,0 +1,197 @@
+"""Looks into a running container through the Engine API alone: the engine may be remote, and the image has no shell."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import dataclasses
+import functools
+import json
+import math
+import select
+import struct
+import tarfile
+import time
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from typing import IO, TYPE_CHECKING, Any, NamedTuple
+
+from pytest_swarm.runtime.errors import SwarmError
+from pytest_swarm.runtime.host.engine_client import engine_errors
+
+if TYPE_CHECKING:
+    import docker
+
+_MAX_OUTPUT_BYTES = 64 << 20
+_MAX_TEXT_BYTES = 4096
+_SEND_BYTES = 16 << 10
+_RUN_SECONDS = 30.0
+_NOT_FOUND = 404
+_FRAME = struct.Struct(">BxxxL")
+_STDOUT = 1
+_LIST_PROCESSES = 'for each in /proc/[0-9]*/comm; do read -r name <"$each" && echo "$name"; done; exit 0'
+
+
+class Unreadable(SwarmError):
+    """A database could not be read."""
+
+
+def read_errors() -> tuple[type[Exception], ...]:
+    """Return what reading from a container may raise."""
+    return (*engine_errors(), Unreadable, tarfile.TarError, RuntimeError, LookupError, TypeError)
+
+
+class Output(NamedTuple):
+    status: int | None
+    """None if the command was still running."""
+    text: str
+    errors: str
+
+
+@dataclasses.dataclass(frozen=True)
+class Container:
+    """A running container of a service, and the client of the engine that runs it."""
+
+    service: str
+    api: docker.APIClient
+    id: str
+
+    @functools.cached_property
+    def details(self) -> Mapping[str, Any]:
+        return dict(self.api.inspect_container(self.id))
+
+    @property
+    def variables(self) -> dict[str, str]:
+        return dict(each.partition("=")[::2] for each in self.details["Config"].get("Env") or ())
+
+    def processes(self) -> list[tuple[str, str]]:
+        """Return the name and the command line of each process."""
+        from docker.errors import APIError
+
+        try:
+            # The engine runs its own host's `ps`, which may be BusyBox's.
+            rows = self.api.top(self.id, "-e -o pid,comm,args")["Processes"] or ()
+        except APIError as error:
+            # Without cgroups, a rootless engine cannot list them.
+            if not error.is_server_error() or (output := self.run(["sh", "-c", _LIST_PROCESSES])).status:
+                raise
+            return [(name, name) for name in output.text.splitlines()]
+        return [(row[1], row[-1]) for row in rows]
+
+    def run(
+        self, command: Sequence[str], environment: Mapping[str, str] | None = None, seconds: float = _RUN_SECONDS
+    ) -> Output:
+        """Run a program. Its output is cut off if it is too long, or still arrives after `seconds`."""
+        run = self.api.exec_create(self.id, list(command), environment=environment)["Id"]
+        with self._start(run) as response:
+            return self._output(run, _frames(response.raw.read, seconds))
+
+    def stream(self, command: Sequence[str], environment: Mapping[str, str], seconds: float) -> Generator[bytes]:
+        """Run a program, and yield its standard output for at most `seconds`."""
+        with self._start(self.api.exec_create(self.id, list(command), environment=environment)["Id"]) as response:
+            yield from (data for stream, data in _frames(response.raw.read, seconds) if stream == _STDOUT)
+
+    def feed(
+        self, command: Sequence[str], environment: Mapping[str, str], data: Iterable[bytes], seconds: float
+    ) -> Output:
+        """As `run`, with `data` as the input. That must make the program exit: TLS cannot close half a connection."""
+        run = self.api.exec_create(self.id, list(command), environment=environment, stdin=True)["Id"]
+        stream = self.api.exec_start(run, socket=True)
+        connection = getattr(stream, "_sock", stream)
+        chunks = iter(data)
+        unsent = next(chunks, b"")
+
+        def read(size: int) -> bytes:
+            """Send while there is nothing to read: a program whose output is not read stops reading."""
+            nonlocal unsent
+            received = b""
+            while len(received) < size:
+                while unsent and select.select([connection], [connection], [], seconds)[:2] == ([], [connection]):
+                    unsent = unsent[connection.send(unsent[:_SEND_BYTES]) :] or next(chunks, b"")
+                if not (chunk := connection.recv(size - len(received))):
+                    break
+                received += chunk
+            return received
+
+        with contextlib.closing(connection), contextlib.closing(stream._response):
+            connection.settimeout(seconds)
+            return self._output(run, _frames(read, seconds))
+
+    def follow(self) -> Generator[bytes]:
+        """Return the container's output from now until it stops. Unlike its log, this is never rotated."""
+        url, options = self._url(f"containers/{self.id}/attach"), {"stream": 1, "stdout": 1, "stderr": 1}
+        response = self.api.post(url, params=options, stream=True, timeout=_RUN_SECONDS)
+        response.raise_for_status()
+        self.api._disable_socket_timeout(self.api._get_raw_response_socket(response))
+
+        def chunks() -> Generator[bytes]:
+            with response:
+                if self.details["Config"].get("Tty"):
+                    yield from (line.replace(b"\r\n", b"\n") for line in iter(response.raw._fp.readline, b""))
+                else:
+                    yield from (data for _, data in _frames(response.raw.read, math.inf))
+
+        return chunks()
+
+    def stat(self, path: str) -> Mapping[str, Any] | None:
+        """Return a file's `size`, `mtime`, `mode` and `linkTarget`, or None if it does not exist."""
+        response = self.api.head(self._archive_url, params={"path": path}, timeout=_RUN_SECONDS)
+        header = response.headers.get("X-Docker-Container-Path-Stat")
+        return dict(json.loads(base64.b64decode(header))) if header else None
+
+    @contextlib.contextmanager
+    def archive(self, path: str) -> Iterator[Iterator[tuple[tarfile.TarInfo, IO[bytes] | None]]]:
+        """Stream the entries at and below `path`, if it exists. Leaving the block ends the download."""
+        # Compressing would take the engine longer than sending.
+        options = {"params": {"path": path}, "headers": {"Accept-Encoding": "identity"}, "timeout": _RUN_SECONDS}
+        with self.api.get(self._archive_url, stream=True, **options) as response:
+            if response.status_code == _NOT_FOUND:
+                yield iter(())
+                return
+            response.raise_for_status()
+            with tarfile.open(fileobj=response.raw, mode="r|", bufsize=1 << 16) as entries:
+                yield ((each, entries.extractfile(each) if each.isfile() else None) for each in entries)
+
+    def read_text(self, path: str) -> str:
+        """Return the beginning of a file, or "" if it cannot be read."""
+        with contextlib.suppress(*read_errors()), self.archive(path) as entries:
+            _, file = next(entries, (None, None))
+            if file and (content := file.read(_MAX_TEXT_BYTES)):
+                return content.decode(errors="replace")
+        # An archive does not follow a link, and lacks what is in memory, such as the secrets of Docker's swarm mode.
+        with contextlib.suppress(*read_errors()):
+            output = self.run(["head", "-c", str(_MAX_TEXT_BYTES), path])
+            return "" if output.status else output.text
+        return ""
+
+    @contextlib.contextmanager
+    def _start(self, run: str) -> Iterator[Any]:
+        # docker-py reads the bare socket, and so loses output that arrives together with the headers.
+        url, body = self._url(f"exec/{run}/start"), {"Detach": False, "Tty": False}
+        with self.api.post(url, json=body, stream=True, timeout=_RUN_SECONDS) as response:
+            response.raise_for_status()
+            yield response
+
+    def _output(self, run: str, frames: Iterator[tuple[int, bytes]]) -> Output:
+        text, errors = bytearray(), bytearray()
+        for stream, data in frames:
+            (text if stream == _STDOUT else errors).extend(data)
+            if len(text) + len(errors) > _MAX_OUTPUT_BYTES:
+                break
+        status = self.api.exec_inspect(run)["ExitCode"]
+        return Output(status, text.decode(errors="replace"), errors.decode(errors="replace"))
+
+    def _url(self, path: str) -> str:
+        return f"{self.api.base_url}/v{self.api.api_version}/{path}"
+
+    @property
+    def _archive_url(self) -> str:
+        return self._url(f"containers/{self.id}/archive")
+
+
+def _frames(read: Callable[[int], bytes], seconds: float) -> Iterator[tuple[int, bytes]]:
+    deadline = time.monotonic() + seconds
+    while len(header := read(_FRAME.size)) == _FRAME.size:
+        stream, size = _FRAME.unpack(header)
+        yield stream, read(size)
+        if time.monotonic() > deadline:
+            return

@@ -1,0 +1,193 @@
+"""Starts the old version of a Compose file on the user's engine, and removes everything afterwards."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.load.proxy_route import NO_ROUTE
+from pytest_swarm.measure.saved_logs import notes_on_logs
+from pytest_swarm.release.skew.compose.backend import ComposeBackend
+from pytest_swarm.release.skew.compose.containers import POLL_SECONDS
+from pytest_swarm.release.skew.compose.engine import Engine, owning
+from pytest_swarm.release.skew.compose.entrance import Entrance, NoEntrance, entrances_of, main_of, web_ports
+from pytest_swarm.release.skew.compose.initial_data import InitialData, NotForOldVersion
+from pytest_swarm.release.skew.compose.project import Project, create_project
+from pytest_swarm.release.skew.compose.release import command_service, plan_release
+from pytest_swarm.release.skew.compose.stack import Stack
+from pytest_swarm.release.skew.compose.start_failures import explanations
+from pytest_swarm.release.skew.compose.startup import is_placeholder, wait_until_all_started
+from pytest_swarm.release.skew.compose.suite_runner import SuiteRunner
+from pytest_swarm.release.skew.core.backend import START_SECONDS
+from pytest_swarm.release.skew.replay.versions import Probe, Version, public_origin, upstream_at
+from pytest_swarm.release.stack.accessories import is_store
+from pytest_swarm.release.stack.dormant import with_dormant_migration
+from pytest_swarm.release.stack.migrations import may_migrate
+from pytest_swarm.release.stack.release_plan import ReleaseRequest
+from pytest_swarm.release.stack.stack import NotStarted, starting
+from pytest_swarm.release.stack.start_order import awaited_until_healthy, is_optional
+from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.host.folders import staging_folder
+from pytest_swarm.runtime.progress import Progress
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
+
+
+@dataclasses.dataclass(frozen=True)
+class ComposeConfig:
+    """`through` is SERVICE, SERVICE:PORT or :PORT; by default, a service that publishes a port gets the requests."""
+
+    files: Sequence[Path]
+    release: ReleaseRequest
+    workload: LoadSettings
+    through: str = ""
+    start_timeout: float | None = None
+    results: Path | None = None
+    """The folder in which the logs are saved if the old version does not start."""
+    run_in: str = ""
+    """The service in which the tests run."""
+    needs_entrance: bool = True
+    """Otherwise the stack may publish no web port or, with `run_in`, one that never responds."""
+    seeds: Sequence[Sequence[str]] = dataclasses.field(default=(), repr=False)
+    """Commands to run in the old version, once it has its schema."""
+
+
+@contextlib.contextmanager
+def deployed(
+    engine: Engine, config: ComposeConfig, progress: Progress, notes: Callable[..., None]
+) -> Iterator[ComposeBackend]:
+    """Raises BadStack, and NotStarted if the old version does not serve."""
+    shown: set[str] = set()
+
+    def once(*lines: str) -> None:
+        notes(*(each for each in lines if each not in shown))
+        shown.update(lines)
+
+    with contextlib.ExitStack() as resources:
+        try:
+            backend = resources.enter_context(_deployed(engine, config, config.release.migrate, progress, once))
+        except NotForOldVersion as reason:
+            notes(str(reason))
+            engine.started.clear()
+            backend = resources.enter_context(_deployed(engine, config, (), progress, once))
+        yield backend
+
+
+@contextlib.contextmanager
+def _deployed(
+    engine: Engine, config: ComposeConfig, migrate: Sequence[str], progress: Progress, notes: Callable[..., None]
+) -> Iterator[ComposeBackend]:
+    with contextlib.ExitStack() as resources:
+        resources.enter_context(owning(engine, progress))
+        if config.release.names:
+            engine.log_archive.named = config.release.names.apply
+        with progress.durations.of("creating the stack"), staging_folder(engine.owner) as folder:
+            files, request, dormant = with_dormant_migration(
+                config.files, config.release, folder, progress, config.run_in
+            )
+            project = create_project(engine, files, request, progress, dormant.runner)
+        notes(*dormant.notes, *project.notes)
+        main = main_of(project.before, project.members, project.new, request, config.through.partition(":")[0])
+        entrance, entrances = None, []
+        no_entrance: ExpectedError | None = None
+        try:
+            entrances = entrances_of(project.before, main, config.through, config.workload.destination)
+        except NoEntrance as error:
+            if config.needs_entrance:
+                raise
+            no_entrance = error
+        stack = Stack(project, config.start_timeout or START_SECONDS)
+        front = {main, *(each.service for each in entrances)}
+        stack.dispensable = _helpers(project) - front
+        if may_not_serve := bool(config.run_in) and not config.needs_entrance:
+            stack.dispensable |= {*front, config.run_in}
+        data = InitialData(stack, command_service(project, request, main, config.run_in), front, progress)
+        resources.callback(stack.tunnel.close)
+        progress("starting the old version")
+        try:
+            with progress.durations.of("starting the old version"), starting():
+                data.up(migrate, config.seeds)
+                try:
+                    with starting():
+                        if entrances and may_not_serve:
+                            entrances = _in_use(stack, entrances)
+                        entrance = _first_to_respond(stack, entrances, config.workload) if entrances else None
+                except NotStarted as error:
+                    if not may_not_serve:
+                        raise
+                    no_entrance = error
+                    notes(f"{entrances[0].service} does not respond, so only SQL is judged: see its log")
+                if entrance is None:
+                    wait_until_all_started(stack, [main, *project.new])
+        except NotStarted as error:
+            if config.results is not None:
+                notes(*notes_on_logs(config.results, stack.save_logs(config.results)))
+            tasks = [*stack.failed_commands, *stack.live.values()]
+            reasons = dict.fromkeys(each for task in tasks for each in explanations(project, task))
+            raise NotStarted("; ".join([str(error), *reasons])) from None
+        notes(*stack.notes, *(f"before the release, waited for {each}" for each in stack.health.excused.values()))
+        others = [] if config.through else [name for name in web_ports(project.before) if name not in front]
+        if entrance and (others or entrances[1:] or not (entrance.service in project.new or config.through)):
+            where = f"port {entrance.published} of {entrance.service}" + f", not to {' or '.join(others)}" * bool(
+                others
+            )
+            notes(f"requests go to {where}: change that with --through")
+        with progress.durations.of("planning the release"):
+            release = plan_release(stack, request, entrance, dormant.skipped, config.run_in)
+            runner = resources.enter_context(contextlib.closing(SuiteRunner(stack, entrance, config.run_in, notes)))
+            backend = ComposeBackend(stack, release, config.workload, runner, no_entrance)
+        yield resources.enter_context(contextlib.closing(backend))
+
+
+def _helpers(project: Project) -> set[str]:
+    """Return the services without which `docker compose up` goes on, except for databases and migrations."""
+    before = project.before
+    awaited = {
+        name
+        for name in before.awaited | awaited_until_healthy(before.depends_on)
+        if not is_optional(name, before.depends_on)
+    }
+    return {
+        name
+        for name, body in before.model["services"].items()
+        if name in project.old
+        if not (name in awaited or project.members[name].is_one_shot or is_store(body) or may_migrate(name, body))
+    }
+
+
+def _in_use(stack: Stack, entrances: list[Entrance]) -> list[Entrance]:
+    """A published port may be that of a debugger. Once the service is idle, the ports that it serves replace it."""
+    name = entrances[0].service
+    if (task := stack.live.get(name)) is None:
+        return entrances
+    for until_quiet in (False, True):
+        wait_until_all_started(stack, [name], until_quiet=until_quiet)
+        ports = stack.sockets_of(task).ports
+        if not ports or any(entrance.port in ports for entrance in entrances):
+            return entrances
+    return [Entrance(name, port, port) for port in sorted(ports) if stack.speaks_http(task, port)] or entrances
+
+
+def _first_to_respond(stack: Stack, entrances: Sequence[Entrance], workload: LoadSettings) -> Entrance:
+    """Raises OperationFailed and DeadlineExceeded."""
+
+    def responds() -> Done[Entrance] | NotYet:
+        statuses = {}
+        for each in entrances:
+            if (task := stack.live.get(each.service)) is None or task.exit_code() is not None:
+                reason = task.explain_exit(stack.project.confidential) if task else "it has 0 replicas"
+                raise OperationFailed(f"{each.service} does not run: {reason}")
+            if is_placeholder(task):
+                raise OperationFailed(f"{each.service} starts no server: give it a command in a second Compose file")
+            upstream = upstream_at("127.0.0.1", stack.tunnel.forward(task.address, each.port), workload)
+            request = Probe.of_origin(public_origin(workload, each.published), workload.path).request
+            statuses[each] = Version("", upstream).send(request).status
+        serving = [each for each, status in statuses.items() if status == 404 or status not in (0, *NO_ROUTE)]
+        best = min(serving, key=lambda each: statuses[each] >= 400, default=None)
+        return Done(best) if best else NotYet(f"its statuses are {sorted(statuses.values())}, where 0 is no response")
+
+    what = f"{entrances[0].service} to respond on port {' or '.join(str(entrance.port) for entrance in entrances)}"
+    return wait_until(responds, what=what, timeout=stack.timeout, interval=POLL_SECONDS / 2)

@@ -1,0 +1,91 @@
+"""Chooses the application's main service, and the port that receives the requests."""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from collections.abc import Collection, Mapping
+
+from pytest_swarm.analysis.load_settings.url import Destination
+from pytest_swarm.cluster.compose.compose_files import Merged
+from pytest_swarm.cluster.compose.translation import BadStack, Body
+from pytest_swarm.cluster.service_options import lookup
+from pytest_swarm.release.stack.accessories import STORE_PORTS, is_accessory
+from pytest_swarm.release.stack.migrations import appears_to_migrate
+from pytest_swarm.release.stack.port_discovery import find_entrance
+from pytest_swarm.release.stack.release_plan import Member, ReleaseRequest, main_service
+
+_TRAEFIK_PORT = re.compile(r"traefik\.http\.services\..+\.loadbalancer\.server\.port")
+_MAIL_PORTS = frozenset([25, 1025])
+
+
+class NoEntrance(BadStack):
+    """The Compose file does not show where requests go."""
+
+
+@dataclasses.dataclass(frozen=True)
+class Entrance:
+    """The service that receives the requests, with its own port and the one that clients know."""
+
+    service: str
+    port: int
+    published: int
+
+
+def main_of(
+    merged: Merged, members: Mapping[str, Member], changed: Collection[str], request: ReleaseRequest, preferred: str
+) -> str:
+    """As `main_service`, but a database or a developer's tool only if the stack has nothing else. Raises BadStack."""
+    bodies = {name: body for name, body in merged.configuration["services"].items() if name in members}
+    own = {name: members[name] for name, body in bodies.items() if name == preferred or not is_accessory(name, body)}
+    if request.service or all(each.is_one_shot for each in own.values()):
+        own = {name: members[name] for name in bodies}
+    servers_first = sorted(changed, key=lambda name: appears_to_migrate(name, bodies.get(name, {})))
+    return main_service(request, own, servers_first, preferred)
+
+
+def entrances_of(merged: Merged, main: str, through: str, destination: Destination | None) -> list[Entrance]:
+    """Return the ports that may receive the requests, all of one service. Raises BadStack."""
+    bodies = merged.configuration["services"]
+    ports = {name: _ports(body) for name, body in bodies.items()} if through else web_ports(merged)
+    name, _, number = through.partition(":")
+    if name in ports and not ports[name]:
+        exposed = [str(each).partition("/")[0] for each in merged.model["services"][name].get("expose") or ()]
+        ports[name] = [{"target": int(each), "published": int(each)} for each in exposed if each.isdecimal()]
+    if name in ports and number.isdecimal() and int(number) not in [each["published"] for each in ports[name]]:
+        return [Entrance(name, int(number), int(number))]  # nothing is published anyway
+    if not ports and is_accessory(main, bodies[main]):
+        raise NoEntrance(
+            "the stack has only databases and tools: add the application in a second Compose file, or pass --through"
+        )
+    if not ports:
+        raise NoEntrance(f"no service publishes a web port: name the application's with --through {main}:PORT")
+    try:
+        name, port = find_entrance({each: {"ports": own} for each, own in ports.items()}, main, through, destination)
+    except BadStack as error:
+        raise (error if through else NoEntrance(*error.args)) from None
+    return [Entrance(name, one["target"], one["published"]) for one in ports[name] if port in (None, one["published"])]
+
+
+def web_ports(merged: Merged) -> dict[str, list[dict[str, int]]]:
+    """Return the ports that may be the application's, by service: those it publishes, or else announces to Traefik."""
+    bodies = {name: body for name, body in merged.configuration["services"].items() if not is_accessory(name, body)}
+    for ports_of in (_ports, _labelled_ports):
+        found = {
+            name: [each for each in ports_of(body) if each["target"] not in STORE_PORTS | _MAIL_PORTS]
+            for name, body in bodies.items()
+        }
+        if any(found.values()):
+            return {name: ports for name, ports in found.items() if ports}
+    return {}
+
+
+def _labelled_ports(body: Body) -> list[dict[str, int]]:
+    labels = {**(body.get("labels") or {}), **(lookup(body, "deploy.labels") or {})}
+    ports = {int(value) for key, value in labels.items() if _TRAEFIK_PORT.fullmatch(key) and str(value).isdecimal()}
+    return [{"target": each, "published": each} for each in sorted(ports)]
+
+
+def _ports(body: Body) -> list[dict[str, int]]:
+    tcp = (each for each in body.get("ports") or () if each.get("protocol", "tcp") == "tcp")
+    return [{"target": each["target"], "published": each.get("published") or each["target"]} for each in tcp]

@@ -1,0 +1,153 @@
+"""Creates an isolated Compose project with both versions of a stack."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+
+from pytest_swarm.analysis.audits.release import SameCode
+from pytest_swarm.cluster.compose.compose_files import Merged, find_file, resolve
+from pytest_swarm.cluster.compose.translation import Body, note
+from pytest_swarm.cluster.confidential import values_in_file
+from pytest_swarm.release.skew.compose import isolation
+from pytest_swarm.release.skew.compose.containers import Template
+from pytest_swarm.release.skew.compose.engine import Engine
+from pytest_swarm.release.skew.compose.files import File, Files, SeparateCopy
+from pytest_swarm.release.skew.compose.images import Images
+from pytest_swarm.release.skew.compose.obstacles import require_no_obstacles
+from pytest_swarm.release.skew.compose.relay_image import relay_image
+from pytest_swarm.release.stack.members import declared_members
+from pytest_swarm.release.stack.release_plan import Member, NoChange, ReleaseRequest, new_images
+from pytest_swarm.release.stack.same_code import ServiceVersion, same_code
+from pytest_swarm.runtime.progress import Progress
+
+RELAY = "swarm-rollout-relay"
+_NEW = "--new"
+
+
+@dataclasses.dataclass(frozen=True)
+class Project:
+    """`old` has every service before the release, and `new` those that it changes or adds."""
+
+    old: Mapping[str, Template]
+    new: Mapping[str, Template]
+    members: Mapping[str, Member]
+    """With the images before the release."""
+    before: Merged
+    after: Merged
+    relay: str
+    """The ID of its container, which has not started."""
+    confidential: set[str] = dataclasses.field(repr=False)
+    notes: Sequence[str] = ()
+    separate: Sequence[SeparateCopy] = ()
+    same_code: tuple[SameCode, ...] = ()
+    runner: Sequence[Template] = ()
+    """The old and the new version of a service that only runs tests. It is no member."""
+
+
+@dataclasses.dataclass(frozen=True)
+class _Service:
+    body: Body
+    files: Sequence[File]
+    aliases: Sequence[str]
+
+
+def create_project(
+    engine: Engine, paths: Sequence[Path], request: ReleaseRequest, progress: Progress, runner: str = ""
+) -> Project:
+    """Raises BadStack before anything is created, unless Docker Compose itself fails."""
+    before = resolve([find_file(each) for each in paths], progress, needs_dotenv=True)
+    after = resolve([find_file(each) for each in request.to], progress, needs_dotenv=True) if request.to else before
+    require_no_obstacles([before, after])
+    source = Images(engine, progress)
+    old_images = source.of_version(before, after, request)
+    images = old_images if after is before else source.of_version(after, before, request)
+    members = {**declared_members(after, images), **declared_members(before, old_images)}
+    images = images | new_images(request, declared_members(after, images))
+    source.require(before, old_images)
+    source.require(after, images)
+    files = Files(before.folder)
+    old, new = (dict(_services(*each, files, engine)) for each in ((before, old_images), (after, images)))
+    members.pop(runner, None)
+    runners = {runner + end: each.pop(runner) for end, each in (("", old), (_NEW, new)) if runner in each}
+    removed = note(
+        "the new file lacks {}, which keeps running, as after `docker compose up`", [*old.keys() - new.keys()]
+    )
+    new = {name: each for name, each in new.items() if each != old.get(name)}
+    changes = {name: (_version(old[name]), _version(each)) for name, each in new.items() if name in old}
+    if not new and not request.migrate:
+        raise NoChange("the release changes no service: name another image, Compose file or git ref")
+    bodies = {name: each.body for name, each in old.items()} | {name + _NEW: each.body for name, each in new.items()}
+    bodies |= {name: each.body for name, each in runners.items()}
+    networks = sorted({network for body in bodies.values() for network in body["networks"]})
+    relay = {"image": relay_image(engine.client, progress), "command": ["sleep", "86400"], "networks": networks}
+    bodies[RELAY] = isolation.isolated(relay, files.volumes(), engine.labels)
+    content = files.archive()
+    containers = engine.create(isolation.project(bodies, engine.labels), progress)
+    if content:
+        engine.client.api.put_archive(containers[RELAY], "/", content)
+
+    def template(name: str, service: _Service, is_new: bool | None) -> Template:
+        container = containers[name + _NEW * bool(is_new)]
+        return Template(engine, name, service.body["image"], container, is_new, service.aliases, service.files)
+
+    return Project(
+        old={name: template(name, each, False if name in new else None) for name, each in old.items()},
+        new={name: template(name, each, True) for name, each in new.items()},
+        runner=[template(runner, each, name != runner) for name, each in runners.items()],
+        members=members,
+        before=_without(runner, before),
+        after=_without(runner, after),
+        relay=containers[RELAY],
+        separate=files.separate,
+        same_code=same_code(engine.client.api, engine.labels, changes),
+        confidential={value for merged in (before, after) for value in _confidential(merged)},
+        notes=[
+            *dict.fromkeys(
+                [
+                    *isolation.differences(before.model),
+                    *isolation.differences(after.model),
+                    *files.notes,
+                    *removed,
+                    *source.notes,
+                    *filter(None, [before.hint, after.hint]),
+                ]
+            )
+        ],
+    )
+
+
+def _without(service: str, merged: Merged) -> Merged:
+    model, configuration = (
+        {**each, "services": {name: body for name, body in each["services"].items() if name != service}}
+        for each in (merged.model, merged.configuration)
+    )
+    return dataclasses.replace(merged, model=model, configuration=configuration)
+
+
+def _services(
+    merged: Merged, images: Mapping[str, str], files: Files, engine: Engine
+) -> Iterator[tuple[str, _Service]]:
+    declared = merged.model["services"]
+    for name, body in declared.items():
+        volumes, own = files.of_service(name, body, merged)
+        isolated = isolation.isolated(
+            {**body, "image": images[name]}, volumes, engine.labels, [each.path for each in own]
+        )
+        yield name, _Service(isolated, own, isolation.aliases_of(name, declared))
+
+
+def _version(service: _Service) -> ServiceVersion:
+    mounts = {each["target"]: each.get("source") for each in service.body["volumes"]}
+    settings = dataclasses.replace(service, body={**service.body, "image": ""})
+    return ServiceVersion(service.body["image"], settings, mounts | {each.path: each for each in service.files})
+
+
+def _confidential(merged: Merged) -> Iterator[str]:
+    yield from merged.confidential
+    used = {each["source"] for body in merged.model["services"].values() for each in body.get("secrets") or ()}
+    for secret in (merged.configuration["secrets"][name] for name in used):
+        yield from values_in_file(
+            str(secret["content"]).encode() if "content" in secret else Path(secret["file"]).read_bytes()
+        )

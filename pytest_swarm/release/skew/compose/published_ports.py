@@ -1,0 +1,88 @@
+"""Serves the ports that a Compose file publishes on the loopback interface, while tests run."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import errno
+import os
+import select
+import socket
+import threading
+from collections.abc import Callable, Iterable, Iterator, Mapping
+
+from pytest_swarm.cluster.compose.translation import Body
+
+
+@dataclasses.dataclass(frozen=True)
+class Published:
+    service: str
+    target: int
+    port: int
+    addresses: tuple[str, ...] = ("127.0.0.1", "::1")
+
+
+def published_in(services: Mapping[str, Body]) -> list[Published]:
+    """Return the fixed TCP ports of Compose's model."""
+    found = {}
+    for name, body in services.items():
+        for each in body.get("ports") or ():
+            port, address = str(each.get("published", "")).partition("-")[0], each.get("host_ip", "")
+            if port.isdecimal() and int(port) and each.get("protocol", "tcp") == "tcp":
+                is_own = address.startswith("127.") and address != "127.0.0.1"
+                addresses = (address,) if is_own else Published.addresses
+                found[port, addresses] = Published(name, each["target"], int(port), addresses)
+    return list(found.values())
+
+
+@contextlib.contextmanager
+def listening(
+    ports: Iterable[Published], serve: Callable[[Published, socket.socket], None], warn: Callable[[str], None]
+) -> Iterator[None]:
+    """`serve` runs in a thread for each connection. The ports are free again when the block ends."""
+    listeners: dict[socket.socket, Published] = {}
+    connections: set[socket.socket] = set()
+
+    def handle(port: Published, connection: socket.socket) -> None:
+        with contextlib.suppress(OSError), connection:
+            connection.setblocking(True)
+            connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            serve(port, connection)
+        connections.discard(connection)
+
+    def accept() -> None:
+        while ended not in (ready := select.select([ended, *listeners], [], [])[0]):
+            for listener in ready:
+                with contextlib.suppress(OSError):
+                    connections.add(connection := listener.accept()[0])
+                    threading.Thread(target=handle, args=(listeners[listener], connection), daemon=True).start()
+
+    with contextlib.ExitStack() as resources:
+        for port, address in ((each, one) for each in ports for one in each.addresses):
+            family = socket.AF_INET6 if ":" in address else socket.AF_INET
+            try:
+                listener = resources.enter_context(socket.create_server((address, port.port), family=family))
+            except OSError as error:
+                if family == socket.AF_INET or error.errno == errno.EADDRINUSE:  # the machine may lack IPv6
+                    warn(_warning(port, error))
+            else:
+                listener.setblocking(False)
+                listeners[listener] = port
+        ended, end = map(resources.enter_context, socket.socketpair())
+        (thread := threading.Thread(target=accept, name="published-ports", daemon=True)).start()
+        try:
+            yield
+        finally:
+            end.close()
+            thread.join()
+            for connection in list(connections):
+                with contextlib.suppress(OSError):
+                    connection.shutdown(socket.SHUT_RDWR)
+
+
+def _warning(port: Published, error: OSError) -> str:
+    name = f"port {port.port} of {port.service}"
+    if error.errno == errno.EADDRINUSE:
+        return f"{name} is taken, so tests that use it may reach that server instead: stop it, or use --run-in"
+    reason = os.strerror(error.errno or 0).lower()
+    return f"{name} cannot be opened ({reason}), so tests that use it miss this stack: use $BASE_URL or --run-in"

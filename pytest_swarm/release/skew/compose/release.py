@@ -1,0 +1,221 @@
+"""Decides what a release does to a running Compose project, and which services a request passes."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import posixpath
+import time
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from datetime import datetime
+
+from pytest_swarm.analysis.audits.release import SkippedMigration
+from pytest_swarm.cluster.compose.translation import BadStack
+from pytest_swarm.release.database.container_access import Container, read_errors
+from pytest_swarm.release.database.servers import server_processes
+from pytest_swarm.release.database.sqlite_files import find_files
+from pytest_swarm.release.skew.compose.containers import Template
+from pytest_swarm.release.skew.compose.entrance import Entrance, main_of
+from pytest_swarm.release.skew.compose.files import SeparateCopy
+from pytest_swarm.release.skew.compose.project import RELAY, Project
+from pytest_swarm.release.skew.compose.request_path import between, called_from, keeps_data
+from pytest_swarm.release.skew.compose.sockets import Sockets
+from pytest_swarm.release.skew.compose.stack import Stack
+from pytest_swarm.release.skew.core.backend import UNNAMED
+from pytest_swarm.release.skew.core.plan import Layout
+from pytest_swarm.release.stack.members import has_overlap
+from pytest_swarm.release.stack.migrations import appears_to_migrate, is_migration
+from pytest_swarm.release.stack.release_plan import (
+    Member,
+    ReleaseRequest,
+    are_related,
+    dependencies_of,
+    in_dependency_order,
+    left_behind,
+    needed_early,
+    prerequisites,
+)
+from pytest_swarm.runtime.waiting import DeadlineExceeded
+
+_ROUNDING_SECONDS = 1.0
+_EXIT_SECONDS = 10.0
+_MIGRATION_EXIT_SECONDS = 60.0
+
+
+@dataclasses.dataclass(frozen=True)
+class Migration:
+    template: Template
+    needs: Sequence[str]
+    """The changed services that must run their new version first."""
+    command: Sequence[str] = dataclasses.field(default=(), repr=False)
+
+
+@dataclasses.dataclass(frozen=True)
+class Release:
+    layout: Layout
+    entrance: Entrance | None
+    main: str
+    """The service that holds the application."""
+    path: Sequence[str]
+    """The services that a copy of a version has, with the entrance first; empty if none of them changes."""
+    migrations: Sequence[Migration]
+    lasting: Sequence[str]
+    """The long-running services that change or are added."""
+    one_shots: frozenset[str]
+    kept: Sequence[str]
+    """The services that keep an image which the release replaces elsewhere."""
+    early: Sequence[str]
+    """The added services that start before any container of the new version."""
+    application: frozenset[str]
+    """The services that share the web service's repository."""
+    skipped: Sequence[SkippedMigration]
+
+
+def plan_release(
+    stack: Stack, request: ReleaseRequest, entrance: Entrance | None, skipped: Sequence[SkippedMigration], run_in: str
+) -> Release:
+    """Call this when the old version serves. Raises BadStack."""
+    project = stack.project
+    require_shared_data(stack)
+    with ThreadPoolExecutor(thread_name_prefix="sockets") as threads:
+        sockets = dict(zip(stack.live, threads.map(stack.sockets_of, stack.live.values()), strict=True))
+    members = _members(stack, sockets)
+    running = {name: members[name] for name in project.old}
+    front = entrance.service if entrance else run_in
+    main = main_of(project.before, running, project.new, request, front if len(project.new) > 1 else "")
+    lasting = [name for name in project.new if not members[name].is_one_shot]
+    path = _path(stack, members, sockets, front, main) if entrance else []
+    migrations = _migrations(project, members, request, command_service(project, request, main, run_in), lasting)
+    started = [name for name in lasting if not stack.is_idle(project.new[name])]
+    added = {name for name in started if name not in stack.live}
+    current = members | {
+        name: dataclasses.replace(members[name], image=each.image) for name, each in project.new.items()
+    }
+    early = sorted(needed_early(added, set(started) - added, current, main))
+    application = frozenset(name for name in current if are_related(current[name], current[main]))
+    others = [name for name in started if name not in (main, front, *early)]
+    bodies = project.after.configuration["services"]
+    overlapping = [
+        name
+        for name in started
+        if name not in (*path, *added) and has_overlap(bodies[name])
+        if not _is_database(stack, name, may_be_store=bool(sockets[name].ports) and name not in application)
+    ]
+    images = project.old[main].image, project.new.get(main, project.old[main]).image
+    layout = Layout(
+        *(request.names.pair if request.names else images if images[0] != images[1] else UNNAMED),
+        has_migration=bool(migrations),
+        back_ends=tuple(name for name in others if name in path),
+        workers=tuple(name for name in others if name not in path),
+        overlapping_workers=tuple(overlapping),
+        has_overlap=has_overlap(bodies.get(main, {})) or (members[main].replicas or 1) > 1,
+        is_disposable=True,
+    )
+    kept = left_behind(running, {name: each.image for name, each in project.new.items()}, project.new)
+    one_shots = frozenset(name for name in members if members[name].is_one_shot)
+    return Release(layout, entrance, main, path, migrations, lasting, one_shots, kept, early, application, skipped)
+
+
+def require_shared_data(stack: Stack) -> None:
+    """Raise BadStack if a version has written to its own copy of a SQLite file, which the other one cannot see."""
+    relay = Container(RELAY, stack.engine.client.api, stack.project.relay)
+
+    def is_written(path: str, copy: SeparateCopy) -> bool:
+        source = copy.source / posixpath.relpath(path, copy.in_relay)
+        now, journal = relay.stat(path), relay.stat(f"{path}-wal")
+        if not (now and source.is_file()) or (journal and journal["size"]):
+            return True
+        # An archive may round the time.
+        return abs(datetime.fromisoformat(now["mtime"]).timestamp() - source.stat().st_mtime) > _ROUNDING_SECONDS
+
+    for copy in stack.project.separate:
+        written = []
+        with contextlib.suppress(*read_errors()):
+            written = [path for path in find_files(relay, [copy.in_relay]) if is_written(path, copy)]
+        if written:
+            name = f"{posixpath.basename(written[0])} in {copy.name}"
+            raise BadStack(f"each version has its own copy of the database {name}: move it to a volume")
+
+
+def command_service(project: Project, request: ReleaseRequest, main: str, run_in: str) -> str:
+    """Return the service that migrates and seeds. A test runner that the release keeps has no new migration."""
+    # A pull request may change only a front end, which cannot run the command.
+    has_code = run_in in project.old and (run_in in project.new or request.names is not None)
+    return request.service or (run_in if has_code else main)
+
+
+def _members(stack: Stack, sockets: Mapping[str, Sockets]) -> dict[str, Member]:
+    """Return the services with the new version's dependencies, and with the undeclared one-shot services marked."""
+    project, members = stack.project, {}
+    for name, member in project.members.items():
+        body, task = project.after.model["services"].get(name, {}), stack.live.get(name)
+        if task is None:
+            exits = name in project.new and not stack.is_idle(project.new[name]) and is_migration(name, body)
+        else:
+            if name in project.new and not sockets[name].ports:
+                seconds = _MIGRATION_EXIT_SECONDS if appears_to_migrate(name, body) else _EXIT_SECONDS * member.may_exit
+                with contextlib.suppress(DeadlineExceeded):
+                    task.wait_until_exited(task.started + seconds - time.monotonic())
+            exits = task.exit_code() == 0
+        depends_on = tuple(project.after.depends_on.get(name, member.depends_on))
+        members[name] = dataclasses.replace(member, is_one_shot=member.is_one_shot or exits, depends_on=depends_on)
+    return members
+
+
+def _keeps_data(project: Project, name: str) -> bool:
+    mounted = [each["Destination"] for each in project.old[name].details["Mounts"] if each["Type"] == "volume"]
+    return keeps_data(project.before.model["services"][name], mounted)
+
+
+def _is_database(stack: Stack, name: str, *, may_be_store: bool) -> bool:
+    """Two servers on one volume would corrupt it."""
+    with contextlib.suppress(*read_errors()):  # the service may have exited
+        if server_processes(stack.live[name].container):
+            return True
+    return may_be_store and any(each["RW"] for each in stack.project.old[name].details["Mounts"])
+
+
+def _migrations(
+    project: Project, members: Mapping[str, Member], request: ReleaseRequest, main: str, lasting: Sequence[str]
+) -> list[Migration]:
+    def needs(name: str) -> list[str]:
+        added = dependencies_of([name], members).difference(project.old)
+        return sorted((prerequisites(name, members, main) | added).intersection(lasting))
+
+    one_shots = in_dependency_order(set(project.new).difference(lasting), members)
+    migrations = [Migration(project.new[name], needs(name)) for name in one_shots]
+    if request.migrate:
+        migrations.append(Migration(project.new.get(main, project.old[main]), needs(main), request.migrate))
+    return migrations
+
+
+def _path(
+    stack: Stack, members: Mapping[str, Member], sockets: Mapping[str, Sockets], entrance: str, main: str
+) -> list[str]:
+    project = stack.project
+    if entrance not in stack.live:
+        raise BadStack(f"{entrance} has 0 replicas: choose another service with --through")
+
+    addresses = {name: task.addresses for name, task in stack.live.items()}
+
+    def has_called(client: str, server: str) -> bool:
+        is_seen = sockets[client].servers & {*addresses[server]} or sockets[server].clients & {*addresses[client]}
+        return bool(is_seen) or server in members[client].depends_on
+
+    calls = {client: [server for server in sockets if has_called(client, server)] for client in sockets}
+    proxies, order = between(entrance, project.new, calls), [*called_from(entrance, calls), *sockets]
+
+    def is_on_path(name: str) -> bool:
+        if name == main:
+            return bool(sockets[name].ports)
+        # Behind an unchanged proxy, there may be stateless ones that no request has passed yet.
+        is_between = name in proxies or (entrance not in project.new and not _keeps_data(project, name))
+        return (name in project.new or is_between) and stack.serves_http(stack.live[name], sockets[name].ports)
+
+    names = [name for name in stack.live if name != entrance and not members[name].is_one_shot]
+    with ThreadPoolExecutor(thread_name_prefix="ports") as threads:
+        found = [name for name, is_on in zip(names, threads.map(is_on_path, names), strict=True) if is_on]
+    # The last ones start first, and a proxy needs its upstreams.
+    path = [entrance, *sorted(found, key=lambda name: (name in project.new, order.index(name)))]
+    return path if any(name in project.new for name in path) else []

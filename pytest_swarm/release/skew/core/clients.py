@@ -1,0 +1,125 @@
+"""Sends the requests that only one version's clients make to the other version."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Collection
+
+from pytest_swarm.analysis.audits.combinations import Combination, Outcome
+from pytest_swarm.release.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms, tests_of
+from pytest_swarm.release.skew.core.intent import Intent
+from pytest_swarm.release.skew.core.reference import Reference
+from pytest_swarm.release.skew.core.stages import Pair
+from pytest_swarm.release.skew.core.tally import TOGETHER_TIMES, Tally
+from pytest_swarm.release.skew.core.trials import Trial
+from pytest_swarm.release.skew.replay.control import establish_control
+from pytest_swarm.release.skew.replay.replayer import Replayer, Routing
+from pytest_swarm.release.skew.replay.steps import steps_of
+
+
+class Clients:
+    """These requests may fail halfway and leave data behind, so they follow the old tests."""
+
+    def __init__(self, intent: Intent, reference: Reference, tally: Tally, pair: Pair) -> None:
+        self.rejected: dict[str, str] = {}
+        """How the old version rejects the new version's requests, by route."""
+        self.unjudged: set[str] = set()
+        """The tests and routes that do not repeat on their own version."""
+        self._intent = intent
+        self._reference = reference
+        self._tally = tally
+        self._pair = pair
+
+    def replay_outdated(self) -> None:
+        """An outdated test stops at its assertion. Replay the requests that the new version has not accepted yet."""
+        reference, usual, (old, new) = self._reference, self._reference.usual, self._pair
+        recorded = reference.recorded
+        own = [each for each in recorded.served if not recorded.senders_of(each).isdisjoint(self._intent.outdated)]
+        unsent = {
+            each.request: each
+            for name in self._intent.outdated
+            for each in recorded.requests[name]
+            if each.result.is_good and not usual.has_accepted(Age.NEW, name, each)
+            if Combination.NEW not in self._failed_on_fresh_data(usual.name_of(each))
+        }
+        if not unsent:
+            return
+        mask, steps = reference.trials.mask(), steps_of([(each.request, each.response) for each in own])[0]
+        replayer = Replayer(steps, mask, reference.trials.backend.origin, reference.trials.scope)
+        replayer.status_only = True
+        control = establish_control(replayer, steps, old.send, can_log_in=True)
+        self.unjudged |= {usual.name_of(unsent[each.request]) for each in control.excluded if each.request in unsent}
+        for each in replayer.replay(control.steps, Routing(new.send, new.send, {new.send: old.send})):
+            if each.judgement.outcome is Outcome.FAILED and (served := unsent.get(each.step.request)):
+                evidence = Evidence(
+                    message=mask(each.judgement.detail),
+                    age=Age.NEW,
+                    status=each.response.status,
+                    tests=recorded.senders_of(served),
+                    is_foreign=True,
+                )
+                self._tally.add(Combination.NEW, {Symptom(Kind.ROUTE, usual.name_of(served)): evidence})
+
+    def _failed_on_fresh_data(self, route: str) -> set[Combination]:
+        occurrences = self._tally.failures.get(Symptom(Kind.ROUTE, route), {})
+        return {each for each in occurrences if not occurrences[each].is_of_old_data}
+
+    def run_new_tests(self) -> None:
+        """Run the new and changed tests on the old version. Only their requests and jobs count there."""
+        trials, names = self._intent.trials, self._intent.changed()
+        if not names:
+            return
+        self._judge_jobs(names)
+        on_old = trials.run(Combination.OLD, self._pair, names, with_logs=True)
+        failing = on_old.having(Outcome.FAILED) & names
+        if not failing and not any(map(self._reference.usual.is_unusual, on_old.served)):
+            return
+        control = trials.run(Combination.NEW, self._pair, names)
+        if (unjudged := names - control.having(Outcome.PASSED)) and control.only is not None:
+            trials.is_ordered = True
+            self.run_new_tests()
+            return
+        self.unjudged |= unjudged
+        self._judge(Combination.OLD, on_old, control, names)
+        # A page or a row of the new version gets these tests further.
+        for routing in (Combination.OLD_WRITES, Combination.NEW_WRITES) if failing - unjudged else ():
+            self._judge(routing, trials.run(routing, self._pair, failing, with_logs=True), control, failing)
+
+    def _judge_jobs(self, names: Collection[str]) -> None:
+        """A new feature may queue a job that the old workers cannot run."""
+        intent, tally, workers = self._intent, self._tally, self._intent.trials.backend.layout.workers
+
+        def errors(trial: Trial) -> Symptoms:
+            found = intent.examine(trial, intent.on_new).symptoms(())
+            return {each: one for each, one in found.items() if one.service in workers and one.age is Age.OLD}
+
+        def again(_: Symptoms) -> Symptoms:
+            return errors(intent.trials.run(Combination.NEW, self._pair, names, with_logs=True))
+
+        tally.add(Combination.NEW, tally.recurring(Combination.NEW, errors(intent.on_new), again, (), TOGETHER_TIMES))
+
+    def _judge(self, routing: Combination, trial: Trial, control: Trial, names: Collection[str]) -> None:
+        def again(doubtful: Symptoms) -> Symptoms:
+            repeated = self._intent.trials.run(routing, self._pair, trial.only and tests_of(doubtful))
+            return self._setbacks(repeated, control, names)
+
+        found, unjudged = self._setbacks(trial, control, names), self._reference.unjudged(routing)
+        if routing is Combination.OLD or (routing is Combination.OLD_WRITES and not unjudged):
+            self.rejected |= {each.name: one.message for each, one in found.items() if one.is_rejection}
+        errors = {each: one for each, one in found.items() if not one.is_rejection}
+        combination = routing if routing is Combination.NEW_WRITES else Combination.NEW_TESTS
+        self._tally.add(combination, self._tally.recurring(combination, errors, again, unjudged, TOGETHER_TIMES))
+
+    def _setbacks(self, trial: Trial, control: Trial, names: Collection[str]) -> Symptoms:
+        """Return the first request of each test that the new version accepts, and an old route does not."""
+        examination, usual, found = self._intent.examine(trial, control), self._reference.usual, {}
+        usual.note_served(trial.served)
+        for name in sorted(names):
+            for each in examination.setbacks(name):
+                evidence = examination.of_request(each)
+                if each.age is Age.OLD and not (evidence.is_unknown_address or usual.has_errors(usual.name_of(each))):
+                    evidence = dataclasses.replace(evidence, message=f"returns {each.result}")
+                    found[Symptom(Kind.ROUTE, usual.name_beside(each, control.served))] = evidence
+                if each.request.is_write or not evidence.is_unknown_address:
+                    break  # later failures may be consequences
+        return found

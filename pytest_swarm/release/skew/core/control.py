@@ -1,0 +1,285 @@
+"""Everything before the release: records a visit, chooses the methods, and runs their controls on the old version."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import time
+from collections.abc import Iterator, Sequence
+
+from pytest_swarm.analysis.audits.combinations import Combination, Outcome
+from pytest_swarm.analysis.audits.replay import Notice, ReplayCode
+from pytest_swarm.analysis.audits.skew import Method
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.release.skew.core.backend import CopyFailed
+from pytest_swarm.release.skew.core.evidence import Age
+from pytest_swarm.release.skew.core.intent import Intent
+from pytest_swarm.release.skew.core.json_fields import fields_in
+from pytest_swarm.release.skew.core.leftovers import Leftovers
+from pytest_swarm.release.skew.core.logged_errors import logged_errors
+from pytest_swarm.release.skew.core.method_choice import why_also_replay, why_not_rerun
+from pytest_swarm.release.skew.core.plan import Choices, plan
+from pytest_swarm.release.skew.core.reference import FreshStack, Reference
+from pytest_swarm.release.skew.core.replays import Replays
+from pytest_swarm.release.skew.core.reruns import Reruns
+from pytest_swarm.release.skew.core.stages import Pair, Stages
+from pytest_swarm.release.skew.core.stored_data import StoredData
+from pytest_swarm.release.skew.core.tally import Tally
+from pytest_swarm.release.skew.core.traffic import Served
+from pytest_swarm.release.skew.core.trials import Effort, Trial, Trials
+from pytest_swarm.release.skew.replay import as_load, asset_check
+from pytest_swarm.release.skew.replay.comparison import Judgement
+from pytest_swarm.release.skew.replay.control import MAX_STEP_SECONDS
+from pytest_swarm.release.skew.replay.destructive import deleted_path, is_destructive
+from pytest_swarm.release.skew.replay.matrix import notice
+from pytest_swarm.release.skew.replay.messages import Request
+from pytest_swarm.release.skew.replay.proxy import serving
+from pytest_swarm.release.skew.replay.recording import NothingRecorded, Recorder, Sources, visit
+from pytest_swarm.release.skew.replay.replayer import Attempt, Replayer, Routing, Send
+from pytest_swarm.release.skew.replay.steps import MAX_ROUTES, Step, around_writes, is_logged_in, secrets_of, steps_of
+from pytest_swarm.release.skew.replay.suite import Suite, SuiteRun
+from pytest_swarm.release.skew.replay.versions import Probe, Version
+from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.progress import Progress
+from swarm_loadgen.masking import Mask
+
+
+@dataclasses.dataclass(frozen=True)
+class Visit:
+    """What the old version was sent. `tests` is the run of the sources' command."""
+
+    recorder: Recorder
+    seconds: float
+    sources: Sources = dataclasses.field(default_factory=Sources)
+    tests: SuiteRun | None = None
+
+
+@dataclasses.dataclass(frozen=True)
+class Resources:
+    """What a check knows and can do beyond its own stack."""
+
+    fresh: FreshStack | None = None
+    not_repeating: frozenset[str] = frozenset()
+    """The tests that an earlier attempt has found to pass only once."""
+    effort: Effort = dataclasses.field(default_factory=Effort)
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class Control:
+    """What the old version does alone, and the methods that compare each combination with that."""
+
+    visit: Visit
+    workload: LoadSettings
+    """The recording as a load."""
+    send_load: Send
+    """Sends one of its requests to the old version."""
+    combinations: Sequence[Combination]
+    tally: Tally
+    reference: Reference | None
+    """None without tests, and outside a disposable stack."""
+    intent: Intent | None
+    """None unless the new version has its own tests."""
+    reruns: Reruns | None
+    replays: Replays | None
+    replay_reason: str
+    has_tried_replay: bool
+    stored: StoredData | None
+    """None outside a disposable stack, where other clients change the data."""
+    assets: Sequence[Request]
+    notices: Sequence[Notice]
+    mask: Mask
+    seconds: float
+
+    @property
+    def methods(self) -> list[Reruns | Replays]:
+        return [each for each in (self.reruns, self.replays) if each is not None]
+
+    @property
+    def is_logged_in(self) -> bool:
+        return is_logged_in(self.visit.recorder.exchanges)
+
+
+@contextlib.contextmanager
+def recording(stages: Stages, workload: LoadSettings, recorder: Recorder) -> Iterator[str]:
+    """Yield the base URL of a proxy that records the requests to the old version."""
+    old, headers = stages.live(), tuple(workload.headers.items())
+    stages.start_early(Combination.SECOND_TASK)
+    with serving(lambda _: old.upstream, stages.backend.origin, headers, recorder, recorder.screen) as base_url:
+        yield base_url
+
+
+def record(stages: Stages, sources: Sources, workload: LoadSettings, progress: Progress) -> Visit:
+    """Record what the sources send. Raises NothingRecorded."""
+    recorder, started = Recorder(sources.scope), time.monotonic()
+
+    def run_tests(suite: Suite, base_url: str) -> SuiteRun:
+        """The requests of the other sources belong to no test."""
+        begin, run, end = clock.now(), stages.backend.run_tests(suite, base_url), clock.now()
+        cases = [
+            dataclasses.replace(each, started=max(each.started, begin), finished=min(each.finished, end))
+            for each in run.cases
+        ]
+        return dataclasses.replace(run, cases=cases)
+
+    progress("recording a visit to the old version")
+    with progress.durations.of("recording"), recording(stages, workload, recorder) as base_url:
+        tests = visit(sources, base_url, recorder, progress, run_tests)
+    return Visit(recorder, time.monotonic() - started, sources, tests)
+
+
+def establish(
+    stages: Stages,
+    visited: Visit,
+    workload: LoadSettings,
+    rate: float | None,
+    choices: Choices,
+    progress: Progress,
+    resources: Resources | None = None,
+) -> Control:
+    """Run the controls. `rate` is that of the load, if the user has chosen it. Raises NothingRecorded."""
+    backend, old, tally, started = stages.backend, stages.live(), Tally(has_accepted=bool(choices.accept)), clock.now()
+    replayer, notices = _replayer(visited.recorder, stages)
+    replayer.status_only, steps = workload.status_only, list(replayer.expected)
+    if read := next(
+        (
+            each
+            for each in steps
+            if not each.is_write and 0 < each.response.status < 400 and not is_destructive(each.request)
+        ),
+        None,
+    ):
+        stages.probe = Probe(read.request, read.response.status)
+    combinations = plan(backend.layout, choices, has_writes=any(each.is_write for each in steps))
+    reference = _reference(stages, visited, workload, tally, replayer.mask, resources or Resources())
+    intent = Intent(reference, tally) if reference and visited.sources.old_folder else None
+    reruns, reason = None, "tests are repeated only in a disposable stack" if visited.tests and not reference else ""
+    if reference and choices.method is not Method.REPLAY:
+        reason = why_not_rerun(reference, old, choices, combinations, progress)
+        if not reason:
+            reason = why_also_replay(reference, old, choices)
+            reruns = Reruns(reference, intent, tally, replayer.mask) if reference.counted else None
+    replays, is_asked = None, visited.sources.explore_seconds or visited.sources.has_visits
+    if needs_replay := bool(reruns is None or reason or is_asked):
+        progress("replaying the recording on the old version")
+        try:
+            replays = Replays(replayer, stages, tally, can_log_in=visited.recorder.scope.allow_writes)
+        except NothingRecorded as error:
+            if reruns is None or is_asked:
+                raise
+            notices.append(notice(ReplayCode.RECORDING_LIMITED, limit=f"nothing was replayed: {error}"))
+    attempts = replays.control.attempts if replays else _as_recorded(steps, reruns)
+    send: Send = old.send
+    if reference and reference.fresh and not replays:  # no run of the tests follows before the release
+        untidy = set(_untidy_writes(reference))
+        attempts = [each for each in attempts if each.request not in untidy]
+        send = reference.trials.leftovers.undoing(send)
+    captured = as_load.capture(replayer, attempts, old.send)
+    assets = _served_assets(list(visited.recorder.assets.values()), old.send, replayer.mask, notices)
+    methods = [each for each in (reruns, replays) if each]
+    stored = StoredData(backend, tally, status_only=workload.status_only) if backend.layout.is_disposable else None
+    try:
+        if stored and not stages.alone:
+            # This comes first, because further runs may end the sessions of the control.
+            stored.compare_tasks([each for method in methods for each in method.reads()], old, stages.twin())
+            twin = _compare_tasks(stages, reruns, replays, tally)
+            assets = asset_check.served(assets, twin.send)
+    except CopyFailed as error:
+        stages.alone = f"a second task of the old version did not start: {error}"
+    if backend.layout.is_disposable:  # while the second task still has its log
+        tally.excused |= logged_errors(backend.logs(started - visited.seconds)).keys()
+    if not stages.alone and not stages.remove_twin():
+        stages.alone = "no request reached a copy of a service that the release changes"
+    if stages.alone and replays and any(each.is_login for each in steps):
+        replayer.replay(around_writes(replays.control.steps), Routing(old.send, old.send))
+    # Verified after other logins, which may end the session of the load.
+    routes = as_load.verified(replayer, captured, send)
+    return Control(
+        visit=visited,
+        workload=as_load.with_routes(workload, routes, rate, replayer.mask.values),
+        send_load=send,
+        combinations=combinations,
+        tally=tally,
+        reference=reference,
+        intent=intent,
+        reruns=reruns,
+        replays=replays,
+        replay_reason=reason if replays else "",
+        has_tried_replay=needs_replay,
+        stored=stored,
+        assets=assets,
+        notices=notices,
+        mask=replayer.mask,
+        seconds=clock.now() - started,
+    )
+
+
+def _served_assets(recorded: Sequence[Request], old: Send, mask: Mask, notices: list[Notice]) -> list[Request]:
+    """Return the assets that the old version serves again, and add a notice of the others."""
+    served = asset_check.served(recorded, old)
+    if failing := [each for each in recorded if each not in served]:
+        example = asset_check.shown(failing[0].path, mask)
+        notices.append(notice(ReplayCode.ASSETS_FAIL_ON_OLD, count=len(failing), total=len(recorded), example=example))
+    return served
+
+
+def _replayer(recorder: Recorder, stages: Stages) -> tuple[Replayer, list[Notice]]:
+    """Return a replayer of the recording's steps, and notes on what they leave out."""
+    recorded, limits = recorder.exchanges, list(recorder.limits)
+    exchanges = [each for each in recorded if recorder.scope.allow_writes or not each[0].is_write]
+    if not recorded:
+        raise NothingRecorded("no request was recorded: send requests to the recording's base URL")
+    secrets = secrets_of(recorded)
+    stages.backend.confidential.update(secrets)
+    steps, beyond = steps_of(exchanges)
+    limits += [f"{beyond} routes beyond the first {MAX_ROUTES} were not replayed"] * bool(beyond)
+    notices = [
+        notice(ReplayCode.WRITES_NOT_REPLAYED, count=count) for count in [len(recorded) - len(exchanges)] if count
+    ]
+    notices += [notice(ReplayCode.RECORDING_LIMITED, limit=each) for each in limits]
+    return Replayer(steps, Mask.of(secrets), stages.backend.origin, recorder.scope), notices
+
+
+def _reference(
+    stages: Stages, visited: Visit, workload: LoadSettings, tally: Tally, mask: Mask, resources: Resources
+) -> Reference | None:
+    if (run := visited.tests) is None or not stages.backend.layout.is_disposable:
+        return None
+    sources, exchanges = visited.sources, visited.recorder.exchanges
+    suite, headers = Suite(sources.command, sources.old_folder, is_quiet=True), tuple(workload.headers.items())
+    served = [Served(Age.OLD, request, response, fields_in(response.document)) for request, response in exchanges]
+    trials = Trials(suite, stages.backend, headers, sources.scope, resources.effort, Leftovers(served), run)
+    trials.effort.add(run)
+    reference = Reference(trials, Trial({each.name: each for each in run.cases}, served), tally, mask, resources.fresh)
+    reference.note_not_repeating(resources.not_repeating)
+    return reference
+
+
+def _as_recorded(steps: Sequence[Step], reruns: Reruns | None) -> list[Attempt]:
+    """Return the recorded requests that a load may send beside the tests: not those to what the tests delete."""
+    served = reruns.reference.on_own_stack[-1].served if reruns else ()
+    deleted = {deleted_path(each.request) for each in served if is_destructive(each.request)}
+    return [
+        Attempt(each, each.request, each.response, Judgement(Outcome.PASSED))
+        for each in steps
+        if each.response.status and each.response.finished - each.response.started <= MAX_STEP_SECONDS
+        if not is_destructive(each.request) and each.request.path.rstrip("/") not in deleted - {""}
+    ]
+
+
+def _untidy_writes(reference: Reference) -> Iterator[Request]:
+    """Yield the writes that their test may undo in a way that a load cannot."""
+    for own in reference.recorded.requests.values():
+        deletions = (at for at, each in enumerate(own) if is_destructive(each.request) and deleted_path(each.request))
+        writes = (each for each in own[: max(deletions, default=0)] if each.request.is_write)
+        yield from (each.request for each in writes if not reference.trials.leftovers.deletion_of(each))
+
+
+def _compare_tasks(stages: Stages, reruns: Reruns | None, replays: Replays | None, tally: Tally) -> Version:
+    """Run the methods across two tasks of the old version, and return the second one. Raises CopyFailed."""
+    pair = Pair(stages.live(), stages.twin())
+    # A proxy may have served the stable reads itself, and then only the tests show whether a copy gets requests.
+    if reruns and not (reruns.reference.fresh and stages.was_reached(Combination.SECOND_TASK)):
+        reruns.reference.compare_tasks(pair)
+    if replays:
+        tally.add_second_task(replays.compare_tasks(pair), has_overlap=stages.backend.layout.has_overlap)
+    return pair.new

@@ -1,0 +1,83 @@
+"""What can go wrong in one run against a combination of versions, and what shows why. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import enum
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from pytest_swarm.analysis.audits.combinations import Combination
+
+
+class Age(enum.StrEnum):
+    OLD = "old"
+    NEW = "new"
+
+    @property
+    def other(self) -> Age:
+        return Age.NEW if self is Age.OLD else Age.OLD
+
+
+class Kind(enum.Enum):
+    TEST = enum.auto()
+    ROUTE = enum.auto()
+    LOG = enum.auto()
+
+
+class Symptom(NamedTuple):
+    """A failed test, a failed route or a logged error. Its name is the same in every run."""
+
+    kind: Kind
+    name: str
+
+
+@dataclasses.dataclass(frozen=True)
+class Evidence:
+    """One occurrence of a symptom. All texts are masked."""
+
+    message: str = ""
+    requests: tuple[str, ...] = ()
+    """The last requests before the failure, each with its version."""
+    age: Age | None = None
+    """The version that returned or logged the error, if that is known."""
+    status: int | None = None
+    exception: str = ""
+    after: str = ""
+    """The preceding write, if it went to the other version."""
+    service: str = ""
+    is_unknown_address: bool = False
+    """Whether the version has never served the route that it rejected."""
+    is_signed_out: bool = False
+    is_login: bool = False
+    is_of_old_data: bool = False
+    """Whether the request has the ids and the session that it had before the release."""
+    is_foreign: bool = False
+    """Whether the request has fields with which only the other version has accepted it."""
+    tests: frozenset[str] = frozenset()
+    """The tests that were running, if that is known."""
+    is_sql: bool = False
+    is_certain: bool = False
+    """Whether chance cannot explain it, so that it counts without recurring."""
+
+    @property
+    def is_rejection(self) -> bool:
+        """Whether the failure is a response other than a server error."""
+        return 0 < (self.status or 0) < 500
+
+    @property
+    def may_be_handled(self) -> bool:
+        """Whether it is an error in the database's log from which the application may have recovered."""
+        # This one shows a wrong schema if it recurs, but a race can cause it, too.
+        return self.is_sql and not self.is_certain and "violates not-null constraint" not in self.exception
+
+
+Symptoms = Mapping[Symptom, Evidence]
+Failures = Mapping[Symptom, Mapping[Combination, Evidence]]
+"""The symptoms that count, with the combinations in which they occurred."""
+
+
+def tests_of(symptoms: Symptoms) -> set[str] | None:
+    """Return the tests that reproduce the symptoms; None if any may. Logged errors accompany the other kinds."""
+    own = [symptoms[each] for each in symptoms if each.kind is not Kind.LOG] or [*symptoms.values()]
+    return {name for each in own for name in each.tests} if all(each.tests for each in own) else None

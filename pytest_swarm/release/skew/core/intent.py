@@ -1,0 +1,211 @@
+"""The tests of a pull request state what it intends. An old test that contradicts them is *outdated*."""
+
+from __future__ import annotations
+
+import dataclasses
+import itertools
+from collections.abc import Callable, Collection, Hashable, Mapping
+
+from pytest_swarm.analysis.audits.combinations import Combination, Outcome
+from pytest_swarm.release.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms, tests_of
+from pytest_swarm.release.skew.core.reference import Reference
+from pytest_swarm.release.skew.core.stages import Pair
+from pytest_swarm.release.skew.core.symptoms import Examination
+from pytest_swarm.release.skew.core.tally import Tally
+from pytest_swarm.release.skew.core.traffic import Usual
+from pytest_swarm.release.skew.core.trials import Selection, Trial
+from pytest_swarm.release.skew.replay.destructive import is_destructive
+from pytest_swarm.release.skew.replay.junit_results import Case
+from pytest_swarm.release.skew.replay.suite import WHOLE, Suite
+
+_ALL_OLD = (Combination.OLD, Combination.OLD_RESTARTED, Combination.ROLLED_BACK)
+
+
+class Intent:
+    """A test has an old and a new *form*. Their requests and results show whether they differ; no file is compared."""
+
+    def __init__(self, reference: Reference, tally: Tally) -> None:
+        suite = Suite(reference.trials.suite.command, is_new=True, is_quiet=True)
+        self.trials = dataclasses.replace(reference.trials, suite=suite, first=None, subset=None, before_deletion={})
+        self.on_new = Trial({}, ())
+        """The run of all new forms on the new version."""
+        self.outdated: dict[str, Case | None] = {}
+        """How each outdated test fails on the new version."""
+        self.waived: set[tuple[Combination, str]] = set()
+        self._reference = reference
+        self._tally = tally
+        self._pair: Pair | None = None
+        self._reviewed: set[tuple[Combination, str]] = set()
+
+    def run_on_new(self, pair: Pair) -> None:
+        """This also lets new features write data that the old version must survive."""
+        trial = self.trials.run(Combination.NEW, pair, with_logs=True)
+        self.trials.old_names = _old_names(self._reference.recorded, trial, self._reference.usual)
+        self._pair, self.on_new = pair, trial.renamed(self.trials.old_names)
+        self._reference.usual.note_served(self.on_new.served)
+
+    def differing(self) -> Selection:
+        """Return the old tests that must run on the new version, because their new forms do not stand for them."""
+        reference = self._reference
+        found = reference.examine(self.on_new).symptoms(())
+        errors = {each: found[each] for each in found if each.kind is not Kind.TEST and each not in self._tally.excused}
+        if (suspects := tests_of(errors)) is None:
+            return None
+        same = self.on_new.having(Outcome.PASSED) - self._beyond(reference.recorded, self.on_new) - set(suspects)
+        return set(reference.counted) - same
+
+    def changed(self) -> set[str]:
+        """Return the tests that pass on the new version, and are new or send other requests."""
+        recorded, new = self._reference.recorded, self.on_new
+        added = {name for name in new.cases.keys() - recorded.cases.keys() if new.requests[name]}
+        return (added | self._beyond(new, recorded)) & new.having(Outcome.PASSED) - recorded.having(Outcome.FAILED)
+
+    def review(self, combination: Combination, pair: Pair, trial: Trial, found: Symptoms) -> dict[Symptom, Evidence]:
+        """Waive the assertions of outdated tests against the new version. Their requests count instead."""
+        reference, kept = self._reference, dict(found)
+        unjudged = {each.name for each in reference.unjudged(combination)}
+        failing = {each.name for each in found if each.kind is Kind.TEST}.intersection(reference.counted) - unjudged
+        if combination in _ALL_OLD or not failing:
+            return kept
+        self._find_outdated(combination, pair, failing)
+        examination = reference.examine(trial)
+        outdated = [each for each in {**trial.cases, **self.outdated} if each in failing and each in self.outdated]
+        for name in outdated:
+            del kept[Symptom(Kind.TEST, name)]
+            self.waived |= {(combination, name), (self._tally.all_new, name)}
+            for each in examination.setbacks(name)[:1]:
+                kept.setdefault(Symptom(Kind.ROUTE, reference.usual.name_of(each)), examination.of_request(each))
+        kept = self._without_consequences(kept, trial)
+        if (
+            outdated
+            and (later := self._after_outdated(trial) & failing - set(outdated))
+            and reference.trials.can_select
+        ):
+            # The rows that an outdated test left behind may have failed them.
+            passed = reference.trials.run(combination, pair, set(trial.cases) - self.outdated.keys()).having(
+                Outcome.PASSED
+            )
+            kept = {each: one for each, one in kept.items() if not (one.tests and one.tests <= later & passed)}
+        remaining = [each for each in outdated if each in self.on_new.cases and not examination.setbacks(each)]
+        if remaining and combination is not Combination.NEW:
+            kept |= self._other_failures(combination, pair, trial, found, remaining)
+        return kept
+
+    def examine(self, trial: Trial, control: Trial) -> Examination:
+        return Examination(trial, control, self._reference.usual, self.trials.mask)
+
+    def _beyond(self, trial: Trial, other: Trial) -> set[str]:
+        """Return the tests that sent something which the other run did not."""
+        usual = self._reference.usual
+        known = usual.parts_of(other.served)
+        return {name for name, own in trial.requests.items() if not usual.constants_of(name, own) <= known}
+
+    def _after_outdated(self, trial: Trial) -> set[str]:
+        """Return the tests that ran after the first failure of an outdated one."""
+        failed = trial.having(Outcome.FAILED) & self.outdated.keys()
+        return set([*itertools.dropwhile(lambda each: each not in failed, trial.cases)][1:])
+
+    def _without_consequences(self, found: Symptoms, trial: Trial) -> dict[Symptom, Evidence]:
+        """After an outdated test has stopped, others may lack its ids and tokens. A replay judges their requests."""
+        later = self._after_outdated(trial) & self.outdated.keys()
+        unsure = (each for each, one in found.items() if each.kind is Kind.ROUTE and one.tests and one.tests <= later)
+        dropped = {each for each in unsure if found[each].is_rejection}
+        return {each: found[each] for each in found if each not in dropped}
+
+    def _find_outdated(self, combination: Combination, pair: Pair, failing: set[str]) -> None:
+        names = {each for each in failing - self.outdated.keys() if (combination, each) not in self._reviewed}
+        self._reviewed |= {(combination, each) for each in names}
+        if combination not in (Combination.NEW, Combination.UPDATED):
+            names = {each for each in names if Symptom(Kind.TEST, each) not in self._tally.failures}
+        if not names or (pair.old is pair.new and combination.choose(*Age)[1] is Age.OLD):
+            return
+        if self._pair is None:  # --combinations has left out `new`
+            self.run_on_new(pair)
+        pair = (self._pair or pair) if combination is Combination.NEW_WEB else pair
+        removed, old = self._removed(), self._reference.trials
+        alone = old.run(Combination.NEW, pair, names)
+        names -= alone.having(Outcome.PASSED)
+        # Later, mixed versions may have damaged the data since the new forms passed.
+        intended = removed | (self.on_new.having(Outcome.PASSED) if combination is Combination.NEW else set())
+        if unsure := (names - intended) & self.on_new.cases.keys():
+            intended |= self._new_forms(Combination.NEW, pair, unsure).having(Outcome.PASSED)
+        # A suite may also skip itself when the site is down, but then it does so in both forms.
+        names &= intended | (self.on_new.having(Outcome.SKIPPED) & alone.having(Outcome.FAILED))
+        if names - removed and old.can_select:  # a test may be flaky, or need the others
+            old.is_ordered = self.trials.is_ordered
+            alone = old.run(Combination.NEW, pair, names)
+            names -= alone.having(Outcome.PASSED)
+        self.outdated |= {each: alone.cases.get(each) for each in names}
+
+    def _removed(self) -> set[str]:
+        """A test is also missing if its file no longer loads, if it fails under another name, or if the run ended."""
+        new, old = self.on_new, self._reference.recorded
+        failed, names = new.having(Outcome.FAILED), list(old.cases)
+        if failed - old.cases.keys():
+            return set()
+        last = next(reversed(new.cases))
+        reached = names[: names.index(last)] if last in failed else names
+        return set(reached) - new.cases.keys()
+
+    def _new_forms(self, routing: Combination, pair: Pair, names: Collection[str]) -> Trial:
+        """A selected test that fails may only need the others."""
+        trial = self.trials.run(routing, pair, names, with_logs=True)
+        if trial.only is None or not (failed := trial.having(Outcome.FAILED)):
+            return trial
+        whole = self.trials.run(routing, pair, with_logs=True)
+        self.trials.is_ordered = bool(failed & whole.having(Outcome.PASSED))
+        return whole
+
+    def _other_failures(
+        self, combination: Combination, pair: Pair, old: Trial, found: Symptoms, names: Collection[str]
+    ) -> Symptoms:
+        """Return the failures behind an intended change, at which the old form has stopped.
+
+        If both forms fail, the one of the version that serves the reads counts, unless it fails at the same place on
+        the other version alone.
+        """
+        new, changed = self.trials.run(combination, pair, names, with_logs=True), self.changed()
+        of_new = self.examine(new, self.on_new).symptoms(())
+        routes = {each: one for each, one in of_new.items() if each.kind is Kind.ROUTE and not one.tests & changed}
+        failing = set() if combination.alternates else new.having(Outcome.FAILED).intersection(names)
+        alone: Mapping[str, Case | None]
+        if combination.choose(*Age)[1] is Age.OLD:
+            own, symptoms, alone = old, found, self.outdated
+        else:
+            # The old version may have ignored a part of a new request.
+            to_old = dataclasses.replace(new, served=[each for each in new.served if each.age is Age.OLD])
+            own, symptoms, failing = new, of_new, failing - self._beyond(to_old, self._reference.recorded)
+            has_old = failing and pair.old is not pair.new
+            alone = self.trials.run(Combination.OLD, pair, failing).cases if has_old else {}
+        real = (
+            Symptom(Kind.TEST, name)
+            for name in failing
+            if name in own.having(Outcome.FAILED) and not _fail_alike(own.cases[name], alone.get(name))
+            if not combination.is_split or _ends_with_read(own, name)
+        )
+        return self._without_consequences(routes, new) | {each: symptoms[each] for each in real}
+
+
+def _old_names(old: Trial, new: Trial, usual: Usual) -> dict[str, str]:
+    """Pair each added test with a missing one that has its name in another file, or else its routes."""
+    names: dict[str, str] = {}
+    keys: list[Callable[[Trial, str], Hashable]] = [
+        lambda _, name: name.rpartition("::")[2],
+        lambda trial, name: tuple(map(usual.name_of, trial.requests[name])),
+    ]
+    for key in keys:
+        missing = {key(old, each): each for each in old.cases if each not in new.cases and each not in names.values()}
+        for name in (each for each in new.cases if each not in old.cases and each not in names and each != WHOLE):
+            if (own := key(new, name)) and own in missing:
+                names[name] = missing.pop(own)
+    return names
+
+
+def _fail_alike(case: Case, other: Case | None) -> bool:
+    return other is not None and other.outcome is Outcome.FAILED and case.place == other.place
+
+
+def _ends_with_read(trial: Trial, test: str) -> bool:
+    """A test may clean up after its failure."""
+    own = [each.request for each in trial.requests[test] if not is_destructive(each.request)]
+    return bool(own) and not own[-1].is_write and trial.is_exact

@@ -1,0 +1,68 @@
+"""Deletes the rows that the tests would have deleted, after a failed test or a write of the load."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Hashable, Iterator, Sequence
+from urllib.parse import quote, unquote
+
+from pytest_swarm.release.skew.core.evidence import Age
+from pytest_swarm.release.skew.core.traffic import Served
+from pytest_swarm.release.skew.replay.issued import issued_by
+from pytest_swarm.release.skew.replay.messages import Request, Response, without
+from pytest_swarm.release.skew.replay.replayer import Send
+
+
+class Leftovers:
+    """Such rows fail the tests that count rows or reuse a name. The `control` shows how the tests delete them."""
+
+    def __init__(self, control: Sequence[Served]) -> None:
+        self._ways: dict[tuple[str, str], tuple[Hashable, str]] = {}
+        """For a route that creates rows: where it has their key, and how the path of their deletion ends."""
+        for write, deleted in _with_later_deletions(control):
+            for place, path in _addresses(write).items():
+                if path in deleted:
+                    self._ways.setdefault((write.request.method, write.route), (place, deleted[path]))
+
+    def deletion_of(self, write: Served) -> Request | None:
+        place, ending = self._ways.get((write.request.method, write.route), (None, ""))
+        if not (place and write.result.is_good and (path := _addresses(write).get(place))):
+            return None
+        headers = without(write.request.headers, ["content-type", "content-length"])
+        return Request("DELETE", quote(path) + ending, headers=headers)
+
+    def of(self, run: Sequence[Served]) -> Iterator[tuple[Served, Request]]:
+        """Yield the writes that a run has not undone, the latest first, each with its deletion."""
+        for write, deleted in _with_later_deletions(run):
+            if (deletion := self.deletion_of(write)) and _path_of(deletion) not in deleted:
+                yield write, deletion
+
+    def undoing(self, send: Send) -> Send:
+        return functools.partial(self._send, send)
+
+    def _send(self, send: Send, request: Request) -> Response:
+        response = send(request)
+        if deletion := self.deletion_of(Served(Age.OLD, request, response)):
+            send(deletion)
+        return response
+
+
+def _with_later_deletions(run: Sequence[Served]) -> Iterator[tuple[Served, dict[str, str]]]:
+    deleted: dict[str, str] = {}
+    for each in (each for each in reversed(run) if each.request.is_write and each.result.is_good):
+        if each.request.method == "DELETE":
+            deleted[_path_of(each.request)] = "/" * each.request.path.endswith("/")
+        else:
+            yield each, deleted
+
+
+def _addresses(write: Served) -> dict[Hashable, str]:
+    """Return the paths that the created row may have. Its own id is nearer the top than those that it refers to."""
+    issued = (each for each in issued_by(write.request, write.response) if each.resource)
+    keys: dict[Hashable, str] = {each.place: each.value for each in sorted(issued, key=lambda each: len(each.place))}
+    keys |= {name: value for name, value in sorted(write.sent) if not value.isdecimal()}
+    return {place: f"{_path_of(write.request)}/{value}" for place, value in keys.items()}
+
+
+def _path_of(request: Request) -> str:
+    return unquote(request.path).rstrip("/")

@@ -1,0 +1,96 @@
+"""Finds the exceptions and SQL errors in the logs of a stack's services."""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+import re
+from collections.abc import Callable, Iterable, Iterator, Sequence
+
+from pytest_swarm.analysis.audits.combinations import Combination
+from pytest_swarm.analysis.exceptions import errors_in, relevant_line, shortened
+from pytest_swarm.release.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms
+from pytest_swarm.release.skew.core.plan import Layout
+from pytest_swarm.release.skew.replay.messages import Response
+from pytest_swarm.release.skew.replay.versions import LOG_DELAY_SECONDS, LogLine
+from swarm_loadgen.ids import without_ids
+
+_MAX_ERRORS = 200
+_JOB_SECONDS = 2.0
+_VARYING = re.compile(r"[\w-]*\d[\w-]*|\b(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun)\b|\W+")
+_SCHEMA_MISMATCH = re.compile(
+    r"(?:column|relation|table|function)\b.* (?:does not|doesn't) exist|unknown column|no such (?:column|table)"
+    r"|has no column named|doesn't have a default value|ON CONFLICT (?:specification|clause does not match)",
+    re.IGNORECASE,
+)
+"""A statement that does not fit the schema. Unlike a deadlock or a duplicate key, that never happens by chance."""
+_STALE_STATEMENT = "cached plan must not change"
+
+Redact = Callable[[str], str]
+
+
+def log_delay(combination: Combination, layout: Layout) -> float:
+    """Return how long after the last request the logs are read."""
+    has_jobs = layout.workers and combination in (Combination.NEW, Combination.BOTH_WORKERS, Combination.OLD_WEB)
+    return _JOB_SECONDS if has_jobs else LOG_DELAY_SECONDS
+
+
+def shows_wrong_schema(line: str) -> bool:
+    return bool(_SCHEMA_MISMATCH.search(line))
+
+
+def with_effects(found: Symptoms, layout: Layout) -> Symptoms:
+    """A stale statement fails once for each connection, so it need not recur if a request or a job failed with it."""
+    stale = {each: one for each, one in found.items() if each.kind is Kind.LOG and _STALE_STATEMENT in one.exception}
+    has_failed = any(
+        one.service in layout.workers if each in stale else one.status is not None and not one.is_rejection
+        for each, one in found.items()
+    )
+    return {**found, **{each: dataclasses.replace(one, is_certain=has_failed) for each, one in stale.items()}}
+
+
+def logged_errors(lines: Iterable[LogLine], redact: Redact = str) -> Symptoms:
+    """Return the distinct errors. Repetitions with other times and ids are one error."""
+    found: dict[Symptom, Evidence] = {}
+    for log in _by_source(lines):
+        source = log[0]
+        for text in errors_in([each.text for each in log]):
+            symptom = Symptom(Kind.LOG, f"{source.service}: {without_ids(_VARYING.sub(' ', text)).split()}")
+            # If both versions log it, the old one's counts: the new one's may be excused.
+            is_known = symptom in found and (found[symptom].age is Age.OLD or source.is_new is not False)
+            if not is_known and len(found) < _MAX_ERRORS:
+                found[symptom] = Evidence(
+                    exception=shortened(text, _redacting(log, redact)),
+                    age=_age_of(source),
+                    service=source.service,
+                    is_sql=text.startswith("ERROR:"),
+                    is_certain=shows_wrong_schema(text),
+                )
+    return found
+
+
+def logged_during(lines: Sequence[LogLine], response: Response, age: Age, redact: Redact) -> str:
+    """Return the line that best explains a response of one version, or ""."""
+    near = [each for each in lines if response.started <= each.time <= response.finished + LOG_DELAY_SECONDS]
+    own = [each for each in near if _age_of(each) is age]
+    # What was logged before the response ended comes first: later lines may belong to the next request.
+    early = [each for each in own if each.time <= response.finished]
+    masked = _redacting(near, redact)
+    return next(filter(None, (relevant_line([each.text for each in log], masked) for log in (early, own, near))), "")
+
+
+def _redacting(lines: Iterable[LogLine], redact: Redact) -> Redact:
+    """Add the filters of the services that logged these lines."""
+    filters = [redact, *{each.redact for each in lines}]
+    return lambda text: functools.reduce(lambda masked, apply: apply(masked), filters, text)
+
+
+def _age_of(line: LogLine) -> Age | None:
+    return None if line.is_new is None else Age.NEW if line.is_new else Age.OLD
+
+
+def _by_source(lines: Iterable[LogLine]) -> Iterator[list[LogLine]]:
+    logs: dict[tuple[str, bool | None], list[LogLine]] = {}
+    for each in lines:
+        logs.setdefault((each.service, each.is_new), []).append(each)
+    return iter(logs.values())

@@ -1,0 +1,173 @@
+"""The method `replay`: the recorded requests are sent to each combination of versions, and compared with a control."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import time
+from collections.abc import Iterator, Sequence
+from http import HTTPStatus
+
+from pytest_swarm.analysis.audits.combinations import Combination, Outcome
+from pytest_swarm.analysis.audits.replay import Notice, ReplayCode
+from pytest_swarm.release.skew.core.backend import CopyFailed
+from pytest_swarm.release.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms
+from pytest_swarm.release.skew.core.logged_errors import log_delay, logged_during, logged_errors, with_effects
+from pytest_swarm.release.skew.core.plan import needs_copy
+from pytest_swarm.release.skew.core.stable_reads import Read
+from pytest_swarm.release.skew.core.stages import Pair, Stages
+from pytest_swarm.release.skew.core.tally import Tally
+from pytest_swarm.release.skew.core.traffic import UNKNOWN_ADDRESS
+from pytest_swarm.release.skew.replay.control import establish_control
+from pytest_swarm.release.skew.replay.matrix import Matrix, control_problem, notice
+from pytest_swarm.release.skew.replay.messages import Request
+from pytest_swarm.release.skew.replay.recording import NothingRecorded
+from pytest_swarm.release.skew.replay.replayer import Attempt, Replayer, Routing, Send, in_time
+from pytest_swarm.release.skew.replay.steps import Step, around_writes
+from pytest_swarm.release.skew.replay.versions import LogLine, Version
+from pytest_swarm.runtime import clock
+
+_NAMES_SHOWN = 3
+
+
+class Replays:
+    """Establishes the control on the old version. Raises NothingRecorded if too little of the recording repeats."""
+
+    def __init__(self, replayer: Replayer, stages: Stages, tally: Tally, *, can_log_in: bool) -> None:
+        self.control = establish_control(replayer, list(replayer.expected), stages.live().send, can_log_in=can_log_in)
+        if problem := control_problem(self.control, replayer.mask):
+            raise NothingRecorded(ReplayCode[problem.code](**problem.params).message)
+        self.matrix = Matrix(self.control, replayer.mask, is_disposable=stages.backend.layout.is_disposable)
+        self.notices: list[Notice] = []
+        self.of_fixed_tests: set[Request] = set()
+        """The recorded requests of the tests that fail on the old version, and pass on the new one."""
+        self._corrected: set[tuple[Step, int]] = set()
+        self._replayer = replayer
+        self._stages = stages
+        self._tally = tally
+        self._on_copies = self._split = self.control.steps
+        self._on_new: list[Attempt] = []
+
+    @property
+    def is_limited_on_copies(self) -> bool:
+        return self._on_copies != self.control.steps
+
+    @property
+    def corrected_routes(self) -> set[Symptom]:
+        return {Symptom(Kind.ROUTE, " ".join(step.name)) for step, _ in self._corrected}
+
+    def reads(self) -> list[Read]:
+        """Return the exchanges of the recording and of the control."""
+        exchanges = [(each, each.request, each.response) for each in self.control.steps]
+        exchanges += [(each.step, each.request, each.response) for each in self.control.attempts]
+        return [Read.of(" ".join(step.name), request, response) for step, request, response in exchanges]
+
+    def compare_tasks(self, pair: Pair) -> Symptoms:
+        """Replay across two tasks of the old version, and return what fails on the second one alone."""
+        steps, replay, (old, twin) = self.control.steps, self._replayer.replay, pair
+        attempts = [
+            *replay(steps, Routing(old.send, twin.send)),
+            *replay(around_writes(steps), Routing(twin.send, old.send)),
+        ]
+        if not (local := {each.step for each in attempts if not each.is_good}):
+            return {}
+        self._split = [each for each in steps if each not in local]
+        started = clock.now()
+        alone = replay(steps, Routing(twin.send, twin.send, {twin.send: old.send}))
+        self._on_copies = [each.step for each in alone if each.is_good]
+        lost = {each.step for each in alone if not each.is_good}
+        for code, own in ((ReplayCode.LOCAL_STATE, local - lost), (ReplayCode.NOT_ON_COPIES, lost)):
+            if names := sorted({" ".join(each.name) for each in own}):
+                self.notices.append(notice(code, count=len(names), routes=", ".join(names[:_NAMES_SHOWN])))
+        # A step that now fails on the first task, too, has only stopped repeating.
+        works = {each.step for each in replay(steps, Routing(old.send, old.send)) if each.is_good} if lost else set()
+        self.matrix.remember(alone)
+        found = self._symptoms(
+            [each for each in alone if each.step in works], Combination.OLD, Pair(twin, twin), started
+        )
+        return {each: found[each] for each in found if each.kind is Kind.ROUTE}
+
+    def run(self, combination: Combination, pair: Pair, limit: int) -> None:
+        """Judge one combination. It is replayed up to `limit` times only if nothing but a log shows a failure."""
+        started = clock.now()
+        attempts = self._replay(combination, pair)
+        rejected = {each.step for each in attempts if not each.is_good and 0 < each.response.status < 500}
+        if combination is Combination.OLD and rejected and pair.old is pair.new:
+            # Only the new version can confirm a rejection, so it has to start now.
+            with contextlib.suppress(CopyFailed):
+                pair = Pair(pair.old, self._stages.select(Combination.NEW).new)
+                confirmed = {each.step: each for each in self._replay(combination, pair)}
+                attempts = [confirmed[each.step] if each.step in rejected else each for each in attempts]
+        if combination in (Combination.OLD_RESTARTED, Combination.ROLLED_BACK):
+            attempts += self._read_new_data(pair.old)
+        if combination is Combination.NEW:
+            self._on_new = attempts
+            fixed = (each for each in attempts if each.step in rejected and each.step.request in self.of_fixed_tests)
+            self._corrected = {(each.step, each.response.status) for each in fixed}
+        attempts = [
+            _as_change(each) if (each.step, each.response.status) in self._corrected else each for each in attempts
+        ]
+        self.matrix.add(combination, attempts, {each.send: each.name for each in pair})
+
+        def again(_: Symptoms) -> Symptoms:
+            since = clock.now()
+            self._replay(combination, pair)
+            return self._symptoms((), combination, pair, since)
+
+        found = self._symptoms(attempts, combination, pair, started)
+        self._tally.add(combination, self._tally.recurring(combination, found, again, limit=limit))
+
+    def _replay(self, combination: Combination, pair: Pair) -> list[Attempt]:
+        steps = self._split if combination.is_split else self._on_copies
+        if not needs_copy(combination) or pair.old is pair.new:
+            steps = self.control.steps
+        # Both versions have already read the lists that the other one wrote to.
+        if combination.is_split and combination is not Combination.NEW_WRITES:
+            steps = around_writes(steps) or steps
+        first, second = combination.choose(pair.old.send, pair.new.send)
+        other: dict[Send, Send] = {pair.old.send: pair.new.send, pair.new.send: pair.old.send}
+        return self._replayer.replay(steps, Routing(first, second, other, combination.alternates))
+
+    def _read_new_data(self, old: Version) -> Iterator[Attempt]:
+        """Read what the new version created. It may have been deleted since, so only a server error counts."""
+        for each in in_time(self._on_new):
+            if each.is_good and not each.step.is_write and each.request.target != each.step.request.target:
+                tries = (self._replayer.judged(each.step, each.request, old.send) for _ in range(2))
+                if all((last := attempt).response.status >= HTTPStatus.INTERNAL_SERVER_ERROR for attempt in tries):
+                    yield last
+
+    def _symptoms(self, attempts: Sequence[Attempt], combination: Combination, pair: Pair, started: float) -> Symptoms:
+        """Return the errors in the logs, and the failed routes, which the replayer has already confirmed."""
+        is_judged, redact = self._stages.backend.layout.is_disposable, self.matrix.redact
+        logs: Sequence[LogLine] = ()
+        if is_judged or any(each.judgement.outcome is Outcome.FAILED for each in attempts):
+            time.sleep(log_delay(combination, self._stages.backend.layout))
+            logs = self._stages.backend.logs(started)
+        receivers = combination.choose(pair.old.send, pair.new.send)
+        ages: dict[Send, Age] = {pair.old.send: Age.OLD, pair.new.send: Age.NEW}
+        ages.update(zip(receivers, combination.choose(Age.OLD, Age.NEW), strict=True))
+        found = dict(logged_errors(logs, redact)) if is_judged else {}
+        last_write: Attempt | None = None
+        for each in attempts:
+            symptom, response = Symptom(Kind.ROUTE, " ".join(each.step.name)), each.response
+            if each.judgement.outcome is Outcome.FAILED and each.receiver and symptom not in found:
+                is_other = last_write is not None and last_write.receiver != each.receiver
+                is_gone = response.status in UNKNOWN_ADDRESS and combination is Combination.NEW
+                found[symptom] = Evidence(
+                    message=self.matrix.masked(each.judgement.detail),
+                    age=ages[each.receiver],
+                    status=response.status,
+                    exception=logged_during(logs, response, ages[each.receiver], redact)
+                    or redact(each.judgement.message),
+                    after=" ".join(last_write.step.name) if last_write and is_other else "",
+                    is_unknown_address=each.judgement.is_unknown_address or is_gone,
+                    is_signed_out=each.judgement.is_signed_out,
+                    is_login=each.step.is_login,
+                    is_certain=True,
+                )
+            last_write = each if each.step.is_write else last_write
+        return with_effects(found, self._stages.backend.layout)
+
+
+def _as_change(attempt: Attempt) -> Attempt:
+    return dataclasses.replace(attempt, judgement=attempt.judgement.adding(Outcome.CHANGED, ""))

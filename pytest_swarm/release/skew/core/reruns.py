@@ -1,0 +1,223 @@
+"""The method `rerun`: the team's tests judge each combination of versions."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from http import HTTPStatus
+
+from pytest_swarm.analysis.audits.combinations import Combination, Outcome
+from pytest_swarm.analysis.audits.skew import TestResult
+from pytest_swarm.release.skew.core import selection
+from pytest_swarm.release.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms, tests_of
+from pytest_swarm.release.skew.core.intent import Intent
+from pytest_swarm.release.skew.core.logged_errors import with_effects
+from pytest_swarm.release.skew.core.reference import Reference
+from pytest_swarm.release.skew.core.stable_reads import Read
+from pytest_swarm.release.skew.core.stages import Pair
+from pytest_swarm.release.skew.core.tally import ALONE_TIMES, Tally
+from pytest_swarm.release.skew.core.traffic import Served
+from pytest_swarm.release.skew.core.trials import Selection, Trial
+from swarm_loadgen.masking import Mask, printable
+
+_BETWEEN_TASKS = "fails between two tasks of the old version, too, so it was not split between versions"
+_ON_SECOND_TASK = "fails on a second task of the old version, so it ran only on the stack's own tasks"
+_STOPPED = "stopped passing on both versions, as when it reaches a quota or the end of a page"
+_JUDGED = (Outcome.PASSED, Outcome.CHANGED)
+_BY_METHOD = {Combination.NEW_WRITES, Combination.OLD_WRITES}
+
+
+class Reruns:
+    """Runs each test where it can show something new, and repeats it only after a failure."""
+
+    def __init__(self, reference: Reference, intent: Intent | None, tally: Tally, mask: Mask) -> None:
+        self.reference = reference
+        self.trials, self.usual = reference.trials, reference.usual
+        self._intent = intent
+        self._tally = tally
+        self._mask = mask
+        self._ran: set[Combination] = set()
+        self._alternated: list[Served] = []
+        """What the restarted task of the old version has served in the alternations."""
+        self._stopped: set[Symptom] = set()
+        self._unexplained: set[Symptom] = set()
+        self._passed: dict[Combination, set[Symptom]] = {}
+
+    @property
+    def is_limited_on_copies(self) -> bool:
+        return bool(self.reference.on_second_task)
+
+    @property
+    def _outdated(self) -> Collection[str]:
+        return self._intent.outdated if self._intent else ()
+
+    def reads(self) -> list[Read]:
+        """Return the exchanges of the control. A test that fails there may have read what it should not."""
+        failing, trials = self.reference.recorded.having(Outcome.FAILED), self.reference.on_own_stack
+        served = (each for trial in trials for each in trial.served if not trial.senders_of(each) & failing)
+        return [Read.of(self.usual.name_of(each), each.request, each.response) for each in served]
+
+    def run(self, combination: Combination, pair: Pair, limit: int = ALONE_TIMES) -> None:
+        """Judge one combination. A failure is observed at most `limit` times, apart from the references."""
+        only, passed = self._selection(combination), self._passed.setdefault(combination, set())
+        self._ran.add(combination)
+        if combination is Combination.NEW and self._intent:
+            passed |= self._seen_in(self._intent.on_new)
+        if combination is Combination.OLD_RESTARTED:
+            passed |= self._seen_in(Trial({}, self._alternated))
+        if self.repeats_restart(combination):
+            passed |= self._passed[Combination.OLD_RESTARTED]
+        if only is None or only:
+            trial = self._judge(combination, pair, only, limit)
+            passed |= self._seen_in(trial)
+            self._alternated += (each for each in trial.served if combination.alternates and each.age is Age.OLD)
+        passed -= self._unjudged(combination)
+
+    def repeats_restart(self, combination: Combination) -> bool:
+        """Without other services or a load, a rollback only starts another task of the old version."""
+        is_plain = self.reference.fresh is not None and not self.trials.backend.layout.other_services
+        is_tested = Combination.OLD_RESTARTED in self._ran and not self.is_limited_on_copies
+        return combination is Combination.ROLLED_BACK and is_plain and is_tested
+
+    def cells(self, symptom: Symptom, ran: list[Combination]) -> dict[Combination, Outcome]:
+        cells = {each: Outcome.PASSED if symptom in self._passed.get(each, ()) else Outcome.SKIPPED for each in ran}
+        if self._intent and symptom.kind is Kind.TEST:
+            cells |= {each: Outcome.CHANGED for each in ran if (each, symptom.name) in self._intent.waived}
+        return cells | dict.fromkeys(self._tally.failures.get(symptom, ()), Outcome.FAILED)
+
+    def why_not_judged(self, symptom: Symptom) -> str:
+        reference, is_excused = self.reference, symptom in self._tally.excused
+        if symptom.kind is Kind.ROUTE and (is_excused or self.usual.has_errors(symptom.name)):
+            return "fails on the old version, too"
+        if is_excused:
+            reasons = {Outcome.FAILED: "fails", Outcome.SKIPPED: "is skipped"}
+            return f"{reasons.get(reference.history[symptom.name][0], 'does not pass repeatedly')} on the old version"
+        sets = {
+            _STOPPED: self._stopped,
+            _ON_SECOND_TASK: reference.on_second_task,
+            _BETWEEN_TASKS: reference.between_tasks,
+        }
+        return next((reason for reason in sets if symptom in sets[reason]), "")
+
+    def tests(self, ran: list[Combination]) -> Iterator[TestResult]:
+        tally, subset = self._tally, self.trials.subset
+        known = [each for each in self.reference.recorded.cases if subset is None or each in subset]
+        for name in dict.fromkeys([*known, *(each.name for each in tally.failures if each.kind is Kind.TEST)]):
+            symptom, history = Symptom(Kind.TEST, name), self.reference.history[name]
+            cells = self.cells(symptom, ran)
+            has_recovered = Outcome.FAILED in history and Outcome.PASSED in history[history.index(Outcome.FAILED) :]
+            is_erratic = symptom in tally.ignored or (
+                symptom in tally.excused and Outcome.PASSED in history[:2] and name not in self.reference.not_repeating
+            )
+            is_judged_on_new = any(cells.get(each) in _JUDGED for each in (Combination.NEW, Combination.UPDATED))
+            yield TestResult(
+                name=self.shown(name),
+                cells=cells,
+                not_judged=self.why_not_judged(symptom),
+                is_flaky=has_recovered and is_erratic and symptom not in tally.failures,
+                is_unproven=symptom in (self._unexplained if is_judged_on_new else self._stopped),
+                is_outdated=name in self._outdated,
+            )
+
+    def shown(self, name: str) -> str:
+        """A parameter in the name of a test may be a secret."""
+        return " ".join(printable(self._mask(name)).split())
+
+    def _selection(self, combination: Combination) -> Selection:
+        reference, failures = self.reference, self._tally.failures
+        requests = {each: reference.recorded.requests[each] for each in reference.counted}
+        chosen: Selection = None
+        if not (reference.is_complete or self.repeats_restart(combination)):
+            return None
+        if combination is Combination.NEW and self._intent:
+            chosen = self._intent.differing()
+        elif self.repeats_restart(combination):
+            chosen = ()
+        elif combination.alternates and self._ran >= _BY_METHOD:
+            chosen = selection.for_alternation(requests, self.usual)
+        elif combination is Combination.OLD_RESTARTED and self._ran >= _BY_METHOD:
+            # Each request of the others has met the old version on the new one's data. Only the task is new.
+            unsplit = (each.name for each in reference.between_tasks if each.kind is Kind.TEST)
+            chosen = {*selection.for_routes(requests, self.usual, self._alternated), *unsplit, *self._outdated}
+        # The cause of a failure follows from all combinations in which it occurs.
+        first = {each: next(iter(failures[each].values())) for each in failures}
+        failed = tests_of({each: one for each, one in first.items() if not one.is_of_old_data})
+        return None if chosen is None or failed is None else {*chosen, *failed}
+
+    def _judge(self, combination: Combination, pair: Pair, only: Selection, limit: int) -> Trial:
+        tally, was_ordered = self._tally, self.trials.is_ordered
+        trial, first = self._observe(combination, pair, only)
+        fresh = self._doubtful(combination, first) if trial.only is not None else {}
+        if fresh and combination.alternates:  # other tests would also change which version gets which request
+            alone = self._alone(Combination.OLD, pair, only)
+            fresh = {each: fresh[each] for each in fresh if each in alone}
+        if fresh:  # the tests may only need the others
+            trial, first = self._observe(combination, pair, None)
+            if vanished := fresh.keys() - first.keys():
+                self.trials.is_ordered = not vanished.isdisjoint(self._observe(combination, pair, only)[1])
+                tally.ignore(combination, {} if self.trials.is_ordered else {each: fresh[each] for each in vanished})
+
+        def again(doubtful: Symptoms) -> Symptoms:
+            own, found = self._observe(combination, pair, self._concerned(doubtful) or trial.only)
+            # Once for each symptom, find out whether it needs the data of the other tests.
+            needs_others = own.only != trial.only and doubtful.keys() - found.keys() - tally.ignored.keys()
+            return self._observe(combination, pair, trial.only)[1] if needs_others else found
+
+        found = tally.recurring(combination, first, again, self._unjudged(combination), limit)
+        if doubtful := self._doubtful(combination, found):
+            times = max(1, min(tally.times_for(doubtful), limit) - 2)  # two runs without the release came before
+            for each in self.reference.explained(combination, doubtful, times):
+                del found[each]
+            if self.trials.is_ordered and not was_ordered:
+                return self._judge(combination, pair, None, limit)
+        stopped = self._stopped_repeating(combination, pair, trial, found)
+        self._stopped |= stopped
+        # Only a rejection shows a quota. Otherwise, mixed versions may have damaged data that both then read.
+        self._unexplained |= {each for each in stopped if found[each].status is None}
+        found = {each: found[each] for each in found if each not in stopped}
+        tally.add(combination, tally.without_recovered(combination, found))
+        return trial
+
+    def _concerned(self, symptoms: Symptoms) -> Selection:
+        """Only a fresh stack can show that these tests pass without the others."""
+        return tests_of(symptoms) if self.reference.fresh else None
+
+    def _unjudged(self, combination: Combination) -> set[Symptom]:
+        return self._stopped | self._tally.excused | self.reference.unjudged(combination)
+
+    def _doubtful(self, combination: Combination, found: Symptoms) -> dict[Symptom, Evidence]:
+        unjudged = self._unjudged(combination)
+        return self._tally.doubtful({each: found[each] for each in found if each not in unjudged})
+
+    def _seen_in(self, trial: Trial) -> set[Symptom]:
+        tests = {Symptom(Kind.TEST, each) for each in trial.cases.keys() - trial.having(Outcome.SKIPPED)}
+        return tests | {Symptom(Kind.ROUTE, self.usual.name_of(each)) for each in trial.served}
+
+    def _observe(self, combination: Combination, pair: Pair, only: Selection) -> tuple[Trial, Symptoms]:
+        trial = self.trials.run(combination, pair, only, with_logs=True)
+        if combination is Combination.OLD and trial.only is None:
+            self.usual.learn_variation(trial.requests)
+        self.reference.remember(trial)
+        found = self.reference.examine(trial).symptoms(self.reference.counted)
+        if self._intent:
+            found = self._intent.review(combination, pair, trial, found)
+        self.usual.note_served(trial.served)
+        return trial, with_effects(found, self.trials.backend.layout)
+
+    def _alone(self, routing: Combination, pair: Pair, only: Selection) -> Symptoms:
+        return self.reference.examine(self.trials.run(routing, pair, only)).symptoms(self.reference.counted)
+
+    def _stopped_repeating(self, combination: Combination, pair: Pair, trial: Trial, found: Symptoms) -> set[Symptom]:
+        """Return the new failures that earlier runs explain: each version alone now has them, without an error."""
+        fresh = {each for each in found if each not in self._tally.failures and each.kind is not Kind.LOG}
+        has_error = any(each.result.is_server_error and self.usual.is_unusual(each) for each in trial.served)
+        if has_error or any(each.kind is Kind.LOG and not found[each].may_be_handled for each in found):
+            return set()
+        limited = {each for each in fresh if found[each].status == HTTPStatus.TOO_MANY_REQUESTS}
+        # Both workers keep running, and an outdated test fails on the new version anyway.
+        unclear = (each for each in fresh if combination is Combination.BOTH_WORKERS or each.name in self._outdated)
+        fresh -= limited | {each for each in unclear if found[each].status is None}
+        alone = [each for each in (Combination.NEW, Combination.OLD) if each.choose(*pair) != combination.choose(*pair)]
+        for routing in alone:
+            if fresh:
+                fresh &= self._alone(routing, pair, self._concerned({each: found[each] for each in fresh})).keys()
+        return limited | (fresh if alone else set())

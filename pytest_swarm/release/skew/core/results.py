@@ -1,0 +1,221 @@
+"""Turns what a check has seen into its audits: the matrix of routes, the tests, and the problems."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Iterator, Sequence
+
+from msgspec import structs
+
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.combinations import Combination, Outcome, worst
+from pytest_swarm.analysis.audits.proof import Exercised
+from pytest_swarm.analysis.audits.replay import (
+    ExcludedRoute,
+    MissingAsset,
+    Notice,
+    ReplayAudit,
+    ReplayCode,
+    RouteFailure,
+    RouteResult,
+)
+from pytest_swarm.analysis.audits.skew import Method, SkewAudit, TestResult
+from pytest_swarm.analysis.skew_causes import SkewCause
+from pytest_swarm.release.skew.core.backend import CopyFailed
+from pytest_swarm.release.skew.core.clients import Clients
+from pytest_swarm.release.skew.core.control import Control
+from pytest_swarm.release.skew.core.diagnosis import failures_of_test, logged_error, problem_of, problems_of
+from pytest_swarm.release.skew.core.evidence import Age, Failures, Kind, Symptom
+from pytest_swarm.release.skew.core.plan import Layout
+from pytest_swarm.release.skew.core.trials import Effort
+from pytest_swarm.release.skew.replay.matrix import notice
+
+_FIELDS_SHOWN = 5
+
+
+@dataclasses.dataclass
+class Coverage:
+    """Which combinations a check has run, and what kept it from the others."""
+
+    alone: str = ""
+    """Why the versions cannot run side by side, if they cannot."""
+    ran: list[Combination] = dataclasses.field(default_factory=list)
+    reached: dict[Combination, bool] = dataclasses.field(default_factory=dict)
+    untested: dict[Combination, str] = dataclasses.field(default_factory=dict)
+    restart_failure: str = ""
+    restart_untested: str = ""
+    missing_assets: list[MissingAsset] = dataclasses.field(default_factory=list)
+    clients: Clients | None = None
+    fixed_tests: int = 0
+    """How many replayed tests fail on the old version, and pass on the new one."""
+    seconds: float = 0.0
+
+    def note_failed_copy(self, combination: Combination, error: CopyFailed, layout: Layout) -> None:
+        if combination is Combination.OLD_RESTARTED:
+            self.restart_failure, self.restart_untested = (str(error), "") if error.has_exited else ("", str(error))
+        elif combination is Combination.NEW or combination.is_split:
+            self.alone = f"{layout.new} did not start beside the old version: {error}"
+            self.untested[combination] = "the versions did not run side by side"
+        else:
+            self.untested[combination] = f"its copy did not start: {error}"
+
+
+def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
+    reruns, tally = control.reruns, control.tally
+    # The name of a test may hold a secret.
+    failures = {
+        each._replace(name=reruns.shown(each.name)) if reruns and each.kind is Kind.TEST else each: occurrences
+        for each, occurrences in tally.failures.items()
+    }
+    combinations = [each for each in Combination if any(each in own for own in (coverage.ran, *failures.values()))]
+    effort, clients = reruns.trials.effort if reruns else Effort(), coverage.clients
+    rows, excluded = _rows(control, coverage.ran)
+    results = tuple(reruns.tests(coverage.ran)) if reruns else ()
+    cells = {Symptom(Kind.ROUTE, f"{each.method} {each.route}"): each.cells for each in rows}
+    cells |= {Symptom(Kind.TEST, each.name): each.cells for each in results}
+
+    def passed(symptom: Symptom) -> list[Combination]:
+        """A route that was skipped, as after a failed login, has not passed."""
+        skipped = [each for each, outcome in cells.get(symptom, {}).items() if outcome is Outcome.SKIPPED]
+        return [each for each in coverage.ran if each not in failures[symptom] and each not in skipped]
+
+    problems = problems_of(failures, passed, layout)
+    problems += [problem_of(SkewCause.RESTART, {}, Combination.OLD_RESTARTED)] * bool(coverage.restart_failure)
+    problems += [problem_of(SkewCause.ASSETS, {}, Combination.NEW)] * bool(coverage.missing_assets)
+    tests = [one for each in failures if each.kind is Kind.TEST for one in failures_of_test(each.name, failures[each])]
+    ignored = [each for each in tally.ignored if each.kind is Kind.LOG and each not in failures]
+    skew = SkewAudit(
+        old=layout.old,
+        new=layout.new,
+        methods=tuple(name for name, used in zip(Method, (reruns, control.replays), strict=True) if used),
+        replay_reason=control.replay_reason,
+        combinations=tuple(combinations),
+        untested={each: control.mask(reason) for each, reason in coverage.untested.items()},
+        problems=tuple(problems),
+        tests=results,
+        test_failures=tuple(sorted(tests, key=lambda each: combinations.index(each.combination))),
+        other_errors=tuple(logged_error(tally.ignored[each]) for each in ignored),
+        exercised=_exercised(control, coverage, results),
+        old_reads=control.stored.audit() if control.stored else None,
+        recovered_errors=tuple(
+            logged_error(one)
+            for each, one in tally.recovered.items()
+            if each not in failures and each not in tally.excused
+        ),
+        rejected_by_old=tuple(map(" ".join, clients.rejected.items())) if clients else (),
+        unconfirmed=control.mask(control.reference.unavailable) if control.reference else "",
+        is_subset=bool(reruns and reruns.trials.subset),
+        test_runs=effort.runs,
+        tests_executed=effort.tests,
+        test_seconds=round(effort.seconds, 3),
+        seconds=round(control.visit.seconds + control.seconds + coverage.seconds, 3),
+    )
+    routes = sorted(_route_failures(failures, layout), key=lambda each: combinations.index(each.combination))
+    replay = ReplayAudit(
+        old=layout.old,
+        new=layout.new,
+        combinations=combinations,
+        routes=_with_failures([_with_ignored(each, tally.ignored) for each in rows], routes),
+        failures=routes,
+        excluded=excluded,
+        restart_failure=control.mask(coverage.restart_failure),
+        missing_assets=coverage.missing_assets,
+        is_logged_in=control.is_logged_in,
+        is_replayed=control.replays is not None,
+        notices=list(_notices(control, coverage, layout)),
+        recording_seconds=control.visit.seconds,
+        seconds=control.seconds + coverage.seconds,
+    )
+    return Audits(replay=replay, skew=skew)
+
+
+def _exercised(control: Control, coverage: Coverage, results: Sequence[TestResult]) -> Exercised:
+    """A replay judges the tests that passed in the recording: the others may not have sent their requests."""
+    subset = control.reruns.trials.subset if control.reruns else None
+    cases = control.visit.tests.cases if control.visit.tests else []
+    left_out = sum(each.outcome is Outcome.PASSED and each.name not in subset for each in cases) if subset else 0
+    # A test that stops repeating after `old` has not met the new version.
+    later = [each for each in coverage.ran if each is not Combination.OLD] or coverage.ran
+    rerun = sum(each.has_failed or any(each.cells[one] is not Outcome.SKIPPED for one in later) for each in results)
+    replayed = sum(each.outcome is Outcome.PASSED for each in cases) + coverage.fixed_tests if control.replays else 0
+    # A subset stands for the other tests that passed, as far as it is judged itself.
+    rerun += left_out * rerun // max(1, len(results))
+    return Exercised(reached=coverage.reached, tests=len(cases), tests_judged=min(max(rerun, replayed), len(cases)))
+
+
+def _route_failures(failures: Failures, layout: Layout) -> Iterator[RouteFailure]:
+    for symptom in (each for each in failures if each.kind is Kind.ROUTE):
+        method, _, route = symptom.name.partition(" ")
+        for combination, evidence in failures[symptom].items():
+            yield RouteFailure(
+                method=method,
+                route=route,
+                combination=combination,
+                version=layout.new
+                if evidence.age is Age.NEW and combination is not Combination.SECOND_TASK
+                else layout.old,
+                status=evidence.status or 0,
+                detail=evidence.message,
+                exception=evidence.exception,
+                after=evidence.after,
+            )
+
+
+def _rows(control: Control, ran: list[Combination]) -> tuple[list[RouteResult], list[ExcludedRoute]]:
+    """Return the routes of the replay or, without one, those that the tests requested."""
+    if control.replays:
+        return control.replays.matrix.routes(), control.replays.matrix.excluded()
+    assert control.reruns is not None
+    rows, excluded = [], []
+    for name in control.reruns.usual.results:
+        symptom, (method, _, route) = Symptom(Kind.ROUTE, name), name.partition(" ")
+        cells, reason = control.reruns.cells(symptom, ran), control.reruns.why_not_judged(symptom)
+        if reason and ran and worst(*cells.values()) is Outcome.SKIPPED:
+            excluded.append(ExcludedRoute(method=method, route=route, reason=reason))
+        else:
+            is_query = name in control.reruns.usual.queries
+            lost = control.reruns.usual.lost_fields(name)
+            change = f"no longer returns the field{'s' * (len(lost) > 1)} {', '.join(lost[:_FIELDS_SHOWN])}" * bool(
+                lost
+            )
+            rows.append(
+                RouteResult(method=method, route=route, cells=cells, change=change, skipped=reason, is_query=is_query)
+            )
+    return rows, excluded
+
+
+def _with_ignored(row: RouteResult, ignored: Failures) -> RouteResult:
+    for combination, evidence in ignored.get(Symptom(Kind.ROUTE, f"{row.method} {row.route}"), {}).items():
+        return structs.replace(row, skipped=f"{evidence.message} in {combination}, but not in every run")
+    return row
+
+
+def _with_failures(rows: list[RouteResult], failures: list[RouteFailure]) -> list[RouteResult]:
+    """A route may have failed only under the tests, or be one that the control never requested."""
+    by_name = {(each.method, each.route): each for each in rows}
+    for each in failures:
+        row = by_name.get((each.method, each.route)) or RouteResult(method=each.method, route=each.route, cells={})
+        by_name[each.method, each.route] = structs.replace(row, cells=row.cells | {each.combination: Outcome.FAILED})
+    return list(by_name.values())
+
+
+def _notices(control: Control, coverage: Coverage, layout: Layout) -> Iterator[Notice]:
+    if control.replays:
+        # With reruns, the tests prove the release, however little was replayed.
+        yield from () if control.reruns and coverage.ran else control.replays.matrix.notices()
+        yield from control.replays.notices
+    elif not coverage.ran:
+        yield notice(ReplayCode.NOT_REPLAYED)
+    if coverage.alone and layout.is_disposable:
+        yield notice(ReplayCode.NOT_SIDE_BY_SIDE, reason=control.mask(coverage.alone))
+    if control.intent:
+        failed = control.intent.on_new.having(Outcome.FAILED)
+        if count := sum(
+            Symptom(Kind.TEST, each) not in {*control.tally.excused, *control.tally.ignored} for each in failed
+        ):
+            yield notice(ReplayCode.NEW_TESTS_FAILED, count=count)
+    if coverage.clients and (names := coverage.clients.unjudged):
+        yield notice(ReplayCode.CHANGES_NOT_JUDGED, count=len(names), example=control.mask(min(names)))
+    if coverage.restart_untested:
+        yield notice(ReplayCode.RESTART_UNTESTED, reason=control.mask(coverage.restart_untested))
+    yield from control.notices

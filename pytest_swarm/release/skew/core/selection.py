@@ -1,0 +1,48 @@
+"""Chooses the tests that a combination of versions can still show something new about."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence, Set
+
+from pytest_swarm.release.skew.core.traffic import Served, Usual
+
+Requests = Mapping[str, Sequence[Served]]
+"""The exchanges of each test in the control."""
+
+
+def covering(features: Mapping[str, Set[Hashable]]) -> set[str]:
+    """Return few tests that together have all features."""
+    chosen, left = set(), {name: set(own) for name, own in features.items() if own}
+    while left:
+        chosen.add(best := max(left, key=lambda name: len(left[name])))
+        left = {name: rest for name, own in left.items() if (rest := own - left[best])}
+    return chosen
+
+
+def for_routes(requests: Requests, usual: Usual, done: Iterable[Served] = ()) -> set[str]:
+    """Cover each kind of request that is not `done`."""
+    known = set(map(usual.kind_of, done))
+    return covering({name: set(map(usual.kind_of, own)) - known for name, own in requests.items()})
+
+
+def for_alternation(requests: Requests, usual: Usual) -> Collection[str]:
+    """A split by method separates each write from each read. That leaves consecutive writes, and consecutive reads."""
+    if any(own and _changes_existing_row(own[0]) for own in requests.values()):
+        return requests.keys()
+
+    def kind(test: str, served: Served) -> Hashable:
+        return usual.kind_of(served), frozenset(usual.constants_of(test, [served] * served.request.is_write))
+
+    def handovers(test: str) -> set[Hashable]:
+        pairs = itertools.pairwise(requests[test])
+        return {
+            (kind(test, one), kind(test, two)) for one, two in pairs if one.request.is_write == two.request.is_write
+        }
+
+    return covering({name: handovers(name) for name in requests})
+
+
+def _changes_existing_row(first: Served) -> bool:
+    """A test that begins like this continues the work of another one."""
+    return first.request.is_write and first.result.is_good and "*" in first.route

@@ -1,0 +1,77 @@
+"""Collects everything that failed in one run of the tests."""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+from collections.abc import Callable, Collection, Sequence
+
+from pytest_swarm.analysis.audits.combinations import Outcome
+from pytest_swarm.analysis.exceptions import shortened
+from pytest_swarm.release.skew.core.evidence import Evidence, Kind, Symptom
+from pytest_swarm.release.skew.core.logged_errors import logged_during, logged_errors, shows_wrong_schema
+from pytest_swarm.release.skew.core.traffic import Served, Usual
+from pytest_swarm.release.skew.core.trials import Trial
+from pytest_swarm.release.skew.replay.junit_results import Case
+from pytest_swarm.release.skew.replay.suite import WHOLE
+from swarm_loadgen.masking import Mask, printable, redact_text
+
+
+class Examination:
+    """Compares a trial with a `control` run of the same tests. The mask is built only if something has failed."""
+
+    def __init__(self, trial: Trial, control: Trial, usual: Usual, mask: Callable[[], Mask]) -> None:
+        self._trial = trial
+        self._control = control
+        self._usual = usual
+        self._mask = functools.cache(mask)
+
+    def symptoms(self, expected: Collection[str]) -> dict[Symptom, Evidence]:
+        """The `expected` tests must pass if they were selected: a suite may skip them if the site is down."""
+        trial = self._trial
+        failed = [each for each in trial.cases.values() if each.outcome is Outcome.FAILED]
+        if not any(each.name in expected or each.name == WHOLE for each in failed):  # a failure may end the run
+            missing = set(expected).intersection(trial.only or expected) - trial.having(Outcome.PASSED)
+            failed += [Case(each, Outcome.FAILED, "it was skipped or did not run") for each in sorted(missing)]
+        tests = {Symptom(Kind.TEST, each.name): self._of_test(each) for each in failed}
+        return {**tests, **self._routes(), **logged_errors(trial.logs, self._redact)}
+
+    def setbacks(self, test: str) -> list[Served]:
+        """Return the requests of a test that succeeded in the control, and do not now."""
+        own, usual = self._trial.requests.get(test, []), self._usual
+        if own and not (self._trial.is_exact and self._control.is_exact):
+            return list(filter(usual.surplus_errors(self._trial.served, self._control.served), own))
+        return usual.setbacks(own, self._control.requests.get(test, []))
+
+    def of_request(self, failed: Served) -> Evidence:
+        return dataclasses.replace(self._evidence(self._trial.served, failed), tests=self._trial.senders_of(failed))
+
+    def _routes(self) -> dict[Symptom, Evidence]:
+        found: dict[Symptom, Evidence] = {}
+        failing = self._control.having(Outcome.FAILED)
+        for each in filter(self._usual.has_failed, self._trial.served):
+            # A test that failed in the control may have waited for this very rejection.
+            may_be_fix = not each.result.is_server_error and self._trial.senders_of(each) & failing
+            if not may_be_fix and (symptom := Symptom(Kind.ROUTE, self._usual.name_of(each))) not in found:
+                found[symptom] = self.of_request(each)
+        return found
+
+    def _of_test(self, case: Case) -> Evidence:
+        own, setbacks = self._trial.requests.get(case.name, []), self.setbacks(case.name)
+        error = next((each for each in own if self._usual.is_unusual(each) or each in setbacks), None)
+        if not self._trial.is_exact and error is None:
+            own = []  # ordinary requests of another test would mislead
+        line = printable(case.message).strip().partition("\n")[0]
+        message = shortened(line, lambda text: redact_text(self._redact(text)))
+        return dataclasses.replace(self._evidence(own, error), message=message, tests=frozenset([case.name]))
+
+    def _evidence(self, served: Sequence[Served], failed: Served | None) -> Evidence:
+        evidence = self._usual.evidence(served, failed, self._mask())
+        if failed is None:
+            return evidence
+        line = logged_during(self._trial.logs, failed.response, failed.age, self._redact)
+        is_certain = self._usual.has_failed(failed) and failed.result.is_server_error and shows_wrong_schema(line)
+        return dataclasses.replace(evidence, exception=line, is_certain=is_certain)
+
+    def _redact(self, text: str) -> str:
+        return self._mask()(text)

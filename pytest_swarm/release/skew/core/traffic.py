@@ -1,0 +1,275 @@
+"""Compares the requests of a test run with those of the control."""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+import re
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from http import HTTPStatus
+from typing import NamedTuple
+
+from pytest_swarm.release.skew.core.evidence import Age, Evidence
+from pytest_swarm.release.skew.core.json_fields import Fields, gone, other_values
+from pytest_swarm.release.skew.replay.fields import fields_of
+from pytest_swarm.release.skew.replay.messages import Request, Response
+from pytest_swarm.release.skew.replay.steps import has_password, route_of
+from swarm_loadgen import patterns
+from swarm_loadgen.masking import Mask, printable
+
+_SHOWN_REQUESTS = 3
+_MAX_ROUTE_LENGTH = 120
+UNKNOWN_ADDRESS = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED, HTTPStatus.GONE)
+_SIGNED_OUT = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
+
+_Shape = tuple[str, tuple[bool, ...]]
+_Form = tuple[_Shape, frozenset[str]]
+"""A route, and the names of the fields that a request sends to it."""
+_Part = tuple[_Form, str, str]
+
+
+class Result(NamedTuple):
+    status: int
+    leads_to_login: bool
+
+    @property
+    def is_server_error(self) -> bool:
+        return not 0 < self.status < HTTPStatus.INTERNAL_SERVER_ERROR
+
+    @property
+    def is_good(self) -> bool:
+        return 0 < self.status < HTTPStatus.BAD_REQUEST and not self.leads_to_login
+
+    def __str__(self) -> str:
+        return f"{self.status or 'no response'}{' to the login' * self.leads_to_login}"
+
+
+@dataclasses.dataclass(frozen=True, eq=False, repr=False)
+class Served:
+    """One exchange, and the version that served it."""
+
+    age: Age
+    request: Request
+    response: Response
+    returned: Fields = frozenset()
+
+    @functools.cached_property
+    def sent(self) -> frozenset[tuple[str, str]]:
+        """The names and values of the request's fields."""
+        texts = (each[:2] for each in fields_of(self.request) if not each.is_in_path)
+        return frozenset([*texts, *other_values(self.request.json())])
+
+    @functools.cached_property
+    def route(self) -> str:
+        """The route without ids. It may hold secrets."""
+        return route_of(self.request, Mask())
+
+    @functools.cached_property
+    def result(self) -> Result:
+        location = self.response.header("location") if self.response.status // 100 == 3 else ""
+        return Result(self.response.status, patterns.LOGIN in patterns.classify_location(location))
+
+    def name(self, mask: Mask) -> str:
+        return f"{self.request.method} {printable(route_of(self.request, mask))[:_MAX_ROUTE_LENGTH]}"
+
+    def describe(self, mask: Mask) -> str:
+        """Return a line such as "old GET /reviews/* 404"."""
+        return f"{self.age} {self.name(mask)} {self.result}"
+
+
+class Usual:
+    """What the routes returned in the control. `mask` hides the secrets that a path may hold."""
+
+    def __init__(self, control: Sequence[Served], mask: Mask) -> None:
+        self._mask = mask
+        self._recorded = control
+        self._control = list(control)
+        self._words = {word for each in control for word in _words(each.route)}
+        self._varying: dict[str, set[tuple[_Form, str]]] = {}
+        """The fields whose values each test makes up."""
+        self._start()
+        self._by_first_name = {self.name_of(each): each for each in control}
+
+    def _start(self) -> None:
+        self._names: dict[tuple[str, str], str] = {}
+        self.results: dict[str, set[Result]] = {}
+        self.queries: set[str] = set()
+        """The routes that are GraphQL queries."""
+        self._shapes: set[_Shape] = set()
+        self._served: set[tuple[Age, _Shape]] = set()
+        self._accepted: dict[tuple[Age, _Form], set[Result]] = defaultdict(set)
+        self._accepted_parts: dict[Age, set[_Part]] = defaultdict(set)
+        self._returned: dict[tuple[Age, str], set[Fields]] = defaultdict(set)
+        control, self._control = self._control, []
+        self.add_control(control)
+
+    def add_control(self, run: Sequence[Served]) -> None:
+        self._control += run
+        for each in run:
+            self.results.setdefault(self.name_of(each), set()).add(each.result)
+            self.queries |= {self.name_of(each)} if each.request.graphql()[0] == "query" else set()
+        self._shapes.update(map(self._shape_of, run))
+        self.note_served(run)
+
+    def learn_variation(self, tests: Mapping[str, Sequence[Served]]) -> None:
+        """Tests make up names and values. Another run on the old version has different ones in the same places."""
+        if any(age is Age.NEW for age, _ in self._served):
+            return  # failures already have their names
+        run = [each for own in tests.values() for each in own]
+        shared = self._words & {word for each in run for word in _words(each.route)}
+        templates = {_template(each, shared) for each in run}
+        kept = (each for each in self._recorded if _template(each, shared) not in templates)
+        self._words &= shared | {word for each in kept for word in _words(each.route)}
+        self._start()
+        recorded = self.parts_of(self._recorded)
+        for name, own in tests.items():
+            self._varying.setdefault(name, set()).update(each[:2] for each in self.parts_of(own) - recorded)
+
+    def note_served(self, run: Iterable[Served]) -> None:
+        """Remember what each version has accepted and returned."""
+        for each in run:
+            if each.result.status not in UNKNOWN_ADDRESS:
+                self._served.add((each.age, self._shape_of(each)))
+            if each.result.is_good:
+                self._accepted_parts[each.age] |= self.parts_of([each])
+                self._accepted[each.age, self._form_of(each)].add(each.result)
+                self._returned[each.age, self.name_of(each)].add(each.returned)
+
+    def parts_of(self, run: Iterable[Served]) -> set[_Part]:
+        """Return what distinguishes these requests: routes, fields, values and the names of headers."""
+        parts: set[_Part] = set()
+        for each in run:
+            form, headers = self._form_of(each), ((name.lower(), "") for name, _ in each.request.headers)
+            own = (("", each.request.media_type), *headers, *each.sent)
+            parts.update((form, name, value) for name, value in own)
+        return parts
+
+    def constants_of(self, test: str, run: Iterable[Served]) -> set[_Part]:
+        """Leave out the values that a test makes up, or all values if it has run only once."""
+        varying = self._varying.get(test)
+        parts = self.parts_of(run)
+        return {each for each in parts if not all(each[1:]) or (varying is not None and each[:2] not in varying)}
+
+    def has_accepted(self, age: Age, test: str, served: Served) -> bool:
+        return self.constants_of(test, [served]) <= self._accepted_parts[age]
+
+    def kind_of(self, served: Served) -> tuple[_Form, Result]:
+        return self._form_of(served), served.result
+
+    def _form_of(self, served: Served) -> _Form:
+        return self._shape_of(served), frozenset(name for name, _ in served.sent)
+
+    def lost_fields(self, name: str) -> list[str]:
+        lost = gone(self._returned[Age.OLD, name], self._returned[Age.NEW, name])
+        return [printable(self._mask(each))[:_MAX_ROUTE_LENGTH] for each in lost]
+
+    def has_errors(self, name: str) -> bool:
+        return any(each.is_server_error for each in self.results.get(name, ()))
+
+    def name_of(self, served: Served) -> str:
+        """Return the method and the route, as they are in every run."""
+        if (key := (served.request.method, served.route)) not in self._names:
+            self._names[key] = self._name(served, self._words)
+        return self._names[key]
+
+    def current_name(self, name: str) -> str:
+        """A name from before the second run may still hold what a test made up."""
+        return self.name_of(self._by_first_name[name]) if name in self._by_first_name else name
+
+    def name_beside(self, served: Served, run: Iterable[Served]) -> str:
+        """As `name_of`, for a test that the control lacks, but an earlier `run` has."""
+        return self._name(served, self._words | {word for each in run for word in _words(each.route)})
+
+    def _name(self, served: Served, words: Collection[str]) -> str:
+        method, route, _ = _template(served, words)
+        return f"{method} {printable(self._mask(route))[:_MAX_ROUTE_LENGTH]}"
+
+    def _shape_of(self, served: Served) -> _Shape:
+        """`/notes/preview` has the name of `/notes/17`, but is another route."""
+        return self.name_of(served), tuple(word == "*" for word in _words(served.route))
+
+    def is_unusual(self, served: Served) -> bool:
+        return not served.result.is_good and served.result not in self.results.get(self.name_of(served), ())
+
+    def setbacks(self, run: Sequence[Served], control: Sequence[Served]) -> list[Served]:
+        """Return the requests that fail where one test succeeded in its control, although it may provoke errors."""
+        found = []
+        for name in set(map(self.name_of, run)):
+            now, before = ([each for each in own if self.name_of(each) == name] for own in (run, control))
+            refused = [new for new, old in zip(now, before, strict=False) if self._is_setback(new, old)]
+            # A test that polls succeeds as often as before, only later.
+            good = [sum(each.result.is_good and each not in refused for each in own) for own in (now, before)]
+            if good[0] < good[1]:
+                found += refused
+        return sorted(found, key=lambda each: each.response.started)
+
+    def _is_setback(self, now: Served, before: Served) -> bool:
+        """A form that redirects when it is accepted is shown again when it is not."""
+        is_shown_again = now.request.is_write and before.response.redirect and now.result.status == HTTPStatus.OK
+        if is_shown_again:
+            same = (
+                one for (age, form), one in self._accepted.items() if (age, form[0]) == (now.age, self._shape_of(now))
+            )
+            return any(before.result in each for each in same)
+        return before.result.is_good and not now.result.is_good
+
+    def surplus_errors(self, run: Sequence[Served], control: Sequence[Served]) -> Callable[[Served], bool]:
+        """Return a test for the errors that a run has more often than its control, on routes that succeeded there."""
+        surplus = self._errors_in(run) - self._errors_in(control)
+        working = {self.name_of(each) for each in control if each.result.is_good}
+        return lambda served: self.name_of(served) in working and (self.name_of(served), served.result) in surplus
+
+    def _errors_in(self, run: Sequence[Served]) -> Counter[tuple[str, Result]]:
+        return Counter((self.name_of(each), each.result) for each in run if not each.result.is_good)
+
+    def has_failed(self, served: Served) -> bool:
+        """Whether a response is a failure even if no test asserts on it.
+
+        A new page may try an optional address that the old version lacks, so only a known route fails by a rejection.
+        """
+        usual, result = self.results.get(self.name_of(served), set()), served.result
+        if result.is_server_error:
+            return not self.has_errors(self.name_of(served))
+        is_rejected = not result.is_good and result.status != HTTPStatus.TOO_MANY_REQUESTS
+        return is_rejected and self._shape_of(served) in self._shapes and all(each.is_good for each in usual)
+
+    def evidence(self, served: Sequence[Served], failed: Served | None, mask: Mask) -> Evidence:
+        """Explain a failure by the requests up to the `failed` one, or else by the last ones."""
+        index = served.index(failed) if failed else len(served)
+        requests = tuple(each.describe(mask) for each in served[: index + 1][-_SHOWN_REQUESTS:])
+        if failed is None:
+            return Evidence(requests=requests)
+        name, shape = self.name_of(failed), self._shape_of(failed)
+        write = next((each for each in reversed(served[:index]) if each.request.is_write), failed)
+        usual = sorted(self.results.get(name, set()) - {failed.result})
+        instead = f" instead of {usual[0]}" if usual else ""
+        return Evidence(
+            message=failed.response.error or f"returns {failed.result}{instead}",
+            requests=requests,
+            age=failed.age,
+            status=failed.result.status,
+            after="" if write.age is failed.age else self.name_of(write),
+            is_unknown_address=failed.result.status in UNKNOWN_ADDRESS
+            and self._served.isdisjoint([(Age.OLD, shape), (failed.age, shape)]),
+            is_foreign=self._is_foreign(failed),
+            is_signed_out=failed.result.leads_to_login or failed.result.status in _SIGNED_OUT,
+            is_login=has_password(failed.request),
+        )
+
+    def _is_foreign(self, failed: Served) -> bool:
+        """Whether the version accepts the route, but only with other fields."""
+        shape, names = self._form_of(failed)
+        accepted = (key for key, results in self._accepted.items() if results - {failed.result})
+        own = {form[1] for age, form in accepted if (age, form[0]) == (failed.age, shape)}
+        return bool(own) and names not in own
+
+
+def _template(served: Served, words: Collection[str]) -> tuple[str, str, Result]:
+    path, *rest = re.split(r"([? ])", served.route, maxsplit=1)
+    known = "/".join(word if word in words else "*" for word in path.split("/"))
+    return served.request.method, "".join([known, *rest]), served.result
+
+
+def _words(route: str) -> list[str]:
+    return re.split(r"[? ]", route, maxsplit=1)[0].split("/")

@@ -1,0 +1,153 @@
+"""Runs the tests of one version, or some of them, against a combination of versions."""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+import itertools
+import time
+from collections.abc import Collection, Mapping, Sequence
+
+from pytest_swarm.analysis.audits.combinations import Combination, Outcome
+from pytest_swarm.release.skew.core.backend import Backend
+from pytest_swarm.release.skew.core.leftovers import Leftovers
+from pytest_swarm.release.skew.core.logged_errors import log_delay
+from pytest_swarm.release.skew.core.router import BeforeDeletion, Router
+from pytest_swarm.release.skew.core.stages import Pair
+from pytest_swarm.release.skew.core.traffic import Served
+from pytest_swarm.release.skew.replay.explorer import Scope
+from pytest_swarm.release.skew.replay.junit_results import Case
+from pytest_swarm.release.skew.replay.messages import Headers, Request, Response
+from pytest_swarm.release.skew.replay.proxy import serving
+from pytest_swarm.release.skew.replay.replayer import in_time
+from pytest_swarm.release.skew.replay.steps import secrets_of
+from pytest_swarm.release.skew.replay.suite import MAX_SECONDS, WHOLE, Suite, SuiteRun
+from pytest_swarm.release.skew.replay.versions import LogLine
+from pytest_swarm.runtime import clock
+from swarm_loadgen.masking import Mask
+
+_SPARE_SECONDS, _SLOWDOWN = 120.0, 4
+"""A failing test often waits for its whole timeout."""
+
+Selection = Collection[str] | None
+"""The names of some tests, or None for all."""
+
+
+@dataclasses.dataclass(frozen=True, repr=False)
+class Trial:
+    """One run of the test command."""
+
+    cases: dict[str, Case]
+    served: Sequence[Served]
+    logs: Sequence[LogLine] = ()
+    only: Selection = None
+
+    def having(self, outcome: Outcome) -> set[str]:
+        return {name for name, case in self.cases.items() if case.outcome is outcome}
+
+    @functools.cached_property
+    def requests(self) -> dict[str, list[Served]]:
+        """The exchanges during each test."""
+        return {
+            name: [each for each in self.served if case.started <= each.response.started <= case.finished]
+            for name, case in self.cases.items()
+        }
+
+    @functools.cached_property
+    def is_exact(self) -> bool:
+        """Whether each request is known to belong to one test. Parallel tests overlap."""
+        cases = sorted(
+            (each for each in self.cases.values() if self.requests[each.name]), key=lambda each: each.started
+        )
+        overlaps = any(first.finished > second.started for first, second in itertools.pairwise(cases))
+        return not (overlaps or any(each.is_estimated for each in cases))
+
+    def renamed(self, names: Mapping[str, str]) -> Trial:
+        cases = (dataclasses.replace(each, name=names.get(each.name, each.name)) for each in self.cases.values())
+        return dataclasses.replace(self, cases={each.name: each for each in cases})
+
+    def senders_of(self, served: Served) -> frozenset[str]:
+        sent = served.response.started
+        return frozenset(name for name, case in self.cases.items() if case.started <= sent <= case.finished)
+
+
+@dataclasses.dataclass
+class Effort:
+    """What all runs of the test command have cost."""
+
+    runs: int = 0
+    tests: int = 0
+    seconds: float = 0.0
+
+    def add(self, run: SuiteRun) -> None:
+        self.runs, self.tests, self.seconds = self.runs + 1, self.tests + len(run.cases), self.seconds + run.seconds
+
+
+@dataclasses.dataclass(repr=False)
+class Trials:
+    """Copies for another suite or stack share the effort and the requests."""
+
+    suite: Suite
+    backend: Backend
+    headers: Headers
+    scope: Scope
+    effort: Effort
+    leftovers: Leftovers
+    first: SuiteRun | None = None
+    subset: Selection = None
+    """The tests that stand for a suite which is too slow."""
+    is_ordered: bool = False
+    """Whether a test has failed because the others were left out."""
+    before_deletion: dict[Combination, BeforeDeletion] = dataclasses.field(default_factory=dict)
+    old_names: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    """Selections and results use these names for the tests that were renamed."""
+    sent: list[Request] = dataclasses.field(default_factory=list)
+
+    @property
+    def can_select(self) -> bool:
+        return self.first is not None and self.first.can_select and not self.is_ordered
+
+    def run(self, combination: Combination, pair: Pair, only: Selection = None, *, with_logs: bool = False) -> Trial:
+        """Run all tests unless the runner can select them."""
+        known = (
+            {self.old_names.get(each.name, each.name) for each in self.first.cases} - {WHOLE} if self.first else set()
+        )
+        only = only if self.can_select and only and set(only) < known else None
+        router, started = Router(combination, pair, self.before_deletion.get(combination)), clock.now()
+        with serving(router.choose, self.backend.origin, self.headers, router.observe) as base_url:
+            run = self.backend.run_tests(self._suite(only or self.subset), base_url)
+        self.first = self.first or run
+        self.effort.add(run)
+        included = (each for each in router.served if not self.scope.excludes(each.request.target))
+        served = sorted(included, key=lambda each: each.response.started)
+        self.sent += (each.request for each in served)
+        # The proxy's port differs in every run, and means nothing to the user.
+        cases = [dataclasses.replace(each, message=each.message.replace(f"{base_url}/", "/")) for each in run.cases]
+        if not router.requests and only is None:  # a build tool may have returned a cached result
+            cases = [Case(WHOLE, Outcome.FAILED, f"it sent no request, and exited with {run.status}")]
+        if with_logs:
+            last = max((each.response.finished for each in served), default=0.0)
+            time.sleep(max(0.0, last + log_delay(combination, self.backend.layout) - clock.now()))
+        logs = self.backend.logs(started) if with_logs else ()
+        trial = Trial({each.name: each for each in cases}, served, logs, only).renamed(self.old_names)
+        failed = trial.having(Outcome.FAILED)
+        for write, deletion in in_time(self.leftovers.of(served) if failed else ()):
+            if trial.senders_of(write) & failed:
+                pair.of(write.age).send(deletion)
+        return trial
+
+    def mask(self) -> Mask:
+        """A mask holds only its first values, so the latest requests come first."""
+        secrets = (value for each in reversed(self.sent) for value in secrets_of([(each, Response(0))]))
+        return Mask.of([*self.backend.confidential, *secrets])
+
+    def _suite(self, only: Selection) -> Suite:
+        if self.first is None:
+            return self.suite
+        cases = (
+            None
+            if only is None
+            else [each for each in self.first.cases if self.old_names.get(each.name, each.name) in only]
+        )
+        timeout = min(MAX_SECONDS, _SPARE_SECONDS + _SLOWDOWN * self.first.seconds)
+        return dataclasses.replace(self.suite, only=cases, timeout=timeout)

@@ -1,0 +1,138 @@
+"""The control: replays a recording on the old version alone, to find the steps that repeat and how to send them."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Mapping, Sequence
+from http import HTTPStatus
+
+from pytest_swarm.analysis.audits.replay import Outcome
+from pytest_swarm.release.skew.replay.bindings import key_of_name, keys_in
+from pytest_swarm.release.skew.replay.client_values import is_reference, made_up, names_in
+from pytest_swarm.release.skew.replay.comparison import Judgement, record_of
+from pytest_swarm.release.skew.replay.fields import Field
+from pytest_swarm.release.skew.replay.replayer import Attempt, Replayer, Routing, Send, Strategy
+from pytest_swarm.release.skew.replay.steps import Step
+from pytest_swarm.release.skew.replay.values import Ownership, values_of
+
+MAX_STEP_SECONDS = 10.0
+"""A slower step would be waited for in every pass."""
+_MAX_ROUNDS = 3
+
+
+@dataclasses.dataclass(frozen=True)
+class Control:
+    attempts: list[Attempt]
+    """The last replay of the steps that repeat."""
+    excluded: dict[Step, Judgement] = dataclasses.field(repr=False)
+
+    @property
+    def steps(self) -> list[Step]:
+        return [each.step for each in self.attempts]
+
+
+def establish_control(replayer: Replayer, steps: Sequence[Step], old: Send, *, can_log_in: bool) -> Control:
+    """Choose the replayer's strategy, and drop steps until all that remain repeat."""
+    seconds = {each: each.response.finished - each.response.started for each in steps}
+    excluded = {
+        step: Judgement(Outcome.SKIPPED, f"takes {each:.0f} s, as when it waits for a host outside the stack")
+        for step, each in seconds.items()
+        if each > MAX_STEP_SECONDS
+    }
+    steps, routing = [each for each in steps if each not in excluded], Routing(old, old)
+    replayer.strategy = Strategy(keeps_session=not can_log_in)
+    attempts = replayer.replay(steps, routing)
+    for improve in (_with_unique_values, _with_recorded_session):
+        previous = replayer.strategy
+        replayer.strategy = improve(previous, attempts)
+        trial = replayer.replay(steps, routing) if replayer.strategy != previous else attempts
+        if _count_good(trial) > _count_good(attempts):
+            attempts = trial
+        else:
+            replayer.strategy = previous
+    attempts = _renew(replayer, attempts, routing)
+    stable = {each: values_of(each.response, Ownership()) for each in steps}
+    for rounds in range(_MAX_ROUNDS + 1):
+        excluded |= {each.step: _why_excluded(each) for each in attempts if not _repeats(each)}
+        good = list(filter(_repeats, attempts))
+        for each in good:
+            replayer.expected[each.step].append(record_of(each.response, replayer.mask))
+            stable[each.step] = stable[each.step].shared_with(each.values)
+        if rounds == _MAX_ROUNDS or (rounds and len(good) == len(attempts)):
+            break
+        attempts = replayer.replay([each.step for each in good], routing)
+    replayer.stable = {each.step: stable[each.step] for each in good}
+    return Control(good, excluded)
+
+
+def _renew(replayer: Replayer, attempts: list[Attempt], routing: Routing) -> list[Attempt]:
+    """Renew what the client made up, so that each pass creates its own rows, unless a step then stops repeating."""
+    steps, previous = [each.step for each in attempts], replayer.strategy
+    repeating = {each.step for each in attempts if _repeats(each)}
+    candidates = {step: fields for step, fields in made_up(steps).items() if step not in previous.unique}
+    for _ in range(_MAX_ROUNDS):
+        if not candidates:
+            break
+        renewed = {step: [*{each.value for each in fields}] for step, fields in candidates.items()}
+        replayer.strategy = dataclasses.replace(previous, unique={**previous.unique, **renewed})
+        trial = replayer.replay(steps, routing)
+        broken = [each for each in trial if each.step in repeating and not _repeats(each)]
+        if not broken:
+            return trial
+        fewer = _without_culprits(candidates, broken)
+        candidates = fewer if fewer != candidates else {}
+    replayer.strategy = previous
+    return attempts
+
+
+def _without_culprits(candidates: Mapping[Step, list[Field]], broken: Sequence[Attempt]) -> dict[Step, list[Field]]:
+    """Drop the values that name rows which exist: those in the steps that were sent and no longer repeat."""
+    keys = {key_of_name(each.value) for fields in candidates.values() for each in fields}
+    culprits: set[str] = set()
+    for step in (each.step for each in broken if each.response.status):
+        if own := candidates.get(step):
+            culprits.update(each.value for each in [*filter(is_reference, own)] or own)
+        else:
+            culprits.update(value for _, value in keys_in(step.request, keys))
+        if step.is_login:
+            break  # later steps may only lack its session
+    kept = {step: [each for each in fields if each.value not in culprits] for step, fields in candidates.items()}
+    return {step: fields for step, fields in kept.items() if fields}
+
+
+def _count_good(attempts: Sequence[Attempt]) -> int:
+    return sum(map(_repeats, attempts))
+
+
+def _repeats(attempt: Attempt) -> bool:
+    """A page that now redirects has lost its session, and must not become the baseline."""
+    now, recorded = attempt.response.status, attempt.step.response.status
+    return attempt.is_good and now // 100 == recorded // 100 and now < HTTPStatus.INTERNAL_SERVER_ERROR
+
+
+def _why_excluded(attempt: Attempt) -> Judgement:
+    status = attempt.response.status
+    detail = attempt.judgement.detail or (f"returns {status}" if status else "depends on a step that does not repeat")
+    return dataclasses.replace(attempt.judgement, detail=detail)
+
+
+def _with_unique_values(strategy: Strategy, attempts: Sequence[Attempt]) -> Strategy:
+    """A rejected write may repeat a name that must be unique."""
+    unique: dict[Step, Sequence[str]] = {}
+    claimed: set[str] = set()
+    for each in attempts:
+        is_rejected = each.response.status and not each.is_good and not each.judgement.is_signed_out
+        # A value that an earlier write was accepted with, such as the user of a login, must stay as it is.
+        values = [value for value in names_in(each.step) if value not in claimed] if each.step.is_write else []
+        claimed.update(values)
+        if is_rejected and values and not each.step.markers:
+            unique[each.step] = values
+    return dataclasses.replace(strategy, unique=unique)
+
+
+def _with_recorded_session(strategy: Strategy, attempts: Sequence[Attempt]) -> Strategy:
+    """A login may not repeat, or a token may reach the client in a way that is not recognised."""
+    failed = [each for each in attempts if not _repeats(each)]
+    is_refused = any(each.is_refused for each in failed)
+    needing = frozenset(each.step for each in failed)
+    return dataclasses.replace(strategy, keeps_session=True, needs_session=needing) if is_refused else strategy

@@ -1,0 +1,122 @@
+"""Recognizes login forms, the ways to them, and the outcome of a login. Pure."""
+
+from __future__ import annotations
+
+import json
+from urllib.parse import unquote_plus
+
+from pytest_swarm.release.skew.replay.destructive import DESTRUCTIVE, phrases, words
+from pytest_swarm.release.skew.replay.explorer.danger import route_words
+from pytest_swarm.release.skew.replay.explorer.model import Control, Field, Link, Login, Survey
+
+COMMON_PATHS = (
+    *("/login", "/accounts/login/", "/admin/", "/signin", "/users/sign_in", "/user/login", "/auth/login"),
+    *("/account/login", "/session/new", "/wp-login.php"),
+)
+
+_LOGIN = phrases(r"(?:log|sign) ?(?:in|on)|authenticate|anmelden|connexion|iniciar sesión|entrar|войти|登录")
+_NEXT = phrases("(?:next|continue|submit|enter|go)(?: with (?:e ?mail|password))?")
+_OTHER_PURPOSE = phrases(
+    "sign ?up|register|create|join|trial|forgot|reset|recover|subscribe|show|cancel|back|search|change|update|save"
+)
+_USER = phrases("user ?name|user|login|e ?mail|account|identifier|id|name")
+_SECOND_FACTOR = phrases("one time code|t?otp|2 ?fa|mfa|(?:verification|authentication) code")
+_TEXT_TYPES = ("text", "email", "tel")
+MAX_REASON_LENGTH = 200
+ON_REAL_SITES = "without --allow-writes, the login must be one form and one POST; else pass --header 'Cookie: ...'"
+
+
+def password_form(survey: Survey) -> Control | None:
+    """Return the button that submits the login form. A password field alone does not make one."""
+    forms = [each for each in survey.controls if len(_passwords(each)) == 1 and len(_texts(each)) <= 2]
+    return _best([each for each in forms if "new password" not in words(_passwords(each)[0].hints)], survey)
+
+
+def user_form(survey: Survey) -> Control | None:
+    """Return the button of a two-step login's first step, which asks only for the user."""
+    forms = [each for each in survey.controls if len(_texts(each)) == 1 and not _passwords(each)]
+    return _best([each for each in forms if _is_user(_texts(each)[0])], survey)
+
+
+def names_login(url: str) -> bool:
+    return bool(_LOGIN.search(route_words(url)))
+
+
+def login_links(survey: Survey) -> list[Link]:
+    """A link to a path such as /login works without its handler, and without its query, which says where to return."""
+    links = []
+    for each in survey.links:
+        if each.is_anchor and names_login(each.url):
+            links.append(Link(each.url.partition("?")[0], each.label))
+        elif each.is_anchor and _LOGIN.search(words(each.label)):
+            links.append(each)
+    return links
+
+
+def opener(survey: Survey) -> Control | None:
+    """Return a button that may reveal the login form."""
+    buttons = (each for each in survey.controls if not each.method)
+    return next(
+        (each for each in buttons if _LOGIN.search(words(each.label)) or "use password" in words(each.label)), None
+    )
+
+
+def credentials(form: Control, login: Login) -> dict[int, str]:
+    users = sorted(_texts(form), key=lambda field: not _is_user(field))
+    return {field.index: login.user for field in users[:1]} | {each.index: login.password for each in _passwords(form)}
+
+
+def carries(body: str, secret: str) -> bool:
+    """Whether a request's body contains the text, in any of the usual encodings."""
+    escaped = json.dumps(secret, ensure_ascii=False)[1:-1]
+    return secret in body or escaped in body or secret in unquote_plus(body)
+
+
+def failure(before: Survey, after: Survey, status: int | None, login: Login) -> str:
+    """Return why a submitted login failed, or an empty string. `status` is that of the login's request."""
+    if any(_SECOND_FACTOR.search(words(each.name, each.hints)) for form in after.controls for each in form.fields):
+        return "the application asks for a second factor: use an account without one"
+    form = password_form(after)
+    if (form is None or not is_same_form(form, password_form(before))) and (status or 0) < 400:
+        return ""
+    if alert := next((each for each in after.alerts if each not in before.alerts), ""):
+        masked = alert.replace(login.password, "***") if login.password else alert
+        return f'the application responded "{"".join(filter(str.isprintable, masked))[:MAX_REASON_LENGTH]}"'
+    if status is not None and status >= 400:
+        return f"the application responded to the login with status {status}"
+    return "the login form appeared again: check the user and the password"
+
+
+def is_same_form(form: Control, other: Control | None) -> bool:
+    return other is not None and [each.name for each in _passwords(form)] == [each.name for each in _passwords(other)]
+
+
+def _best(forms: list[Control], survey: Survey) -> Control | None:
+    def evidence(form: Control) -> int:
+        """Return how clearly the form says that it logs in; 0 if it does not, or if it names another purpose."""
+        label, target = words(form.label), route_words(form.target)
+        if DESTRUCTIVE.search(words(label, target, form.heading)) or _OTHER_PURPOSE.search(label):
+            return 0
+        if _LOGIN.fullmatch(label) or (_LOGIN.match(label) and _texts(form)):
+            return 3 + 2 * bool(form.method)
+        is_neutral = not label or _NEXT.fullmatch(label) or _LOGIN.match(label)
+        is_there = is_neutral and (_LOGIN.search(words(form.heading)) or names_login(survey.url))
+        hints = words(*(each.hints for each in form.fields))
+        is_declared = "username" in hints and "current password" in hints  # as the attribute autocomplete does
+        # A lone password field is how a site confirms a change.
+        is_sent_there = form.method and (is_neutral or _texts(form)) and (is_declared or _LOGIN.search(target))
+        return 1 + 3 * bool(form.method) if (is_there or is_sent_there) and not _OTHER_PURPOSE.search(target) else 0
+
+    return max(filter(evidence, forms), key=evidence, default=None)
+
+
+def _is_user(field: Field) -> bool:
+    return field.type == "email" or bool(_USER.search(words(field.name, field.hints)))
+
+
+def _passwords(form: Control) -> list[Field]:
+    return [field for field in form.fields if field.type == "password"]
+
+
+def _texts(form: Control) -> list[Field]:
+    return [field for field in form.fields if field.type in _TEXT_TYPES]

@@ -1,0 +1,124 @@
+"""Collects the attempts of each combination into the matrix of routes."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from pytest_swarm.analysis.audits.combinations import Combination, Outcome, worst
+from pytest_swarm.analysis.audits.replay import ExcludedRoute, Notice, ReplayCode, RouteResult
+from pytest_swarm.release.skew.replay.comparison import asks_for_login, is_login, record_of
+from pytest_swarm.release.skew.replay.control import Control
+from pytest_swarm.release.skew.replay.messages import Response
+from pytest_swarm.release.skew.replay.replayer import Attempt, Send
+from pytest_swarm.release.skew.replay.steps import Step, secrets_of
+from swarm_loadgen.masking import Mask, request_values
+
+Name = tuple[str, str]
+
+
+def notice(code: ReplayCode, **params: str | int) -> Notice:
+    return Notice(code.name, params)
+
+
+class Matrix:
+    def __init__(self, control: Control, mask: Mask, *, is_disposable: bool = False) -> None:
+        """What is typed into a real site may be personal data. In a disposable stack, only secrets are masked."""
+        self._is_disposable = is_disposable
+        self._control = control
+        self._mask = mask
+        self._cells: dict[Name, dict[Combination, Outcome]] = {each.name: {} for each in control.steps}
+        self._changes: dict[Name, str] = {}
+        self._skips: dict[Name, str] = {}
+        self._sent: set[str] = set()
+        """What is masked of all requests so far. What one version wrote may appear in an error of the other."""
+        self.remember(control.attempts)
+        self._signed_out: set[Name] = set()
+        self._unproven: set[Name] = set()
+        self.combinations: list[Combination] = []
+
+    def add(self, combination: Combination, attempts: Sequence[Attempt], names: Mapping[Send, str]) -> None:
+        """Add one pass. `names` are those of the versions."""
+        self.combinations.append(combination)
+        self.remember(attempts)
+        for attempt in attempts:
+            step, judgement = attempt.step, attempt.judgement
+            cells = self._cells[step.name]
+            cells[combination] = worst(cells.get(combination, Outcome.SKIPPED), judgement.outcome)
+            if judgement.outcome is Outcome.CHANGED and attempt.receiver:
+                self._changes.setdefault(step.name, f"{self.masked(judgement.detail)} on {names[attempt.receiver]}")
+            elif judgement.outcome is Outcome.SKIPPED and judgement.detail:
+                self._skips.setdefault(step.name, self.masked(judgement.detail))
+                self._signed_out |= {step.name} if judgement.is_signed_out else set()
+                self._unproven |= {step.name} if judgement.is_unproven else set()
+
+    def routes(self) -> list[RouteResult]:
+        queries = {each.name for each in self._control.steps if each.request.graphql()[0] == "query"}
+        return [
+            RouteResult(
+                method=name[0],
+                route=name[1],
+                cells=cells,
+                change=self._changes.get(name, ""),
+                skipped=self._skips.get(name, ""),
+                is_unproven=name in self._unproven,
+                is_query=name in queries,
+            )
+            for name, cells in self._cells.items()
+        ]
+
+    def excluded(self) -> list[ExcludedRoute]:
+        """Return the routes none of whose steps repeats."""
+        reasons = {
+            step.name: why.detail for step, why in self._control.excluded.items() if step.name not in self._cells
+        }
+        return [ExcludedRoute(method=method, route=route, reason=why) for (method, route), why in reasons.items()]
+
+    def notices(self) -> Iterator[Notice]:
+        """Yield why the matrix proves nothing, however green it is."""
+        if found := control_problem(self._control, self._mask):
+            yield found
+        if not self.combinations:
+            yield notice(ReplayCode.NOT_REPLAYED)
+        for combination in self.combinations:
+            sent = {name: cells[combination] for name, cells in self._cells.items() if combination in cells}
+            skipped = {name for name, outcome in sent.items() if outcome is Outcome.SKIPPED}
+            if 2 * len(skipped) > len(sent):
+                is_expired = 2 * len(skipped & self._signed_out) > len(skipped)
+                code = ReplayCode.SESSION_EXPIRED if is_expired else ReplayCode.MOSTLY_SKIPPED
+                yield notice(code, count=len(skipped), total=len(sent), combination=combination.value)
+                return
+
+    def remember(self, attempts: Sequence[Attempt]) -> None:
+        for request in (one for each in attempts for one in (each.request, each.step.request)):
+            self._sent |= secrets_of([(request, Response(0))])
+            if not self._is_disposable:
+                self._sent.update(request_values({}, request.body, request.target))
+        self.masked = Mask.of(self._sent.difference(*{each.step.public for each in attempts}))
+
+    def redact(self, text: str) -> str:
+        """Mask what is remembered of the requests, and the recording's secrets."""
+        return self._mask(self.masked(text))
+
+
+def control_problem(control: Control, mask: Mask) -> Notice | None:
+    """Return why the steps that repeat cannot test a release."""
+
+    def names(steps: Sequence[Step]) -> set[Name]:
+        return {each.name for each in steps}
+
+    records = {each: record_of(each.response, mask) for each in control.steps}
+    # The login itself says nothing about what is behind it.
+    others = {each: record for each, record in records.items() if not is_login(each.route)} or records
+    working = names([each for each, one in others.items() if (one.status or 0) < 400 and not asks_for_login(one)])
+    refused = names([each for each, record in others.items() if asks_for_login(record)]) - working
+    excluded = {each.name: why for each, why in control.excluded.items() if each.name not in names(control.steps)}
+    total = len(names(control.steps)) + len(excluded)
+    if (expired := sum(why.is_signed_out for why in excluded.values())) > len(working):
+        return notice(ReplayCode.SESSION_EXPIRED, count=expired)
+    if len(refused) > len(working):
+        return notice(ReplayCode.ONLY_LOGIN, refused=len(refused), total=total)
+    if len(excluded) > len(working):
+        (method, route), why = next(iter(excluded.items()))
+        example = f"{method} {route}, which {why.detail}"
+        return notice(ReplayCode.MOSTLY_EXCLUDED, count=len(excluded), total=total, example=example)
+    return None if working else notice(ReplayCode.NOTHING_REPEATS)

@@ -1,0 +1,214 @@
+"""Turns recorded exchanges into the steps of a replay: a few for each route, and those they depend on. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import functools
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+
+from pytest_swarm.release.skew.replay.bindings import (
+    IDEMPOTENCY_NAME,
+    MARKER,
+    Bindings,
+    Key,
+    key_of,
+    key_of_name,
+    keys_in,
+)
+from pytest_swarm.release.skew.replay.client_values import made_up
+from pytest_swarm.release.skew.replay.fields import fields_of
+from pytest_swarm.release.skew.replay.issued import Issued, issued_by
+from pytest_swarm.release.skew.replay.messages import Request, Response
+from pytest_swarm.release.skew.replay.secret_fields import secret_fields
+from pytest_swarm.release.skew.replay.selectors import route_operation, route_query
+from pytest_swarm.release.skew.replay.site_values import site_values
+from swarm_loadgen.masking import Mask, is_secret_name, printable, request_values
+from swarm_loadgen.page_shape import has_password_field
+from swarm_loadgen.placeholders import location_without_secrets
+
+MAX_ROUTES = 300
+_STEPS_PER_ROUTE = 1.3
+_MIN_STEPS = 120
+"""A recording of up to this many steps is replayed whole."""
+_MAX_ROUTE_LENGTH = 120
+_MIN_SECRET_LENGTH = 12  # a shorter value, such as the password "admin", may be an ordinary part of a path
+ASSET_TYPE = re.compile(r"image/|font/|audio/|video/|text/css|text/event-stream|.*(?:javascript|wasm|font|manifest)")
+_ASSET_PATH = re.compile(r"\.(?:m?js|css|map|ico|png|jpe?g|gif|svg|webp|woff2?|ttf|eot|webmanifest)$", re.IGNORECASE)
+_HASH = re.compile(r"[0-9a-f]{32,}")
+"""Names a persisted query."""
+_PASSWORD_FIELD = re.compile(r"pass(?:w|phrase|code|$)|pwd", re.IGNORECASE)
+_ANONYMOUS_HEADER = re.compile(r"cookie|[cx]srf|nonce|idempotency|^sec-", re.IGNORECASE)
+"""Visitors send these secrets before they log in, too."""
+
+Exchange = tuple[Request, Response]
+
+
+@dataclasses.dataclass(frozen=True, eq=False, repr=False)
+class Step:
+    """One recorded request. `route` is its path and selectors as reports show them, without ids and secrets."""
+
+    request: Request
+    response: Response
+    route: str
+    markers: tuple[str, ...] = ()
+    """The markers that this request is the first to send."""
+    public: frozenset[str] = frozenset()
+    """The values that the recording only sent back to the site, which need no masking."""
+    idempotency_keys: tuple[str, ...] = ()
+    """Those that this write is the first to send."""
+
+    @property
+    def name(self) -> tuple[str, str]:
+        return self.request.method, self.route
+
+    @functools.cached_property
+    def is_write(self) -> bool:
+        return self.request.is_write
+
+    @functools.cached_property
+    def is_login(self) -> bool:
+        return has_password(self.request)
+
+    @functools.cached_property
+    def issued(self) -> list[Issued]:
+        return issued_by(self.request, self.response)
+
+    @functools.cached_property
+    def created(self) -> list[Issued]:
+        """The issued ids. A write that only echoes an id, such as an update, has not created it."""
+        ids = [each for each in self.issued if each.resource]
+        echoed = set(keys_in(self.request, map(key_of, ids)))
+        return [each for each in ids if key_of(each) not in echoed]
+
+
+def is_asset(request: Request, response: Response) -> bool:
+    """Whether the exchange is a script, style or image. Those are no steps: see `asset_check.py`."""
+    has_type = response.status // 100 == 2 and response.media_type not in ("", "application/octet-stream")
+    is_file = ASSET_TYPE.match(response.media_type) or (not has_type and _ASSET_PATH.search(request.path))
+    return request.method in ("GET", "HEAD") and bool(is_file)
+
+
+def is_code(response: Response) -> bool:
+    """Whether the response is a script or a stylesheet."""
+    return response.status == 200 and any(each in response.media_type for each in ("javascript", "css"))
+
+
+def has_password(request: Request) -> bool:
+    return any(_PASSWORD_FIELD.search(each.name) and not each.is_in_path for each in fields_of(request))
+
+
+def has_credentials(request: Request) -> bool:
+    fields = (each for each in fields_of(request) if not each.is_in_path and len(each.value) >= _MIN_SECRET_LENGTH)
+    return any(map(is_secret_name, [*dict(request.headers), *(each.name for each in fields)]))
+
+
+def is_logged_in(exchanges: Iterable[Exchange]) -> bool:
+    """Whether a request with credentials was accepted."""
+    good = ((one, reply.body.decode("latin-1")) for one, reply in exchanges if 0 < reply.status < 400)
+    accepted = [one for one, page in good if not has_password_field(page)]
+    headers = (name for each in accepted for name, _ in each.headers if not _ANONYMOUS_HEADER.search(name))
+    return any(map(is_secret_name, headers)) or any(map(has_password, accepted))
+
+
+def secrets_of(exchanges: Iterable[Exchange]) -> set[str]:
+    """Return the cookies, credentials and tokens that the requests carry."""
+    found: set[str] = set()
+    for request, _ in exchanges:
+        headers = {name: value for name, value in request.headers if name.lower() != "referer"}
+        found.update(request_values(headers, None, ""), secret_fields(request))
+    return found
+
+
+def steps_of(exchanges: Sequence[Exchange]) -> tuple[list[Step], int]:
+    """Return the steps to replay, and the number of routes beyond MAX_ROUTES."""
+    steps = list(_all_steps(exchanges))
+    routes = list(dict.fromkeys(each.name for each in steps))
+    allowed = set(routes[:MAX_ROUTES])
+    # A step that depends on a route beyond the limit sends the recorded value.
+    steps = [each for each in steps if each.name in allowed]
+    return _with_dependencies(steps, _first_of_each(steps, len(allowed))), len(routes) - len(allowed)
+
+
+def around_writes(steps: Sequence[Step]) -> list[Step]:
+    """Return the writes, the step after each, the reads of what they created, and all that these depend on."""
+    created, named, kept, names = Bindings(), Bindings(), set(), made_up(steps)
+    for previous, step in zip([None, *steps], steps, strict=False):
+        for each in names.get(step, ()):
+            named.bind(key_of_name(each.value), each.value)
+        if named.used_by(step.request):  # this includes whatever a new user does in its session
+            kept.add(step)
+            named.learn(step.issued, step.issued)
+        if step.is_write or (previous and previous.is_write) or created.used_by(step.request):
+            kept.add(step)
+        ids = [*(each for each in step.issued if each.resource), *(Issued((), each) for each in step.markers)]
+        created.learn(ids, ids)
+    return _with_dependencies(steps, kept)
+
+
+def _long_secrets(exchanges: Sequence[Exchange]) -> list[str]:
+    """A path is no secret, although headers and cookies repeat it."""
+    return [each for each in secrets_of(exchanges) if len(each) >= _MIN_SECRET_LENGTH and not each.startswith("/")]
+
+
+def _all_steps(exchanges: Sequence[Exchange]) -> Iterator[Step]:
+    mask = Mask.of(_long_secrets(exchanges))
+    pages = (reply.body.decode(errors="replace") if "html" in reply.media_type else "" for _, reply in exchanges)
+    sent = (request_values({}, each.body, each.target) for each, _ in exchanges)
+    public = frozenset(site_values(zip(sent, pages, strict=True)) - secrets_of(exchanges))
+    seen: set[str] = set()
+    namesakes: dict[str, dict[str, int]] = {}
+    for request, response in exchanges:
+        markers = set(MARKER.findall(request.target + request.body.decode("latin-1"))) - seen
+        # A search for a marker creates nothing.
+        new = tuple(sorted(markers)) if request.is_write else ()
+        named = (*request.headers, *(each[:2] for each in fields_of(request))) if request.is_write else ()
+        keys = {value for name, value in named if value and IDEMPOTENCY_NAME.search(name)} - seen
+        seen.update(new, keys)
+        # Different routes that look the same once they are masked and shortened get a number.
+        shown = printable(route_of(request, mask))[:_MAX_ROUTE_LENGTH]
+        numbers = namesakes.setdefault(shown, {})
+        number = numbers.setdefault(f"{route_of(request, Mask())} {request.operation}", len(numbers) + 1)
+        yield Step(request, response, shown if number == 1 else f"{shown} ({number})", new, public, tuple(keys))
+
+
+def route_of(request: Request, mask: Mask) -> str:
+    segments = ("*" if MARKER.search(each) else each for each in mask(request.path).split("/"))
+    route = "?".join(filter(None, [location_without_secrets("/".join(segments)), mask(route_query(request.target))]))
+    return f"{route} {_HASH.sub('*', mask(route_operation(request)))}".strip()
+
+
+def _first_of_each(steps: Sequence[Step], routes: int) -> set[Step]:
+    """Keep as many repetitions of each route and status as fit the limit; at least one.
+
+    Those with other fields come first: they may be operations that are not recognised as routes.
+    """
+    seen: Counter[tuple[str, str, int]] = Counter()
+    variants, ranks = set(), {}
+    for step in steps:
+        seen[*step.name, step.response.status] += 1
+        names = frozenset(each.name for each in fields_of(step.request) if not each.is_in_path)
+        variant = (step.name, step.response.status, names)
+        rank = seen[*step.name, step.response.status]
+        ranks[step] = (variant in variants, rank, not step.is_write)
+        variants.add(variant)
+    limit = max(_MIN_STEPS, round(_STEPS_PER_ROUTE * routes), len(seen))
+    return set(sorted(steps, key=ranks.__getitem__)[:limit])
+
+
+def _with_dependencies(steps: Sequence[Step], kept: set[Step]) -> list[Step]:
+    """Add the steps that issued the tokens and ids that the kept ones use."""
+    issuers: dict[Key, list[int]] = {}
+    everything = Bindings()
+    for index, step in enumerate(steps):
+        for each in step.issued:
+            issuers.setdefault(key_of(each), []).append(index)
+        everything.learn(step.issued, step.issued)
+    needed = set(kept)
+    for index in reversed(range(len(steps))):
+        for key in everything.used_by(steps[index].request) if steps[index] in needed else ():
+            earlier = [steps[each] for each in issuers[key] if each < index]
+            if earlier and needed.isdisjoint(earlier):
+                needed.add(earlier[0])
+    return [each for each in steps if each in needed]

@@ -1,0 +1,176 @@
+"""A stack in a swarm as the back end of the check. Copies are started only in a local cluster."""
+
+from __future__ import annotations
+
+import contextlib
+from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+
+from pytest_swarm.analysis.audits.release import ReleaseAudit
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.cluster.conditions import is_running
+from pytest_swarm.cluster.confidential import OutputFilter
+from pytest_swarm.cluster.local import Cluster
+from pytest_swarm.cluster.logs.task_output import read_lines
+from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.service_copy import has_writable_volume
+from pytest_swarm.cluster.service_spec import Spec, image_of, update_policy
+from pytest_swarm.cluster.submission import api_errors
+from pytest_swarm.release.skew.core.backend import UNNAMED, Copy, CopyFailed
+from pytest_swarm.release.skew.core.plan import Layout
+from pytest_swarm.release.skew.replay.suite import Suite, SuiteRun, run_suite
+from pytest_swarm.release.skew.replay.versions import LogLine, Version, public_origin, upstream_at
+from pytest_swarm.release.skew.swarm.copies import RequestPath, SwarmCopy, find_request_path
+from pytest_swarm.release.skew.swarm.worker_copies import new_workers
+from pytest_swarm.release.stack.release_change import ReleaseSteps
+from pytest_swarm.release.stack.release_plan import repository_of
+
+_MAX_LOG_LINES = 20_000
+_LOG_READ_SECONDS = 10.0
+_LOG_READERS = 8
+
+
+class SwarmBackend:
+    """Create it before the release. The requests enter at `entrance`."""
+
+    def __init__(self, steps: ReleaseSteps, entrance: Service, workload: LoadSettings) -> None:
+        release = self._release = steps.release
+        self._steps = steps
+        self._entrance = entrance
+        self._workload = workload
+        self._copies: list[SwarmCopy] = []
+        self._new_workers: dict[str, str] = {}
+        self._is_updated = False
+        self._path = self._find_path()
+        self.origin = public_origin(workload, workload.port or entrance.published_ports[0])
+        self.confidential = release.swarm.confidential
+        self.layout = self._layout()
+
+    def live(self, name: str) -> Version:
+        """A host-mode port is open only on a node with a task."""
+        swarm, entrance = self._release.swarm, self._entrance
+        nodes = [swarm.node_of(task) for task in entrance.tasks() if is_running(task)]
+        is_anywhere = entrance.deployment.publish_mode != "host" or not nodes
+        node = (swarm.nodes if is_anywhere else nodes)[0]
+        host, port = node.forward(self._workload.port or entrance.published_ports[0])
+        return Version(name, upstream_at(host, port, self._workload))
+
+    def start(self, *, is_new: bool, with_back_ends: bool) -> Copy:
+        if isinstance(self._path, str):
+            raise CopyFailed(self._path)
+        self._steps.settle()
+        left_out = [] if with_back_ends else [self._release.services[each].name for each in self.layout.back_ends]
+        copy = SwarmCopy(self._path.without(left_out), self.layout.new if is_new else self.layout.old, is_new=is_new)
+        self._copies.append(copy)
+        copy.start()
+        return copy
+
+    def run_tests(self, suite: Suite, base_url: str) -> SuiteRun:
+        return run_suite(suite, base_url)
+
+    def was_reached(self) -> bool:
+        """Only copies have counters. They redirect the connections that would reach the stack's own tasks.
+
+        Without a copy that has served, the load's own guards check the route.
+        """
+        seen = [each.is_reached for each in self._copies if each.is_reached is not None]
+        return any(seen) or not seen
+
+    @contextlib.contextmanager
+    def overlapping_workers(self) -> Iterator[None]:
+        if not self.layout.is_disposable:
+            raise CopyFailed("no copies are started on an existing swarm")
+        changes = {name: self._release.changes[name] for name in self.layout.overlapping_workers}
+        with new_workers(self._release.swarm, changes) as self._new_workers:
+            yield
+        self._new_workers = {}
+
+    def release_audit(self) -> ReleaseAudit:
+        return self._release.audit()
+
+    def migrate(self) -> None:
+        self._steps.migrate()
+
+    def update(self) -> None:
+        self._steps.update()
+        self._is_updated = True
+
+    def rollback(self) -> None:
+        self._steps.rollback()
+        self._is_updated = False
+
+    def logs(self, since: float) -> Sequence[LogLine]:
+        """A log that cannot be read is left out. Of an existing swarm, only the release's services are read."""
+        release = self._release
+        changed = {*release.changes, *release.added}
+        names = {each.name: name for name, each in release.services.items()}
+        sources = [
+            (each.id, name, self._is_updated if name in changed else None)
+            for name, each in release.services.items()
+            if self.layout.is_disposable or name in changed or name == release.main
+        ]
+        sources += [(key, name, True) for name, key in self._new_workers.items()]
+        for copy in self._copies:
+            sources += [
+                (key, names[own], copy.is_new if names[own] in changed else None) for own, key in copy.ids.items()
+            ]
+        with ThreadPoolExecutor(_LOG_READERS, "skew-logs") as threads:
+            logs = threads.map(lambda source: self._read_log(since, *source), sources)
+            return [line for log in logs for line in log]
+
+    def counting_table_use(self) -> contextlib.AbstractContextManager[None]:
+        return self._steps.counting_table_use()
+
+    def watching_migration(self) -> contextlib.AbstractContextManager[None]:
+        return self._steps.watching_migration()
+
+    def _read_log(self, since: float, service_id: str, name: str, is_new: bool | None) -> list[LogLine]:
+        swarm = self._release.swarm
+        with contextlib.suppress(*api_errors()):
+            redact = OutputFilter(swarm.api.inspect_service(service_id)["Spec"], swarm.confidential)
+            log = read_lines(swarm.api, f"services/{service_id}", _MAX_LOG_LINES, _LOG_READ_SECONDS, since)
+            return [LogLine(*each, redact, name, is_new) for each in log if each.time >= since]
+        return []
+
+    def _find_path(self) -> RequestPath | str:
+        """Return the services to copy, or why there are none."""
+        release = self._release
+        if not isinstance(release.swarm, Cluster):
+            return "no copies are started on an existing swarm"
+        specs = {each.service.name: each.new_spec for each in release.changes.values()}
+        stack, measured = list(release.services.values()), release.services[release.main]
+        try:
+            return find_request_path(release.swarm, stack, self._entrance, measured, specs, self._workload)
+        except CopyFailed as error:
+            return str(error)
+
+    def _layout(self) -> Layout:
+        release = self._release
+        change = release.changes.get(release.main)
+        images = (image_of(change.old_spec), image_of(change.new_spec)) if change else UNNAMED
+        copied = [] if isinstance(self._path, str) else self._path.services
+        others = {name: each.service for name, each in release.changes.items() if name != release.main}
+        others = {name: each for name, each in others.items() if each is not self._entrance}
+        workers = [name for name, each in others.items() if each not in copied]
+        return Layout(
+            *(release.names.pair if release.names else images if images[0] != images[1] else UNNAMED),
+            has_migration=bool(release.migrations),
+            back_ends=tuple(name for name, each in others.items() if each in copied),
+            workers=(*workers, *release.added),
+            overlapping_workers=tuple(
+                name for name in workers if _runs_twice(release.changes[name].new_spec, images[1])
+            ),
+            has_overlap=change is not None and _has_overlap(change.new_spec),
+            is_disposable=isinstance(release.swarm, Cluster),
+        )
+
+
+def _runs_twice(worker: Spec, application: str) -> bool:
+    """Another image with a volume may be a database, which a second server would corrupt."""
+    is_application = repository_of(image_of(worker)) == repository_of(application)
+    return _has_overlap(worker) and (is_application or not has_writable_volume(worker))
+
+
+def _has_overlap(spec: Spec) -> bool:
+    replicas = (spec["Mode"].get("Replicated") or {}).get("Replicas", 1)
+    return bool(replicas > 1 or (replicas and update_policy(spec).order == "start-first"))

@@ -1,0 +1,89 @@
+"""Runs git, and finds the commit that `--from` means. The repository is only read."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import subprocess
+from collections.abc import Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+from pytest_swarm.cluster.compose.translation import BadStack
+from pytest_swarm.runtime.one_line import failure_line
+from pytest_swarm.runtime.program import run_program
+
+_GIT_SECONDS = 300
+_SHORT_ID = 10
+
+
+class _Refused(BadStack):
+    """Git has exited with an error."""
+
+
+class Base(NamedTuple):
+    """The old version. `note` says why it is not the ref itself, or may not be the right one."""
+
+    commit: str
+    name: str
+    note: str = ""
+
+
+def base_of(ref: str, repository: Path) -> Base:
+    """Return the ref, or its merge base if it is no ancestor: the release would undo its commits. Raises BadStack."""
+    is_shallow = git(repository, "rev-parse", "--is-shallow-repository").strip() == "true"
+    if not (commit := commit_of(ref, repository)):
+        raise BadStack(_missing_ref_message(ref, is_shallow=is_shallow))
+    name = commit[:_SHORT_ID] if ref == commit else ref
+    # During a merge, the working tree has both histories.
+    heads = [found for each in ("HEAD", "MERGE_HEAD") if (found := commit_of(each, repository))]
+    base = _answer(repository, "merge-base", commit, *heads)
+    if base == commit or (is_shallow and commit in _parents_of_roots(repository)):
+        return Base(commit, name)
+    if base:
+        note = f"{name} is not an ancestor of HEAD, so the old version is their merge base, {base[:_SHORT_ID]}"
+        return Base(base, f"the merge base with {name}", note)
+    if is_shallow:
+        note = f"this shallow clone has no merge base with {name}, so this may test a downgrade"
+        return Base(commit, name, f"{note}: run `git fetch --unshallow`")
+    return Base(commit, name, f"{name} has no merge base with HEAD, so it is compared as it is")
+
+
+def commit_of(ref: str, repository: Path) -> str:
+    """Return an empty string if the repository lacks the ref."""
+    return _answer(repository, "rev-parse", "--verify", "--end-of-options", f"{ref}^{{commit}}")
+
+
+def _parents_of_roots(repository: Path) -> list[str]:
+    """The commits at which a shallow history ends still name their parents, such as the base of a pull request."""
+    roots = _answer(repository, "rev-list", "--max-parents=0", "HEAD", "--").split()
+    headers = (git(repository, "cat-file", "commit", each).partition("\n\n")[0] for each in roots)
+    return [parent for each in headers for parent in re.findall(r"^parent (\w+)$", each, re.MULTILINE)]
+
+
+def _missing_ref_message(ref: str, *, is_shallow: bool) -> str:
+    remote, _, branch = ref.partition("/")
+    if is_shallow and remote == "origin" and branch and not set(branch) & set("~^"):
+        return f"this shallow clone lacks {ref}: run `git fetch --unshallow origin {branch}:refs/remotes/{ref}`"
+    if is_shallow:
+        return f"this shallow clone lacks {ref}: run `git fetch --unshallow`"
+    return f"git knows no {ref}: correct --from, or fetch it"
+
+
+def _answer(repository: Path, *arguments: str) -> str:
+    with contextlib.suppress(_Refused):
+        return git(repository, *arguments).strip()
+    return ""
+
+
+def git(folder: Path, *arguments: str, environment: Mapping[str, str] | None = None) -> str:
+    try:
+        result = run_program(["git", "-C", str(folder), *arguments], _GIT_SECONDS, environment)
+    except FileNotFoundError:
+        raise BadStack("--from needs git: install it") from None
+    except subprocess.TimeoutExpired:
+        raise BadStack(f"git {arguments[0]} did not end within {_GIT_SECONDS} s") from None
+    if result.returncode:
+        raise _Refused(f"--from cannot read the repository at {folder}: {failure_line(result.stderr)}")
+    return os.fsdecode(result.stdout)

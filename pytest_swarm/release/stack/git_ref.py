@@ -1,0 +1,285 @@
+"""Exports a project at a git ref, and as it is in the working tree, to temporary folders. The repository is only read.
+
+Neither export has the ignored data or build output of the developer's own stack, so they differ only by the release.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import json
+import os
+import shlex
+import shutil
+import stat
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from pytest_swarm.analysis.audits.release import VersionNames
+from pytest_swarm.cluster.compose.compose_files import HINT_KEY, Merged, find_file, resolve
+from pytest_swarm.cluster.compose.export_view import VIEW_FILE, VIEW_KEY
+from pytest_swarm.cluster.compose.hooks import owner_of
+from pytest_swarm.cluster.compose.translation import BadStack, Body, note
+from pytest_swarm.release.stack import ignored_files
+from pytest_swarm.release.stack.builds import built_images
+from pytest_swarm.release.stack.changes import (
+    Built,
+    NothingToRelease,
+    changed_files,
+    changed_services,
+    with_changed_files,
+)
+from pytest_swarm.release.stack.discovery import files_in
+from pytest_swarm.release.stack.file_kinds import may_be_migration, may_be_released
+from pytest_swarm.release.stack.git import Base, base_of, commit_of, git
+from pytest_swarm.release.stack.ignored_files import first_of
+from pytest_swarm.release.stack.migrations import is_schema_change
+from pytest_swarm.release.stack.release_plan import NoChange, ReleaseRequest
+from pytest_swarm.runtime.host.folders import scratch_folder
+
+if TYPE_CHECKING:
+    import docker
+
+
+@dataclasses.dataclass(frozen=True)
+class Checkout:
+    """An export, whose `root` stands for that of the `working_tree`."""
+
+    root: Path
+    working_tree: Path
+    base: Base
+    ignored: Sequence[str]
+    left_out: Sequence[str] = ()
+    """The ignored paths that it lacks because they contain code."""
+
+    def path_of(self, path: Path) -> Path:
+        """Return the counterpart of a path. One outside the repository is its own."""
+        real = Path(os.path.realpath(path.absolute().parent), path.absolute().name)
+        return self.root / real.relative_to(self.working_tree) if real.is_relative_to(self.working_tree) else path
+
+    def compose_files(self, files: Sequence[Path], *, are_default: bool = False) -> list[Path]:
+        """A file that the export lacks, such as one for this check, is taken from the working tree.
+
+        If Compose has found the files, it finds the export's own: a release may add, remove or rename one.
+        """
+        found, own = files_in(files[0].parent), files_in(self.path_of(files[0]).parent)
+        if are_default and own and list(files[: len(found)]) == found:
+            untracked = [each for each in found[1:] if not (own[1:] or git(each.parent, "ls-files", "--", each.name))]
+            return [*own, *untracked, *files[len(found) :]]
+        return [path if (path := self.path_of(each)).is_file() else each for each in files]
+
+    def view(self) -> Path:
+        """Return the Compose file of this export's `ExportView`."""
+        (folder := Path(f"{self.root.parent}-view")).mkdir()
+        (link := folder / "link").symlink_to(self.root.parent)
+        return _write_override(folder / VIEW_FILE, {VIEW_KEY: [str(self.working_tree), str(link)]})
+
+    def link_environments(self) -> None:
+        """Call this after the builds, whose contexts must not have the links."""
+        ignored_files.link_environments(self.working_tree, self.ignored, self.root)
+
+    def with_own_paths(self, merged: Merged) -> dict[str, dict[str, object]]:
+        """Return the settings that replace paths in the working tree, as `${PWD}` gives them, by service."""
+        changes: dict[str, dict[str, object]] = {}
+        for name, body in merged.model["services"].items():
+            binds = [each for each in body.get("volumes") or () if each["type"] == "bind"]
+            moved = [each | {"source": self._own(each["source"])} for each in binds]
+            if owner_of(name) == name and moved != binds:
+                changes.setdefault(name, {})["volumes"] = moved
+            build = body.get("build") or {}
+            paths: dict[str, object] = {**self._moved({key: build.get(key) for key in ("context", "dockerfile")})}
+            if contexts := self._moved(build.get("additional_contexts") or {}):
+                paths["additional_contexts"] = contexts
+            if owner_of(name) == name and paths:
+                changes.setdefault(name, {})["build"] = paths
+        return changes
+
+    def with_own_payloads(self, declared: Mapping[str, Body] | None) -> dict[str, dict[str, str]]:
+        """As `with_own_paths`, for the files of configs or secrets."""
+        files = {name: (body or {}).get("file") for name, body in (declared or {}).items()}
+        return {name: {"file": file} for name, file in self._moved(files).items()}
+
+    def _moved(self, paths: Mapping[str, str | None]) -> dict[str, str]:
+        return {key: self._own(path) for key, path in paths.items() if path and self._own(path) != path}
+
+    def _own(self, path: str) -> str:
+        """As `path_of`, but a link may lead back into the working tree too. Other values, such as URLs, stay."""
+        if not os.path.isabs(path):
+            return path
+        real = Path(os.path.realpath(own := self.path_of(Path(path))))
+        return str(self.path_of(real) if real.is_relative_to(self.working_tree) else own)
+
+
+@contextlib.contextmanager
+def checked_out(ref: str, folder: Path) -> Iterator[tuple[Checkout, Checkout]]:
+    """Yield the ref and the working tree. `folder` is in the repository. Raises BadStack."""
+    top = Path(os.path.realpath(git(folder, "rev-parse", "--show-toplevel").strip()))
+    base = base_of(ref, top)
+    ignored = ignored_files.outermost(_files(top, "--others", "--ignored", "--directory"))
+    with scratch_folder() as parent:
+        # Compose names the project after the folder.
+        old, new = (parent / version / (top.name or "project") for version in ("old", "new"))
+        for root in (old, new):
+            root.mkdir(parents=True)
+        _export(top, base.commit, old, parent / "index")
+        _copy_working_tree(top, new)
+        # A sparse checkout omits files, which the release does not delete.
+        skipped = (entry[2:] for entry in _files(top, "-t") if entry.startswith("S "))
+        if omitted := [name for name in skipped if not os.path.lexists(top / name)]:
+            _export(top, "HEAD", parent / "head", parent / "index")
+            for name in omitted:
+                os.renames(parent / "head" / name, new / name)
+        left_out = ignored_files.copy_settings(top, ignored, old, new)
+        for root in (old, new):
+            with contextlib.suppress(OSError):  # for paths such as ../shared
+                for sibling in (each for each in top.parent.iterdir() if each != top):
+                    (root.parent / sibling.name).symlink_to(sibling)
+        yield Checkout(old, top, base, ignored, left_out), Checkout(new, top, base, ignored, left_out)
+
+
+@contextlib.contextmanager
+def versions_from(
+    ref: str,
+    paths: Sequence[Path],
+    request: ReleaseRequest,
+    client: docker.DockerClient,
+    environment: Mapping[str, str] | None,
+    progress: Callable[[str], None],
+    notes: Callable[[str], None],
+    vet: Callable[[Sequence[Path]], None] = lambda _: None,
+) -> Iterator[tuple[Checkout, list[Path], ReleaseRequest]]:
+    """Build both versions, and yield the ref's checkout, its Compose files, and the release of the working tree.
+
+    Raises BadStack, which is NothingToRelease if no service has changed. `vet` sees the ref's files before any build.
+    """
+
+    def built(checkout: Checkout) -> tuple[list[Path], Built]:
+        own, folder = checkout.compose_files(files, are_default=are_default), checkout.root.parents[1]
+        own.append(checkout.view())
+        merged, prefix = resolve(own, progress), checkout.root.parent.name
+        model = {
+            "services": checkout.with_own_paths(merged),
+            **{kind: checkout.with_own_payloads(merged.model.get(kind)) for kind in ("configs", "secrets")},
+            HINT_KEY: ignored_files.left_out_hint(checkout.left_out),
+        }
+        if any(model.values()):
+            own.append(_write_override(folder / f"{prefix}-paths.yml", model))
+            merged = resolve(own, progress)
+        images = built_images(merged, merged.configuration["services"], client, environment, progress)
+        # The steps of pre_start are no services of the file, and inherit the image.
+        changes = {name: {"image": images[name], "build": None} for name in images if owner_of(name) == name}
+        own.append(_write_override(folder / f"{prefix}-images.yml", {"services": changes}))
+        return own, Built(checkout.root, merged, images)
+
+    files, are_default = [find_file(each) for each in paths], request.has_default_files
+    with checked_out(ref, files[0].parent) as (old, new):
+        of_ref = old.compose_files(files, are_default=are_default)
+        borrowed = [each for each in of_ref if old.path_of(each) != each]
+        if of_ref[0] in borrowed:
+            raise BadStack(f"{old.base.name} has no {files[0].name}: commit it there, or use --to instead of --from")
+        if old.base.note:
+            notes(old.base.note)
+        for each in borrowed:
+            notes(f"{old.base.name} has no {each.name}, so that of the working tree applies to both versions")
+        vet(of_ref)
+        (old_files, before), (new_files, after) = built(old), built(new)
+        changed, names = changed_services(before, after), _names(old.base, before, after, request)
+        if not (changed or request.images or request.updates or is_schema_change(request.migrate)):
+            raise _nothing_to_release(names, new, before, after, changed)
+        for checkout in (old, new):  # a mount of both must not differ by the links
+            checkout.link_environments()
+        try:
+            yield old, old_files, dataclasses.replace(request, to=tuple(new_files), names=names)
+        except NoChange:  # the versions differ only in what the stack leaves out, such as a published port
+            if request.images or request.updates:
+                raise
+            raise _nothing_to_release(names, new, before, after, changed) from None
+
+
+def _names(base: Base, before: Built, after: Built, request: ReleaseRequest) -> VersionNames:
+    given = ", ".join(dict.fromkeys([*request.images, *request.updates.values()]))
+    old, new = (tuple(sorted(set(each.images.values()))) for each in (before, after))
+    return VersionNames(base.name, "the working tree" + f" with {given}" * bool(given), old, new, base.note)
+
+
+def _nothing_to_release(
+    names: VersionNames, new: Checkout, before: Built, built: Built, changed: Sequence[str]
+) -> NothingToRelease:
+    own, doubt = built.with_own_code(), ""
+    files = changed_files(before, built)
+    untested = [path for path in files if may_be_released(path) and not built.is_left_out(path)]
+    if absent := _absent_submodules(new.working_tree, new.base.commit):
+        doubt = f"the submodule {absent[0]} has changed, but is not checked out: run `git submodule update --init`"
+    elif dormant := [name for name in changed if name in built.services and name not in built.active]:
+        doubt = f"only {dormant[0]} has changed, and its profile is inactive: add that to COMPOSE_PROFILES"
+    elif changed and (unseen := with_changed_files(before, built)):
+        doubt = (
+            f"the files that {unseen[0]} mounts have changed, but their folder is too large to copy, or is empty in "
+            "one version and so counts as data: copy them in the Dockerfile instead"
+        )
+    elif not own:
+        doubt = (
+            "no service builds or mounts the repository's code, so --from cannot tell what has changed: "
+            "add `build:` to the application's service, or name its new image with --image"
+        )
+        doubt = "; ".join(filter(None, [doubt, built.merged.hint]))
+    elif untested:
+        doubt = f"no service that starts has the changes to {first_of(untested)}: {_remedy(built, untested)}"
+    notes = [f"no service that starts has the changes to {first_of(files)}"] if files else []
+    notes += note("not tested, because they replace no container: the changes to {}", changed)
+    notes += note("not built from the repository, so compared by image name: {}", sorted(built.active.keys() - own))
+    notes += note("not compared, because they do not start: {}", built.not_started())
+    return NothingToRelease(str(names), doubt, [names.note, *notes, built.merged.hint])
+
+
+def _remedy(built: Built, files: Sequence[Path]) -> str:
+    if names := list(built.dormant_with(files[0])):
+        return f"start {' or '.join(names)} with COMPOSE_PROFILES, or pass --without to skew if that is not released"
+    if any(map(may_be_migration, files)):
+        return "copy or mount migrations into a service, and run them with --migrate or in a one-shot service"
+    return "copy or mount the application's code into its service, or name its new image with --image"
+
+
+def _absent_submodules(repository: Path, commit: str) -> list[str]:
+    """Return the changed submodules that both exports lack."""
+    fields = git(repository, "diff-index", "--cached", "-z", "--ignore-submodules=none", commit, "--").split("\0")
+    changed = [name for modes, name in zip(fields[:-1:2], fields[1::2], strict=True) if modes.split()[1] == "160000"]
+    return [name for name in changed if not (repository / name / ".git").exists()]
+
+
+def _write_override(path: Path, model: Mapping[str, object]) -> Path:
+    text = json.dumps(model, ensure_ascii=False).replace("$", "$$")
+    path.write_text(text.replace('"build": null', '"build": !reset null'), encoding="utf-8")
+    return path
+
+
+def _export(repository: Path, commit: str, root: Path, index: Path) -> None:
+    """Write a commit's files, with those of its submodules. `git archive` would leave out some."""
+    environment = {**os.environ, "GIT_INDEX_FILE": str(index)}
+    git(repository, "read-tree", commit, environment=environment)
+    git(repository, "checkout-index", "--all", "--force", f"--prefix={root}/", environment=environment)
+    for entry in git(repository, "ls-tree", "-rz", commit).split("\0"):
+        details, _, name = entry.partition("\t")
+        if details.startswith("160000") and (repository / name / ".git").exists():
+            if not commit_of(pinned := details.split()[2], repository / name):
+                fetch = f"git -C {shlex.quote(os.path.relpath(repository / name))} fetch origin {pinned}"
+                raise BadStack(f"the submodule {name} lacks the commit of the old version: run `{fetch}`")
+            _export(repository / name, pinned, root / name, index)
+
+
+def _copy_working_tree(repository: Path, root: Path) -> None:
+    for name in _files(repository, "--cached", "--others"):
+        source, target = repository / name, root / name
+        if (source / ".git").exists():
+            _copy_working_tree(source, target)
+        elif source.is_symlink() or source.is_file():  # a tracked file may have been deleted
+            target.parent.mkdir(parents=True, exist_ok=True)
+            if not source.is_symlink():  # other permissions than git's would make an unchanged image differ
+                target.touch(0o777 if source.stat().st_mode & stat.S_IXUSR else 0o666)
+            shutil.copyfile(source, target, follow_symlinks=False)
+
+
+def _files(repository: Path, *options: str) -> list[str]:
+    names = git(repository, "ls-files", "-z", "--exclude-standard", *options).split("\0")
+    return list(dict.fromkeys(each.rstrip("/") for each in names if each))

@@ -1,0 +1,97 @@
+"""Finds where `check` sends its requests: a service that publishes ports (the entrance), and its HTTP port."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Mapping, Sequence
+from typing import Any, cast
+
+from pytest_swarm.analysis.load_settings.keywords import Scheme
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.analysis.load_settings.url import Destination
+from pytest_swarm.cluster.compose.translation import BadStack
+from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.load.node_targets import port_of
+from pytest_swarm.load.probe import Result
+from pytest_swarm.load.proxy_route import DISCOVERY_SECONDS, NO_ROUTE, NOT_STARTED, probe_ports
+
+_STARTUP_SECONDS = 10.0
+_USE_THROUGH = "choose the target with --through SERVICE:PORT"
+
+
+def find_entrance(
+    services: Mapping[str, Any], updated: str, through: str, destination: Destination | None = None
+) -> tuple[str, int | None]:
+    """Return the compose service that receives the requests, and its port if known. Raises BadStack.
+
+    In order of precedence: `through` (SERVICE, SERVICE:PORT or :PORT), the service that publishes the URL's port, the
+    updated service, the only service with published ports.
+    """
+    published = {name: _tcp_ports(body.get("ports") or ()) for name, body in services.items()}
+    if through:
+        name, _, port = through.partition(":")
+        if not name:
+            owners = [each for each, ports in published.items() if port in map(str, ports)]
+            name = updated if updated in owners else next(iter(owners), "")
+        ports = published.get(name) or []
+        if not ports or (port and port not in map(str, ports)):
+            available = ", ".join(f"{each}:{number}" for each, numbers in published.items() for number in numbers)
+            option = f"--through is {through}" if through[0] != ":" else f"--port is {port}"
+            raise BadStack(f"{option}, but the published TCP ports are: {available or 'none'}")
+        return name, int(port) if port else None
+    if destination is not None and (owners := [name for name, ports in published.items() if destination.port in ports]):
+        return owners[0], destination.port
+    if published.get(updated):
+        return updated, None
+    candidates = [name for name, ports in published.items() if ports]
+    if not candidates:
+        raise BadStack(f"no service publishes a TCP port: publish one for {updated} or for its proxy")
+    if len(candidates) != 1:
+        raise BadStack(f"{updated} publishes no port, but {' and '.join(candidates)} do: {_USE_THROUGH}")
+    return candidates[0], None
+
+
+def discover_port(
+    swarm: Swarm,
+    entrance: Service,
+    settings: LoadSettings,
+    port: int | None,
+    *,
+    is_proxied: bool = False,
+    scheme_is_given: bool,
+) -> tuple[LoadSettings, str]:
+    """Return the settings with the port and the scheme, and a note if the port was chosen from several.
+
+    Waits until the site is reachable; if it never is, the load reports that. `is_proxied` means that `entrance` must
+    first discover the service behind it. Raises BadStack if `entrance` publishes no port, or not this one.
+    """
+    ports = entrance.published_ports
+    if not ports or (port is not None and port not in ports):
+        raise BadStack(f"{entrance.name} publishes {' and '.join(map(str, ports)) or 'no TCP port'}: {_USE_THROUGH}")
+    destination = settings.destination
+    if port is None and destination is not None and (destination.has_explicit_port or destination.port in ports):
+        port = port_of(destination, ports, entrance.name)
+    candidates = ports if port is None else [port]
+    needs_route = is_proxied or settings.request.host_header
+    seconds, retry_on = (DISCOVERY_SECONDS, NO_ROUTE) if needs_route else (_STARTUP_SECONDS, NOT_STARTED)
+    results = probe_ports(swarm, candidates, settings, seconds, retry_on)
+    chosen, scheme = choose(results, settings.scheme if settings.url or scheme_is_given else None)
+    others = " and ".join(str(each) for each in candidates if each != chosen)
+    note = f"requests go to port {chosen} of {entrance.name}, not to {others}: change that with --port"
+    return dataclasses.replace(settings, port=chosen, scheme=cast(Scheme, scheme)), note if others else ""
+
+
+def choose(results: Mapping[int, Result], scheme: str | None = None) -> tuple[int, str]:
+    """Return the best port and its scheme: one that serves HTTP, preferably with a good status, or else the first."""
+
+    def rank(port: int) -> tuple[bool, bool]:
+        detected, status = results[port]
+        return not detected or detected != (scheme or detected), not 200 <= status < 400
+
+    best = min(results, key=rank)
+    return best, scheme or results[best][0] or "http"
+
+
+def _tcp_ports(ports: Sequence[Mapping[str, Any]]) -> list[int]:
+    return [int(port["published"]) for port in ports if port.get("published") and port.get("protocol", "tcp") == "tcp"]

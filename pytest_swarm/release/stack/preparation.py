@@ -1,0 +1,209 @@
+"""Prepares the release of a running stack: finds each service's next specification, and changes none of them."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import secrets
+import time
+from collections.abc import Mapping, MutableMapping
+from typing import Any, cast
+
+from pytest_swarm.analysis.audits.release import KeptService, SameCode, SkippedMigration
+from pytest_swarm.cluster.compose.drafts import draft_body, from_draft
+from pytest_swarm.cluster.compose.plan import StackPlan, name_in_nodes
+from pytest_swarm.cluster.compose.provisioning import StackCluster, provide, run_stack_deploy
+from pytest_swarm.cluster.compose.translation import BadStack
+from pytest_swarm.cluster.conditions import AT_REST, has_run_once, is_running, parse_timestamp
+from pytest_swarm.cluster.leftovers import STACK_LABELS
+from pytest_swarm.cluster.one_shot import remove_service, with_command
+from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.service_options import lookup
+from pytest_swarm.cluster.service_spec import Spec, pinned_image_of, with_image
+from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.release.stack.members import planned_members, running_member
+from pytest_swarm.release.stack.migrations import plan_dormant
+from pytest_swarm.release.stack.release import Migration, Release, ServiceChange
+from pytest_swarm.release.stack.release_plan import (
+    Member,
+    ReleaseRequest,
+    dependencies_of,
+    have_one_build,
+    in_dependency_order,
+    left_behind,
+    main_service,
+    new_images,
+    prerequisites,
+    repository_of,
+)
+from pytest_swarm.release.stack.same_code import ServiceVersion, same_code
+from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
+
+__tracebackhide__ = is_expected
+_EXIT_SECONDS = 30.0
+_YOUNG_SECONDS = 10.0
+_POLL_SECONDS = 0.2
+
+
+def prepare(
+    swarm: Swarm,
+    services: MutableMapping[str, Service],
+    request: ReleaseRequest,
+    plan: StackPlan | None = None,
+    next_plan: StackPlan | None = None,
+    through: str = "",
+) -> Release:
+    """Prepare a release of the services, which `plan` has deployed. `next_plan` stands for the request's files.
+
+    The request names images as the nodes know them. Raises BadStack.
+    """
+    declared = planned_members(plan) if plan else {}
+    _let_one_shots_exit(services, request, declared)
+    found = {name: service.inspect() for name, service in services.items()}
+    running = {name: running_member(found[name], services[name].tasks(), declared.get(name)) for name in found}
+    old = {name: each["Spec"] for name, each in found.items()}
+    members, new = dict(running), {}
+    if plan and next_plan:
+        specs = _next_specs(swarm, services, old, plan, next_plan)
+        new = {name: spec for name, spec in specs.items() if spec != old.get(name)}
+        members |= {name: _next_member(each, running.get(name)) for name, each in planned_members(next_plan).items()}
+    new |= {name: with_image(new.get(name) or old[name], image) for name, image in new_images(request, members).items()}
+    if not new and not request.migrate:
+        raise BadStack("the release changes no service: the new compose file describes what is already running")
+    main = main_service(request, {name: members[name] for name in running}, new, through)
+    lasting = {name: spec for name, spec in new.items() if not members[name].is_one_shot}
+    added = {name: spec for name, spec in lasting.items() if name not in old}
+
+    def needs(name: str) -> tuple[str, ...]:
+        changed = prerequisites(name, members, main).intersection(lasting)
+        return tuple(sorted(changed | dependencies_of([name], members).intersection(added)))
+
+    one_shots = in_dependency_order(new.keys() - lasting.keys(), members)
+    migrations = [Migration(name, new[name], needs=needs(name)) for name in one_shots]
+    if request.migrate:
+        spec = with_command(new.get(main) or old[main], request.migrate, _node_of(services[main]))
+        migrations.append(Migration(main, spec, is_command=True, needs=needs(main)))
+    images = {name: pinned_image_of(spec) for name, spec in new.items()}
+    kept = [
+        KeptService(name, running[name].image, running[name].is_one_shot) for name in left_behind(running, images, new)
+    ]
+    changes = {name: ServiceChange(services[name], old[name], spec) for name, spec in lasting.items() if name in old}
+    if request.migrate or any(spec != old.get(name) for name, spec in new.items()):
+        # A service that already runs its new image would make the whole release look like no change.
+        changes = {name: each for name, each in changes.items() if each.old_spec != each.new_spec}
+    same = _same_code(swarm, old, new) if plan and swarm.nodes else ()
+    skipped = _skipped_migrations(plan, next_plan or plan, request) if plan else ()
+    return Release(swarm, services, main, changes, added, migrations, kept, same, skipped, request.names)
+
+
+def _skipped_migrations(old: StackPlan, new: StackPlan, request: ReleaseRequest) -> tuple[SkippedMigration, ...]:
+    active = new.configuration["services"]
+    return plan_dormant(old.all_services, new.all_services, active, request, can_run=False).skipped
+
+
+def _same_code(swarm: Swarm, old: Mapping[str, Spec], new: Mapping[str, Spec]) -> tuple[SameCode, ...]:
+    """Every node of a local cluster has the images of both versions."""
+
+    def version(spec: Spec) -> ServiceVersion:
+        mounts = {
+            each["Target"]: each.get("Source") for each in lookup(spec, "TaskTemplate.ContainerSpec.Mounts") or ()
+        }
+        return ServiceVersion(pinned_image_of(spec), with_image(spec, "image"), mounts)
+
+    changes = {name: (version(old[name]), version(spec)) for name, spec in new.items() if name in old}
+    return same_code(swarm.api, STACK_LABELS, changes)
+
+
+def _let_one_shots_exit(
+    services: Mapping[str, Service], request: ReleaseRequest, declared: Mapping[str, Member]
+) -> None:
+    """Wait a while for the release's services that may exit: only its exit identifies a one-shot service."""
+    began = time.monotonic()
+    repositories = {*map(repository_of, [*request.images, *request.updates.values()])}
+    updated = [declared[name] for name in request.updates if name in declared]
+    for name, service in services.items():
+        spec = service.inspect()["Spec"]
+        shares_build = name in declared and any(have_one_build(declared[name], each) for each in updated)
+        is_affected = bool(request.to) or shares_build or repository_of(pinned_image_of(spec)) in repositories
+        if not is_affected or service.published_ports or not _node_of(service):
+            continue
+        condition, waited = lookup(spec, "TaskTemplate.RestartPolicy.Condition"), time.monotonic() - began
+        with contextlib.suppress(DeadlineExceeded):
+            if condition == "none":
+                service.wait_converged(timeout=max(0.0, _EXIT_SECONDS - waited), ends=AT_REST, to_complete=True)
+            elif condition == "on-failure" and name != request.service:
+                _wait_while_young(service, _YOUNG_SECONDS - waited)
+
+
+def _wait_while_young(service: Service, timeout: float) -> None:
+    """Wait for the exit of a service that has just started. Raises DeadlineExceeded.
+
+    `restart: "no"` is deployed as on-failure, but workers have that policy too, and must not cost a long wait.
+    """
+
+    def has_exited() -> Done[None] | NotYet:
+        return Done(None) if has_run_once(service.inspect(), service.tasks()) else NotYet("it runs")
+
+    starts = [parse_timestamp(task["Status"]["Timestamp"]) for task in service.tasks() if is_running(task)]
+    if (left := min(timeout, max(starts, default=0.0) + _YOUNG_SECONDS - clock.now())) > 0:
+        wait_until(has_exited, what=f"{service.name} to exit", timeout=left, interval=_POLL_SECONDS)
+
+
+def _next_member(planned: Member, running: Member | None) -> Member:
+    has_exited = running is not None and running.is_one_shot and planned.may_exit
+    return dataclasses.replace(planned, is_one_shot=planned.is_one_shot or has_exited)
+
+
+def _next_specs(
+    swarm: Swarm, services: Mapping[str, Service], old: Mapping[str, Spec], plan: StackPlan, next_plan: StackPlan
+) -> dict[str, Spec]:
+    """Return the specifications of the next plan's services. Its networks, secrets and configs are created too."""
+    cluster = cast(StackCluster, swarm)  # only a local cluster has a plan
+    bodies: Mapping[str, Any] = next_plan.configuration["services"]
+    # Copying a mount again would overwrite what the services have written there.
+    mounts = tuple(each for each in next_plan.mounts if each not in plan.mounts)
+    provide(cluster, dataclasses.replace(next_plan, mounts=mounts), _homes(swarm, services, next_plan))
+    drafts = {name: f"draft-{secrets.token_hex(3)}-{number}" for number, name in enumerate(bodies)}
+    with contextlib.ExitStack() as cleanup:
+        for draft in drafts.values():
+            cleanup.callback(remove_service, swarm, f"{plan.name}_{draft}")
+        run_stack_deploy(cluster.nodes[0], next_plan, {drafts[name]: draft_body(bodies[name]) for name in bodies})
+        specs = {name: swarm.api.inspect_service(f"{plan.name}_{draft}")["Spec"] for name, draft in drafts.items()}
+    return {name: from_draft(specs[name], drafts[name], name, bodies[name], old.get(name)) for name in bodies}
+
+
+def _homes(swarm: Swarm, services: Mapping[str, Service], plan: StackPlan) -> dict[str, str]:
+    """Return the node of each machine that has one: it has the label, or runs a service that is pinned to it."""
+    homes = {}
+    for name, body in plan.configuration["services"].items():
+        constraints = lookup(body, "deploy.placement.constraints") or ()
+        for label in plan.machines:
+            if (
+                name in services
+                and f"node.labels.{label} == true" in constraints
+                and (node := _node_of(services[name]))
+            ):
+                homes[label] = node
+    labelled = {label: node["ID"] for node in swarm.api.nodes() for label in node["Spec"].get("Labels") or ()}
+    return homes | {label: labelled[label] for label in plan.machines if label in labelled}
+
+
+def _node_of(service: Service) -> str:
+    """Return the ID of a node that runs the service, or "" if none does."""
+    return next((str(task["NodeID"]) for task in service.tasks() if is_running(task)), "")
+
+
+def with_new_images(plan: StackPlan, request: ReleaseRequest, old: StackPlan) -> tuple[StackPlan, ReleaseRequest]:
+    """Add the request's images to a plan, and return the request with their names in the nodes."""
+    images = dict(plan.images)
+
+    def add(image: str) -> str:
+        tag = name_in_nodes(image, {**old.images, **images})
+        images[tag] = image
+        return tag
+
+    updates = {service: add(image) for service, image in request.updates.items()}
+    request = dataclasses.replace(request, images=tuple(map(add, request.images)), updates=updates)
+    return dataclasses.replace(plan, images=images), request

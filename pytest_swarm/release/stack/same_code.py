@@ -1,0 +1,87 @@
+"""Observes whether a service's new image changes the code that runs."""
+
+from __future__ import annotations
+
+import dataclasses
+import hashlib
+import re
+from collections.abc import Iterable, Mapping
+from pathlib import PurePosixPath
+from typing import TYPE_CHECKING, NamedTuple
+
+from pytest_swarm.analysis.audits.release import SameCode
+from pytest_swarm.release.stack.content import files_at, fingerprint, opened
+from pytest_swarm.release.stack.file_kinds import HEAD_BYTES, changes_program, is_server_code
+
+if TYPE_CHECKING:
+    import docker
+
+_JAVASCRIPT_RUNTIME = re.compile(r"(?<![a-z])(node|nodejs|npm|npx|pnpm|yarn|bun|deno|pm2)(?![a-z])", re.IGNORECASE)
+_CHUNK_BYTES = 1 << 20
+
+
+@dataclasses.dataclass(frozen=True)
+class ServiceVersion:
+    """What decides which code one version of a service runs."""
+
+    image: str
+    settings: object = dataclasses.field(repr=False)
+    """Its configuration without the image."""
+    mounts: Mapping[str, object] = dataclasses.field(repr=False)
+    """By target, a value that is equal for two versions if they share the mount; None for an anonymous volume."""
+
+
+class _File(NamedTuple):
+    path: PurePosixPath
+    digest: bytes
+    is_code: bool
+
+
+def same_code(
+    api: docker.APIClient,
+    labels: Mapping[str, str],
+    changes: Mapping[str, tuple[ServiceVersion, ServiceVersion]],
+) -> tuple[SameCode, ...]:
+    """Return the services whose versions are equal, and the shared mounts that hide changed code."""
+    found = []
+    for name, (old, new) in changes.items():
+        images = [api.inspect_image(each.image) for each in (old, new)]
+        if fingerprint(images[0]) == fingerprint(images[1]):
+            found += [SameCode(name)] if old.settings == new.settings else []
+            continue
+        configs = [each.get("Config") or {} for each in images]
+        before, after = (
+            {
+                PurePosixPath(target): source
+                for target, source in {**dict.fromkeys(config.get("Volumes") or ()), **version.mounts}.items()
+            }
+            for version, config in zip((old, new), configs, strict=True)
+        )
+        if shared := [target for target, source in after.items() if source and source == before.get(target)]:
+            old_files, new_files = (_files_in(api, labels, each, shared) for each in (old, new))
+            found += [SameCode(name, str(each)) for each in sorted(shared) if _hides(each, after, old_files, new_files)]
+    return tuple(found)
+
+
+def _hides(target: PurePosixPath, mounts: Iterable[PurePosixPath], old: set[_File], new: set[_File]) -> bool:
+    inner = [each for each in mounts if target in each.parents]
+    below = (each for each in old | new if each.path.is_relative_to(target))
+    own = {each for each in below if not any(map(each.path.is_relative_to, inner))}
+    return changes_program((each.path for each in own & (old ^ new)), {each.path for each in own if each.is_code})
+
+
+def _files_in(
+    api: docker.APIClient, labels: Mapping[str, str], version: ServiceVersion, targets: Iterable[PurePosixPath]
+) -> set[_File]:
+    """Return the image's files below the targets."""
+    config, files = api.inspect_image(version.image).get("Config") or {}, set()
+    with opened(api, version.image, labels) as container:
+        # The official images name their runtime in a variable; distributions install it in /usr/bin.
+        is_named = _JAVASCRIPT_RUNTIME.search(str([config.get(key) for key in ("Cmd", "Entrypoint", "Env")]))
+        runs_javascript = bool(is_named or list(files_at(api, container, PurePosixPath("/usr/bin/node"))))
+        for path, content in (each for target in targets for each in files_at(api, container, target)):
+            digest = hashlib.sha256(head := content.read(HEAD_BYTES))
+            while chunk := content.read(_CHUNK_BYTES):
+                digest.update(chunk)
+            files.add(_File(path, digest.digest(), is_server_code(path, head, runs_javascript=runs_javascript)))
+    return files

@@ -1,0 +1,1 @@
+"""What the release checks contribute to a verdict. Pure."""

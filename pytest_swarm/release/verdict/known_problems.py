@@ -1,0 +1,251 @@
+"""Removes the accepted failures from a run's audits, and finds the entries that would accept the others. Pure.
+
+A further kind of failure needs a `Subject`, a `_Failure` from `_failures`, and its removal in `_without`.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import posixpath
+import re
+from collections.abc import Iterator, Sequence
+
+from msgspec import structs
+
+from pytest_swarm.analysis.audits.acceptance import (
+    FAILED_RESTART,
+    AcceptanceAudit,
+    Accepted,
+    KnownProblem,
+    Subject,
+    fits,
+)
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.combinations import Combination, Outcome
+from pytest_swarm.analysis.audits.replay import ReplayAudit, RouteFailure
+from pytest_swarm.analysis.audits.skew import LoggedError, SkewAudit, SkewProblem, TestFailure
+from pytest_swarm.analysis.audits.statements import StatementsAudit
+from swarm_loadgen.ids import is_id, path_without_ids
+
+WHOLE_COMMAND = "the test command"
+"""The only test of a runner without JUnit XML. Accepting it would accept every test."""
+_FAILED_REQUEST = re.compile(r"(?:old|new) (.+) (?:([45]\d\d)|(3\d\d) to the login|no response)")
+_WEEKDAY_OR_MONTH = re.compile(r"Mon|Tue|Wed|Thu|Fri|Sat|Sun|Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec")
+_STABLE_LENGTH = 100
+"""Where a long line was cut depends on the length of its ids."""
+
+
+@dataclasses.dataclass(frozen=True, eq=False)
+class _Failure:
+    problem: SkewProblem
+    subject: Subject
+    name: str
+    """The same in every run, except for assets."""
+    combinations: tuple[Combination, ...]
+    source: object
+    """Its record in the audits."""
+    through: Sequence[_Failure] = ()
+    """The failed routes that explain it. It is accepted if all of them are."""
+
+
+def accept(audits: Audits, entries: Sequence[KnownProblem]) -> Audits:
+    """Return the audits without the failures that the entries cover, and with a record of those."""
+    if entries and audits.statements:
+        return _accept_restart(_accept_statements(audits, audits.statements, entries), entries)
+    if not entries or audits.skew is None or audits.replay is None:
+        return audits
+    failures = _failures(audits.skew, audits.replay)
+    covered: dict[_Failure, KnownProblem] = {}
+    for each in (each for each in failures if each.name != WHOLE_COMMAND):
+        if entry := next((one for one in entries if one.names(each.problem.cause, each.subject, each.name)), None):
+            covered[each] = entry
+        elif each.through and all(route in covered for route in each.through):
+            covered[each] = covered[each.through[0]]
+    by_entry = {entry: [each for each in covered if covered[each] is entry] for entry in entries}
+    record = AcceptanceAudit(
+        accepted=tuple(_accepted(entry, own) for entry, own in by_entry.items() if own),
+        unused=tuple(entry for entry, own in by_entry.items() if not own),
+        tests_not_run=_tests_not_run(audits.skew, list(covered)),
+    )
+    skew, replay = _without(audits.skew, audits.replay, list(covered), [one for one in failures if one not in covered])
+    return structs.replace(audits, skew=skew, replay=replay, acceptance=record)
+
+
+def _accept_statements(audits: Audits, sql: StatementsAudit, entries: Sequence[KnownProblem]) -> Audits:
+    """The other entries are not reported as unused, because no request was sent."""
+    own, failed = {each.key: each for each in entries if each.subject is Subject.SQL}, sql.failures
+    errors = {key: tuple(dict.fromkeys(each.error for each in failed if each.entry.key == key)) for key in own}
+    accepted = (
+        Accepted(entry=own[key], covers=found, combinations=(Combination.OLD,), outlasts_rollback=True)
+        for key, found in errors.items()
+        if found
+    )
+    record = AcceptanceAudit(accepted=tuple(accepted), unused=tuple(own[key] for key in own if not errors[key]))
+    remaining = structs.replace(sql, failures=tuple(each for each in failed if each.entry.key not in own))
+    return structs.replace(audits, statements=remaining, acceptance=record)
+
+
+def _accept_restart(audits: Audits, entries: Sequence[KnownProblem]) -> Audits:
+    entry = next((each for each in entries if each.key == FAILED_RESTART.key), None)
+    services, record = audits.services, audits.acceptance
+    if not (entry and record and services and services.restart and services.restart.failure):
+        return audits
+    accepted = Accepted(entry=entry, covers=(entry.name,), combinations=(Combination.OLD_RESTARTED,))
+    record = structs.replace(record, accepted=(*record.accepted, accepted))
+    return structs.replace(audits, services=structs.replace(services, restart=None), acceptance=record)
+
+
+def entries_for(problem: SkewProblem, skew: SkewAudit, replay: ReplayAudit) -> list[KnownProblem]:
+    """Return the entries, without reasons, that accept a problem; none if it cannot be named narrowly."""
+    own = [each for each in _failures(skew, replay) if each.problem is problem]
+    if any(each.name == WHOLE_COMMAND for each in own):
+        return []
+    return list(dict.fromkeys(_entry_for(root) for each in own for root in each.through or [each]))
+
+
+def _entry_for(failure: _Failure) -> KnownProblem:
+    name = failure.name
+    if failure.subject is Subject.ASSETS:  # bundlers rename whole files, and not every hash looks like one
+        folder, extension = path_without_ids(posixpath.dirname(name)), posixpath.splitext(name)[1]
+        name = posixpath.join(folder, "*" + extension * extension[1:].isalpha())
+    return KnownProblem(failure.problem.cause, failure.subject, name)
+
+
+def _failures(skew: SkewAudit, replay: ReplayAudit) -> list[_Failure]:
+    """The routes come first, because the others may fail through them."""
+    routes = {
+        _Failure(problem, Subject.ROUTE, f"{_route(each)} {each.status}", (each.combination,), each): each
+        for problem in skew.problems
+        for each in replay.failures
+        if _route(each) in problem.routes and each.combination in problem.combinations
+    }
+    found, known = list(routes), {f"{each.method} {each.route}" for each in replay.routes}
+    errors = [each for problem in skew.problems for each in problem.errors]
+    for problem in skew.problems:
+        names = {each.name for each in problem.tests}
+        for test in dict.fromkeys([*problem.tests, *skew.test_failures]):
+            if test.name in names and test.combination in problem.combinations:
+                through = [each for each, route in routes.items() if _fails_through(test, route, known)]
+                found.append(_Failure(problem, Subject.TEST, test.name, (test.combination,), test, through))
+        for error in problem.errors:
+            through = [each for each, route in routes.items() if _is_logged_for(error, route, errors)]
+            name = f"{error.service}: {_stable(error.line)}"
+            found.append(_Failure(problem, Subject.ERROR, name, error.combinations, error, through))
+        if problem.cause == FAILED_RESTART.code:
+            found.append(_Failure(problem, Subject.VERSION, "old", problem.combinations, FAILED_RESTART))
+        if problem.cause == "address" and not (problem.routes or problem.tests or problem.errors):
+            found += [
+                _Failure(problem, Subject.ASSETS, each.path, problem.combinations, each)
+                for each in replay.missing_assets
+            ]
+    return found
+
+
+def _route(failure: RouteFailure) -> str:
+    return f"{failure.method} {failure.route}"
+
+
+def _fails_through(test: TestFailure, route: RouteFailure, known: set[str]) -> bool:
+    """A test's requests end with its first unusual response. Unlike routes, they keep the random words of a path."""
+    if test.combination is not route.combination or not test.requests:
+        return False
+    last = _FAILED_REQUEST.fullmatch(test.requests[-1])
+    if last is None or int(last[2] or last[3] or 0) != route.status:
+        return False
+    return last[1] == _route(route) if last[1] in known else fits(_route(route), last[1])
+
+
+def _is_logged_for(error: LoggedError, route: RouteFailure, errors: Sequence[LoggedError]) -> bool:
+    if route.combination not in error.combinations or not _is_same_error(error.line, route.exception):
+        return False
+    # If a second service other than the database logs it, then a job may fail, too.
+    same = (each for each in errors if _is_same_error(each.line, route.exception))
+    return _is_of_database(error) or len({each.service for each in same if not _is_of_database(each)}) == 1
+
+
+def _is_of_database(error: LoggedError) -> bool:
+    return not error.version and error.line.startswith("ERROR:")
+
+
+def _is_same_error(line: str, exception: str) -> bool:
+    """A driver puts its own prefix before the database's message, and omits the position."""
+    message = _stable(line).removeprefix("ERROR: ").removesuffix(" at character *")
+    return bool(message) and f" {message} " in f" {_stable(exception)} "
+
+
+def _stable(line: str) -> str:
+    """Replace the times and ids in a logged error with `*`. A name such as `address2` stays."""
+
+    def replace(word: re.Match[str]) -> str:
+        is_number = re.search(r"^\d|\d.*\d|-\d", word[0])
+        return "*" if is_number or is_id(word[0]) or _WEEKDAY_OR_MONTH.fullmatch(word[0]) else word[0]
+
+    text = " ".join(re.sub(r"[\w-]+", replace, line).split())
+    return text[:_STABLE_LENGTH].rpartition(" ")[0] if text.endswith("...") else text
+
+
+def _combinations(failures: Sequence[_Failure]) -> tuple[Combination, ...]:
+    return tuple(each for each in Combination if any(each in one.combinations for one in failures))
+
+
+def _accepted(entry: KnownProblem, own: Sequence[_Failure]) -> Accepted:
+    return Accepted(
+        entry=entry,
+        covers=tuple(dict.fromkeys(each.name for each in own)),
+        combinations=_combinations(own),
+        outlasts_rollback=any(each.problem.outlasts_rollback for each in own),
+        requests=tuple(each.source for each in own if isinstance(each.source, RouteFailure)),
+    )
+
+
+def _tests_not_run(skew: SkewAudit, covered: Sequence[_Failure]) -> tuple[str, ...]:
+    """A runner that stops at its first failure, as `pytest -x` does, would hide the later tests."""
+    failed = _combinations([each for each in covered if each.subject is Subject.TEST])
+    whole = {Combination.OLD, Combination.NEW}.intersection(failed)
+    judged = (each for each in skew.tests if not each.not_judged)
+    return tuple(each.name for each in judged if any(each.cells.get(one) is Outcome.SKIPPED for one in whole))
+
+
+def _without(
+    skew: SkewAudit, replay: ReplayAudit, covered: Sequence[_Failure], left: Sequence[_Failure]
+) -> tuple[SkewAudit, ReplayAudit]:
+    # A failure may belong to two problems, of which only one is accepted.
+    gone = {each.source for each in covered} - {each.source for each in left}
+    cells = {(_route(each), each.combination) for each in replay.failures if each in gone}
+    cells |= {(each.name, each.combination) for each in skew.test_failures if each in gone}
+
+    def marked(name: str, row: dict[Combination, Outcome]) -> dict[Combination, Outcome]:
+        return {each: Outcome.ACCEPTED if (name, each) in cells else outcome for each, outcome in row.items()}
+
+    return structs.replace(
+        skew,
+        problems=tuple(_problems_left(skew.problems, covered, left)),
+        tests=tuple(structs.replace(each, cells=marked(each.name, each.cells)) for each in skew.tests),
+        test_failures=tuple(each for each in skew.test_failures if each not in gone),
+    ), structs.replace(
+        replay,
+        routes=[structs.replace(row, cells=marked(f"{row.method} {row.route}", row.cells)) for row in replay.routes],
+        failures=[each for each in replay.failures if each not in gone],
+        missing_assets=[each for each in replay.missing_assets if each not in gone],
+        restart_failure="" if FAILED_RESTART in gone else replay.restart_failure,
+    )
+
+
+def _problems_left(
+    problems: Sequence[SkewProblem], covered: Sequence[_Failure], left: Sequence[_Failure]
+) -> Iterator[SkewProblem]:
+    for problem in problems:
+        if not any(each.problem is problem for each in covered):
+            yield problem
+        elif own := [each for each in left if each.problem is problem]:
+            sources = [each.source for each in own]
+            tests: dict[str, TestFailure] = {}
+            for test in (each for each in sources if isinstance(each, TestFailure)):
+                tests.setdefault(test.name, test)
+            yield structs.replace(
+                problem,
+                combinations=_combinations(own),
+                routes=tuple(dict.fromkeys(_route(each) for each in sources if isinstance(each, RouteFailure))),
+                tests=tuple(tests.values()),
+                errors=tuple(each for each in problem.errors if each in sources),
+            )

@@ -1,0 +1,119 @@
+"""The problems that the tests and the replay found in the combinations of two versions. Pure."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Iterator, Sequence
+
+from pytest_swarm.analysis.advice import Cause
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.combinations import Combination
+from pytest_swarm.analysis.audits.replay import ReplayAudit, RouteFailure
+from pytest_swarm.analysis.audits.skew import SkewProblem
+from pytest_swarm.release.verdict.known_problems import entries_for
+from pytest_swarm.verdict.drafts import Draft, Logged, Rank
+from pytest_swarm.verdict.loss_problems import draft_of_cause
+from pytest_swarm.verdict.model import Step
+from pytest_swarm.verdict.wording import Versions, capitalized, counted, listed, sentence
+
+_OF_A_ROLLBACK = {Combination.OLD_RESTARTED, Combination.ROLLED_BACK}
+
+
+def step_of(combination: Combination) -> Step:
+    return Step.ROLLBACK if combination in _OF_A_ROLLBACK else Step.ROLLOUT
+
+
+def skew_drafts(audits: Audits, versions: Versions) -> Iterator[Draft]:
+    if (replay := audits.replay) is None:
+        return
+    if audits.skew is None:
+        yield from _of_a_single_replay(replay)
+        return
+    for problem in audits.skew.problems:
+        draft = Draft(Rank.RELEASE, problem.cause, capitalized(problem.message), sentence(problem.fix))
+        draft.age = problem.version
+        draft.accept = [each.key for each in entries_for(problem, audits.skew, replay)]
+        draft.steps = set(map(step_of, problem.combinations))
+        if problem.outlasts_rollback:  # although a fresh session after the rollback may not meet it
+            draft.steps.add(Step.ROLLBACK)
+        if problem.tests or problem.routes or problem.errors:
+            _add_symptoms(draft, problem, replay, versions)
+        elif problem.cause == "restart":
+            draft.logged.append(Logged("old", replay.restart_failure))
+            draft.add(
+                "fails", f"all {counted(len(replay.routes), 'route')}, as soon as a container of old is restarted"
+            )
+            draft.keys.add("routes_failed")
+        else:
+            _add_assets(draft, replay)
+        yield draft
+
+
+def _of_a_single_replay(replay: ReplayAudit) -> Iterator[Draft]:
+    """`watch` replays once, after the deploy, so there is no pattern of combinations."""
+    causes = replay.causes()
+    for cause in dict.fromkeys(causes.values()):
+        draft = draft_of_cause(cause)
+        failures = [each for each in replay.failures if causes[each.method, each.route, each.status] is cause]
+        _add_routes(draft, failures, Versions((replay.old,), (replay.new,)))
+        yield draft
+    if replay.missing_assets:
+        _add_assets(draft := draft_of_cause(Cause.FILE_UNKNOWN), replay)
+        yield draft
+
+
+def _add_symptoms(draft: Draft, problem: SkewProblem, replay: ReplayAudit, versions: Versions) -> None:
+    failures = (each for each in replay.failures if each.combination in problem.combinations)
+    own = [each for each in failures if f"{each.method} {each.route}" in problem.routes]
+    # The logs name the service, so their lines come first.
+    draft.logged += [Logged(f"{each.version} {each.service}".strip(), each.line) for each in problem.errors]
+    _add_routes(draft, own, versions)
+    draft.add("when", _when(problem))
+    draft.add("service", listed(problem.services))
+    if problem.cause in ("new-data", "old-data"):
+        writer = "new" if problem.cause == "new-data" else "old"
+        writes = listed(each.after for each in own if each.after)
+        draft.add("after", writes and f"{writes} on {writer}")
+    for test in problem.tests:
+        draft.add("test", f"{test.name}: {test.message}")
+        draft.add("requests", "; ".join(each for each, _ in itertools.groupby(test.requests)))
+    draft.keys |= {"errors_logged", "tests_failed"}
+
+
+def _add_routes(draft: Draft, failures: Sequence[RouteFailure], versions: Versions) -> None:
+    first: dict[str, RouteFailure] = {}
+    for each in failures:
+        first.setdefault(f"{each.method} {each.route}", each)
+        draft.routes.add((each.method, each.route, each.status))
+        draft.keys.add("routes_failed")
+    for detail in dict.fromkeys(each.detail for each in first.values()):
+        names = [name for name, each in first.items() if each.detail == detail]
+        text = f"{names[0]} {detail}"
+        draft.add(
+            "fails",
+            text if len(names) == 1 else f"{text}, as {'does' if len(names) == 2 else 'do'} {listed(names[1:])}",
+        )
+    draft.logged += [Logged(versions.age(each.version), each.exception) for each in first.values() if each.exception]
+
+
+def _add_assets(draft: Draft, replay: ReplayAudit) -> None:
+    first, *others = replay.missing_assets
+    draft.add("fails", f"{first}" + (f", and {counted(len(others), 'more asset')}" if others else ""))
+    draft.add("when", "on new, for pages of old that are loading or still open")
+    draft.add("assets", listed((each.path for each in others), most=5))
+    draft.keys.add("assets_missing")
+
+
+def _when(problem: SkewProblem) -> str:
+    """The first combination has the fewest new parts, and the last tells whether a rollback helps."""
+    first, *others = problem.combinations
+    has_old_workers = problem.cause == "services" and first is Combination.NEW
+    parts = [first.describe("old", "new") + " with the old workers" * has_old_workers]
+    if problem.is_of_old_data:
+        parts.insert(0, "with data and sessions from before the release, ")
+    if Combination.ROLLED_BACK in others:
+        others.remove(Combination.ROLLED_BACK)
+        parts.append(", and after the rollback")
+    if others:
+        parts.append(f" (and {counted(len(others), 'more version combination')})")
+    return "".join(parts)

@@ -1,0 +1,89 @@
+"""The problems and the scope of a migration that was judged by the SQL of the old tests. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+
+from pytest_swarm.analysis.audits.statements import KEY, ON_ROWS, FailedStatement, StatementsAudit
+from pytest_swarm.release.verdict.skew_scope import summary_without_update
+from pytest_swarm.runtime.messages import Dialect
+from pytest_swarm.verdict.drafts import Draft, Logged, Rank
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
+from pytest_swarm.verdict.model import Step
+from pytest_swarm.verdict.outcome import Measured
+from pytest_swarm.verdict.wording import counted
+
+ONLY_SQL = "this covers only the old code on the new schema: not the new code, its data, or requests"
+_FIX = "Keep what the statement needs in this release, and change it in the next."
+_FIXTURES = "only inserts fail: if a fixture sends them and the application does not, correct the fixture first"
+_QUOTED = 3
+_SHORT = 80
+_ITEM = r"""[\w."`?:]++(?: AS [\w"`]++| ?= ?[\w?:]++)?"""
+_LIST = re.compile(rf"""(?<![\w."`?:]){_ITEM}(?:, ?{_ITEM}){{2,}}""", re.IGNORECASE)
+
+
+class StatementsExplainer(Explainer):
+    topic = Topic.VERSIONS
+
+    def applies_to(self, run: Measured) -> bool:
+        return run.audits.statements is not None
+
+    def symptoms(self, run: ExplainedRun) -> Iterator[Draft]:
+        return statement_drafts(run.audits.statements)
+
+    def summary(self, run: ExplainedRun, titles: Sequence[str], dialect: Dialect) -> str:
+        return summary_without_update(run, titles, dialect, "the old tests' SQL works on the new schema")
+
+    def coverage(self, run: ExplainedRun) -> str:
+        return replayed(run.audits.statements) if run.audits.statements else ""
+
+    def notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+        yield ONLY_SQL
+
+
+def statement_drafts(audit: StatementsAudit | None) -> Iterator[Draft]:
+    groups: dict[object, list[FailedStatement]] = {}
+    for each in audit.failures if audit else ():
+        groups.setdefault(each.change or each.error, []).append(each)
+    for failures in sorted(groups.values(), key=len, reverse=True):
+        failures.sort(key=lambda each: len(each.statement))
+        first, statements = failures[0], list(dict.fromkeys(each.statement for each in failures))
+        title = f"The migration breaks the old version's SQL: {first.change or first.error}"
+        draft = Draft(Rank.RELEASE, "migration", title, _FIX, age="old", steps=set(Step), keys={KEY})
+        draft.known_changes = [first.change] if first.change else []
+        draft.accept = [first.entry.key]
+        draft.logged.append(Logged(first.service, first.error))
+        if first.statement == ON_ROWS:
+            draft.title = "The migration fails on the rows that the old tests wrote"
+            draft.fix = "Make the migration succeed on the data that the old version has written."
+            yield draft
+            continue
+        draft.add("fails", f"{counted(len(statements), 'statement')} of the old tests, on the new schema only")
+        column = first.change.column if first.change else ""
+        draft.add("sql", *dict.fromkeys(_abridged(each, f"{column} {first.error}") for each in statements[:_QUOTED]))
+        if first.change and first.change.kind == "column-dropped":
+            draft.add("note", _FIXTURES * all(each.upper().startswith("INSERT") for each in statements))
+        yield draft
+
+
+def replayed(audit: StatementsAudit) -> str:
+    if not audit.is_replayed:
+        return f"The old tests sent {counted(audit.sent, 'SQL statement')}; none ran on the new schema."
+    tables = f"{audit.tables_used} of {counted(audit.tables, 'table')}"
+    same = "" if audit.has_new_schema else "; no column or constraint changed"
+    skipped = audit.of_setup + sum(audit.omitted.values())
+    rest = f" Left out {skipped} of {counted(audit.sent, 'statement')}, {audit.of_setup} as setup." if skipped else ""
+    return f"Replayed the old tests' SQL: {counted(audit.judged, 'distinct statement')} on {tables}{same}.{rest}"
+
+
+def _abridged(statement: str, error: str) -> str:
+    """An object-relational mapper lists every column. Keep those that the error names."""
+    named = set(re.findall(r"\w+", error))
+
+    def shorten(found: re.Match[str]) -> str:
+        items = re.split(", ?", found[0])
+        kept = (each if re.split("[ =]", each)[0].rpartition(".")[2].strip('"`') in named else "..." for each in items)
+        return re.sub(r"\.\.\.(?:, \.\.\.)+", "...", ", ".join(kept))
+
+    return statement if len(statement) <= _SHORT else _LIST.sub(shorten, statement)

@@ -1,0 +1,82 @@
+"""The explainers that every run has. A front end adds those of the optional checks. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+from pytest_swarm.analysis.budget import format_figure
+from pytest_swarm.analysis.findings import Code, Severity
+from pytest_swarm.analysis.resolution import resolution_line
+from pytest_swarm.runtime.messages import Dialect
+from pytest_swarm.verdict import clients
+from pytest_swarm.verdict.drafts import Draft
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
+from pytest_swarm.verdict.loss_problems import loss_drafts
+from pytest_swarm.verdict.outcome import Measured, Status
+from pytest_swarm.verdict.shutdown_problems import ShutdownExplainer
+from pytest_swarm.verdict.stack_problems import ServicesExplainer
+from pytest_swarm.verdict.wording import Versions, counted
+from pytest_swarm.verdict.write_problems import WritesExplainer
+
+COMMON_LIMITS = (Code.NO_REQUEST_LOG, Code.NO_VERSION_HEADER)
+"""Most services have these limits, so only a pass states them, and last."""
+
+
+class LossesExplainer(Explainer):
+    warning_kinds = (Code.ALL_FAILED, Code.LOCUSTFILE_ERROR, Code.BROKEN_ASSETS, Code.NOT_CHECKED)
+
+    def symptoms(self, run: ExplainedRun) -> Iterable[Draft]:
+        return loss_drafts(run, Versions.of(run))
+
+    def closing_notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+        if run.service is None or run.status is not Status.PASSED or run.ledger.lost:
+            return
+        yield resolution_line(run.ledger)
+        for finding in run.findings:
+            if finding.severity is Severity.NOTE and finding.kind in COMMON_LIMITS:
+                yield finding.message.render(dialect)
+
+
+class OrchestrationExplainer(Explainer):
+    def facts(self, run: ExplainedRun) -> Iterable[str]:
+        return run.audits.orchestration.facts() if run.audits.orchestration else ()
+
+
+class ChangedResponsesExplainer(Explainer):
+    topic = Topic.RESPONSES
+
+    def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterable[str]:
+        return run.ledger.change_lines()
+
+
+class ConnectionsExplainer(Explainer):
+    """WebSockets, streams, and requests that waited for a task."""
+
+    topic = Topic.CHANGE
+
+    def facts(self, run: ExplainedRun) -> Iterator[str]:
+        yield from clients.held_lines(run.ledger)
+        waits = [entry.record.held_seconds or 0.0 for entry in run.ledger.held]
+        if waits:
+            longest = format_figure(max(waits), "seconds")
+            yield f"{counted(len(waits), 'request')} waited for a task, the longest {longest}"
+
+    def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterable[str]:
+        return clients.cut_lines(run.ledger)
+
+
+_CORE = (
+    LossesExplainer(),
+    ServicesExplainer(),
+    WritesExplainer(),
+    OrchestrationExplainer(),
+    ShutdownExplainer(),
+    ChangedResponsesExplainer(),
+    ConnectionsExplainer(),
+)
+
+
+def explainers_of(run: Measured, optional: Iterable[Explainer]) -> list[Explainer]:
+    """Return the explainers that apply to the run. Within a topic, those of the core come first."""
+    applying = [explainer for explainer in (*_CORE, *optional) if explainer.applies_to(run)]
+    return sorted(applying, key=lambda explainer: explainer.topic)

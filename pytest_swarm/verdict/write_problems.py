@@ -1,0 +1,87 @@
+"""The problems of acknowledged writes that were lost or disturbed. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from pytest_swarm.runtime.messages import Dialect, Message
+from pytest_swarm.verdict.drafts import Draft, Rank
+from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
+from pytest_swarm.verdict.model import Step
+from pytest_swarm.verdict.outcome import Measured
+
+WRITES_LOST = "writes-lost"
+WRITES_DISTURBED = "writes-disturbed"
+_JOB_FIX = (
+    "A worker that is stopped may drop the jobs that it has taken: acknowledge each job after it has run, and set the "
+    "worker's stop_grace_period (default: 10s) above the longest job."
+)
+_JOB_SETTINGS = """\
+Celery:  task_acks_late and task_reject_on_worker_lost; with Redis, a killed worker's
+         jobs return only after visibility_timeout (1 hour)
+Sidekiq: stop_grace_period above its timeout (-t, 25 s), after which it requeues its jobs
+RQ:      a killed worker's job is repeated only with retry=Retry(...)"""
+_BACKGROUND_FIX = (
+    "A stopped task drops the work that continues after its response: on the stop signal, wait for that work before "
+    "exiting, or hand it to a durable queue."
+)
+_STORAGE_FIX = (
+    "The change dropped stored data: look for a migration on a copy of the database, a restored backup, or data in "
+    "memory or in a container's own file system."
+)
+_DELIVERY_FIX = "Make each job idempotent, and let a stopping worker finish or return its jobs."
+_ONLY_ACCEPTED = Message(
+    "the writes got 202, but were found at once: if a read only shows that the job is queued, name the text of a "
+    "finished one with {use.read_back_contains}"
+)
+
+
+class WritesExplainer(Explainer):
+    def symptoms(self, run: ExplainedRun) -> Iterator[Draft]:
+        return write_drafts(run)
+
+    def facts(self, run: ExplainedRun) -> Iterator[str]:
+        if run.audits.writes:
+            yield f"writes: {', '.join(run.audits.writes.counts())}"
+
+    def notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+        if run.audits.writes and run.audits.writes.may_show_only_acceptance:
+            yield _ONLY_ACCEPTED.render(dialect)
+
+
+def write_drafts(run: Measured) -> Iterator[Draft]:
+    writes = run.audits.writes
+    if writes is None or not (headline := writes.headline()):
+        return
+    draft = Draft(
+        Rank.DATA,
+        WRITES_LOST if writes.lost else WRITES_DISTURBED,
+        f"Stored data is wrong: {headline}",
+        _DELIVERY_FIX,
+    )
+    draft.steps, draft.keys = {Step.ROLLOUT}, {key for key, count in writes.metrics().items() if count}
+    if writes.lost_between is not None:
+        never, (first, last) = writes.lost - writes.vanished, writes.lost_between
+        how = {"never appeared": never, "had been read before": writes.vanished}
+        fates = " and ".join(f"{count} {text}" for text, count in how.items() if count)
+        draft.add("lost", f"{fates}, such as {', '.join(writes.lost_markers)}")
+        draft.add("when", f"sent {first:+.1f} s to {last:+.1f} s from the start of the change")
+        is_of_jobs = writes.is_asynchronous and never > writes.vanished
+        if not is_of_jobs:
+            draft.fix = _STORAGE_FIX
+        elif _replaced_no_worker(run):
+            draft.title = f"Background work was dropped: {headline}"
+            draft.fix = _BACKGROUND_FIX
+        else:
+            draft.fix = _JOB_FIX
+            draft.config = _JOB_SETTINGS
+    yield draft
+
+
+def _replaced_no_worker(run: Measured) -> bool:
+    """Whether every new task served requests, which a worker does not."""
+    if run.audits.release and len(run.audits.release.services) > 1:
+        return False  # Its operations list the tasks of one service only.
+    started = {replacement.task for operation in run.operations for replacement in operation.replacements}
+    serving = {task_id for entry in run.ledger.entries for task_id in entry.task_ids}
+    return bool(started) and started <= serving

@@ -1,0 +1,1 @@
+"""Optional: measures a URL while any deploy command runs."""

@@ -1,0 +1,89 @@
+"""Services that share data run on one machine, as they do in a compose file."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pytest_swarm.cluster.compose.adaptation import adapt_placement, colocate_services
+
+
+def mounting(*sources: str, read_only: bool = False, **body: Any) -> dict[str, Any]:
+    volumes = [{"type": "bind" if "/" in each else "volume", "source": each, "target": "/d"} for each in sources]
+    return {"volumes": [{**each, "read_only": read_only} for each in volumes], **body}
+
+
+def machines(updated: str = "", **services: Any) -> dict[str, str]:
+    found, _ = colocate_services({"services": services}, {"/srv/media"}, updated)
+    return found
+
+
+@pytest.mark.parametrize("source", ["media", "/srv/media"])
+def test_a_reader_runs_on_the_node_of_the_writer(source: str) -> None:
+    found = machines(web=mounting(source), proxy=mounting(source, read_only=True), cache=mounting("cache"))
+
+    assert set(found) == {"web", "proxy"}
+    assert found["web"] == found["proxy"]
+
+
+def test_data_without_a_writer_pins_no_service() -> None:
+    assert not machines(a=mounting("media", read_only=True), b=mounting("media", read_only=True))
+    assert not machines(a=mounting("/etc/ssl"), b=mounting("/etc/ssl"))  # each node has it
+
+
+def test_colocation_is_transitive() -> None:
+    found = machines(a=mounting("one"), b=mounting("two"), c=mounting("one", "two"))
+
+    assert len(found) == 3
+    assert len(set(found.values())) == 1
+
+
+def test_the_new_version_finds_the_data_of_the_old_one() -> None:
+    services = {"db": mounting("data"), "other": mounting("more")}
+
+    assert list(machines("db", **services)) == ["db"]
+    assert not machines(**services)
+    assert not machines("web", web=mounting("cache", deploy={"replicas": 3}))
+
+
+def test_a_global_service_is_not_pinned() -> None:
+    assert not machines(web=mounting("logs"), shipper=mounting("logs", deploy={"mode": "global"}))
+
+
+@pytest.mark.parametrize(
+    "body",
+    [
+        {"ports": [{"published": 80, "mode": "host"}], "deploy": {"replicas": 2}},
+        {"ports": [{"published": 80, "mode": "host"}], "deploy": {"update_config": {"order": "start-first"}}},
+        {"deploy": {"replicas": 2, "placement": {"max_replicas_per_node": 1}}},
+    ],
+)
+def test_a_service_whose_tasks_need_several_nodes_is_not_pinned(body: dict[str, Any]) -> None:
+    services = {"web": mounting("media", **body), "worker": mounting("media")}
+
+    found, notes = colocate_services({"services": services}, (), "web")
+
+    assert not found
+    assert notes == ["web cannot stay on one node, and may miss data on another node"]
+
+
+def test_a_hostname_constraint_of_one_service_applies_to_its_whole_group() -> None:
+    placement = {"placement": {"constraints": ["node.hostname == db1", "node.role == worker"]}}
+    services = {"db": mounting("/srv/Büro", deploy=placement), "backup": mounting("/srv/Büro")}
+
+    machine_of, notes = colocate_services({"services": services}, {"/srv/Büro"}, "")
+    _, labels, _ = adapt_placement(services, machine_of)
+
+    assert labels == ("stands-in-for-db1",)
+    for body in services.values():
+        assert body["deploy"]["placement"]["constraints"] == ["node.labels.stands-in-for-db1 == true"]
+    assert notes == ["each swarm node has its own volumes, so these are pinned to one node: db and backup (/srv/Büro)"]
+
+
+def test_labels_are_valid_for_a_swarm() -> None:
+    services = {"db": mounting("Büro daten")}
+
+    _, labels, _ = adapt_placement(services, colocate_services({"services": services}, (), "db")[0])
+
+    assert labels == ("stands-in-for-the-machine-with-B-ro-daten",)

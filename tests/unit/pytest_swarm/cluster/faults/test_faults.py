@@ -1,0 +1,382 @@
+"""Faults are injected, tracked and healed correctly, however they end."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from docker.errors import APIError
+
+from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.cluster.faults import fault
+from pytest_swarm.cluster.faults import faults as faults_module
+from pytest_swarm.cluster.faults.faults import Faults
+from pytest_swarm.cluster.faults.methods import FaultMethods
+from pytest_swarm.cluster.node import Node
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
+
+
+class Container:
+    """A node's container that records the actions on it; `refuses` makes the next commands fail."""
+
+    def __init__(self, name: str, actions: list[str]) -> None:
+        self.name = name
+        self.refuses = ""
+        self.process = 100
+        self.has_clock = False
+        self._actions = actions
+
+    def kill(self) -> None:
+        self._do("killed")
+
+    def start(self) -> None:
+        self._do("started")
+
+    def pause(self) -> None:
+        self._do("paused")
+
+    def unpause(self) -> None:
+        self._do("resumed")
+
+    def wait(self, timeout: float) -> None:
+        pass
+
+    def exec_run(self, command: list[str]) -> tuple[int, bytes]:
+        match command:
+            case ["pgrep", *_]:
+                return 0, str(self.process).encode()
+            case ["kill", signal, process] if process == str(self.process):
+                self._do(f"process got {signal}")
+                self.process += 1
+            case ["grep", *_]:
+                return (0 if self.has_clock else 1), b""
+            case ["nft", rules]:
+                self._do("cut" if "drop" in rules else "rejoined")
+            case ["bash", "-c", _, "bash", "/var/lib/swarm-clock", offset]:
+                self._do(f"clock {offset}")
+                self.has_clock = True
+            case ["bash", *_, directory, "filler"]:
+                self._do(f"{directory} filled")
+            case ["rm", "-f", file]:
+                self._do(f"{file} removed")
+            case _:
+                self._do(" ".join(command))
+        return 0, b""
+
+    def _do(self, action: str) -> None:
+        self._actions.append(f"{self.name} {action}")
+        if action == self.refuses:
+            raise RuntimeError(f"{self.name} cannot be {action}")
+
+
+class FakeCluster(FaultMethods):
+    """Four nodes, three of them managers; `waits` counts the waits for the whole cluster."""
+
+    def __init__(self) -> None:
+        self.actions: list[str] = []
+        self.operations: list[Operation] = []
+        self.waits = 0
+        self.managers = 3
+        self.engine = SimpleNamespace(name="orchestrator", boot_command=(), state_directory="/state")
+        self.nodes = [_node(f"n{number}", self.actions) for number in range(1, 5)]
+        self.leader = self.nodes[1]
+        self.api = SimpleNamespace(tasks=list)
+        self.faults = Faults(self)  # type: ignore[arg-type]
+
+    def node(self, name: str | Node) -> Node:
+        return name if isinstance(name, Node) else {node.name: node for node in self.nodes}[name]
+
+    def node_ids(self) -> dict[str, str]:
+        return {node.name: f"id of {node.name}" for node in self.nodes}
+
+    def wait_ready(self, timeout: float) -> None:
+        self.waits += 1
+
+
+class FakeNode(Node):
+    """A node whose API always responds."""
+
+    def answers(self) -> Done[None] | NotYet:
+        return Done(None)
+
+    def knows_leader(self) -> Done[None] | NotYet:
+        return Done(None)
+
+
+def _node(name: str, actions: list[str]) -> Node:
+    return FakeNode(name, Container(name, actions), f"10.0.0.{name[1:]}", socket=None)  # type: ignore[arg-type]
+
+
+@pytest.fixture
+def cluster() -> FakeCluster:
+    return FakeCluster()
+
+
+@pytest.fixture
+def faults(cluster: FakeCluster) -> Faults:
+    return cluster.faults
+
+
+def test_a_fault_lasts_as_long_as_its_block(cluster: FakeCluster) -> None:
+    with cluster.kill("n2") as fault:
+        assert cluster.actions == ["n2 killed"]
+        assert cluster.operations == [Operation("n2 killed", fault.started, math.inf, is_fault=True, killed=("n2",))]
+        assert cluster.nodes[1].is_down
+
+    assert cluster.actions[1] == "n2 started"
+    assert cluster.operations == [Operation("n2 killed", fault.started, fault.finished, is_fault=True, killed=("n2",))]
+    assert not cluster.nodes[1].is_down
+    assert cluster.waits == 1
+
+
+def test_a_block_that_fails_still_heals(cluster: FakeCluster, faults: Faults) -> None:
+    with pytest.raises(AssertionError), cluster.isolate("n1"):
+        raise AssertionError
+
+    assert sorted(cluster.actions[-4:]) == ["n1 rejoined", "n2 rejoined", "n3 rejoined", "n4 rejoined"]
+    assert faults.active == ()
+
+
+def test_the_cluster_is_waited_for_once_all_is_healed(cluster: FakeCluster, faults: Faults) -> None:
+    first, second = cluster.kill("n1"), cluster.kill("n2")
+    first.heal()
+    assert cluster.waits == 0
+
+    second.heal()
+    second.heal()
+    faults.heal()
+
+    assert cluster.waits == 1
+    assert cluster.actions.count("n2 started") == 1
+
+
+def test_healing_continues_after_a_fault_that_cannot_be_healed(cluster: FakeCluster, faults: Faults) -> None:
+    broken = cluster.nodes[3].container
+    broken.refuses = "started"
+    cluster.kill("n4")
+    cluster.pause("n2")
+
+    with pytest.raises(ExceptionGroup) as caught:
+        faults.heal()
+
+    assert [str(error) for error in caught.value.exceptions] == ["n4 cannot be started"]
+    assert [fault.name for fault in faults.active] == ["n4 killed"]
+    assert "n2 resumed" in cluster.actions
+    broken.refuses = ""
+    faults.heal()
+    assert faults.active == ()
+
+
+def test_a_node_whose_processes_are_just_starting_is_paused_a_moment_later(
+    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    container = cluster.nodes[1].container
+    pause, refusals = container.pause, iter(["unable to freeze: unknown"] * 2)
+
+    def pause_at_last() -> None:
+        for refusal in refusals:
+            raise APIError("500", explanation=refusal)
+        pause()
+
+    monkeypatch.setattr(container, "pause", pause_at_last)
+    with cluster.pause("n2"):
+        assert cluster.actions == ["n2 paused"]
+
+
+def test_a_node_that_cannot_be_paused_is_not_down(
+    cluster: FakeCluster, faults: Faults, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def refuse(reason: str) -> None:
+        raise APIError("500", explanation=reason)
+
+    container = cluster.nodes[1].container
+    monkeypatch.setattr(container, "pause", lambda: refuse("no such container"))
+    monkeypatch.setattr(container, "unpause", lambda: refuse("Container 1 is not paused"))
+    with pytest.raises(APIError, match="no such container"):
+        cluster.pause("n2")
+
+    assert faults.active == ()
+    assert not cluster.nodes[1].is_down
+
+
+def test_a_fault_that_could_not_be_injected_is_not_active(cluster: FakeCluster, faults: Faults) -> None:
+    cluster.nodes[0].container.refuses = "cut"
+
+    with pytest.raises(RuntimeError, match="n1 cannot be cut"):
+        cluster.partition("n1", "n2")
+
+    assert faults.active == ()
+    assert sorted(cluster.actions[-2:]) == ["n1 rejoined", "n2 rejoined"]
+
+
+def test_a_fault_ends_at_its_limit(cluster: FakeCluster, faults: Faults) -> None:
+    fault = cluster.pause("n3", limit=0.05)
+
+    wait_until(
+        lambda: NotYet("in force") if fault.is_active else Done(None), what="the limit", timeout=5, interval=0.01
+    )
+
+    assert "n3 resumed" in cluster.actions
+    assert faults.active == ()
+
+
+def test_a_node_gets_the_rules_it_missed_while_it_was_down(cluster: FakeCluster) -> None:
+    killed = cluster.kill("n2")
+    cluster.partition("n1", "n2")
+    assert cluster.actions == ["n2 killed", "n1 cut"]
+
+    killed.heal()
+
+    assert cluster.actions[-2:] == ["n2 started", "n2 cut"]
+
+
+def test_two_partitions_of_a_node_are_healed_independently(cluster: FakeCluster) -> None:
+    first = cluster.partition("n1", "n2")
+    cluster.partition("n1", "n3")
+    cluster.actions.clear()
+
+    first.heal()
+
+    assert sorted(cluster.actions) == ["n1 cut", "n2 rejoined"]
+
+
+def test_a_restart_ends_an_active_kill(cluster: FakeCluster) -> None:
+    killed = cluster.kill("n1")
+    assert cluster.restart("n1") is killed
+
+    cluster.restart("n1")
+
+    assert [action for action in cluster.actions if action.startswith("n1")] == [
+        "n1 killed", "n1 started", "n1 rejoined", "n1 killed", "n1 started", "n1 rejoined",
+    ]  # fmt: skip
+
+
+def test_the_leader_is_the_current_one(cluster: FakeCluster) -> None:
+    with cluster.kill_leader() as fault:
+        assert fault.node is cluster.leader
+
+    assert cluster.operations[0].name == "leader n2 killed"
+
+
+def test_managers_with_a_majority_are_preferred(cluster: FakeCluster, faults: Faults) -> None:
+    cluster.isolate("n1")
+    cluster.kill("n2")
+
+    assert [node.name for node in faults.usable_managers()] == ["n1", "n3"]
+
+
+def test_a_killed_process_has_recovered_when_a_new_one_runs(cluster: FakeCluster) -> None:
+    container: Any = cluster.nodes[0].container
+    with cluster.kill_engine("n1") as fault:
+        assert cluster.actions == ["n1 process got -KILL"]
+        assert cluster.nodes[0].is_down
+
+    assert container.process == 101
+    assert fault.name == "engine of n1 killed"
+    assert not cluster.nodes[0].is_down
+
+
+def test_a_node_without_its_engine_is_cut_off_and_rejoined(cluster: FakeCluster, faults: Faults) -> None:
+    """The network is healed first, while the engine is still down."""
+    cluster.kill_engine("n1")
+    cluster.isolate("n1")
+    assert "n1 cut" in cluster.actions
+
+    faults.heal()
+
+    assert [action for action in cluster.actions if action.startswith("n1")][-1] == "n1 rejoined"
+
+
+def test_a_full_disk_is_emptied(cluster: FakeCluster) -> None:
+    with cluster.fill_disk("n3"):
+        assert not cluster.nodes[2].is_down
+
+    assert cluster.actions == ["n3 mountpoint --quiet /state", "n3 /state filled", "n3 /state/filler removed"]
+
+
+def test_a_daemon_is_started_again_before_its_clock_jumps_for_the_first_time(cluster: FakeCluster) -> None:
+    with cluster.skew_clock("n1", 90):
+        pass
+    cluster.skew_clock("n1", -1.5)
+
+    assert cluster.actions == [
+        "n1 clock +0.000000s",
+        "n1 process got -TERM",
+        "n1 clock +90.000000s",
+        "n1 clock +0.000000s",
+        "n1 clock -1.500000s",
+    ]
+
+
+def test_a_disk_is_emptied_once_its_node_is_back(cluster: FakeCluster, faults: Faults) -> None:
+    disk = cluster.fill_disk("n1")
+    cluster.kill("n1")
+    with pytest.raises(ValueError, match="n1 is down"):
+        disk.heal()
+
+    faults.heal()
+
+    assert cluster.actions[-1] == "n1 /state/filler removed"
+
+
+def test_a_limit_that_passes_while_the_node_is_down_holds_once_it_is_back(
+    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(fault, "OVERDUE_SECONDS", 0.01)
+    disk = cluster.fill_disk("n1", limit=60)
+    killed = cluster.kill("n1")
+    disk._timer.function(60)  # type: ignore[union-attr]
+    assert disk.is_active
+
+    killed.end()
+
+    wait_until(lambda: NotYet("in force") if disk.is_active else Done(None), what="the limit", timeout=5, interval=0.01)
+    assert cluster.actions[-1] == "n1 /state/filler removed"
+
+
+def test_a_partition_applies_before_a_restarted_node_responds(
+    cluster: FakeCluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(faults_module, "prepare_node", lambda node, _: cluster.actions.append(f"{node.name} responds"))
+    killed = cluster.kill("n2")
+    cluster.isolate("n2")
+    cluster.actions.clear()
+
+    killed.heal()
+
+    assert cluster.actions == ["n2 started", "n2 cut", "n2 responds"]
+
+
+def test_faults_that_docker_does_not_support_are_refused(cluster: FakeCluster) -> None:
+    cluster.engine.name = "docker"
+
+    with pytest.raises(ValueError, match="use kill_engine"):
+        cluster.kill_swarmd("n1")
+    with pytest.raises(ValueError, match="cannot be skewed"):
+        cluster.skew_clock("n1", 5)
+
+
+@pytest.mark.parametrize(
+    ("inflict", "reason"),
+    [
+        (lambda cluster: cluster.kill("n2"), "n2 is down: n2 killed"),
+        (lambda cluster: cluster.pause("n2"), "n2 is down: n2 killed"),
+        (lambda cluster: cluster.resume("n2"), "n2 is not paused"),
+        (lambda cluster: cluster.kill("n1", limit=0.0), "needs a limit"),
+        (lambda cluster: cluster.partition("n1", ["n3", "n1"]), "both sides"),
+        (lambda cluster: cluster.drop(0.00004, "n1"), "at least 0.0001 and at most 100"),
+    ],
+)
+def test_invalid_faults_are_refused(
+    cluster: FakeCluster, faults: Faults, inflict: Callable[[FakeCluster], object], reason: str
+) -> None:
+    cluster.kill("n2")
+
+    with pytest.raises(ValueError, match=reason):
+        inflict(cluster)
+
+    assert cluster.actions == ["n2 killed"]
+    assert len(faults.active) == 1

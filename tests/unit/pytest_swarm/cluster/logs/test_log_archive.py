@@ -1,0 +1,119 @@
+"""Saved logs are masked, ordered and bounded, and say what they lack."""
+
+from __future__ import annotations
+
+import threading
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from pytest_swarm.cluster.logs import log_archive
+from pytest_swarm.cluster.logs.log_archive import LogArchive
+from pytest_swarm.cluster.logs.log_files import LogSource, RawLog, log_files
+from tests.unit.pytest_swarm.log_engine import frame, log_engine
+
+
+def source(task: str, *variables: str, role: str = "") -> LogSource:
+    service = task.partition(".")[0]
+    container = {"Image": f"{service}:1@sha256:0a", "Env": list(variables)}
+    return LogSource(service, task, f"tasks/{task}", {"TaskTemplate": {"ContainerSpec": container}}, role)
+
+
+def line(number: int, text: str) -> str:
+    return f"2026-01-01T00:00:00.{number:09}Z {text}"
+
+
+def saved(archive: LogArchive, results: Path) -> list[str]:
+    assert archive.save(results, ()) == ""
+    return (results / "logs/web.log").read_text().splitlines()
+
+
+def test_the_tasks_of_a_service_are_merged_by_time_and_masked_with_the_secrets_of_all_services() -> None:
+    logs = [
+        RawLog(source("web.1", "DB_PASSWORD=wombat-walks"), [line(1, "up"), line(3, "cookie otter-swims")]),
+        RawLog(source("web.2", role="migration"), [line(2, "\x1b[31mtoken=unknown-value")]),
+        RawLog(source("db.1"), [line(1, "rejected wombat-walks")]),
+    ]
+
+    files = log_files(logs, ["otter-swims"], lambda: True)
+
+    assert files["web"].splitlines() == [
+        line(1, "web.1 (web:1) | up"),
+        line(2, "web.2 (web:1, migration) | token=*"),
+        line(3, "web.1 (web:1) | cookie *"),
+    ]
+    assert files["db"] == line(1, "db.1 (db:1) | rejected *\n")
+
+
+def test_each_log_keeps_its_last_lines_when_the_time_for_masking_ends() -> None:
+    logs = [RawLog(source(task), [line(each, f"n{each}") for each in range(9)]) for task in ("web.1", "db.1")]
+
+    files = log_files(logs, (), iter([True, False]).__next__)
+
+    assert files["db"].splitlines() == [
+        "[cut: only the last 1 lines of db.1 (db:1) are saved]",
+        line(8, "db.1 (db:1) | n8"),
+    ]
+
+
+def test_a_long_line_is_not_cut_inside_a_secret() -> None:
+    (text,) = log_files(
+        [RawLog(source("web.1"), [line(1, "x " * 3997 + "wombat-walks")])], ["wombat-walks"], lambda: True
+    ).values()
+
+    assert text.endswith(" [cut]\n")
+    assert "womb" not in text
+
+
+@pytest.mark.parametrize("limit", ["_MAX_LINES", "_MAX_BYTES"])
+def test_a_large_log_keeps_its_end(limit: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(log_archive, limit, 100)
+    archive = LogArchive()
+    with log_engine(lambda _: (frame(line(each, f"n{each}\n").encode()) for each in range(300))) as api:
+        archive.read(api, [source("web.1")])
+
+    note, *lines = saved(archive, tmp_path)
+
+    assert note == f"[cut: only the last {len(lines)} lines of web.1 (web:1) are saved]"
+    assert lines == [line(each, f"web.1 (web:1) | n{each}") for each in range(300 - len(lines), 300)]
+    assert 0 < len(lines) <= 100
+
+
+def test_stalled_logs_share_one_deadline(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def stalling(ended: threading.Event) -> Iterator[bytes]:
+        yield frame(line(1, "first\n").encode()) + frame(line(2, "half a secr").encode())
+        ended.wait(30)
+
+    monkeypatch.setattr(log_archive, "READ_SECONDS", 0.5)
+    monkeypatch.setattr(log_archive, "_READERS", 1)
+    archive, began = LogArchive(), time.monotonic()
+    with log_engine(stalling) as api:
+        archive.read(api, [source(f"web.{number}") for number in range(40)])
+        assert time.monotonic() - began < 10
+
+    lines = saved(archive, tmp_path)
+
+    assert lines[0] == "[incomplete: web.0 (web:1) could not be read: it did not end within 0.5 s]"
+    assert lines[40:] == [line(1, "web.0 (web:1) | first")]
+
+
+@pytest.mark.parametrize("is_final", [False, True])
+def test_a_failed_read_keeps_the_earlier_one(is_final: bool, tmp_path: Path) -> None:
+    archive = LogArchive()
+    with log_engine(lambda _: [frame(line(1, "up\n").encode())]) as api:
+        archive.read(api, [source("web.1")], is_final=is_final)
+    with log_engine(lambda _: [b'{"message": "no such task"}'], status=404) as api:
+        archive.read(api, [source("web.1")])
+
+    notes = [] if is_final else ["[incomplete: web.1 (web:1) could not be read: no such task]"]
+    assert saved(archive, tmp_path) == [*notes, line(1, "web.1 (web:1) | up")]
+
+
+def test_a_folder_that_cannot_be_written_is_reported(tmp_path: Path) -> None:
+    (tmp_path / "logs").touch()
+    archive = LogArchive()
+    archive.add([RawLog(source("web.1"))])
+
+    assert "File exists" in archive.save(tmp_path, ())

@@ -1,0 +1,122 @@
+"""The probe against real processes on the loopback interface, started as on a node but without `nsenter`."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from types import SimpleNamespace
+from unittest import mock
+
+import pytest
+
+from pytest_swarm import ShutdownNotTested
+from pytest_swarm.cluster.shutdown.diagnosis import Cause, diagnose
+from pytest_swarm.cluster.shutdown.observation import Observation
+from pytest_swarm.cluster.shutdown.task_stop import RunningTask, stop
+from pytest_swarm.cluster.shutdown.traffic import traffic_of_keywords
+
+SERVER = str(Path(__file__).with_name("stopping_server.py"))
+Stop = Callable[..., Observation]
+
+
+def run_here(command: list[str], environment: dict[str, str]) -> tuple[int, bytes]:
+    arguments = command[command.index("python3") + 1 :]
+    ended = subprocess.run([sys.executable, *arguments], env=environment, capture_output=True, timeout=120, check=False)
+    return ended.returncode, ended.stderr + ended.stdout
+
+
+@pytest.fixture
+def stopped() -> Iterator[Stop]:
+    """Start a server that stops in the given way, and stop it."""
+    with contextlib.ExitStack() as cleanup:
+
+        def start_and_stop(
+            way: str,
+            latency: float = 0.1,
+            grace: float = 30.0,
+            shell: str = "",
+            server_signal: str = "",
+            path: str = "/",
+        ) -> Observation:
+            command = [sys.executable, "-S", SERVER, way, str(latency)]
+            if shell:
+                command = ["sh", "-c", shell, "sh", *command]
+            process = subprocess.Popen(command, stdout=subprocess.PIPE, start_new_session=True)
+            cleanup.enter_context(process)
+            cleanup.callback(kill_group, process.pid)
+            port = int(process.stdout.readline())
+            node = SimpleNamespace(name="n1", container=SimpleNamespace(exec_run=run_here), client=mock.MagicMock())
+            task = RunningTask(node, {"Id": "c", "Config": {}, "State": {"Pid": process.pid}}, grace, 0.0)
+            return stop(task, traffic_of_keywords({"port": port, "path": path}, {}, "shop"), server_signal)
+
+        yield start_and_stop
+
+
+def kill_group(pid: int) -> None:
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(pid, signal.SIGKILL)
+
+
+def test_a_graceful_server_completes_its_requests(stopped: Stop) -> None:
+    seen = stopped("graceful")
+
+    assert (seen.abandoned, seen.was_killed, seen.signal, seen.status) == (0, False, "SIGTERM", 200)
+    assert seen.completed > 0
+    assert seen.latency >= 0.1
+
+
+def test_a_server_may_reject_requests_that_arrive_after_the_signal(stopped: Stop) -> None:
+    stops = (stopped("rejects") for _ in range(5))
+
+    assert any(seen.rejected and not seen.abandoned for seen in stops)
+
+
+def test_closing_a_keep_alive_connection_as_a_request_arrives_is_not_abandoning_it(stopped: Stop) -> None:
+    """Go's server does this. A busy machine may pause the server between the two steps, hence the confirmation."""
+    stops = (stopped("closes-idle") for _ in range(5))
+
+    assert any(seen.failures and not seen.abandoned for seen in stops)
+
+
+@pytest.mark.parametrize(
+    ("way", "latency", "grace", "cause"),
+    [
+        ("at-once", 0.1, 30.0, Cause.EXITS_AT_ONCE),
+        ("errors", 0.1, 30.0, Cause.ERRORS),
+        ("traps", 0.05, 2.0, Cause.ERRORS),
+        ("ignores", 0.05, 1.0, Cause.SIGNAL_IGNORED),
+        ("keep-alive", 0.0, 2.0, Cause.KEEP_ALIVE),
+        ("graceful", 1.5, 0.9, Cause.GRACE_TOO_SHORT),
+        ("own-timeout", 3.0, 30.0, Cause.OWN_TIMEOUT),
+    ],
+)
+def test_each_fault_is_found_and_named(stopped: Stop, way: str, latency: float, grace: float, cause: Cause) -> None:
+    seen = stopped(way, latency, grace)
+
+    assert seen.abandoned > 0
+    assert diagnose(seen, None, grace).cause is cause
+
+
+def test_the_server_below_a_shell_can_be_signalled_itself(stopped: Stop) -> None:
+    seen = stopped("graceful", shell='"$@"; true', server_signal="SIGTERM")
+
+    assert (seen.launcher.program, seen.launcher.listens) == ("sh", False)
+    assert seen.server.handles_signal
+    assert (seen.abandoned, seen.was_killed) == (0, False)
+    assert seen.completed > 0
+
+
+@pytest.mark.parametrize(("path", "status"), [("/500", 503), ("/absent", 404)])
+def test_a_task_that_does_not_serve_the_request_is_not_stopped(stopped: Stop, path: str, status: int) -> None:
+    with pytest.raises(ShutdownNotTested, match=f"responds to the request with status {status}"):
+        stopped("graceful", 0.0, path=path)
+
+
+def test_a_rate_limit_is_no_pass(stopped: Stop) -> None:
+    with pytest.raises(ShutdownNotTested, match="status 429"):
+        stopped("limits")

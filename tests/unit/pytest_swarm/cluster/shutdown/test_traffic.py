@@ -1,0 +1,71 @@
+"""Which requests a stopping task receives."""
+
+from __future__ import annotations
+
+import dataclasses
+
+import pytest
+
+from pytest_swarm import BadLoad
+from pytest_swarm.analysis.load_settings.routes import RouteSettings
+from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_settings
+from pytest_swarm.cluster.shutdown.traffic import Traffic, traffic_of_keywords, traffic_of_load
+
+
+def of_load(settings: LoadSettings, publish: dict[int, int] | None, *, is_measured: bool = True) -> Traffic:
+    return traffic_of_load(settings, publish, "n1:80", 0.5, is_measured=is_measured)
+
+
+def requests_of(traffic: Traffic) -> list[str]:
+    return [f"{route.request.scheme} {route.method} {route.path}" for route in traffic.routes]
+
+
+def test_a_read_goes_to_the_containers_port_with_the_loads_headers() -> None:
+    settings = parse_settings({"url": "http://shop.example/cart?a=1", "port": 81, "headers": {"X-Key": "k"}})
+
+    traffic = of_load(settings, {80: 8080, 81: 8081})
+
+    assert (requests_of(traffic), traffic.own, traffic.port) == (["http GET /cart?a=1", "http GET /"], 1, 8081)
+    assert traffic.routes[0].request.headers.items() >= {"Host": "shop.example", "X-Key": "k"}.items()
+
+
+@pytest.mark.parametrize("keywords", [{"body": "x"}, {"method": "DELETE"}, {"locustfile": "users.py"}])
+def test_a_write_is_never_repeated(keywords: dict) -> None:
+    traffic = of_load(parse_settings(keywords), {80: 8080})
+
+    assert (requests_of(traffic), traffic.own) == (["http GET /"], 0)
+    assert traffic.routes[0].request.body is None
+
+
+def test_the_slowest_read_of_a_recording_is_used() -> None:
+    routes = (
+        RouteSettings(path="/fast", name="/fast", seconds=0.01),
+        RouteSettings(path="/slow", name="/slow", seconds=0.3),
+        RouteSettings(method="POST", path="/order", name="/order", seconds=2.0),
+    )
+
+    assert requests_of(of_load(dataclasses.replace(LoadSettings(), routes=routes), {80: 80}))[0] == "http GET /slow"
+
+
+def test_behind_a_proxy_neither_the_port_nor_the_scheme_is_known() -> None:
+    traffic = of_load(parse_settings({"url": "https://shop.example/cart"}), None)
+
+    assert traffic.port is None
+    assert requests_of(traffic)[: traffic.own] == ["http GET /cart", "https GET /cart"]
+
+
+def test_another_service_does_not_get_the_loads_credentials() -> None:
+    traffic = of_load(parse_settings({"headers": {"Authorization": "Bearer x"}}), None, is_measured=False)
+
+    assert all("Authorization" not in route.request.headers for route in traffic.routes)
+
+
+@pytest.mark.parametrize(("port", "used"), [({}, 8080), ({"port": 80}, 8080), ({"port": 9000}, 9000)])
+def test_a_port_is_a_published_one_or_the_containers(port: dict, used: int) -> None:
+    assert traffic_of_keywords(port, {80: 8080}, "n1").port == used
+
+
+@pytest.mark.parametrize("keywords", [{"rate": 20}, {"path": "slow"}, {"port": "http"}, {"body": "x" * 100_000}])
+def test_a_bad_setting_is_refused_by_its_name(keywords: dict) -> None:
+    with pytest.raises(BadLoad, match=next(iter(keywords))):
+        traffic_of_keywords(keywords, {}, "n1")

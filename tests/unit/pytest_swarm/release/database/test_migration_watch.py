@@ -1,0 +1,37 @@
+"""When a migration starts, if the stack runs a long query."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_swarm.release.database import migration_watch
+from pytest_swarm.release.database.locks import Session
+
+
+def start_of(monkeypatch: pytest.MonkeyPatch, now: float, seconds: float, cycle: float) -> tuple[float, list[str]]:
+    """A report runs for the first `seconds` of each `cycle`."""
+    times = [now]
+    monkeypatch.setattr(migration_watch, "time", SimpleNamespace(monotonic=lambda: sum(times), sleep=times.append))
+
+    def queries() -> list[Session]:
+        age = sum(times) % cycle
+        return [Session(1, "report", age, age)] if age < seconds else []
+
+    watch = migration_watch.MigrationWatch("db", SimpleNamespace(queries=queries))
+    watch.await_long_query()
+    return sum(times), watch.gaps
+
+
+def test_the_migration_meets_the_beginning_of_a_repeated_query(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert all(start_of(monkeypatch, now, 30, 31)[0] % 31 < 5 for now in range(30))
+
+
+@pytest.mark.parametrize(("now", "seconds", "start"), [(40, 30, 40), (6, 8, 8), (100, 999, 100), (10, 999, 55)])
+def test_the_wait_is_bounded(monkeypatch: pytest.MonkeyPatch, now: int, seconds: int, start: int) -> None:
+    assert start_of(monkeypatch, now, seconds, 1000) == (start, [])
+
+
+def test_a_query_that_does_not_return_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert "a query of 29 s that did not run again" in start_of(monkeypatch, 10, 30, 1000)[1][0]

@@ -1,0 +1,64 @@
+"""The first failing combination, and how it fails, decide which fix the verdict advises."""
+
+import pytest
+
+from pytest_swarm.analysis.audits.combinations import Combination
+from pytest_swarm.analysis.skew_causes import SkewCause
+from pytest_swarm.release.skew.core.diagnosis import diagnose, problems_of
+from pytest_swarm.release.skew.core.evidence import Age, Evidence, Kind, Symptom
+from pytest_swarm.release.skew.core.plan import Layout
+
+
+@pytest.mark.parametrize(
+    ("evidence", "passing", "cause"),
+    [
+        (Evidence(status=500), [], SkewCause.MIGRATION),
+        (Evidence(status=500), [Combination.OLD_RESTARTED], SkewCause.CACHED_SCHEMA),
+        (Evidence(status=302), [], SkewCause.SCHEMA_REFUSED),
+        (Evidence(status=302), [Combination.OLD_RESTARTED], SkewCause.SCHEMA_REFUSED),
+        (Evidence(status=302, is_signed_out=True), [], SkewCause.MIGRATION),
+    ],
+)
+def test_a_failure_of_the_old_version_after_the_migration(evidence, passing, cause):
+    layout = Layout(old="shop:1", new="shop:2", has_migration=True)
+    assert diagnose({Combination.OLD: evidence}, passing, layout) is cause
+
+
+LAYOUT = Layout("shop:1", "shop:2", has_migration=True, workers=("worker",))
+
+
+@pytest.mark.parametrize(
+    ("evidence", "cause"),
+    [
+        (Evidence(status=500), SkewCause.NEW_VERSION),
+        (Evidence(status=422), SkewCause.CHANGED_REQUEST),
+        (Evidence(), SkewCause.CHANGED_RESPONSE),
+        (Evidence(status=401, is_signed_out=True, is_login=True), SkewCause.OLD_PASSWORDS),
+        (Evidence(status=401, age=Age.NEW, is_signed_out=True, is_of_old_data=True), SkewCause.OLD_SESSIONS),
+    ],
+)
+def test_a_failure_of_the_new_version_alone(evidence, cause):
+    assert diagnose({Combination.NEW: evidence}, [], LAYOUT) is cause
+
+
+@pytest.mark.parametrize(
+    ("combinations", "logger", "cause", "outlasts_rollback"),
+    [
+        ("new updated old-web", Age.OLD, "services", True),
+        ("new", None, "services", True),
+        ("old-web", Age.NEW, "services", False),
+        ("both-workers old-web", Age.NEW, "services", False),
+        ("both-workers updated old-web rolled-back", None, "workers", False),
+        ("old-writes alternating-old updated", None, "old-data", False),
+        ("new-writes updated", None, "new-data", True),
+    ],
+)
+def test_later_combinations_inherit_the_damage(combinations, logger, cause, outlasts_rollback):
+    failing = [Combination(each) for each in combinations.split()]
+    failures = {Symptom(Kind.TEST, "test_job"): dict.fromkeys(failing, Evidence())}
+    if logger:
+        failures[Symptom(Kind.LOG, "TypeError")] = {failing[0]: Evidence(age=logger, service="worker")}
+
+    (problem,) = problems_of(failures, lambda _: set(Combination) - set(failing), LAYOUT)
+
+    assert (problem.cause, problem.outlasts_rollback) == (cause, outlasts_rollback)

@@ -1,0 +1,133 @@
+"""What a cluster gets of a planned stack, and what is reported before it boots."""
+
+from __future__ import annotations
+
+import io
+import json
+import tarfile
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+from docker.errors import APIError, ImageNotFound
+
+from pytest_swarm.cluster.compose.compose_files import BadStack, Merged
+from pytest_swarm.cluster.compose.plan import StackPlan, plan_stack
+from pytest_swarm.cluster.compose.provisioning import image_sources, stack_archive
+from pytest_swarm.release.stack.stack import Stack, caveats_of
+from tests.unit.pytest_swarm.memory_swarm import MemorySwarm
+
+
+def plan(hint: str = "", **configuration: Any) -> StackPlan:
+    return plan_stack("shop", Merged(configuration, project="shop", hint=hint), "ingress")
+
+
+def engine(*names: str) -> Any:
+    """A local engine that has these images."""
+
+    def get(name: str) -> None:
+        if name.endswith(":"):
+            raise APIError("invalid reference format", response=SimpleNamespace(status_code=400))  # type: ignore[arg-type]
+        if name not in names:
+            raise ImageNotFound("no such image")
+
+    return SimpleNamespace(images=SimpleNamespace(get=get))
+
+
+def archived(found: StackPlan) -> dict[str, str]:
+    """What the manager gets: the file's name -> its text."""
+    with tarfile.open(fileobj=io.BytesIO(stack_archive(found))) as archive:
+        return {each.name.rpartition("/")[2]: archive.extractfile(each).read().decode() for each in archive}
+
+
+def test_what_docker_printed_is_not_interpolated_again(tmp_path: Path) -> None:
+    """Docker leaves keys alone, so a `$` there stays one."""
+    web = {
+        "image": "w:1",
+        "environment": {"PASSWORD": "a$b", "a$b": "c"},
+        "healthcheck": {"test": ["CMD-SHELL", "pg_isready -U $POSTGRES_USER"]},
+        "deploy": {"replicas": 2},
+    }
+
+    stack = json.loads(archived(plan(version="3.1", services={"web": web}))["stack.json"])
+
+    # With `version`, Docker would reject its own output: 3.1 lacks these forms of ports and external networks.
+    assert stack == {
+        "services": {
+            "web": {
+                "image": "w:1",
+                "environment": {"PASSWORD": "a$$b", "a$b": "c"},
+                "healthcheck": {"test": ["CMD-SHELL", "pg_isready -U $$POSTGRES_USER"]},
+                "deploy": {"replicas": 2},
+            }
+        }
+    }
+
+
+def test_secrets_and_configs_are_included(tmp_path: Path) -> None:
+    (tmp_path / "key").write_text("k")
+    (tmp_path / "link").symlink_to("key")
+    secrets = {"key": {"file": str(tmp_path / "link")}}
+    configs = {"site": {"content": "a $5 site"}}
+
+    files = archived(plan(services={"web": {"image": "w:1"}}, secrets=secrets, configs=configs))
+
+    stack = json.loads(files["stack.json"])
+    assert files[stack["secrets"]["key"]["file"].rpartition("/")[2]] == "k"
+    assert files[stack["configs"]["site"]["file"].rpartition("/")[2]] == "a $5 site"
+    assert "content" not in stack["configs"]["site"]
+
+
+def test_images_are_found_under_either_name_of_docker_compose(tmp_path: Path) -> None:
+    found = plan(services={"web": {"build": {"context": "/shop", "dockerfile_inline": "FROM x"}}})
+
+    for name in ("shop-web", "shop_web"):
+        assert image_sources(engine(name), found) == {"shop-web:latest": name}
+
+
+def test_everything_that_is_missing_is_one_line(tmp_path: Path) -> None:
+    services = {"web": {"image": "w:"}, "db": {"image": "db:1"}, "job": {"build": {"context": str(tmp_path)}}}
+    found = plan("TAG is not set", services=services, secrets={"key": {"file": "/no/key"}})
+
+    with pytest.raises(BadStack) as caught:
+        image_sources(engine(), found)
+
+    assert str(caught.value).split("; ") == [
+        "the images w:, db:1 are not in the local engine: pull or build them",
+        f"there is no {tmp_path}/Dockerfile, which the image shop-job is built from",
+        "the secret key: /no/key is not on this machine",
+        "TAG is not set",
+    ]
+
+
+def test_a_port_that_no_task_serves_is_reported_once() -> None:
+    def service(*tasks: tuple[str, str]) -> Any:
+        return SimpleNamespace(tasks=lambda: [{"Status": {"State": state, "Err": error}} for state, error in tasks])
+
+    dead = "nothing listens on published port 8443/tcp"
+    stack = Stack("shop", {"web": service(("running", dead), ("running", dead), ("shutdown", "x")), "db": service()})
+
+    assert caveats_of(stack) == [f"web: {dead}"]
+
+
+@pytest.mark.parametrize(("restart", "state"), [("on-failure", "failed"), ("none", "complete"), ("any", "failed")])
+def test_an_undeclared_one_shot_that_failed_is_quoted(restart: str, state: str) -> None:
+    with MemorySwarm() as swarm:
+        setup = swarm.add("setup", restart=restart, state=state)
+        setup.last_words = lambda lines: ["no database", "giving up"]
+
+        caveats = caveats_of(Stack("shop", {"setup": setup}))
+
+    assert caveats == ["setup failed in the first deploy: no database | giving up"] * (restart == "on-failure")
+
+
+def test_a_stack_gives_its_services_and_is_not_updated_itself() -> None:
+    web: Any = object()
+    stack: Any = Stack("shop", {"web": web})
+
+    assert dict(stack) == {"web": web}
+    with pytest.raises(KeyError, match="stack shop has no service 'db': it has web"):
+        stack["db"]
+    with pytest.raises(AttributeError):
+        stack.update(image="shop:2")

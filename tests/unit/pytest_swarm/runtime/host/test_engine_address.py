@@ -1,0 +1,121 @@
+"""The engine that hosts the clusters is the one that `docker ps` uses."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from pytest_swarm.runtime.host import engine_address as module
+from pytest_swarm.runtime.host.engine_address import EngineAddress, engine_address, engine_environment
+from pytest_swarm.runtime.host.engine_client import DockerUnavailable, connect_host
+from tests.unit.pytest_swarm.fake_engine import PODMAN, engine_at
+
+OWN = "unix:///var/run/docker.sock"
+NODE = f"unix://{tempfile.gettempdir()}/swarm-0badcafe-x/n1/docker.sock"
+
+
+@pytest.fixture
+def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """A home with two contexts, of which `colima` is the current one."""
+    for variable in ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG"):
+        monkeypatch.delenv(variable, raising=False)
+    monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path / "run"))
+    for name, url in (("colima", f"unix://{tmp_path}/colima.sock"), ("staging", "ssh://me@127.0.0.1:1")):
+        meta = tmp_path / ".docker/contexts/meta" / hashlib.sha256(name.encode()).hexdigest() / "meta.json"
+        meta.parent.mkdir(parents=True)
+        meta.write_text(json.dumps({"Name": name, "Endpoints": {"docker": {"Host": url}}}))
+    use(tmp_path, "colima")
+    return tmp_path
+
+
+def use(home: Path, context: str) -> None:
+    (home / ".docker/config.json").write_text(json.dumps({"auths": {}, "currentContext": context}))
+
+
+@pytest.mark.parametrize(
+    ("environment", "expected"),
+    [
+        ({}, EngineAddress("unix://HOME/colima.sock", "colima")),
+        ({"DOCKER_HOST": "tcp://127.0.0.1:1", "DOCKER_CONTEXT": "colima"}, EngineAddress("tcp://127.0.0.1:1")),
+        ({"DOCKER_CONTEXT": "default"}, EngineAddress(OWN)),
+        ({"DOCKER_CONTEXT": "staging"}, EngineAddress("ssh://me@127.0.0.1:1", "staging")),
+        ({"DOCKER_CONFIG": "/nowhere"}, EngineAddress(OWN)),
+        ({"DOCKER_HOST": NODE}, EngineAddress("unix://HOME/colima.sock", "colima")),
+    ],
+    ids=["current", "host first", "variable second", "another machine", "no configuration", "a node"],
+)
+def test_the_order_is_that_of_the_docker_command(
+    home: Path, monkeypatch: pytest.MonkeyPatch, environment: dict[str, str], expected: EngineAddress
+) -> None:
+    monkeypatch.setattr(module, "_SOCKET", Path("/var/run/docker.sock"))
+    for name, value in environment.items():
+        monkeypatch.setenv(name, value)
+
+    address = engine_address()
+
+    assert str(address).replace(str(home), "HOME") == str(expected)
+    chosen = {name: value for name, value in engine_environment().items() if name in ("DOCKER_HOST", "DOCKER_CONTEXT")}
+    assert chosen == ({"DOCKER_CONTEXT": "staging"} if address.context == "staging" else {"DOCKER_HOST": address.url})
+
+
+def test_a_remote_current_context_yields_to_a_local_engine(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    use(home, "staging")
+    monkeypatch.setattr(module, "_SOCKET", home / "docker.sock")
+    assert engine_address().context == "staging"
+
+    (home / "docker.sock").touch()
+
+    assert engine_address() == EngineAddress(f"unix://{home}/docker.sock")
+
+
+def test_rootless_docker_is_found_if_there_is_no_other_engine(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    use(home, "")
+    monkeypatch.setattr(module, "_SOCKET", home / "none.sock")
+    assert engine_address().url == f"unix://{home}/none.sock"
+
+    with engine_at(home / "run/docker.sock") as engine:
+        connect_host().close()
+
+        assert engine.requests
+
+
+def test_an_engine_that_only_the_context_knows_is_used(home: Path) -> None:
+    with engine_at(home / "colima.sock") as engine:
+        connect_host().close()
+
+        assert engine.requests
+
+
+def refusal() -> str:
+    with pytest.raises(DockerUnavailable) as refused:
+        connect_host()
+    assert "\n" not in str(refused.value)
+    return str(refused.value)
+
+
+def test_a_context_without_an_engine_is_named(home: Path) -> None:
+    assert refusal() == (
+        f"cannot connect to the Docker Engine at unix://{home}/colima.sock (Docker context colima): start it, or "
+        "choose another one with docker context use"
+    )
+
+
+def test_a_context_that_is_gone_is_named(home: Path) -> None:
+    use(home, "rootless")
+
+    assert refusal() == ("docker has no context 'rootless': it has colima, staging; choose one with docker context use")
+
+
+@pytest.mark.parametrize("api", ["1.40", "1.41"])
+def test_podman_is_recognised(home: Path, api: str) -> None:
+    """Versions 3 and 4 respond like an old and like a recent Docker."""
+    with engine_at(home / "colima.sock", PODMAN | {"ApiVersion": api}):
+        message = refusal()
+
+    assert message.startswith(f"unix://{home}/colima.sock is Podman 5.4.2, which cannot run cluster nodes: ")
+    assert "install Docker Engine" in message
