@@ -1,4 +1,4 @@
-"""Writes the section of RESULTS.md on the latency during an update.
+"""Writes the section of docs/benchmarks/results.md on the latency during an update.
 
 python -m tests.benchmarks.latency_page FOLDER
 """
@@ -10,9 +10,8 @@ import sys
 import time
 from pathlib import Path
 
-from tests.benchmarks.results import cost_table, docker_of, read_rows, replace_section, system_named, table_of
+from tests.benchmarks.results import PAGE, cost_table, docker_of, read_rows, replace_section, system_named, table_of
 
-PAGE = Path(__file__).with_name("RESULTS.md")
 TITLE = "Latency during an update"
 
 _EXPLAINED = """\
@@ -27,7 +26,7 @@ new cluster.
 - In the mesh, every node reloads its rules and lists its tracked connections for each replaced task. Here, four nodes
   do that at the same moment on the same CPUs, which delays about one request in a hundred. Most of that time goes to
   the four `swarmd` processes: a build that skipped the conntrack dump had no lower p99 (medians of five, in turns).
-- Docker's mesh needs IPVS: see [MESH.md](MESH.md).
+- Docker's mesh needs IPVS: see [mesh.md](mesh.md).
 """
 
 

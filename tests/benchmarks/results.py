@@ -1,6 +1,6 @@
-"""Renders a benchmark run as RESULTS.md, an HTML heat map and results.json.
+"""Renders a benchmark run as Markdown, an HTML heat map and results.json.
 
-python -m tests.benchmarks.results bench-report [--write tests/benchmarks/RESULTS.md]
+python -m tests.benchmarks.results bench-report [--write docs/benchmarks/results.md]
 """
 
 from __future__ import annotations
@@ -24,6 +24,8 @@ from pytest_swarm.cluster.engines import docker_named
 from tests.benchmarks.result_log import FILE_NAME
 
 SCHEMA_FILE = Path(__file__).with_name("results.schema.json")
+PAGES = Path(__file__).parents[2] / "docs" / "benchmarks"
+PAGE = PAGES / "results.md"
 ENGINES = ("orchestrator", "docker")
 Row = Mapping[str, Any]
 
@@ -224,7 +226,7 @@ def _answered(runs: Sequence[Row]) -> str:
 
 
 def markdown(results: Mapping[str, Any]) -> str:
-    """Render RESULTS.md."""
+    """Render docs/benchmarks/results.md."""
     rows, machine = results["rows"], results["machine"]
     day = time.strftime("%Y-%m-%d", time.gmtime(results["created"]))
     setup = [machine["system"], docker_of(rows), f"{machine['processors']} CPUs", f"Python {machine['python']}"]
@@ -239,7 +241,7 @@ def markdown(results: Mapping[str, Any]) -> str:
         "- Without IPVS, Docker's swarm mode publishes ports in host mode. The load then goes to the nodes with a",
         "  running task, polled from the managers five times per second, but not to a killed node (FAULTS.md measures",
         "  that). Scenarios that cannot run in host mode are listed below the table.",
-        "  [MESH.md](MESH.md#planned-changes) has Docker's losses with IPVS.",
+        "  [mesh.md](mesh.md#planned-changes) has Docker's losses with IPVS.",
         "- No row with losses is omitted.",
         "",
         *_section("The correctness matrix", "", matrix_table(rows)),

@@ -1,4 +1,4 @@
-"""Writes the section of RESULTS.md with the table of `swarm-rollout bench`.
+"""Writes the section of docs/benchmarks/results.md with the table of `swarm-rollout bench`.
 
 python -m tests.benchmarks.suite_page FOLDER
 """
@@ -15,9 +15,8 @@ import msgspec
 
 from pytest_swarm.bench.table import Row, cells
 from pytest_swarm.cli.bench import FILE_NAME
-from tests.benchmarks.results import replace_section, table_of
+from tests.benchmarks.results import PAGE, replace_section, table_of
 
-PAGE = Path(__file__).with_name("RESULTS.md")
 TITLE = "The benchmark suite"
 
 
@@ -27,7 +26,7 @@ def main(folder: Path) -> None:
     day = time.strftime("%Y-%m-%d", time.gmtime(results["created"]))
     content = [
         f"Measured on {day} with {results['setup']}.",
-        f"Command: `swarm-rollout bench --repeat {len(rows[0].runs)}`. See [its scenarios](../../docs/bench.md).",
+        f"Command: `swarm-rollout bench --repeat {len(rows[0].runs)}`. See [its scenarios](../bench.md).",
         "",
         *(textwrap.fill(f"- {note}", 120, subsequent_indent="  ") for note in results["notes"]),
         "",

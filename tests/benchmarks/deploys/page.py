@@ -1,4 +1,4 @@
-"""Writes DEPLOYS.md from the latest measurement of each deploy method.
+"""Writes docs/benchmarks/deploys.md from the latest measurement of each deploy method.
 
 python -m tests.benchmarks.deploys.page
 """
@@ -13,11 +13,11 @@ from pathlib import Path
 
 from tabulate import tabulate
 
-from tests.benchmarks.results import docker_of, spread
+from tests.benchmarks.results import PAGES, docker_of, spread
 from tests.benchmarks.watched import Row
 
 FOLDER = Path(__file__).parent
-PAGE = FOLDER.parent / "DEPLOYS.md"
+PAGE = PAGES / "deploys.md"
 MEASURED = FOLDER / "measured"
 """One file per method, so that each can be remeasured separately."""
 SWARM_COMMAND = "docker service update --quiet --image docker-swarm-test:2 web"
@@ -69,7 +69,7 @@ def read_rows(directory: Path) -> dict[str, list[Row]]:
 
 
 def page_of(measured: Mapping[str, Sequence[Row]]) -> str:
-    """Render DEPLOYS.md."""
+    """Render docs/benchmarks/deploys.md."""
     lines = [_line(WAYS[way], rows) for way, rows in measured.items()]
     dates = sorted({row.date for rows in measured.values() for row in rows})
     commands = "\n\n".join(map(_explained, measured))
@@ -108,7 +108,7 @@ def _explained(way: str) -> str:
     compose = FOLDER / "ways" / WAYS[way].folder / "compose.yaml"
     if not compose.exists():
         return text
-    return f"{text}\n\nWith [this compose file](deploys/ways/{WAYS[way].folder}/compose.yaml)."
+    return f"{text}\n\nWith [this compose file](../../tests/benchmarks/deploys/ways/{WAYS[way].folder}/compose.yaml)."
 
 
 def _file(directory: Path, way: str) -> Path:
@@ -118,7 +118,7 @@ def _file(directory: Path, way: str) -> Path:
 _PAGE = """\
 # What a deploy loses
 
-Single-machine deploy methods, measured with [`swarm-rollout watch`](../../docs/watch.md) at 100 requests per second.
+Single-machine deploy methods, measured with [`swarm-rollout watch`](../watch.md) at 100 requests per second.
 Measured {dates} on {machines}.
 The machine ran {host}, and the nodes of the clusters {nodes}.
 Command: `make bench-deploys`; `DEPLOY=nginx` selects one method, and `TIMES=3` reduces the number of runs.
@@ -139,7 +139,7 @@ Causes of the losses:
 
 {commands}
 
-The service manager is [a short script](deploys/service_manager.py) that restarts a process as systemd does: stop, wait
+The service manager is [a short script](../../tests/benchmarks/deploys/service_manager.py) that restarts a process as systemd does: stop, wait
 for the exit, start. With socket activation, it keeps the port open during the restart, so connections queue.
 """
 

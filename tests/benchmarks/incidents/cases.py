@@ -1,4 +1,4 @@
-"""The incidents, each with the causes that a check should name. README.md has the results of the blind run."""
+"""The incidents, each with the causes that a check should name. See docs/benchmarks/incidents.md."""
 
 from __future__ import annotations
 

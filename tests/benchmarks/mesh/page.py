@@ -1,4 +1,4 @@
-"""Writes MESH.md, both engines' losses on a kernel with IPVS, from the latest measurement of each part.
+"""Writes docs/benchmarks/mesh.md, both engines' losses on a kernel with IPVS, from the latest measurement of each part.
 
 python -m tests.benchmarks.mesh.page FOLDER
 """
@@ -16,6 +16,7 @@ from tests.benchmarks.mesh.guest import KERNEL
 from tests.benchmarks.result_log import FILE_NAME
 from tests.benchmarks.results import (
     ENGINES,
+    PAGES,
     Row,
     cost_table,
     docker_of,
@@ -30,7 +31,7 @@ from tests.benchmarks.results import (
 from tests.cluster.proxies.page import all_rows, changes_table
 from tests.cluster.proxies.page import read_rows as read_proxies
 
-PAGE = Path(__file__).parents[1] / "MESH.md"
+PAGE = PAGES / "mesh.md"
 
 
 def article(rows: Sequence[Row]) -> str:
@@ -94,18 +95,18 @@ runs for at least 50 s and until the update completes. Cells with three values s
     "changes": (
         "Planned changes",
         """\
-The scenarios come from [the matrix](RESULTS.md#the-correctness-matrix). Each load lasts as long as its change.""",
+The scenarios come from [the matrix](results.md#the-correctness-matrix). Each load lasts as long as its change.""",
         changes,
     ),
     "names": (
         "DNS during changes",
-        "[RESULTS.md](RESULTS.md#dns-during-changes) explains the columns.",
+        "[results.md](results.md#dns-during-changes) explains the columns.",
         names,
     ),
     "latency": (
         "Latency during an update",
         """\
-The setup is the same as [without IPVS](RESULTS.md#latency-during-an-update). Only the ratios mean anything here.""",
+The setup is the same as [without IPVS](results.md#latency-during-an-update). Only the ratios mean anything here.""",
         lambda rows: table_of(cost_table(rows)),
     ),
 }
@@ -121,7 +122,7 @@ For this page, both engines ran on a User-Mode Linux kernel with IPVS, as a proc
 - Command: `make bench-mesh`; `PART=article` selects one part. Parts that were not measured are omitted.
 - System calls and task startup are ten times slower there, so this page has no resource usage or fault recovery times.
 - Slow startup also widens the interval in which Docker routes to a task that is not yet listening, unless the service
-  has a healthcheck. [RESULTS.md](RESULTS.md#the-correctness-matrix) has the native kernel's losses, without the mesh.
+  has a healthcheck. [results.md](results.md#the-correctness-matrix) has the native kernel's losses, without the mesh.
 - An invalid run does not cover the whole change, so it may undercount losses.
 """
 
@@ -145,7 +146,7 @@ def main(folder: Path) -> None:
 
 _PROXIES_EXPLAINED = """\
 Clients reach the proxy through the mesh, and nginx reaches the service at its virtual IP. Otherwise the setup is the
-same as [without IPVS](RESULTS.md#behind-a-real-proxy)."""
+same as [without IPVS](results.md#behind-a-real-proxy)."""
 
 
 def _measured(folder: Path, docker: str) -> str:

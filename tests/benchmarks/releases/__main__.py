@@ -1,4 +1,4 @@
-"""Checks pairs of real releases, and writes tests/benchmarks/RELEASES.md."""
+"""Checks pairs of real releases, and writes docs/benchmarks/releases.md."""
 
 from __future__ import annotations
 
@@ -17,9 +17,10 @@ from tests.benchmarks.releases.pairs import FOLDER, PAIRS, Pair
 from tests.benchmarks.releases.programs import ProgramError
 from tests.benchmarks.releases.scoring import score
 from tests.benchmarks.releases.truth import establish
+from tests.benchmarks.results import PAGES
 from tests.benchmarks.watched import machine_named
 
-PAGE = FOLDER.parent / "RELEASES.md"
+PAGE = PAGES / "releases.md"
 MODES = ("images", "truth", "root", "recorded", "page")
 
 

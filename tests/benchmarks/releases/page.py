@@ -1,4 +1,4 @@
-"""Renders RELEASES.md from the stored results. Pure."""
+"""Renders docs/benchmarks/releases.md from the stored results. Pure."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def page_of(results: Mapping[str, Measured]) -> str:
     period = " to ".join(dict.fromkeys(dates[:1] + dates[-1:]))
     machines = describe_machines([check.machine for check in checks])
     applications = [
-        {"application": f"[{each.title}](releases/applications/{each.name}/compose.yml)", "stack": each.stack}
+        {"application": f"[{each.title}](../../tests/benchmarks/releases/applications/{each.name}/compose.yml)", "stack": each.stack}
         for each in dict.fromkeys(pair.application for pair in known)
     ]
     return _PAGE.format(
@@ -92,7 +92,7 @@ def _details(pair: Pair, measured: Measured) -> Iterator[str]:
     if truth:
         yield "\n" + _table([_break_row(each) for each in truth[:_BREAKS_SHOWN]])
     if len(truth) > _BREAKS_SHOWN:
-        yield f"\n[{len(truth) - _BREAKS_SHOWN} more](releases/measured/{pair.name}.json) are not shown."
+        yield f"\n[{len(truth) - _BREAKS_SHOWN} more](../../tests/benchmarks/releases/measured/{pair.name}.json) are not shown."
     examples = {(check.engine, check.recorded, score(truth, check)): check for check in measured.checks}
     for (engine, recorded, result), check in sorted(examples.items()):
         if result is not Score.PASSED:
@@ -135,7 +135,7 @@ _PAGE = """\
 
 Whether `swarm-rollout skew` finds the releases of real applications that break the version beside them, without being
 told where. These checks use our browser walk or our own tests. On work that it had not seen, the check
-[did worse](../../docs/version-skew.md#misses-and-false-alarms).
+[did worse](../version-skew.md#misses-and-false-alarms).
 
 {measured}
 Command: `make bench-releases`; `python -m tests.benchmarks.releases --help` shows how to run a part.
@@ -180,7 +180,7 @@ On the overloaded machine, several safe releases got a warning that requests sta
 
 ## The ground truth
 
-[A separate script](releases/truth.py) uses plain Docker and HTTP requests, written with knowledge of each migration. It
+[A separate script](../../tests/benchmarks/releases/truth.py) uses plain Docker and HTTP requests, written with knowledge of each migration. It
 starts the old version, migrates, and starts the new version beside it. It then uses each version alone, uses each on
 what the other wrote or served, and starts the old version again. "Safe" means only that none of this failed: the
 replay found the break of I Hate Money 7.2.1 first, and the script was then extended to confirm it.

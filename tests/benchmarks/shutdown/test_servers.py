@@ -1,4 +1,7 @@
-"""The shutdown check on real servers, each faulty and corrected. `-s` shows each result; README.md has the figures."""
+"""The shutdown check on real servers, each faulty and corrected. `-s` shows each result.
+
+docs/benchmarks/shutdown.md has the figures.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Writes the proxy section of RESULTS.md from the latest measurement of each proxy.
+"""Writes the proxy section of docs/benchmarks/results.md from the latest measurement of each proxy.
 
 python -m tests.cluster.proxies.page
 """
@@ -13,10 +13,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from tests.benchmarks.releases.machines import describe_machines
-from tests.benchmarks.results import ENGINES, docker_of, replace_section, spread, table_of
+from tests.benchmarks.results import PAGE, ENGINES, docker_of, replace_section, spread, table_of
 from tests.benchmarks.watched import Row
 
-PAGE = Path(__file__).parents[2] / "benchmarks" / "RESULTS.md"
 TITLE = "Behind a real proxy"
 MEASURED = Path(os.environ.get("MEASURED", Path(__file__).with_name("measured")))
 """One file per proxy, so that each can be remeasured separately."""
@@ -114,15 +113,15 @@ Losses while a three-replica service changes behind common proxies, at 100 reque
 Measured {dates} with {docker} on {machines}
 Command: `make bench-proxies`; `PROXY=nginx` selects one proxy.
 
-- The client is [`swarm-rollout watch`](../../docs/watch.md). Each change is one sample, whatever its request count.
+- The client is [`swarm-rollout watch`](../watch.md). Each change is one sample, whatever its request count.
 - The service responds after 50 ms. On SIGTERM it exits immediately, dropping in-flight requests.
 - Traefik uses its default settings; nginx, haproxy and Caddy use the configuration that the report suggests.
 - Traefik notices an update up to 15 s late, the others within a second or two. Only Traefik therefore has a row for
   back-to-back updates.
 - Behind Traefik, the orchestrator's stop-first update takes longer, because old tasks run until Traefik stops routing
-  to them. `swarm.drain-idle=0s` [skips this wait](../../docs/orchestrator.md#behind-a-proxy).
+  to them. `swarm.drain-idle=0s` [skips this wait](../orchestrator.md#behind-a-proxy).
 - This kernel lacks IPVS, which Docker's routing mesh and virtual IPs need. Docker therefore resolves the service name
-  to the tasks' addresses for nginx. [MESH.md](MESH.md#behind-a-real-proxy) measures proxies behind the mesh.
+  to the tasks' addresses for nginx. [mesh.md](mesh.md#behind-a-real-proxy) measures proxies behind the mesh.
 
 {table}
 """
