@@ -8,9 +8,19 @@ from __future__ import annotations
 import os
 import sys
 import time
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from tests.benchmarks.results import PAGE, cost_table, docker_of, read_rows, replace_section, system_named, table_of
+from tests.benchmarks.results import (
+    ENGINES,
+    PAGE,
+    cost_table,
+    docker_of,
+    read_rows,
+    replace_section,
+    system_named,
+    table_of,
+)
 
 TITLE = "Latency during an update"
 
@@ -21,20 +31,36 @@ new cluster.
 
 - Docker's swarm mode does not wait for a task without a healthcheck to listen. Its update is shorter by that time, and
   loses the requests that arrive meanwhile.
-- In host mode, the client chooses the node, and notices a stopping task up to 0.2 s late. The orchestrator therefore
-  keeps each old task running for 1 s longer than in the mesh, which is the default.
-- In the mesh, every node reloads its rules and lists its tracked connections for each replaced task. Here, four nodes
-  do that at the same moment on the same CPUs, which delays about one request in a hundred. Most of that time goes to
-  the four `swarmd` processes: a build that skipped the conntrack dump had no lower p99 (medians of five, in turns).
-- Docker's mesh needs IPVS: see [mesh.md](mesh.md).
+- In host mode, the client notices a stopping task up to 0.2 s late, so the orchestrator keeps each old task 1 s longer.
+- In the mesh, every node reloads its rules for each replaced task. Here, four `swarmd` processes do that at once on the
+  same CPUs, which delays about one request in a hundred. Docker's mesh [needs IPVS](mesh.md#latency-during-an-update).
 """
+_HEADS = {
+    "p50 during an update": "p50 ms",
+    "p99 during an update": "p99 ms",
+    "that update": "update s",
+    "its losses": "lost",
+}
+
+
+def latency_table(costs: Sequence[Mapping[str, str]]) -> list[dict[str, str]]:
+    """One line per setup and engine, from the cost table's measures, such as "mesh, quiet: that update"."""
+    lines: dict[tuple[str, str], dict[str, str]] = {}
+    for cost in costs:
+        setup, _, measure = cost["measure"].partition(": ")
+        for engine in ENGINES:
+            if cost[engine] != "-":
+                line = lines.setdefault((setup, engine), {"setup": setup, "engine": engine})
+                line[_HEADS[measure]] = cost[engine]
+    return list(lines.values())
 
 
 def main(folder: Path) -> None:
     rows = read_rows(folder)
     machine = f"{system_named()}, {docker_of(rows)}, {os.cpu_count()} CPUs"
     measured = f"Measured on {time.strftime('%Y-%m-%d')} with {machine}."
-    content = f"{measured} Command: `make bench-latency`.\n\n{_EXPLAINED}\n{table_of(cost_table(rows))}\n"
+    table = table_of(latency_table(cost_table(rows)))
+    content = f"{measured} Command: `make bench-latency`.\n\n{_EXPLAINED}\n{table}\n"
     PAGE.write_text(replace_section(PAGE.read_text(encoding="utf-8"), TITLE, content), encoding="utf-8")
 
 

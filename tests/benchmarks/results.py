@@ -13,7 +13,7 @@ import platform
 import statistics
 import sys
 import time
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
@@ -69,21 +69,41 @@ def matrix_table(rows: Sequence[Row]) -> list[dict[str, str]]:
 
 def _cells(engine: str, runs: Sequence[Row]) -> dict[str, str]:
     measured = [run for run in runs if "sent" in run]
-    keys = [f"{engine}: {name}" for name in ("lost", "failures", "downtime s", "p99 s", "change s")]
+    keys = [f"{engine}: {name}" for name in ("lost", "downtime s", "change s")]
     if not measured:
-        return dict(zip(keys, ["cannot" if runs else "not run", "", "", "", ""], strict=True))
-    classes: dict[str, int] = defaultdict(int)
+        return dict(zip(keys, ["cannot" if runs else "not run", "", ""], strict=True))
+    classes: Counter[str] = Counter()
     for run in measured:
-        for name, count in run["classes"].items():
-            classes[name] += count
+        classes.update(run["classes"])
     invalid = "" if all(run["valid"] for run in measured) else " (invalid)"
     lost = spread([run["lost"] for run in measured], "{:g}") + f" of {measured[0]['sent']}{invalid}"
-    how = ", ".join(f"{count} {name}" for name, count in classes.items() if count)
-    figures = [spread([run[key] for run in measured if run[key] is not None], "{:.2f}") for key in _FIGURES]
-    return dict(zip(keys, [lost, how, *figures], strict=True))
+    figures = [spread([run[key] for run in measured if run[key] is not None], "{:.2f}") for key in ("gap", "change")]
+    return dict(zip(keys, [with_failures(lost, classes), *figures], strict=True))
 
 
-_FIGURES = ("gap", "p99", "change")
+def with_failures(lost: str, failures: Counter[str]) -> str:
+    """Append how the requests failed to a cell that counts them."""
+    counts = (+failures).most_common()
+    if not counts:
+        return lost
+    if len(counts) == 1:
+        return f"{lost}: {counts[0][0]}"
+    return f"{lost}: " + ", ".join(f"{count} {name}" for name, count in counts)
+
+
+def latency_differences(rows: Sequence[Row]) -> list[str]:
+    """List the scenarios in which the engines' p99 latencies differ by more than a tenth."""
+    by_scenario: dict[str, dict[str, list[float]]] = defaultdict(lambda: defaultdict(list))
+    for row in rows:
+        if row["table"] == "matrix" and row.get("p99") is not None:
+            by_scenario[row["scenario"]][row["engine"]].append(row["p99"])
+    lines = []
+    for scenario, by_engine in by_scenario.items():
+        medians = {engine: statistics.median(values) for engine, values in by_engine.items()}
+        if max(medians.values()) > 1.1 * min(medians.values()):
+            figures = " and ".join(f"{median:.2f} s on {engine}" for engine, median in medians.items())
+            lines.append(f"{scenario}: p99 is {figures}")
+    return lines
 
 
 def fault_table(rows: Sequence[Row]) -> list[dict[str, str]]:
@@ -150,6 +170,17 @@ _NAMES = {
 def table_of(lines: Sequence[Mapping[str, str]]) -> str:
     """Format the lines as a Markdown table."""
     return tabulate(lines, headers="keys", tablefmt="github", disable_numparse=True)
+
+
+def narrow_table_of(lines: Sequence[Mapping[str, str]]) -> str:
+    """Format the lines as a table. A column with the same value in every line is stated once, below it."""
+    if len(lines) < 2:
+        return table_of(lines)
+    constant = {head: cell for head, cell in lines[0].items() if all(line[head] == cell for line in lines)}
+    table = table_of([{head: cell for head, cell in line.items() if head not in constant} for line in lines])
+    if not constant:
+        return table
+    return f"{table}\n\nIn every row, " + ", ".join(f"`{head}` is {cell}" for head, cell in constant.items()) + "."
 
 
 def spread(values: Sequence[float], form: str) -> str:
@@ -236,16 +267,12 @@ def markdown(results: Mapping[str, Any]) -> str:
         f"Measured on {day} with {', '.join(filter(None, setup))}.",
         f"Command: `{results['command']}`. Both engines ran on the same nodes, one after the other.",
         "",
-        "- A cell with several runs shows min/median/max.",
-        "- `lost` counts requests with no response or a wrong one. `downtime` is the longest time with no response.",
-        "- Without IPVS, Docker's swarm mode publishes ports in host mode. The load then goes to the nodes with a",
-        "  running task, polled from the managers five times per second, but not to a killed node (FAULTS.md measures",
-        "  that). Scenarios that cannot run in host mode are listed below the table.",
-        "  [mesh.md](mesh.md#planned-changes) has Docker's losses with IPVS.",
-        "- No row with losses is omitted.",
+        "- A cell with several runs shows min/median/max. No row with losses is omitted.",
+        "- Without IPVS, Docker's ports are in [host mode](../engines.md#without-ipvs), which loses less than",
+        "  [its mesh](mesh.md#planned-changes). The load avoids a killed node, unlike in [the fault tests](faults.md).",
         "",
-        *_section("The correctness matrix", "", matrix_table(rows)),
-        *(f"- {line}" for line in reasons(rows)),
+        *_section("The correctness matrix", _MATRIX_EXPLAINED, matrix_table(rows)),
+        *(f"- {line}" for line in (*latency_differences(rows), *reasons(rows))),
         "",
         *_section("Faults", _FAULTS_EXPLAINED, fault_table(rows)),
         *_section("DNS during changes", _NAMES_EXPLAINED, names_table(rows)),
@@ -278,45 +305,38 @@ def _section(title: str, explained: str, lines: Sequence[Mapping[str, str]]) -> 
     """Render a heading, its explanation and its table, or nothing if there are no measurements."""
     if not lines:
         return []
-    return [f"## {title}", "", *([explained, ""] if explained else []), table_of(lines), ""]
+    return [f"## {title}", "", explained, "", narrow_table_of(lines), ""]
 
+
+_MATRIX_EXPLAINED = "The engines' p99 latencies are within a tenth of each other, unless noted below."
 
 _FAULTS_EXPLAINED = """\
 `detected`: the managers mark the node as down, or elect a new leader. `excluded`: no other node routes requests to it.
 `recovered`: all replicas run on the remaining nodes."""
 
 _NAMES_EXPLAINED = """\
-A task on every node queries DNS for the service 20 times per second. The service has no virtual IP
-(`--endpoint-mode dnsrr`), so its name resolves to its tasks. The tasks exit immediately when they are stopped.
+A task on every node queries DNS 20 times per second for a service with `--endpoint-mode dnsrr`, whose tasks exit at
+once when they are stopped.
 
-- `stale`: responses that pointed to a stopped container within their TTL.
-- `stale s`: how long a client that honours the TTL could use such responses, summed over all nodes.
-- `warning`: the shortest time from the last response that listed a container until that container stopped. Only this
-  matters to a client that resolves the name for each connection. It is negative if the record outlived the container,
-  as after every crash.
-- `settled`: the time from the start of the change until every node resolves exactly the running tasks.
-- `unsettled`: the number of runs in which some node never settled."""
+- `stale`: responses that pointed to a stopped container within their TTL. `stale s` is how long a client that honours
+  the TTL could use them, summed over all nodes.
+- `warning`: the shortest time from a container's last listing until it stopped, which is negative after a crash. Only
+  this matters to a client that resolves the name for each connection.
+- `settled`: the time until every node resolves exactly the running tasks. `unsettled` counts runs that never did."""
 
 _COST_EXPLAINED = """\
 `ratio` is the orchestrator's median divided by Docker's. Higher is better for rates, lower for everything else.
 
-- With the orchestrator, a node runs `swarmd` as well as `dockerd`, so it boots more slowly and uses more memory.
-- Three of the four idle nodes are managers. The orchestrator's managers exchange four heartbeats per second, for fast
-  leader failover.
-- Before the orchestrator's leader returns a list, it confirms its leadership with the other managers, so clients never
-  get stale reads. Docker's leader skips this check."""
+The orchestrator's nodes run `swarmd` as well as `dockerd`, and its three managers exchange four heartbeats per second
+for a fast failover. Unlike Docker's, its leader confirms its leadership before each list, so reads are never stale."""
 
 _PORTS_EXPLAINED = """\
 One client sends requests over 16 keep-alive connections for 4 s to one task that responds immediately. Each route runs
-three times, interleaved. CPU is the total of the client and all four nodes.
-
-Without `reuse=safe`, the ingress is worse in every column: it parses each request and opens a new connection to the
-task."""
+three times, interleaved. CPU is the total of the client and all four nodes."""
 
 _SHARED_EXPLAINED = """\
-With `swarm.ingress.reuse=safe`, requests share connections to the task, but some servers handle idle connections badly.
-Ten clients sent sequential requests to such servers for 5 s, at 5 ms per response. Cells show the number of
-responses."""
+Some servers handle the idle connections of `swarm.ingress.reuse=safe` badly. Ten clients sent them requests of 5 ms for
+5 s. Cells count the responses."""
 
 
 def heat_map(rows: Sequence[Row]) -> str:

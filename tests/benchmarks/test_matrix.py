@@ -1,4 +1,4 @@
-"""The correctness matrix of docs/benchmarks/results.md: what each orchestrator loses in each scenario, with its own default ports.
+"""The correctness matrix: what each orchestrator loses in each scenario, with its own default ports.
 
 BENCH=planned omits the faults, and BENCH=full covers all pairs of settings.
 """

@@ -20,6 +20,7 @@ FOLDER = Path(__file__).parent
 PAGE = PAGES / "deploys.md"
 MEASURED = FOLDER / "measured"
 """One file per method, so that each can be remeasured separately."""
+_SOURCES = "../../tests/benchmarks/deploys"
 SWARM_COMMAND = "docker service update --quiet --image docker-swarm-test:2 web"
 
 
@@ -72,13 +73,12 @@ def page_of(measured: Mapping[str, Sequence[Row]]) -> str:
     """Render docs/benchmarks/deploys.md."""
     lines = [_line(WAYS[way], rows) for way, rows in measured.items()]
     dates = sorted({row.date for rows in measured.values() for row in rows})
-    commands = "\n\n".join(map(_explained, measured))
+
     machines = dict.fromkeys(row.machine for rows in measured.values() for row in rows)
     return _PAGE.format(
         table=tabulate(lines, headers="keys", tablefmt="github", disable_numparse=True),
         dates=" to ".join(dict.fromkeys([dates[0], dates[-1]])),
         machines="; ".join(machines),
-        commands=commands,
         host=_docker(rows for way, rows in measured.items() if WAYS[way].folder),
         nodes=_docker(rows for way, rows in measured.items() if not WAYS[way].folder),
     )
@@ -93,7 +93,7 @@ def _line(way: Way, rows: Sequence[Row]) -> dict[str, str]:
     for row in rows:
         kinds.update(row.kinds)
     return {
-        "deploy": way.title,
+        "deploy": _linked(way),
         "lost": spread([row.lost for row in rows], "{:g}"),
         "downtime s": spread([row.gap for row in rows], "{:.2f}"),
         "duration s": spread([row.seconds for row in rows], "{:.1f}"),
@@ -102,13 +102,9 @@ def _line(way: Way, rows: Sequence[Row]) -> dict[str, str]:
     }
 
 
-def _explained(way: str) -> str:
-    """Render a method's commands and the link to its compose file."""
-    text = f"**{WAYS[way].title}**\n\n```sh\n{WAYS[way].command}\n```"
-    compose = FOLDER / "ways" / WAYS[way].folder / "compose.yaml"
-    if not compose.exists():
-        return text
-    return f"{text}\n\nWith [this compose file](../../tests/benchmarks/deploys/ways/{WAYS[way].folder}/compose.yaml)."
+def _linked(way: Way) -> str:
+    """Link a method's title to its script and configuration."""
+    return f"[{way.title}]({_SOURCES}/ways/{way.folder})" if way.folder else way.title
 
 
 def _file(directory: Path, way: str) -> Path:
@@ -121,10 +117,10 @@ _PAGE = """\
 Single-machine deploy methods, measured with [`swarm-rollout watch`](../watch.md) at 100 requests per second.
 Measured {dates} on {machines}.
 The machine ran {host}, and the nodes of the clusters {nodes}.
-Command: `make bench-deploys`; `DEPLOY=nginx` selects one method, and `TIMES=3` reduces the number of runs.
+Command: `make bench-deploys`; `DEPLOY=nginx` selects one method.
 
 Every method deploys the same service, which responds after 50 ms and shuts down gracefully on SIGTERM. Cells with three
-values show min/median/max. Downtime is the longest period without a response.
+values show min/median/max. Each link leads to the method's script.
 
 {table}
 
@@ -135,12 +131,8 @@ Causes of the losses:
 - haproxy reloads in the background and routes to the old container until it is done. Keep that container running for a
   few more seconds.
 
-## The commands
-
-{commands}
-
-The service manager is [a short script](../../tests/benchmarks/deploys/service_manager.py) that restarts a process as systemd does: stop, wait
-for the exit, start. With socket activation, it keeps the port open during the restart, so connections queue.
+The service manager is a script that restarts a process as systemd does. With socket activation, it keeps the port open,
+so connections queue.
 """
 
 

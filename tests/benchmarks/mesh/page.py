@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
+from tests.benchmarks.latency_page import latency_table
 from tests.benchmarks.mesh.guest import KERNEL
 from tests.benchmarks.result_log import FILE_NAME
 from tests.benchmarks.results import (
@@ -22,6 +23,7 @@ from tests.benchmarks.results import (
     docker_of,
     matrix_table,
     names_table,
+    narrow_table_of,
     read_rows,
     reasons,
     replace_section,
@@ -73,23 +75,23 @@ def article(rows: Sequence[Row]) -> str:
 
 def changes(rows: Sequence[Row]) -> str:
     """Render the matrix of planned changes without timings, which the slow kernel distorts."""
-    cells = ("scenario", *(f"{engine}: {what}" for engine in ENGINES for what in ("lost", "failures")))
+    cells = ("scenario", *(f"{engine}: lost" for engine in ENGINES))
     lines = [{cell: line[cell] for cell in cells} for line in matrix_table(rows)]
     return "\n".join([table_of(lines), "", *(f"- {line}" for line in reasons(rows))]).rstrip()
 
 
 def names(rows: Sequence[Row]) -> str:
     """Render the DNS table."""
-    return table_of(names_table(rows))
+    return narrow_table_of(names_table(rows))
 
 
 PARTS: Mapping[str, tuple[str, str, Callable[[Sequence[Row]], str]]] = {
     "article": (
         "The article's run",
         """\
-This repeats the experiment of the article "I tried the Docker swarm", which lost 8 of 500 requests. Three replicas are
-updated while ten clients send one-second requests to one node. An update can outlast 500 requests here, so the load
-runs for at least 50 s and until the update completes. Cells with three values show min/median/max.""",
+The article "I tried the Docker swarm" lost 8 of 500 requests. As there, three replicas are updated while ten clients
+send one-second requests to one node. The load runs for at least 50 s, and until the update completes.
+Cells with three values show min/median/max.""",
         article,
     ),
     "changes": (
@@ -100,14 +102,14 @@ The scenarios come from [the matrix](results.md#the-correctness-matrix). Each lo
     ),
     "names": (
         "DNS during changes",
-        "[results.md](results.md#dns-during-changes) explains the columns.",
+        "The columns are the same as [without IPVS](results.md#dns-during-changes).",
         names,
     ),
     "latency": (
         "Latency during an update",
         """\
-The setup is the same as [without IPVS](results.md#latency-during-an-update). Only the ratios mean anything here.""",
-        lambda rows: table_of(cost_table(rows)),
+The setup is the same as [without IPVS](results.md#latency-during-an-update). Compare only the engines here.""",
+        lambda rows: table_of(latency_table(cost_table(rows))),
     ),
 }
 """By folder: the heading, the explanation, and the function that renders the table."""
@@ -116,13 +118,11 @@ PROXIES = "proxies"
 INTRODUCTION = """\
 # Both orchestrators, with Docker's routing mesh
 
-Docker's swarm mode load-balances published ports and virtual IPs with IPVS, which the benchmark machine's kernel lacks.
-For this page, both engines ran on a User-Mode Linux kernel with IPVS, as a process on that machine.
+Docker's mesh and virtual IPs need IPVS, which [the benchmark machine](results.md) lacks, so both engines ran on a
+User-Mode Linux kernel. Command: `make bench-mesh`; `PART=article` selects one part.
 
-- Command: `make bench-mesh`; `PART=article` selects one part. Parts that were not measured are omitted.
-- System calls and task startup are ten times slower there, so this page has no resource usage or fault recovery times.
-- Slow startup also widens the interval in which Docker routes to a task that is not yet listening, unless the service
-  has a healthcheck. [results.md](results.md#the-correctness-matrix) has the native kernel's losses, without the mesh.
+- System calls and task startup are ten times slower there. That widens the interval in which Docker routes to a task
+  that is not yet listening, unless the service has a healthcheck.
 - An invalid run does not cover the whole change, so it may undercount losses.
 """
 

@@ -13,7 +13,7 @@ from tests.benchmarks.releases import results
 from tests.benchmarks.releases.checks import COMPOSE, arguments_of, run_check
 from tests.benchmarks.releases.images import prepare
 from tests.benchmarks.releases.page import ENGINES, page_of
-from tests.benchmarks.releases.pairs import FOLDER, PAIRS, Pair
+from tests.benchmarks.releases.pairs import PAIRS, Pair
 from tests.benchmarks.releases.programs import ProgramError
 from tests.benchmarks.releases.scoring import score
 from tests.benchmarks.releases.truth import establish

@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from tests.benchmarks.releases.machines import describe_machines
-from tests.benchmarks.results import PAGE, ENGINES, docker_of, replace_section, spread, table_of
+from tests.benchmarks.results import ENGINES, PAGE, docker_of, replace_section, spread, table_of, with_failures
 from tests.benchmarks.watched import Row
 
 TITLE = "Behind a real proxy"
@@ -99,12 +99,10 @@ def _line(proxy: str, change: str, engine: str, rows: Sequence[Row]) -> dict[str
         "proxy": proxy,
         "change": change,
         "engine": engine,
-        "lost": str(sum(row.lost for row in rows)),
-        "sent": str(sum(row.sent for row in rows)),
+        "lost": with_failures(f"{sum(row.lost for row in rows)} of {sum(row.sent for row in rows)}", kinds),
         "lossless runs": f"{sum(not row.lost for row in rows)} of {len(rows)}",
         "change s": spread([row.seconds for row in rows], "{:.0f}"),
         "downtime s": spread([row.gap for row in rows], "{:.2f}"),
-        "failures": ", ".join(f"{count} {kind}" for kind, count in kinds.most_common()),
     }
 
 
@@ -116,12 +114,10 @@ Command: `make bench-proxies`; `PROXY=nginx` selects one proxy.
 - The client is [`swarm-rollout watch`](../watch.md). Each change is one sample, whatever its request count.
 - The service responds after 50 ms. On SIGTERM it exits immediately, dropping in-flight requests.
 - Traefik uses its default settings; nginx, haproxy and Caddy use the configuration that the report suggests.
-- Traefik notices an update up to 15 s late, the others within a second or two. Only Traefik therefore has a row for
-  back-to-back updates.
-- Behind Traefik, the orchestrator's stop-first update takes longer, because old tasks run until Traefik stops routing
-  to them. `swarm.drain-idle=0s` [skips this wait](../orchestrator.md#behind-a-proxy).
-- This kernel lacks IPVS, which Docker's routing mesh and virtual IPs need. Docker therefore resolves the service name
-  to the tasks' addresses for nginx. [mesh.md](mesh.md#behind-a-real-proxy) measures proxies behind the mesh.
+- Traefik notices an update up to 15 s late, the others within a second or two. The orchestrator
+  [waits for that](../orchestrator.md#behind-a-proxy), so its stop-first update takes longer.
+- Without IPVS, Docker has no virtual IPs, so nginx gets the tasks' addresses. [With IPVS](mesh.md#behind-a-real-proxy),
+  it loses requests.
 
 {table}
 """

@@ -15,10 +15,12 @@ from tests.benchmarks.results import (
     collected,
     cost_table,
     fault_table,
+    latency_differences,
     main,
     markdown,
     matrix_table,
     names_table,
+    narrow_table_of,
     ports_table,
     read_rows,
     reasons,
@@ -124,9 +126,20 @@ def test_a_scenario_is_a_line_with_both_engines() -> None:
     update, scale_up = matrix_table(ROWS)
 
     assert update["orchestrator: lost"] == "0 of 500"
-    assert update["docker: lost"] == "8/9/12 of 500"
-    assert update["docker: failures"] == "26 refused, 3 reset"
+    assert update["docker: lost"] == "8/9/12 of 500: 26 refused, 3 reset"
     assert (scale_up["orchestrator: lost"], scale_up["docker: lost"]) == ("not run", "cannot")
+
+
+def test_only_a_latency_that_differs_is_noted() -> None:
+    slower = [{**CELL, "scenario": "drain", "p99": 2.0}, {**CELL, "scenario": "drain", "engine": "docker"}]
+
+    assert latency_differences([*ROWS, *slower]) == ["drain: p99 is 2.00 s on orchestrator and 1.01 s on docker"]
+
+
+def test_a_constant_column_is_stated_once() -> None:
+    head, *_, note = narrow_table_of([{"change": "up", "wrong": "0"}, {"change": "down", "wrong": "0"}]).splitlines()
+
+    assert (head.strip("| "), note) == ("change", "In every row, `wrong` is 0.")
 
 
 def test_an_invalid_run_is_marked_with_its_reason() -> None:

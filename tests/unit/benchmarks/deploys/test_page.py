@@ -1,4 +1,4 @@
-"""The page with the table of deploys: the latest measurement of each method, with its commands."""
+"""The page with the table of deploys: the latest measurement of each method."""
 
 from __future__ import annotations
 
@@ -21,15 +21,14 @@ def test_a_method_that_is_measured_again_replaces_only_its_own_rows(tmp_path: Pa
 
     first, second = [line.split("|")[1:-1] for line in page.splitlines() if line.startswith("| ")][1:]
     assert [cell.strip() for cell in first] == [
-        "`docker compose up` recreates the container",
+        "[`docker compose up` recreates the container](../../tests/benchmarks/deploys/ways/recreate)",
         "0/7/9",
         "0.50/0.50/1.50",
         "2.0",
         "1 of 3",
         "16 refused-no-listener",
     ]
-    assert second[0].strip() == WAYS["nginx"].title
-    assert "```sh\nVERSION=2 docker compose up -d web\n```" in page
+    assert WAYS["nginx"].title in second[0]
 
 
 def test_each_method_shows_how_it_deploys() -> None:

@@ -25,8 +25,8 @@ def row(engine: str, lost: int) -> dict[str, Any]:
 
 
 def test_a_part_that_is_measured_again_replaces_only_itself(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(page, "PAGE", tmp_path / "MESH.md")
-    (tmp_path / "MESH.md").write_text("# Old\n\n## The article's run\n\nold\n\n## Planned changes\n\nkept\n")
+    monkeypatch.setattr(page, "PAGE", tmp_path / "mesh.md")
+    (tmp_path / "mesh.md").write_text("# Old\n\n## The article's run\n\nold\n\n## Planned changes\n\nkept\n")
     (tmp_path / "article").mkdir()
     (tmp_path / "article" / KERNEL).write_text("7.2.13-1\n")
     (tmp_path / "article" / "remark").write_text("It was quiet.\n")
@@ -37,7 +37,7 @@ def test_a_part_that_is_measured_again_replaces_only_itself(tmp_path: Path, monk
 
     page.main(tmp_path)
 
-    text = (tmp_path / "MESH.md").read_text()
+    text = (tmp_path / "mesh.md").read_text()
     ours, theirs = [[cell.strip() for cell in line.split("|")[1:-1]] for line in text.splitlines() if "|" in line][2:]
     assert ours == ["orchestrator", "0", "500", "0", "-", "39", "4", "-"]
     assert theirs == ["docker", "6, 2", "500", "4", "1", "39", "4", f"9 because {LATE}"]

@@ -66,7 +66,9 @@ def test_the_page_keeps_misses_and_false_alarms() -> None:
     )
     assert "`check --engine docker`: found 0 of 1 breaking releases; false alarms in 1 of 3 runs" in page
     assert "passed (2), false alarm (1)" in page
-    assert "missed:\n\n```text\nnothing lost\n" in page
+    assert "| breaks  | missed " in page
+    assert "\n- *missed*: " in page
+    assert "*found*" not in page
 
 
 def test_results_accumulate(tmp_path: Path) -> None:

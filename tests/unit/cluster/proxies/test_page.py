@@ -31,7 +31,7 @@ def test_a_change_that_is_measured_again_replaces_only_its_own_rows(tmp_path: Pa
         ["traefik", SECOND, "docker"],
         ["nginx", FIRST, "docker"],
     ]
-    assert lines[2][3:] == ["30", "6000", "1 of 2", "9/10/12", "0.50", "30 http-error-502"]
+    assert lines[2][3:] == ["30 of 6000: http-error-502", "1 of 2", "9/10/12", "0.50"]
 
 
 def test_the_other_parts_of_the_page_stay() -> None:
