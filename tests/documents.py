@@ -6,11 +6,14 @@ import ast
 import dataclasses
 import functools
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from markdown_it import MarkdownIt
 from markdown_it.token import Token
+
+from tests.archives import extract
+from tests.earlier_code import source_at
 
 CHECKOUT = Path(__file__).parents[1]
 DOCUMENTS = (CHECKOUT / "README.md", *sorted((CHECKOUT / "docs").glob("*.md")))
@@ -40,14 +43,20 @@ def tokens(path: Path) -> tuple[Token, ...]:
     return tuple(MarkdownIt("commonmark").enable("table").parse(path.read_text("utf-8")))
 
 
-def examples(language: str) -> list[Example]:
+def examples(language: str, documents: Iterable[Path] = DOCUMENTS) -> list[Example]:
     """All examples in a language."""
     return [
         Example(path, token.map[0] + 1, language, token.content)
-        for path in DOCUMENTS
+        for path in documents
         for token in tokens(path)
         if token.type == "fence" and token.map and token.info.strip() == language
     ]
+
+
+def examples_at(commit: str, language: str, folder: Path) -> list[Example]:
+    """The examples in the manual of an earlier commit, which is extracted into the folder."""
+    extract(source_at(commit, "", "README.md", "docs"), folder)
+    return examples(language, sorted(folder.rglob("*.md")))
 
 
 def languages() -> set[str]:

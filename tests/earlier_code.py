@@ -1,4 +1,4 @@
-"""Load an earlier version of the orchestrator from the git history."""
+"""Read earlier versions of the project from the git history, and load their orchestrator."""
 
 import importlib
 import subprocess
@@ -21,15 +21,19 @@ THIRD_LEVEL = "bae5aaa9a3a4df07bf8f7b73632527d4e9a03e89"
 """A version at level 3. Clusters that it created must work with every later version."""
 PUBLISHED = "aadecd6586f8b92ce4d1853924952dc366127c77"
 """The version whose interface every later version keeps. Only its identifiers differ, not its wire names."""
+REFERENCES = ("f9e499754e2470ce91f76766da29b724ecf62427", "ed73db28b75c9774fb08c5fe5b5753c268058598")
+"""Versions whose `docs/reference.md` promised every public member, including those that it no longer lists."""
+MANUALS = (OLDEST, PUBLISHED, *REFERENCES)
+"""Versions whose manual users may have copied examples from."""
 PACKAGE = "orchestrator"
 
 
-def source_at(commit: str, path: str) -> bytes:
-    """A tar archive of a project directory at the commit."""
+def source_at(commit: str, path: str, *members: str) -> bytes:
+    """A tar archive of a project directory at the commit, or of only these members of it."""
     git = ["git", "-C", str(CHECKOUT)]
     if subprocess.run([*git, "cat-file", "-e", commit], capture_output=True, check=False).returncode != 0:
         pytest.skip(f"the history of this checkout does not reach back to {commit[:7]}: git fetch --unshallow")
-    return subprocess.run([*git, "archive", f"{commit}:{path}"], capture_output=True, check=True).stdout
+    return subprocess.run([*git, "archive", f"{commit}:{path}", *members], capture_output=True, check=True).stdout
 
 
 def unpack(commit: str, folder: Path) -> Path:

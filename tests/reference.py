@@ -80,14 +80,19 @@ def page() -> str:
     """The text of the page."""
     public = [getattr(pytest_swarm, name) for name in pytest_swarm.__all__]
     exceptions = [each for each in public if issubclass(each, BaseException)]
-    parts = [INTRODUCTION, "## Fixtures", "\n".join(_fixtures())]
+    parts = [INTRODUCTION, "## Fixtures", "\n".join(_item(*fixture) for fixture in _fixtures())]
     parts += [part for each in COMMON for part in _common(each)]
     parts += ["## Exceptions", "\n".join(_exception(each) for each in exceptions)]
     parts += ["## The rest of the API", REST, *filter(None, (_rest(each) for each in public if each not in exceptions))]
     return "\n\n".join(parts) + "\n"
 
 
-def _fixtures() -> list[str]:
+def fixture_types() -> dict[str, str]:
+    """The type of each of the plugin's fixtures, as it is written."""
+    return dict(fixture.code.split(": ") for fixture in _fixtures())
+
+
+def _fixtures() -> list[Member]:
     found = {}
     for node in ast.parse(inspect.getsource(fixtures)).body:
         if not isinstance(node, ast.FunctionDef) or not _is_public(node.name) or node.returns is None:
@@ -99,7 +104,7 @@ def _fixtures() -> list[str]:
         given = node.returns
         if isinstance(given, ast.Subscript) and ast.unparse(given.value) == "Iterator":
             given = given.slice
-        found[node.name] = _item(f"{node.name}: {ast.unparse(given)}", f"{_first_paragraph(node)} Scope: {scope}.")
+        found[node.name] = Member(f"{node.name}: {ast.unparse(given)}", f"{_first_paragraph(node)} Scope: {scope}.")
     # `swarm` and `load` come first: those with an underscore are for special needs.
     return [found[name] for name in sorted(found, key=lambda name: "_" in name)]
 

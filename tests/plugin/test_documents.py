@@ -1,7 +1,7 @@
 """The docs are accurate: every example is run or checked, and every option, name, link and file in them exists.
 
 The examples that need a cluster are run by tests/cluster/test_documents.py. Here each is collected by the plugin with
-its fixtures and markers, and type-checked against the plugin: a renamed method is an error in the example.
+its fixtures and markers; test_example_types.py type-checks them.
 """
 
 from __future__ import annotations
@@ -20,7 +20,6 @@ import yaml
 
 from pytest_swarm import options
 from pytest_swarm.analysis.budget import Budget
-from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.cli.main import _parser
 from pytest_swarm.cli.release.check_config import skew_config
 from pytest_swarm.cli.release.replay_options import LOGIN_VARIABLE
@@ -32,37 +31,7 @@ from tests.documents import CHECKOUT, DOCUMENTS, Example, anchors, commands, exa
 PYTHON = examples("python")
 COMMANDS = commands()
 TARGETS = set(re.findall(r"^([\w-]+):", (CHECKOUT / "Makefile").read_text(), re.M))
-TYPES = {
-    "swarm": "Cluster",
-    "fresh_swarm": "Cluster",
-    "load": "Load",
-    "web": "Service",
-    "order": "Any",
-    "client": "Any",
-}
-# Set per file, not on the command line, so that mypy can reuse its cache from the lint run.
-PRELUDE = """\
-# mypy: allow-untyped-defs, allow-incomplete-defs, allow-untyped-calls, check-untyped-defs, no-strict-optional
-# mypy: disable-error-code="empty-body,no-untyped-def"
-from pathlib import Path
-from typing import Any
-import pytest
-from pytest_swarm.cluster.local import Cluster
-from pytest_swarm import Load
-from pytest_swarm.cluster.service import Service
-"""
-MISUSED = """\
-from pytest_swarm import Cluster, Load
-
-
-def test_update(swarm: Cluster, load: Load) -> None:
-    web = swarm.deploy('shop:1')
-    with load(web, users=5, keep_alife=True) as run:
-        web.update(image='shop:2')
-    reveal_type(run.lost)
-"""
 CHECKED_LANGUAGES = {"python", "console", "yaml", "ini", "toml", ""}
-CALLS_OF_LOAD = {field.name for field in dataclasses.fields(LoadSettings)} | {"through"}
 
 
 def names(values: list[Example]) -> list[str]:
@@ -93,46 +62,6 @@ def test_there_are_examples() -> None:
 
 
 # Python ------------------------------------------------------------------------------------------------------
-
-
-def test_the_python_examples_agree_with_the_types_of_the_plugin(tmp_path: Path) -> None:
-    """Names of methods, attributes and arguments. The public names have types too: a misspelt keyword is an error."""
-    misused = tmp_path / "misused.py"
-    misused.write_text(MISUSED)
-    files = [str(misused)]
-    for example in PYTHON:
-        file = tmp_path / f"{example.name.replace('-', '_')}.py"
-        file.write_text(PRELUDE + annotated(example))
-        files.append(str(file))
-    command = [sys.executable, "-m", "mypy", "--config-file", str(CHECKOUT / "pyproject.toml")]
-    result = subprocess.run([*command, *files], capture_output=True, text=True, timeout=300, check=False, cwd=CHECKOUT)
-    errors = [line for line in result.stdout.splitlines() if ": error: " in line]
-    assert len(errors) == 1, result.stdout + result.stderr
-    assert 'Unexpected keyword argument "keep_alife"' in errors[0]
-    assert 'Revealed type is "int"' in result.stdout.replace("builtins.", ""), result.stdout
-
-
-def annotated(example: Example) -> str:
-    """Annotate the example's fixtures with types, and wrap a fragment in a test function."""
-    tree = ast.parse(example.source)
-    if not example.is_module:
-        parameters = ", ".join(f"{name}: {annotation}" for name, annotation in TYPES.items())
-        body = "\n".join(f"    {line}" for line in example.source.splitlines())
-        return f"def test_piece({parameters}) -> None:\n{body}\n"
-    for node in ast.walk(tree):
-        if isinstance(node, ast.FunctionDef):
-            for argument in node.args.args:
-                if argument.arg in TYPES and argument.annotation is None:
-                    argument.annotation = ast.Name(TYPES[argument.arg])
-    return ast.unparse(tree) + "\n"
-
-
-@pytest.mark.parametrize("example", PYTHON, ids=names(PYTHON))
-def test_the_load_keywords_of_an_example_are_valid(example: Example) -> None:
-    """No type checker covers these keywords."""
-    for node in ast.walk(ast.parse(example.source)):
-        if isinstance(node, ast.Call) and isinstance(node.func, ast.Name) and node.func.id == "load":
-            assert {keyword.arg for keyword in node.keywords} <= CALLS_OF_LOAD, ast.unparse(node)
 
 
 def test_the_fixtures_and_markers_of_the_examples_exist(

@@ -149,6 +149,21 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
     recording_seconds: float = 0.0
     seconds: Annotated[float, Meta(description="How long the control and all replays took.")] = 0.0
 
+    def headline(self) -> str:
+        """Return one line with what failed: routes, the old version's restart, or assets. Empty if nothing did."""
+        clauses = []
+        if self.failures:
+            first = self.failures[0]
+            count = sum(failure.combination is first.combination for failure in self.failures)
+            verb = "fails" if count == 1 else "fail"
+            clauses.append(f"{count} of {len(self.routes)} routes {verb} {self.where(first)}: {first}")
+        if self.restart_failure:
+            clauses.append(f"{self.old} cannot start again after {self.new}: {self.restart_failure}")
+        if self.missing_assets and not clauses:
+            assets = "1 asset" if len(self.missing_assets) == 1 else f"{len(self.missing_assets)} assets"
+            clauses.append(f"{self.new} lacks {assets} that pages of {self.old} load: {self.missing_assets[0]}")
+        return "; ".join(clauses)
+
     def metrics(self) -> Mapping[str, float]:
         failed = len(self.routes) if self.restart_failure else len(self.failing_rows())
         return {"routes_failed": failed, "assets_missing": len(self.missing_assets)}
