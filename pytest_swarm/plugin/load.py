@@ -42,9 +42,9 @@ class LoadRun(Run):
         caller = sys._getframe(1)
         self._with_block = TracebackType(None, caller, caller.f_lasti, caller.f_lineno)
         super().__exit__(kind, error, trace)
-        if self.gaps and self._fails_unproven:
+        if self.unproven_reasons and self._fails_unproven:
             raise InvalidRun(self.explain())
-        if self.gaps:
+        if self.unproven_reasons:
             warn(f"{self.name} is {self.verdict}; --swarm-fail-unproven makes this a failure", self.location)
 
     @property

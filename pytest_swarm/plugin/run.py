@@ -42,20 +42,6 @@ class Run:
         self.results: Path = config.results
         self.budget: Budget = config.budget
         self.settings: LoadSettings = measurement.workload
-        self.control: Control = Control.of([])
-        """The requests to the control target, a static server that shows whether the host was overloaded."""
-        self.verdicts: list[Verdict] = []
-        """Each limit of the budget, with the measured value."""
-        self.violations: list[str] = []
-        """Why the run is invalid."""
-        self.gaps: list[str] = []
-        """Why a valid run proves nothing about the change."""
-        self.doubt: str = ""
-        """The caveat in the verdict, if any."""
-        self.unproven: list[str] = []
-        """What the run could not check."""
-        self.causes: tuple[Finding, ...] = ()
-        """Why requests were lost, and how to prevent it."""
 
     def __enter__(self) -> Self:
         __tracebackhide__ = True
@@ -68,10 +54,6 @@ class Run:
             self._measurement.target.abort(error)
             return
         result = self._result = self._measurement.finish(self._outcome)
-        self.control, self.verdicts, self.causes = result.control, list(result.verdicts), result.causes
-        self.violations, self.gaps = result.messages(Severity.INVALID), result.messages(Severity.UNPROVEN)
-        self.doubt = "; ".join(result.messages(Severity.CAVEAT))
-        self.unproven = result.messages(Severity.NOTE, Severity.CAVEAT)
         if result.status in self._invalid:
             raise InvalidRun(self.explain())
         if result.broken:
@@ -94,6 +76,47 @@ class Run:
     def ledger(self) -> Ledger:
         """Every request and its outcome. Raises RuntimeError while the load is running."""
         return self.result.ledger
+
+    @property
+    def control(self) -> Control:
+        """The requests to the control target, a static server that shows whether the host was overloaded."""
+        return self.result.control if self.has_ended else Control.of([])
+
+    @property
+    def verdicts(self) -> list[Verdict]:
+        """Each limit of the budget, with the measured value."""
+        return list(self.result.verdicts) if self.has_ended else []
+
+    @property
+    def causes(self) -> tuple[Finding, ...]:
+        """Why requests were lost, and how to prevent it."""
+        return self.result.causes if self.has_ended else ()
+
+    @property
+    def violations(self) -> list[str]:
+        """Why the run is invalid."""
+        return self._messages(Severity.INVALID)
+
+    @property
+    def unproven_reasons(self) -> list[str]:
+        """Why a valid run proves nothing about the change. Its older name is `gaps`."""
+        return self._messages(Severity.UNPROVEN)
+
+    @property
+    def not_checked(self) -> list[str]:
+        """What the run could not check. Its older name is `unproven`."""
+        return self._messages(Severity.NOTE, Severity.CAVEAT)
+
+    gaps = unproven_reasons
+    unproven = not_checked
+
+    @property
+    def doubt(self) -> str:
+        """The caveat in the verdict, if any."""
+        return "; ".join(self._messages(Severity.CAVEAT))
+
+    def _messages(self, *severities: Severity) -> list[str]:
+        return self.result.messages(*severities) if self.has_ended else []
 
     @property
     def operations(self) -> list[Operation]:
@@ -130,7 +153,7 @@ class Run:
     @property
     def broken(self) -> list[Verdict]:
         """The limits of the budget that the run exceeded."""
-        return [each for each in self.verdicts if not each.is_kept]
+        return [verdict for verdict in self.verdicts if not verdict.is_kept]
 
     @property
     def update_seconds(self) -> float:

@@ -95,7 +95,6 @@ class ShutdownAfterTest:
     def _add_result(self, run: LoadRun) -> None:
         self._checked.append(run)
         run._result = self._check.add_to(run.result, run.service, run.entrance)
-        run.verdicts = list(run.result.verdicts)
 
     def _verdict_on(self, audit: ShutdownAudit) -> Verdict | None:
         limit = self._budget().limits.get(ABANDONED_KEY)

@@ -118,6 +118,11 @@ class DnsLedger:
         return "\n".join([self.summary, *watchers, *(str(fault) for fault in self.faults[:most])])
 
     @property
+    def outages(self) -> int:
+        """The number of periods in which a watcher received no address. Its older name is `gaps`."""
+        return self.gaps
+
+    @property
     def summary(self) -> str:
         """The results in one line."""
         lead = self.shortest_warning
