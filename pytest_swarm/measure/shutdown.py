@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import enum
 from collections.abc import Collection
 
 from msgspec import structs
@@ -23,30 +24,50 @@ _START_SECONDS = 2.0
 """The tasks have already served the load."""
 
 
+class StopTarget(enum.Enum):
+    """What the check stops. If the budget has the key `abandoned`, it is always TASK_OR_COPY."""
+
+    TASK = enum.auto()
+    """A running task. A version that no longer runs is not tested, because a copy takes seconds to start."""
+    TASK_OR_COPY = enum.auto()
+    COPY = enum.auto()
+    """Only a private copy, because the service's tasks may still be inspected."""
+
+
 @dataclasses.dataclass
 class ShutdownAfterLoads:
     """Tests each version once, after all loads of a test or a command have ended."""
 
     swarm: Swarm
-    obstacle: str = ""
-    """Why no task may be stopped."""
     is_turned_off: bool = False
     lasting: Collection[Service] = ()
     """The services that are still used afterwards, whose tasks must keep running."""
-    spares_tasks: bool = False
-    """Whether the tasks may still be inspected, so that copies stand in for them unless the budget needs the check."""
-    starts_copies: bool = False
-    """Whether a version that no longer runs is started again even if the budget does not need it."""
     _audits: list[tuple[Spec, Traffic, ShutdownAudit]] = dataclasses.field(default_factory=list)
 
-    def add_to(self, result: Result, measured: Service, entrance: Service) -> Result:
-        """Return the result with the audit, and with the verdict on `abandoned` if its budget has that key."""
+    def add_to(
+        self,
+        result: Result,
+        measured: Service,
+        entrance: Service,
+        *,
+        target: StopTarget = StopTarget.TASK,
+        obstacle: str = "",
+    ) -> Result:
+        """Return the result with the audit, and with the verdict on `abandoned` if its budget has that key.
+
+        `obstacle` is the reason why nothing may be stopped, if there is one.
+        """
         limit = result.config.budget.limits.get(ABANDONED_KEY)
         changed = [service for service in dict.fromkeys([measured, *self.swarm.services]) if _changed(service, result)]
         if limit is None and (self.is_turned_off or not changed):
             return result
         service = changed[0] if changed else measured
-        audit = self._audit(result, service, measured, entrance, is_required=limit is not None)
+        if limit is not None:
+            target = StopTarget.TASK_OR_COPY
+        if reason := self._obstacle_for(service, is_required=limit is not None) or obstacle:
+            audit = ShutdownAudit(service=service.name, not_tested=reason)
+        else:
+            audit = self._audit(result, service, measured, entrance, target)
         audit = structs.replace(audit, other_services=tuple(other.name for other in changed[1:]))
         verdicts = result.verdicts
         if limit is not None:
@@ -54,10 +75,8 @@ class ShutdownAfterLoads:
         return dataclasses.replace(result, verdicts=verdicts, audits=structs.replace(result.audits, shutdown=audit))
 
     def _audit(
-        self, result: Result, service: Service, measured: Service, entrance: Service, *, is_required: bool
+        self, result: Result, service: Service, measured: Service, entrance: Service, target: StopTarget
     ) -> ShutdownAudit:
-        if reason := self._obstacle_for(service, is_required=is_required):
-            return ShutdownAudit(service=service.name, not_tested=reason)
         try:
             old, spec = _versions(service, result)
         except check_errors() as error:
@@ -73,8 +92,8 @@ class ShutdownAfterLoads:
         subject = Subject(
             service,
             spec,
-            may_stop_tasks=service not in self.lasting and (is_required or not self.spares_tasks),
-            may_begin_with_copy=is_required or self.starts_copies or self.spares_tasks,
+            may_stop_tasks=service not in self.lasting and target is not StopTarget.COPY,
+            may_begin_with_copy=target is not StopTarget.TASK,
             start_seconds=_START_SECONDS,
         )
         audit = self._check(subject, traffic)
@@ -102,7 +121,7 @@ class ShutdownAfterLoads:
             return "the service was removed before the end of the test"
         if service in self.lasting and not is_required:
             return "the service outlives the test; with the budget key abandoned, a copy of it is tested"
-        return self.obstacle
+        return ""
 
 
 def _changed(service: Service, result: Result) -> bool:

@@ -14,7 +14,7 @@ from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY, Budget, Verdict, breach_report
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.swarm import Swarm, shutdown_checks_of
-from pytest_swarm.measure.shutdown import ShutdownAfterLoads
+from pytest_swarm.measure.shutdown import ShutdownAfterLoads, StopTarget
 from pytest_swarm.plugin.load import LoadRun, warn
 from pytest_swarm.plugin.run import BudgetBroken, Run
 from pytest_swarm.plugin.stash import session_of
@@ -62,11 +62,10 @@ class ShutdownAfterTest:
 
     def after_failure(self, error: Exception) -> None:
         """If stopping tasks broke a load's budget, add to the error whether the new version would do the same."""
-        self._check.spares_tasks = True
         for run in self._pending():
             has_lost_at_stops = any(cause.stopped_images for cause in run.causes)
             if run._breach is error and (has_lost_at_stops or ABANDONED_KEY in run.budget.limits):
-                self._add_result(run)
+                self._add_result(run, target=StopTarget.COPY)
                 error.args = (breach_report(run.broken, run.explain()),)
 
     def after_teardown(self) -> None:
@@ -75,13 +74,9 @@ class ShutdownAfterTest:
         Raises BudgetBroken for a load that ended in the teardown of a fixture.
         """
         __tracebackhide__ = True
-        if not self._has_passed:
-            self._check.obstacle = "the test did not pass"
-        elif not self._session.another_test_follows and self._session.wants_to_keep_cluster():
-            self._check.obstacle = "the cluster is kept, with the test's services as they are"
         runs = self._pending()
         for run in runs:
-            self._add_result(run)
+            self._add_result(run, obstacle=self._obstacle_after_teardown())
             audit = run.result.audits.shutdown
             if audit is not None and audit.fault is not None and ABANDONED_KEY not in run.budget.limits:
                 warn(f"{audit.explain()}\nThe budget key abandoned=0 makes this a failure.", run.location)
@@ -89,12 +84,19 @@ class ShutdownAfterTest:
         if self._has_passed:
             _require_kept(runs)
 
+    def _obstacle_after_teardown(self) -> str:
+        if not self._has_passed:
+            return "the test did not pass"
+        if not self._session.another_test_follows and self._session.wants_to_keep_cluster():
+            return "the cluster is kept, with the test's services as they are"
+        return ""
+
     def _pending(self) -> list[LoadRun]:
         return [run for run in self._runs() if isinstance(run, LoadRun) and run not in self._checked]
 
-    def _add_result(self, run: LoadRun) -> None:
+    def _add_result(self, run: LoadRun, *, target: StopTarget = StopTarget.TASK, obstacle: str = "") -> None:
         self._checked.append(run)
-        run._result = self._check.add_to(run.result, run.service, run.entrance)
+        run._result = self._check.add_to(run.result, run.service, run.entrance, target=target, obstacle=obstacle)
 
     def _verdict_on(self, audit: ShutdownAudit) -> Verdict | None:
         limit = self._budget().limits.get(ABANDONED_KEY)

@@ -8,7 +8,7 @@ import pytest
 
 from pytest_swarm import Cluster, Healthcheck, Load, LoadRun, Service, ShutdownAudit, ShutdownNotTested
 from pytest_swarm.cluster.service_spec import with_container
-from pytest_swarm.measure.shutdown import ShutdownAfterLoads
+from pytest_swarm.measure.shutdown import ShutdownAfterLoads, StopTarget
 from tests.cluster.conftest import COMMAND, NEXT_IMAGE, QUICK
 
 pytestmark = pytest.mark.cluster
@@ -52,8 +52,8 @@ def running_tasks(service: Service) -> set[str]:
     return {task["ID"] for task in service.tasks() if task["Status"]["State"] == "running"}
 
 
-def audit_after(run: LoadRun, check: ShutdownAfterLoads) -> ShutdownAudit:
-    return check.add_to(run.result, run.service, run.entrance).audits.shutdown
+def audit_after(run: LoadRun, check: ShutdownAfterLoads, target: StopTarget = StopTarget.TASK) -> ShutdownAudit:
+    return check.add_to(run.result, run.service, run.entrance, target=target).audits.shutdown
 
 
 @pytest.mark.gate
@@ -86,7 +86,7 @@ def test_the_new_version_is_tested_although_it_was_rolled_back(
     tasks = running_tasks(web)
 
     assert "no task runs this version" in audit_after(run, ShutdownAfterLoads(swarm)).not_tested
-    audit = audit_after(run, ShutdownAfterLoads(swarm, starts_copies=True))
+    audit = audit_after(run, ShutdownAfterLoads(swarm), StopTarget.TASK_OR_COPY)
 
     assert (audit.image, audit.fault.code) == (NEXT_IMAGE, "exits-at-once")
     assert running_tasks(web) == tasks

@@ -13,7 +13,7 @@ from pytest_swarm.load.generator import InvalidRun, LoadFailed, Overloaded
 from pytest_swarm.load.node_targets import resolve_url
 from pytest_swarm.load.proxy_route import wait_for_route
 from pytest_swarm.measure.result import Result
-from pytest_swarm.measure.shutdown import ShutdownAfterLoads
+from pytest_swarm.measure.shutdown import ShutdownAfterLoads, StopTarget
 from pytest_swarm.release.skew.core.check import Check
 from pytest_swarm.release.skew.core.control import establish, record
 from pytest_swarm.release.skew.core.stages import Stages
@@ -47,14 +47,14 @@ def _measure(deployment: Deployment, config: CheckConfig, reporter: Reporter) ->
 
 
 def _with_shutdown(result: Result, deployment: Deployment, reporter: Reporter) -> Result:
-    check = ShutdownAfterLoads(
-        deployment.swarm,
+    options = reporter.session.options
+    return ShutdownAfterLoads(deployment.swarm, is_turned_off=options.no_shutdown_check).add_to(
+        result,
+        deployment.service,
+        deployment.through or deployment.service,
+        target=StopTarget.TASK_OR_COPY if options.keep == "never" else StopTarget.COPY,
         obstacle="the release failed" if result.change.failure else "",
-        is_turned_off=reporter.session.options.no_shutdown_check,
-        spares_tasks=reporter.session.options.keep != "never",
-        starts_copies=True,
     )
-    return check.add_to(result, deployment.service, deployment.through or deployment.service)
 
 
 @contextlib.contextmanager

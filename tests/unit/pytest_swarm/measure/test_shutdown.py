@@ -9,6 +9,7 @@ import pytest
 
 from pytest_swarm import Result, ShutdownAudit
 from pytest_swarm.analysis.audits.shutdown import ShutdownFault, TaskStop
+from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.causes import Cause, Finding
 from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.measure import shutdown
@@ -63,9 +64,9 @@ def update(fates: dict[int, str] | None = None) -> Result:
     return load_run(ledger, [operation])
 
 
-def checked(result: Result, measured: FakeService, *others: FakeService) -> Result:
+def checked(result: Result, measured: FakeService, *others: FakeService, **keywords: object) -> Result:
     swarm = SimpleNamespace(services=[*others, measured], network="network", nodes=[SimpleNamespace(address="n1")])
-    return shutdown.ShutdownAfterLoads(swarm).add_to(result, measured, measured)
+    return shutdown.ShutdownAfterLoads(swarm).add_to(result, measured, measured, **keywords)
 
 
 @pytest.mark.parametrize(
@@ -82,6 +83,46 @@ def test_the_version_that_the_load_introduced_is_tested(faulty: set[str], histor
     web = FakeService("web", ("web:1", BEFORE), *history)
 
     assert checked(update(), web).audits.shutdown.image == tested
+
+
+@pytest.mark.parametrize(
+    ("target", "budget", "may_stop_tasks", "may_begin_with_copy"),
+    [
+        (shutdown.StopTarget.TASK, {}, True, False),
+        (shutdown.StopTarget.TASK_OR_COPY, {}, True, True),
+        (shutdown.StopTarget.COPY, {}, False, True),
+        (shutdown.StopTarget.TASK, {"abandoned": 0}, True, True),
+        (shutdown.StopTarget.COPY, {"abandoned": 0}, True, True),
+    ],
+)
+def test_the_target_decides_what_is_stopped_unless_the_budget_needs_the_check(
+    monkeypatch: pytest.MonkeyPatch,
+    target: shutdown.StopTarget,
+    budget: dict[str, int],
+    may_stop_tasks: bool,
+    may_begin_with_copy: bool,
+) -> None:
+    permissions = []
+
+    def check(swarm: object, subject, traffic: object) -> SimpleNamespace:
+        permissions.append((subject.may_stop_tasks, subject.may_begin_with_copy))
+        return SimpleNamespace(run=lambda: ShutdownAudit(service="web"))
+
+    monkeypatch.setattr(shutdown, "ShutdownCheck", check)
+    result = update()
+    result = dataclasses.replace(result, config=dataclasses.replace(result.config, budget=Budget.of(budget)))
+
+    checked(result, FakeService("web", ("web:1", BEFORE), ("web:2", DURING)), target=target)
+
+    assert permissions == [(may_stop_tasks, may_begin_with_copy)]
+
+
+def test_an_obstacle_is_reported_instead_of_a_check(faulty: set[str]) -> None:
+    web = FakeService("web", ("web:1", BEFORE), ("web:2", DURING))
+
+    assert checked(update(), web, obstacle="it failed").audits.shutdown == ShutdownAudit(
+        service="web", not_tested="it failed"
+    )
 
 
 def test_nothing_is_tested_without_a_change_or_after_a_mere_fault(faulty: set[str]) -> None:
