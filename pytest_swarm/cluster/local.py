@@ -6,7 +6,7 @@ import contextlib
 import functools
 import itertools
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Unpack, cast
 
@@ -322,6 +322,16 @@ def persistent_cluster(
 def _boot(plan: BootPlan, progress: Progress) -> Cluster:
     with progress.durations.of("boot"):
         return Cluster(plan, boot(plan, progress), progress)
+
+
+def note_given_images(cluster: Cluster, tags: Iterable[str]) -> None:
+    """Record that the user supplied these images to the nodes. A method would become part of the public interface."""
+    cluster._given_images.update(tags)
+
+
+def during_test(cluster: Cluster) -> contextlib.AbstractContextManager[None]:
+    """Return a context in which new networks, secrets, configs and volumes belong to the test, for `reset`."""
+    return cluster._resources.during_test()
 
 
 @contextlib.contextmanager

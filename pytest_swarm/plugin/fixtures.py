@@ -149,6 +149,7 @@ def _boot(
     reuse: str | None,
 ) -> Iterator[Cluster]:
     from pytest_swarm.cluster.images.services import find_images
+    from pytest_swarm.cluster.local import note_given_images
     from pytest_swarm.cluster.reuse import CannotReuse
     from pytest_swarm.session.clusters import session_cluster
 
@@ -161,7 +162,7 @@ def _boot(
                 session.notes += filter(None, [new.engine.header_note()])
                 session.progress.clear()
                 if _is_local(new):
-                    new._given_images.update(found)
+                    note_given_images(new, found)
                 yield new
         except CannotReuse as error:
             raise pytest.fail.Exception(f"--swarm-reuse is {reuse!r}: {error}", pytrace=False) from None
@@ -303,6 +304,7 @@ def _isolate(request: pytest.FixtureRequest) -> Iterator[None]:
     if "swarm" not in request.fixturenames:
         yield
         return
+    from pytest_swarm.cluster.local import during_test
     from pytest_swarm.plugin.shutdown import ShutdownAfterTest
 
     cluster: Cluster | ExistingSwarm = request.getfixturevalue("swarm")
@@ -316,7 +318,7 @@ def _isolate(request: pytest.FixtureRequest) -> Iterator[None]:
         item = request.node
         shutdown = ShutdownAfterTest(item, cluster, before, lambda: ended_runs(item), lambda: budget_of(item))
         item.stash[SHUTDOWN_KEY] = shutdown
-        with cluster._resources.during_test() if _is_local(cluster) else contextlib.nullcontext():
+        with during_test(cluster) if _is_local(cluster) else contextlib.nullcontext():
             yield
         try:
             shutdown.after_teardown()
