@@ -8,7 +8,7 @@ from __future__ import annotations
 import dataclasses
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from pytest_swarm.analysis.budget import BadBudget, format_figure, is_figure, read_limit, require_in_baselines, unit_of
 from pytest_swarm.analysis.scenario_names import name_of_format_1
@@ -122,8 +122,16 @@ def parse_tolerances(text: str) -> Mapping[str, Tolerance]:
     return tolerances
 
 
-def compare(then: Mapping[str, Figures], now: Mapping[str, Figures], tolerances: Mapping[str, Tolerance]) -> Comparison:
+def compare(
+    then: Mapping[str, Figures],
+    now: Mapping[str, Figures],
+    tolerances: Mapping[str, Tolerance],
+    measures: Callable[[str, str], bool] | None = None,
+) -> Comparison:
+    """Compare the runs that both have. If `measures(run, key)` is false, that metric does not apply to that run."""
     rows = [row for run in now if run in then for row in _rows(run, then[run], now[run], tolerances)]
+    if measures is not None:
+        rows = [row for row in rows if measures(row.run, row.key)]
     return Comparison(
         rows=tuple(rows),
         only_now=tuple(run for run in now if run not in then),

@@ -153,7 +153,7 @@ class Benchmark:
         """Print the table, write the reports, and return the exit status."""
         session, rows = self._session, [row for row in self._rows if row.runs or row.errors]
         problems = [*failures(rows), *self._errors]
-        session.has_failed = self._has_regressed() or bool(problems) or not is_complete
+        session.has_failed = has_regressed(session, self._measures) or bool(problems) or not is_complete
         overview = Overview(self._setup(), list(map(cells, rows)), [*self._plan.notes(), *problems])
         self._console.result(["", *overview_lines(overview), ""])
         self._write_json(rows, overview, is_complete)
@@ -162,14 +162,9 @@ class Benchmark:
             self._console.result([f"Locust's reports: {session.options.report_dir}/*/load1/locust.html"])
         return FAILED if session.has_failed else PASSED
 
-    def _has_regressed(self) -> bool:
+    def _measures(self, run: str, key: str) -> bool:
         """A tolerance for DNS or failover applies only to the scenarios that measure them."""
-        has_regressed(self._session)
-        if (comparison := self._session.comparison) is None:
-            return False
-        rows = tuple(row for row in comparison.rows if self._scenario_of[row.run].measures(row.key))
-        self._session.comparison = dataclasses.replace(comparison, rows=rows)
-        return bool(self._session.comparison.regressions)
+        return self._scenario_of[run].measures(key)
 
     def _setup(self) -> str:
         options, versions = self._plan.options, {each.docker_version for each in self._session.clusters.values()}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -96,7 +96,7 @@ def load_baseline(session: Session) -> None:
         session.baseline, session.baseline_format, session.baseline_docker_version = baseline
 
 
-def has_regressed(session: Session) -> bool:
+def has_regressed(session: Session, measures: Callable[[str, str], bool] | None = None) -> bool:
     """Compare the session with its baseline, if any, and return whether a metric rose beyond its tolerance."""
     if session.baseline is None:
         return False
@@ -104,6 +104,6 @@ def has_regressed(session: Session) -> bool:
     ambiguous: tuple[str, ...] = ()
     if session.baseline_format == baseline_store.SHORT_NAMES_FORMAT:
         baseline, ambiguous = with_full_names(baseline, session.tests_with_loads)
-    comparison = compare(baseline, session.figures, session.options.compare_fail)
+    comparison = compare(baseline, session.figures, session.options.compare_fail, measures)
     session.comparison = dataclasses.replace(comparison, ambiguous=ambiguous)
     return bool(session.comparison.regressions)

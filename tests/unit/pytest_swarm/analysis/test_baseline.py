@@ -24,6 +24,14 @@ def compared(now: Figures, tolerances: str = "") -> Comparison:
     return compare({"test load1": THEN}, {"test load1": now}, parse_tolerances(tolerances) if tolerances else {})
 
 
+def test_a_tolerance_applies_only_to_the_runs_that_measure_its_key() -> None:
+    runs = {"update": THEN, "failover": THEN}
+
+    comparison = compare(runs, runs, parse_tolerances("failover:1s"), lambda run, key: key != "failover" or run == key)
+
+    assert [row.run for row in comparison.rows if row.is_regression] == ["failover"]
+
+
 def test_tolerances_are_amounts_or_percent() -> None:
     assert parse_tolerances("lost:0, p99:10%,longest-gap:500ms,ratio:0.01") == {
         "lost": Tolerance(0),
