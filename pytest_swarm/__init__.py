@@ -11,14 +11,29 @@ from typing import TYPE_CHECKING, Any
 from pytest_swarm.compat.finder import install as _install_compat
 
 if TYPE_CHECKING:
+    from pytest_swarm.analysis.audits.acceptance import AcceptanceAudit as AcceptanceAudit
+    from pytest_swarm.analysis.audits.collection import Audits as Audits
+    from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit as OrchestrationAudit
+    from pytest_swarm.analysis.audits.release import ReleaseAudit as ReleaseAudit
+    from pytest_swarm.analysis.audits.replay import ReplayAudit as ReplayAudit
+    from pytest_swarm.analysis.audits.schema import SchemaAudit as SchemaAudit
+    from pytest_swarm.analysis.audits.services import ServicesAudit as ServicesAudit
     from pytest_swarm.analysis.audits.shutdown import ShutdownAudit as ShutdownAudit
+    from pytest_swarm.analysis.audits.shutdown import ShutdownFault as ShutdownFault
+    from pytest_swarm.analysis.audits.shutdown import TaskStop as TaskStop
+    from pytest_swarm.analysis.audits.skew import SkewAudit as SkewAudit
+    from pytest_swarm.analysis.audits.statements import StatementsAudit as StatementsAudit
+    from pytest_swarm.analysis.audits.writes import WritesAudit as WritesAudit
     from pytest_swarm.analysis.budget import BadBudget as BadBudget
     from pytest_swarm.analysis.budget import Budget as Budget
     from pytest_swarm.analysis.entry import Entry as Entry
     from pytest_swarm.analysis.findings import RunFinding as RunFinding
     from pytest_swarm.analysis.ledger import Ledger as Ledger
+    from pytest_swarm.analysis.load_settings.keywords import LoadOptions as LoadOptions
+    from pytest_swarm.analysis.load_settings.keywords import RequestOptions as RequestOptions
     from pytest_swarm.analysis.load_settings.settings import BadLoad as BadLoad
     from pytest_swarm.analysis.phases import Operation as Operation
+    from pytest_swarm.cluster.access import SwarmNode as SwarmNode
     from pytest_swarm.cluster.compose.compose_files import BadStack as BadStack
     from pytest_swarm.cluster.conditions import OperationFailed as OperationFailed
     from pytest_swarm.cluster.dns.ledger import DnsLedger as DnsLedger
@@ -32,6 +47,7 @@ if TYPE_CHECKING:
     from pytest_swarm.cluster.node import Node as Node
     from pytest_swarm.cluster.service import Service as Service
     from pytest_swarm.cluster.service_options import Healthcheck as Healthcheck
+    from pytest_swarm.cluster.service_options import ServiceOptions as ServiceOptions
     from pytest_swarm.cluster.swarm import NoSuchService as NoSuchService
     from pytest_swarm.cluster.swarm import ShutdownNotTested as ShutdownNotTested
     from pytest_swarm.load.generator import InvalidRun as InvalidRun
@@ -46,6 +62,7 @@ if TYPE_CHECKING:
     from pytest_swarm.plugin.version_skew import Recording as Recording
     from pytest_swarm.plugin.version_skew import VersionSwitch as VersionSwitch
     from pytest_swarm.plugin.watch import Watch as Watch
+    from pytest_swarm.plugin.watch import WatchKeywords as WatchKeywords
     from pytest_swarm.release.skew.replay.recording import NothingRecorded as NothingRecorded
     from pytest_swarm.release.stack.release import MigrationFailed as MigrationFailed
     from pytest_swarm.release.stack.release import Release as Release
@@ -54,41 +71,57 @@ if TYPE_CHECKING:
     from pytest_swarm.runtime.host.engine_client import DockerUnavailable as DockerUnavailable
     from pytest_swarm.runtime.values import BadArgument as BadArgument
     from pytest_swarm.runtime.waiting import DeadlineExceeded as DeadlineExceeded
+    from pytest_swarm.verdict.outcome import Status as Status
+
+    __version__: str
 
 _EXPORTS = {
+    "analysis.audits.acceptance": ("AcceptanceAudit",),
+    "analysis.audits.collection": ("Audits",),
+    "analysis.audits.orchestration": ("OrchestrationAudit",),
+    "analysis.audits.release": ("ReleaseAudit",),
+    "analysis.audits.replay": ("ReplayAudit",),
+    "analysis.audits.schema": ("SchemaAudit",),
+    "analysis.audits.services": ("ServicesAudit",),
+    "analysis.audits.shutdown": ("ShutdownAudit", "ShutdownFault", "TaskStop"),
+    "analysis.audits.skew": ("SkewAudit",),
+    "analysis.audits.statements": ("StatementsAudit",),
+    "analysis.audits.writes": ("WritesAudit",),
     "analysis.budget": ("BadBudget", "Budget"),
     "analysis.entry": ("Entry",),
     "analysis.findings": ("RunFinding",),
     "analysis.ledger": ("Ledger",),
+    "analysis.load_settings.keywords": ("LoadOptions", "RequestOptions"),
+    "analysis.load_settings.settings": ("BadLoad",),
     "analysis.phases": ("Operation",),
-    "analysis.audits.shutdown": ("ShutdownAudit",),
+    "cluster.access": ("SwarmNode",),
+    "cluster.compose.compose_files": ("BadStack",),
     "cluster.conditions": ("OperationFailed",),
-    "cluster.node": ("Node",),
-    "cluster.service": ("Service",),
-    "cluster.service_options": ("Healthcheck",),
-    "cluster.swarm": ("NoSuchService", "ShutdownNotTested"),
     "cluster.dns.ledger": ("DnsLedger",),
     "cluster.dns.watcher": ("DnsWatch",),
+    "cluster.existing": ("ExistingSwarm", "Refused"),
     "cluster.faults.fault": ("Fault", "NodeIsDown"),
-    "runtime.host.engine_client": ("DockerUnavailable",),
     "cluster.images.services": ("BadImage",),
+    "cluster.local": ("Cluster",),
+    "cluster.node": ("Node",),
+    "cluster.service": ("Service",),
+    "cluster.service_options": ("Healthcheck", "ServiceOptions"),
+    "cluster.swarm": ("NoSuchService", "ShutdownNotTested"),
     "load.generator": ("InvalidRun", "LoadFailed"),
-    "analysis.load_settings.settings": ("BadLoad",),
     "measure.result": ("Result",),
+    "plugin.compose_switch": ("ComposeSwitch",),
     "plugin.load": ("Load", "LoadRun"),
     "plugin.run": ("BudgetBroken", "Run"),
-    "plugin.compose_switch": ("ComposeSwitch",),
     "plugin.version_skew": ("Record", "Recording", "VersionSwitch"),
-    "plugin.watch": ("Watch",),
-    "cluster.existing": ("ExistingSwarm", "Refused"),
-    "cluster.local": ("Cluster",),
+    "plugin.watch": ("Watch", "WatchKeywords"),
     "release.skew.replay.recording": ("NothingRecorded",),
-    "runtime.errors": ("SwarmError",),
-    "runtime.values": ("BadArgument",),
-    "runtime.waiting": ("DeadlineExceeded",),
-    "cluster.compose.compose_files": ("BadStack",),
     "release.stack.release": ("MigrationFailed", "Release"),
     "release.stack.stack": ("Stack",),
+    "runtime.errors": ("SwarmError",),
+    "runtime.host.engine_client": ("DockerUnavailable",),
+    "runtime.values": ("BadArgument",),
+    "runtime.waiting": ("DeadlineExceeded",),
+    "verdict.outcome": ("Status",),
 }
 _MODULE_OF = {name: module for module, names in _EXPORTS.items() for name in names}
 __all__ = sorted(_MODULE_OF)
@@ -96,11 +129,26 @@ __all__ = sorted(_MODULE_OF)
 _install_compat()
 
 
-def __getattr__(name: str) -> Any:
+def _load(name: str) -> Any:
+    if name == "__version__":
+        return _installed_version()
     if name not in _MODULE_OF:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return getattr(importlib.import_module(f"{__name__}.{_MODULE_OF[name]}"), name)
 
 
+def _installed_version() -> str:
+    from importlib import metadata  # slow to import
+
+    try:
+        return metadata.version("pytest-swarm-rollout")
+    except metadata.PackageNotFoundError:
+        raise AttributeError(f"module {__name__!r} has no __version__, because it is not installed") from None
+
+
+if not TYPE_CHECKING:  # a type checker would accept any misspelt name
+    __getattr__ = _load
+
+
 def __dir__() -> list[str]:
-    return [*globals(), *__all__]
+    return [*globals(), *__all__, "__version__"]

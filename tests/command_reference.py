@@ -11,15 +11,17 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.commands import COMMANDS, PROGRAMS, examples_in, subcommands
+from tests.commands import COMMANDS, PROGRAMS, examples_in
 
 PAGE = Path(__file__).parents[1] / "docs" / "reference-commands.md"
 INTRODUCTION = """\
 # Command reference
 
-Every option of `swarm-rollout` and `swarmd`; each command also has `--help`. Options that several commands have are
-listed once, under [Shared options](#shared-options). For the options of pytest, see [Write a test](first-test.md).
-`make reference` generates this page."""
+Every option of `swarm-rollout` and `swarmd`; `--help` has more examples. Options that several commands have are
+under [Shared options](#shared-options).
+See also [the exit statuses](report.md) and [the options of pytest](first-test.md)."""
+_EXIT_STATUS = re.compile(r" (The exit status is|Exit status:) .*")
+"""The end of a description, which the manual has in one table."""
 
 
 class Option(NamedTuple):
@@ -32,16 +34,17 @@ class Option(NamedTuple):
 
 def page() -> str:
     """The text of the page."""
-    commands = COMMANDS.values()
     users: dict[Option, list[str]] = {}
-    for command in commands:
+    for command in COMMANDS.values():
         for option in _options(command):
             users.setdefault(option, []).append(name_of(command))
     shared = {option: names for option, names in users.items() if option.group and len(names) > 1}
-    parts = [INTRODUCTION, *(part for command in commands for part in _section(command, shared)), "## Shared options"]
+    parts = [INTRODUCTION]
+    for command in COMMANDS.values():
+        parts += _section(command, shared)
+    parts.append("## Shared options")
     for group in dict.fromkeys(option.group for option in shared):
-        rows = [(*option[1:], ", ".join(names)) for option, names in shared.items() if option.group == group]
-        parts += [f"### {_heading(group)}", _table(("option", "description", "commands"), rows)]
+        parts += _shared_section(group, shared)
     return "\n\n".join(parts) + "\n"
 
 
@@ -53,22 +56,33 @@ def name_of(command: argparse.ArgumentParser) -> str:
 def _section(command: argparse.ArgumentParser, shared: dict[Option, list[str]]) -> Iterator[str]:
     yield f"{'##' if command.prog in PROGRAMS else '###'} {name_of(command)}"
     yield f"`{_usage(command)}`"
-    yield _markdown(command.description or "")
-    yield "\n".join(["```console", *(f"$ {each}" for each in examples_in(command.epilog or "")), "```"])
-    if below := subcommands(command):
-        yield f"Commands: {', '.join(_link(name, name_of(each)) for name, each in below.items())}."
+    yield _markdown(_EXIT_STATUS.sub("", command.description or ""))
     options = list(_options(command))
-    if own := [option[1:] for option in options if option not in shared]:
-        yield _table(("option", "description"), own)
+    if any(option in shared for option in options):  # the usage of the other commands is simple
+        yield f"```console\n$ {examples_in(command.epilog or '')[0]}\n```"
+    if own := [option for option in options if option not in shared]:
+        yield _list(own)
     if groups := dict.fromkeys(option.group for option in options if option in shared):
         yield f"Shared options: {', '.join(_link(group, _heading(group)) for group in groups)}."
+
+
+def _shared_section(group: str, shared: dict[Option, list[str]]) -> Iterator[str]:
+    """One list for each set of commands, the largest set first."""
+    by_commands: dict[tuple[str, ...], list[Option]] = {}
+    for option, names in shared.items():
+        if option.group == group:
+            by_commands.setdefault(tuple(names), []).append(option)
+    yield f"### {_heading(group)}"
+    for commands in sorted(by_commands, key=len, reverse=True):
+        yield f"For {', '.join(commands)}:"
+        yield _list(by_commands[commands])
 
 
 def _usage(command: argparse.ArgumentParser) -> str:
     if command.usage:
         return command.usage % {"prog": command.prog}
     words = [command.prog]
-    if any(each.option_strings and each.dest != "help" for each in command._actions):
+    if any(action.option_strings and action.dest != "help" for action in command._actions):
         words.append("[options]")
     for action in command._get_positional_actions():
         optional = "[{}]" if action.nargs == argparse.PARSER and not action.required else "{}"
@@ -90,7 +104,7 @@ def _spelling(action: argparse.Action) -> str:
     """For example: `-d`, `--data TEXT`."""
     value = action.metavar or "|".join(map(str, action.choices or ())) or action.dest.upper()
     *short, long = action.option_strings or [""]
-    return ", ".join(f"`{each}`" for each in (*short, long if action.nargs == 0 else f"{long} {value}".strip()))
+    return ", ".join(f"`{flag}`" for flag in (*short, long if action.nargs == 0 else f"{long} {value}".strip()))
 
 
 def _markdown(text: str) -> str:
@@ -110,6 +124,5 @@ def _link(text: str, heading: str) -> str:
     return f"[{text}](#{heading.lower().replace(' ', '-')})"
 
 
-def _table(header: tuple[str, ...], rows: list[tuple[str, ...]]) -> str:
-    first, *others = ("| " + " | ".join(cell.replace("|", r"\|") for cell in row) + " |" for row in (header, *rows))
-    return "\n".join([first, "|---" * len(header) + "|", *others])
+def _list(options: list[Option]) -> str:
+    return "\n".join(f"- {option.spelling}: {option.text}" for option in options)

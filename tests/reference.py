@@ -1,4 +1,4 @@
-"""Writes `docs/reference.md` from the code: the fixtures, and what `from pytest_swarm import ...` gives.
+"""Writes `docs/reference.md` from the code: the fixtures, and what `tests/reference_contents.py` selects.
 
 It also writes `docs/reference-commands.md`, which `tests/command_reference.py` renders.
 
@@ -13,56 +13,19 @@ import ast
 import inspect
 import re
 import textwrap
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
 import pytest_swarm
-from pytest_swarm.analysis.load_settings.keywords import LoadOptions
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
-from pytest_swarm.cluster.service_options import ServiceOptions
 from pytest_swarm.plugin import fixtures
+from pytest_swarm.watch.url_workload import WatchOptions
 from tests import command_reference
+from tests import reference_contents as contents
 
 PAGE = Path(__file__).parents[1] / "docs" / "reference.md"
-INTRODUCTION = """\
-# Reference
-
-This page begins with what most tests need, and ends with [the rest of the API](#the-rest-of-the-api). Fixtures need no
-import; import the classes as in `from pytest_swarm import Cluster`. Times are in seconds. An argument may also be
-a duration such as `"30s"`, one item for a list, or `KEY=VALUE` texts for a dict. A method raises `BadArgument` (a load:
-`BadLoad`) at once for any other type, and for a misspelt keyword.
-Other pages list [every option of the commands](reference-commands.md) and [the checks' rules](reference-rules.md).
-
-Everything on this page keeps working in later versions, and so do the options, commands, labels, routes and file
-formats that the manual names. Other names in modules are internal and may change.
-`make reference` generates this page."""
-REST = "Few tests need these. Their docstrings explain them: use `help()` or your editor."
-
-COMMON: dict[type, str] = {
-    pytest_swarm.Cluster: """deploy create_network deploy_stack service dns nodes leader node node_of client api
-        load_images drain activate kill_task kill kill_leader wait_for_leader failover_seconds heal""",
-    pytest_swarm.Service: "update rollback scale check_shutdown remove tasks nodes logs inspect",
-    pytest_swarm.Load: "load",
-    pytest_swarm.LoadRun: "lost duplicates versions longest_gap update_seconds writes gaps ledger result explain",
-    pytest_swarm.Watch: "watch",
-    pytest_swarm.Stack: "release prepare_release rollback remove",
-    pytest_swarm.Release: "migrate update rollback",
-    pytest_swarm.ComposeSwitch: "serve",
-    pytest_swarm.VersionSwitch: "serve",
-    pytest_swarm.Record: "record",
-    pytest_swarm.Recording: "base_url replay",
-    pytest_swarm.Result: "status findings audits",
-    pytest_swarm.ShutdownAudit: "abandoned fault not_tested stops explain",
-    pytest_swarm.Ledger: "sent lost losses counts kinds percentile",
-    pytest_swarm.DnsLedger: "changes stale_seconds stale_answers wrong_answers incomplete_answers gaps explain",
-    pytest_swarm.Fault: "node seconds heal",
-    pytest_swarm.Healthcheck: "Healthcheck",
-}
-"""The classes and members that most tests need, in the order of the page. Only these are explained."""
-
-LIKE: dict[type, type] = {pytest_swarm.ExistingSwarm: pytest_swarm.Cluster, pytest_swarm.Run: pytest_swarm.LoadRun}
-"""For a class that shares many members with another: those are listed by name only."""
+_SCOPES = ("session", "module", "function")
 
 
 class Member(NamedTuple):
@@ -79,79 +42,98 @@ class Member(NamedTuple):
 def page() -> str:
     """The text of the page."""
     public = [getattr(pytest_swarm, name) for name in pytest_swarm.__all__]
-    exceptions = [each for each in public if issubclass(each, BaseException)]
-    parts = [INTRODUCTION, "## Fixtures", "\n".join(_item(*fixture) for fixture in _fixtures())]
-    parts += [part for each in COMMON for part in _common(each)]
-    parts += ["## Exceptions", "\n".join(_exception(each) for each in exceptions)]
-    parts += ["## The rest of the API", REST, *filter(None, (_rest(each) for each in public if each not in exceptions))]
+    exceptions = [cls for cls in public if issubclass(cls, BaseException)]
+    parts = [contents.INTRODUCTION, "## Fixtures", *_fixtures_by_scope()]
+    for cls in contents.MEMBERS:
+        parts += _section(cls)
+    parts += ["## Other types", "\n".join(map(_brief, contents.BRIEF_MEMBERS))]
+    parts.append(_remaining([cls.__name__ for cls in public if cls not in exceptions], "\n".join(parts)))
+    parts += ["## Exceptions", "\n".join(map(_exception, exceptions))]
     return "\n\n".join(parts) + "\n"
 
 
 def fixture_types() -> dict[str, str]:
     """The type of each of the plugin's fixtures, as it is written."""
-    return dict(fixture.code.split(": ") for fixture in _fixtures())
+    return dict(fixture.code.split(": ") for _, fixture in _fixtures())
 
 
-def _fixtures() -> list[Member]:
-    found = {}
+def _fixtures() -> Iterator[tuple[str, Member]]:
+    """Each fixture, after its scope."""
     for node in ast.parse(inspect.getsource(fixtures)).body:
         if not isinstance(node, ast.FunctionDef) or not _is_public(node.name) or node.returns is None:
             continue
         decorators = " ".join(map(ast.unparse, node.decorator_list))
         if "pytest.fixture" not in decorators:
             continue
-        scope = next((each for each in ("session", "module") if f"scope='{each}'" in decorators), "function")
+        scope = next((scope for scope in _SCOPES if f"scope='{scope}'" in decorators), "function")
         given = node.returns
         if isinstance(given, ast.Subscript) and ast.unparse(given.value) == "Iterator":
             given = given.slice
-        found[node.name] = Member(f"{node.name}: {ast.unparse(given)}", f"{_first_paragraph(node)} Scope: {scope}.")
-    # `swarm` and `load` come first: those with an underscore are for special needs.
-    return [found[name] for name in sorted(found, key=lambda name: "_" in name)]
+        yield scope, Member(f"{node.name}: {ast.unparse(given)}", _first_paragraph(node))
 
 
-def _common(each: type) -> Iterator[str]:
-    """The section of a class, with the members that most tests need."""
-    members = _members(each)
-    yield f"## {each.__name__}"
-    yield _first_paragraph(_definition(each))
-    yield "\n".join(_item(*members[name]) for name in COMMON[each].split())
-    if each is pytest_swarm.Cluster:
+def _fixtures_by_scope() -> Iterator[str]:
+    # `swarm` comes first: those with an underscore are for special needs.
+    found = sorted(_fixtures(), key=lambda scoped: "_" in scoped[1].name)
+    for wanted in _SCOPES:
+        yield f"With {wanted} scope:"
+        yield "\n".join(_item(*fixture) for scope, fixture in found if scope == wanted)
+
+
+def _section(cls: type) -> Iterator[str]:
+    members = members_of(cls)
+    yield f"## {cls.__name__}"
+    yield f"{_first_paragraph(_definition(cls))} {contents.NOTES.get(cls, '')}".strip()
+    yield "\n".join(_item(*members[name]) for name in contents.MEMBERS[cls].split())
+    if cls is pytest_swarm.Cluster:
+        settings = _definition(pytest_swarm.ServiceOptions)
         yield "### Service settings"
-        yield f"`deploy` and `Service.update` take these keywords. {_first_paragraph(_definition(ServiceOptions))}"
-        rows = (f"| `{ast.unparse(field.target)}` | {text} |" for field, text in _fields(_definition(ServiceOptions)))
-        yield "\n".join(["| keyword | description |", "|---|---|", *rows])
-    if each is pytest_swarm.Load:
-        declared = (_declared(field) for field, _ in _fields(_definition(LoadSettings)))
-        settings = ", ".join(f"`{each}`" for each in declared if each.partition(":")[0] in LoadOptions.__annotations__)
-        yield f"The settings, which [Write a test](first-test.md#loads) explains: {settings}."
+        yield f"`deploy` and `Service.update` take these keywords. {_first_paragraph(settings)}"
+        yield _table((f"`{ast.unparse(field.target)}`", text) for field, text in _fields(settings))
+    if cls is pytest_swarm.Load:
+        yield "### Load settings"
+        yield _settings_table(contents.LOAD_SETTINGS, LoadSettings())
+        yield "Both `load` and `watch` take these:"
+        yield _settings_table(contents.SHARED_SETTINGS, LoadSettings())
+    if cls is pytest_swarm.Watch:
+        yield _settings_table(contents.WATCH_SETTINGS, WatchOptions())
+    if cls is pytest_swarm.Result:
+        audits = [member.code.partition(" | None")[0] for member in _field_members(pytest_swarm.Audits)]
+        yield f"`Audits` has the fields of `audits` in `summary.json`: {_codes(audits)}."
 
 
-def _rest(each: type) -> str:
-    """One paragraph with the signatures that no section shows; empty if there are none."""
-    members = _members(each)
-    alike = {member.code for member in _members(LIKE[each]).values()} if each in LIKE else set()
-    shared = sorted(name for name, member in members.items() if member.code in alike)
-    shown = {*COMMON.get(each, "").split(), *shared}
-    codes = ", ".join(f"`{member.code}`" for name, member in members.items() if name not in shown)
-    if each in COMMON:
-        return codes and f"**{each.__name__}** also has {codes}."
-    sentences = [f"**{each.__name__}.** {_first_paragraph(_definition(each))}"]
-    if shared:
-        sentences.append(f"Like `{LIKE[each].__name__}`, it has {', '.join(f'`{name}`' for name in shared)}.")
-    if codes:
-        sentences.append(f"It {'also ' if shared else ''}has {codes}.")
-    return " ".join(sentences)
+def _settings_table(rows: Mapping[str, str], defaults: object) -> str:
+    def keyword(name: str) -> str:
+        default = getattr(defaults, name)
+        return f"{name}={default!r}" if default and isinstance(default, str | int | float) else name
+
+    return _table((_codes(map(keyword, names.split())), text) for names, text in rows.items())
 
 
-def _members(each: type) -> dict[str, Member]:
+def _brief(cls: type) -> str:
+    members = members_of(cls)
+    return _item(cls.__name__, f"{_codes(members[name].code for name in contents.BRIEF_MEMBERS[cls].split())}.")
+
+
+def _remaining(names: list[str], text: str) -> str:
+    """Name the exported classes that the text does not."""
+    missing = [name for name in names if not re.search(rf"\b{name}\b", text)]
+    return f"Every type above can be imported for annotations, as can {_codes(missing)}."
+
+
+def _field_members(cls: type) -> list[Member]:
+    return [Member(_declared(field), text) for field, text in _fields(_definition(cls))]
+
+
+def members_of(cls: type) -> dict[str, Member]:
     """The public members of a class, by name."""
-    definition = _definition(each)
+    definition = _definition(cls)
     fields = list(_fields(definition))
     found = []
     if any("dataclass" in ast.unparse(decorator) for decorator in definition.decorator_list):
-        found.append((f"{each.__name__}({', '.join(_argument(field) for field, _ in fields)})", ""))
+        found.append((f"{cls.__name__}({', '.join(_argument(field) for field, _ in fields)})", ""))
     found += [(_declared(field), text) for field, text in fields]
-    found += [*_assigned(definition), *_properties(definition), *_methods(definition, _constants(each))]
+    found += [*_assigned(definition), *_properties(definition), *_methods(definition, _constants(cls))]
     members: dict[str, Member] = {}
     # An attribute that is declared for the type checker is also assigned in `__init__`: the declaration wins.
     for member in map(Member._make, found):
@@ -159,21 +141,21 @@ def _members(each: type) -> dict[str, Member]:
     return members
 
 
-def _constants(each: type) -> dict[str, object]:
+def _constants(cls: type) -> dict[str, object]:
     """What the modules of a class and its bases define."""
-    return {name: value for base in reversed(each.__mro__) for name, value in vars(inspect.getmodule(base)).items()}
+    return {name: value for base in reversed(cls.__mro__) for name, value in vars(inspect.getmodule(base)).items()}
 
 
-def _exception(each: type) -> str:
-    standard = next(base for base in each.__mro__ if base.__module__ == "builtins")
-    return _item(f"{each.__name__}({standard.__name__})", _first_paragraph(_definition(each)))
+def _exception(cls: type) -> str:
+    standard = next(base for base in cls.__mro__ if base.__module__ == "builtins")
+    return _item(f"{cls.__name__}({standard.__name__})", _first_paragraph(_definition(cls)))
 
 
-def _definition(each: type) -> ast.ClassDef:
+def _definition(cls: type) -> ast.ClassDef:
     """The class as it is written, followed by what it inherits from this package's classes."""
-    (definition,) = ast.parse(textwrap.dedent(inspect.getsource(each))).body
+    (definition,) = ast.parse(textwrap.dedent(inspect.getsource(cls))).body
     assert isinstance(definition, ast.ClassDef)
-    for base in each.__bases__:
+    for base in cls.__bases__:
         if base.__module__.startswith("pytest_swarm."):
             known = {_name(node) for node in definition.body} - {"__init__"}
             definition.body += [node for node in _definition(base).body if _name(node) not in known]
@@ -233,7 +215,8 @@ def _methods(definition: ast.ClassDef, constants: dict[str, object]) -> Iterator
         arguments.kw_defaults = [each and _value(each, constants) for each in arguments.kw_defaults]
         for argument in filter(None, [*arguments.args, *arguments.kwonlyargs, arguments.kwarg]):
             argument.annotation = None
-        yield f"{name}({ast.unparse(arguments)}) -> {ast.unparse(node.returns)}", _first_paragraph(node)
+        returns = f" -> {ast.unparse(node.returns)}".removesuffix(" -> None")
+        yield f"{name}({ast.unparse(arguments)}){returns}", _first_paragraph(node)
 
 
 def _value(default: ast.expr, constants: dict[str, object]) -> ast.expr:
@@ -281,6 +264,14 @@ def _first_paragraph(node: ast.FunctionDef | ast.ClassDef) -> str:
 
 def _in_one_line(text: str) -> str:
     return " ".join(text.split())
+
+
+def _codes(codes: Iterable[str]) -> str:
+    return ", ".join(f"`{code}`" for code in codes)
+
+
+def _table(rows: Iterable[tuple[str, str]]) -> str:
+    return "\n".join(["| keyword | description |", "|---|---|", *(f"| {keyword} | {text} |" for keyword, text in rows)])
 
 
 def _item(code: str, text: str) -> str:

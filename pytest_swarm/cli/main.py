@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import argparse
-import importlib.metadata
 import os
 import sys
 from pathlib import Path
 
+import pytest_swarm
 from pytest_swarm.cli.arguments import add_examples
 from pytest_swarm.cli.bench_options import add_bench_command
 from pytest_swarm.cli.clean import add_clean_command
@@ -68,17 +68,11 @@ def _write_junit_error(path: Path | None, command: str, message: str) -> None:
         write_junit_error(path, command, message)
 
 
-def _version() -> str:
-    try:
-        return importlib.metadata.version("pytest-swarm-rollout")
-    except importlib.metadata.PackageNotFoundError:
-        return "from a checkout that is not installed"
-
-
 def _parser() -> argparse.ArgumentParser:
     description = "Measure how many requests a rolling update or any other deploy loses."
     parser = argparse.ArgumentParser(prog="swarm-rollout", description=description)
-    parser.add_argument("--version", action="version", version=f"%(prog)s {_version()}")
+    version = getattr(pytest_swarm, "__version__", "from a checkout that is not installed")
+    parser.add_argument("--version", action="version", version=f"%(prog)s {version}")
     add_examples(
         parser,
         "swarm-rollout bench",

@@ -88,8 +88,7 @@ class Result:
     address: str = ""
     """The URL of a watched deploy, without its query."""
     audits: Audits = dataclasses.field(default_factory=Audits)
-    """The further checks, each None if it did not run: `release`, `replay`, `skew`, `services`, `writes`, `schema`,
-    `orchestration` and, once the test has ended, `shutdown`."""
+    """The further checks, each None if it did not run. `shutdown` is added once the test has ended."""
     measures_update: bool = True
     """False for `swarm-rollout skew`, whose ledger has only the requests during the migration."""
 

@@ -39,8 +39,9 @@ class Watch:
         self.runs: list[Run] = []
 
     def __call__(self, url: str, **settings: Unpack[WatchKeywords]) -> Run:
-        """Prepare a load on the URL, with the request keywords of `load()` and the options of `swarm-rollout watch`.
-        The run raises InvalidRun if it is invalid or unproven.
+        """Prepare a load on the URL, whose run raises InvalidRun if it is invalid or unproven.
+
+        It takes the request keywords of `load()`, and the options `after` and `timeout` of `swarm-rollout watch`.
         """
         __tracebackhide__ = True
         try:

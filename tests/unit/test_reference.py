@@ -1,31 +1,81 @@
-"""The generated pages are up to date, and omit no public name and no option."""
+"""The generated pages are current, omit no exported name and no option, and name only exported classes."""
 
 from __future__ import annotations
 
 import argparse
+import functools
 import inspect
 import re
+from pathlib import Path
 
 import pytest
 
 import pytest_swarm
 from tests import command_reference
+from tests import reference_contents as contents
 from tests.commands import COMMANDS
-from tests.reference import PAGE, page
+from tests.reference import PAGE, fixture_types, members_of, page
+
+LISTED = {
+    **contents.MEMBERS,
+    **contents.BRIEF_MEMBERS,
+    pytest_swarm.Audits: " ".join(pytest_swarm.Audits.__struct_fields__),
+}
 
 
 def test_the_reference_is_that_of_the_code() -> None:
     assert PAGE.read_text("utf-8") == page(), "run `make reference`"
 
 
-@pytest.mark.parametrize("name", pytest_swarm.__all__)
-def test_each_public_method_is_listed_under_its_class(name: str) -> None:
-    parts = re.split(r"^(?=## |\*\*|- `\w+\((?:\w*Error|Exception)\))", PAGE.read_text("utf-8"), flags=re.M)
-    text = "".join(part for part in parts if re.match(rf"(## |\*\*|- `){name}\b", part))
-    methods = [method for method, value in vars(getattr(pytest_swarm, name)).items() if inspect.isfunction(value)]
+def test_each_exported_name_is_on_the_page() -> None:
+    text = PAGE.read_text("utf-8")
 
-    assert text
-    assert [method for method in methods if method[0] != "_" and not re.search(rf"`{method}[(`]", text)] == []
+    assert [name for name in pytest_swarm.__all__ if not re.search(rf"(## |`|: |> |\[){name}\b", text)] == []
+
+
+@pytest.mark.parametrize("cls", LISTED, ids=lambda cls: cls.__name__)
+def test_each_class_that_a_listed_signature_names_is_exported(cls: type) -> None:
+    members = ["__call__"] if "__call__" in vars(cls) else LISTED[cls].split()
+    named = set().union(*(_names_in_signature(cls, member) for member in members if member != cls.__name__))
+
+    assert named & _classes_of_the_package() <= set(pytest_swarm.__all__)
+
+
+def test_each_class_of_a_fixture_is_exported() -> None:
+    named = set(re.findall(r"\w+", " ".join(fixture_types().values())))
+
+    assert {"Cluster", "Record"} <= named & _classes_of_the_package() <= set(pytest_swarm.__all__)
+
+
+def _names_in_signature(cls: type, member: str) -> set[str]:
+    """The page omits the types of a method's arguments, but an editor shows them."""
+    function = getattr(cls, member, None)
+    if inspect.isfunction(function):
+        return set(re.findall(r"\w+", " ".join(function.__annotations__.values())))
+    return set(re.findall(r"\w+", members_of(cls)[member].code))
+
+
+@functools.cache
+def _classes_of_the_package() -> set[str]:
+    """Without the classes whose name also stands for a plain type, as `Task` does for a mapping."""
+    text = "\n".join(path.read_text("utf-8") for path in Path(pytest_swarm.__file__).parent.rglob("*.py"))
+    aliases = set(re.findall(r"^(\w+)(?:: TypeAlias)? = ", text, re.M)) - set(pytest_swarm.__all__)
+    return set(re.findall(r"^class (\w+)", text, re.M)) - aliases
+
+
+def test_the_page_lists_every_audit() -> None:
+    section = PAGE.read_text("utf-8").partition("## Result\n")[2].partition("\n## ")[0]
+
+    assert re.findall(r"`(\w+): \w+Audit`", section) == list(pytest_swarm.Audits.__struct_fields__)
+
+
+@pytest.mark.parametrize(
+    ("keywords", "own"),
+    [(pytest_swarm.LoadOptions, contents.LOAD_SETTINGS), (pytest_swarm.WatchKeywords, contents.WATCH_SETTINGS)],
+    ids=["load", "watch"],
+)
+def test_the_tables_have_each_setting_once(keywords: type, own: dict[str, str]) -> None:
+    assert sorted(" ".join([*contents.SHARED_SETTINGS, *own]).split()) == sorted(keywords.__annotations__)
 
 
 def test_the_command_reference_is_that_of_the_parsers() -> None:
@@ -38,12 +88,11 @@ def test_the_section_of_a_command_leads_to_exactly_its_options(command: argparse
     parts = re.split(r"^#+ (.+)\n", command_reference.PAGE.read_text("utf-8"), flags=re.M)[1:]
     sections = {title.lower().replace(" ", "-"): text for title, text in zip(parts[::2], parts[1::2], strict=True)}
     own = sections[name.replace(" ", "-")]
-    linked = [row for anchor in re.findall(r"\(#([\w-]+-options)\)", own) for row in _rows(sections[anchor])]
-    rows = [*_rows(own), *(row for row in linked if name in row[-1].split(", "))]
+    lists = [own]
+    for anchor in re.findall(r"\(#([\w-]+-options)\)", own):
+        shared = re.findall(r"^For (.+):\n\n((?:- .+\n)+)", sections[anchor], re.M)
+        lists += [options for commands, options in shared if name in commands.split(", ")]
 
-    listed = [flag for row in rows for flag in re.findall(r"`(-[\w-]+)", row[0])]
+    spellings = re.findall(r"^- (`.+?`): ", "\n".join(lists), re.M)
+    listed = re.findall(r"`(-[\w-]+)", " ".join(spellings))
     assert sorted([*listed, "-h", "--help"]) == sorted(command._option_string_actions)
-
-
-def _rows(section: str) -> list[list[str]]:
-    return [line.strip("| ").split(" | ") for line in section.splitlines() if line.startswith("| `")]

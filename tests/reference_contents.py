@@ -1,0 +1,88 @@
+"""What `docs/reference.md` lists, chosen by hand: each name is a promise. `tests/reference.py` renders it."""
+
+from __future__ import annotations
+
+import pytest_swarm
+
+INTRODUCTION = """\
+# Reference
+
+Fixtures need no import; import the classes as in `from pytest_swarm import Cluster`. Times are in seconds. An argument
+may also be a duration such as `"30s"`, one item for a list, or `KEY=VALUE` texts for a dict. Any other type, or a
+misspelt keyword, raises `BadArgument` (a load: `BadLoad`) at once.
+See also [the commands](reference-commands.md) and [the checks' rules](reference-rules.md).
+
+Whatever this page lists or once listed keeps working in later versions, as do the options, commands, labels, routes and
+file formats that the manual names. Other names are internal. `pytest_swarm.__version__` is the installed version."""
+
+MEMBERS: dict[type, str] = {
+    pytest_swarm.Cluster: """deploy create_network deploy_stack service dns nodes leader node api load_images drain
+        activate kill_task kill kill_leader failover_seconds heal""",
+    pytest_swarm.Service: "update rollback scale check_shutdown remove tasks nodes logs inspect",
+    pytest_swarm.Load: "load",
+    pytest_swarm.LoadRun: """lost duplicates versions longest_gap update_seconds writes unproven_reasons not_checked
+        ledger result explain""",
+    pytest_swarm.Watch: "watch",
+    pytest_swarm.Stack: "release prepare_release rollback remove",
+    pytest_swarm.Release: "migrate update rollback",
+    pytest_swarm.ComposeSwitch: "serve",
+    pytest_swarm.VersionSwitch: "serve",
+    pytest_swarm.Record: "record",
+    pytest_swarm.Recording: "base_url replay",
+    pytest_swarm.Result: "status findings audits",
+    pytest_swarm.ReplayAudit: "headline",
+    pytest_swarm.ShutdownAudit: "abandoned fault not_tested stops explain",
+    pytest_swarm.Ledger: "sent lost losses counts kinds percentile",
+    pytest_swarm.DnsLedger: "changes stale_seconds stale_answers wrong_answers incomplete_answers outages explain",
+    pytest_swarm.Fault: "node seconds heal",
+    pytest_swarm.Healthcheck: "Healthcheck",
+}
+"""The classes that have a section, and their members, in the order of the page."""
+
+BRIEF_MEMBERS: dict[type, str] = {
+    pytest_swarm.DnsWatch: "ledger",
+    pytest_swarm.Entry: "request_class kind story",
+    pytest_swarm.ExistingSwarm: "service stack",
+    pytest_swarm.Node: "name address client",
+    pytest_swarm.Operation: "name seconds",
+    pytest_swarm.RunFinding: "code",
+}
+"""The classes of which only these signatures are shown."""
+
+NOTES: dict[type, str] = {
+    pytest_swarm.Cluster: "See also [the other faults](faults.md).",
+    pytest_swarm.LoadRun: "The `Run` of `watch` has the same members.",
+}
+
+SHARED_SETTINGS = {
+    "rate": "Requests per second, on a fixed schedule: an open load.",
+    "method headers body": "The request; a body makes POST the default.",
+    "body_bytes body_seconds": "The size of a generated body; the duration of its upload.",
+    "expect": 'Successful statuses, such as `(200, 404)` (default: 2xx; `watch`: `"200-399"`).',
+    "contains until": "Text that a response must contain, or end with.",
+    "status_only": "Infer no losses from content.",
+    "cookies assets": "Keep cookies; request the page's assets.",
+    "connect_to insecure cacert": "As in curl; `cacert` is the PEM text.",
+    "read_back read_back_contains read_back_timeout": "[Read each write back](writes.md).",
+    "websocket websocket_message websocket_heartbeat": "[Hold WebSockets open](services.md).",
+    "workers remote_workers master_address": "[Share the load among processes](workers.md).",
+}
+"""The keywords of both `load` and `watch`, a few related ones in each row."""
+
+LOAD_SETTINGS = {
+    "users requests": "A closed load's clients, and their total; `requests=None` outlasts the block.",
+    "deadline failure_pause first_source_port": "Its time limit, pause after a failure, and first client port.",
+    "duration": "The length of an open load or Locust file (default: outlast the block).",
+    "late_after minimum_rate": "The run is invalid if an open load is this late, or any load this slow.",
+    "url": "The URL as users request it.",
+    "scheme port path": "Instead of `url` (default: the first published port).",
+    "targets": 'Node names, `"all-nodes"` or `"task-nodes"`.',
+    "connect_timeout read_timeout": "The timeouts of each request.",
+    "keep_alive": "Reuse connections.",
+    "stream": "Hold event streams open at this path.",
+    "locustfile env options tags exclude_tags": "Run a Locust file, with these variables, arguments and tasks.",
+}
+"""The keywords that `watch` lacks."""
+
+WATCH_SETTINGS = {"after timeout": "How long requests continue after the block; the timeout of each."}
+"""The keywords that `load` lacks."""
