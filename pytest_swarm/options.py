@@ -17,7 +17,8 @@ DOCKER_VERSIONS = ("26", "28")
 """The major versions of Docker that the nodes can run."""
 DEFAULT_DOCKER = DOCKER_VERSIONS[0]
 KEEP_CHOICES = ("never", "on-failure", "always")
-_ON, _OFF = ("true", "1", "yes", "on"), ("false", "0", "no", "off")
+_ON = ("true", "1", "yes", "on")
+_OFF = ("false", "0", "no", "off")
 T = TypeVar("T")
 
 

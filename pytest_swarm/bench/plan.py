@@ -49,18 +49,19 @@ class Plan:
             if reason := obstacle(scenario, options.nodes, options.managers, has_mesh=self.has_mesh):
                 yield f"the scenario {name} cannot run: {reason}; change --nodes, --managers or --scenario"
         for key in dict.fromkeys([*options.loss_budget.limits, *options.compare_fail]):
-            if not any(each.measures(key) for each in self.scenarios.values()):
+            if not any(scenario.measures(key) for scenario in self.scenarios.values()):
                 yield f"no selected scenario measures {key}: remove that limit, or change --scenario"
         if not self.drains and "orchestrator" not in options.engines:
             yield "--no-drain applies only to swarmd: remove it, or add orchestrator to --engine"
 
     def notes(self) -> Iterator[str]:
-        options, scenarios = self.options, self.scenarios.values()
+        options = self.options
+        scenarios = self.scenarios.values()
         if not self.has_mesh:
             yield f"Docker's routing mesh was not measured, because {self.missing_ipvs}. {_host_mode(options)}"
         if not self.drains:
             yield "swarmd ran without draining: it did not wait for a task's requests or DNS records to end."
-        if "docker" in options.engines and any(each.watches_dns for each in scenarios):
+        if "docker" in options.engines and any(scenario.watches_dns for scenario in scenarios):
             yield (
                 "A DNS response is stale if one of its tasks stops before its TTL ends. Docker's TTL is 600 s, which "
                 "matters only to clients that cache."

@@ -37,7 +37,7 @@ class Event(StrEnum):
         return self in (Event.FAILOVER, Event.LEADER_KILLED)
 
 
-class Traffic(StrEnum):
+class TrafficKind(StrEnum):
     """The kind of requests that clients send."""
 
     FRESH = "connection per request"
@@ -59,7 +59,7 @@ class Scenario:
     graceful: bool = False
     listens_after: float = 0.0
     responds_after: float = 1.0
-    traffic: Traffic = Traffic.FRESH
+    traffic: TrafficKind = TrafficKind.FRESH
     replicas: int = 3
     uses_one_node: bool = False
     watches_dns: bool = False
@@ -80,7 +80,7 @@ class Scenario:
         yield "graceful shutdown", self.graceful
         yield f"listens after {self.listens_after:g} s", self.listens_after != 0
         yield f"responds after {self.responds_after:g} s", self.responds_after != 1
-        yield str(self.traffic), self.traffic is not Traffic.FRESH
+        yield str(self.traffic), self.traffic is not TrafficKind.FRESH
         yield f"drain timeout {self.drain_timeout or 0:g} s", self.drain_timeout is not None
         yield "1 replica" if self.replicas == 1 else f"{self.replicas} replicas", self.replicas != 3
         yield "all requests to one node", self.uses_one_node
@@ -98,7 +98,7 @@ class Scenario:
         Keep-alive clients never close a busy connection, so every drain ends at this timeout. Services with such
         clients set it slightly above their longest request.
         """
-        return 3.0 + math.ceil(self.responds_after) if self.traffic is Traffic.KEEP_ALIVE else None
+        return 3.0 + math.ceil(self.responds_after) if self.traffic is TrafficKind.KEEP_ALIVE else None
 
     @property
     def peak_replicas(self) -> int:
@@ -131,9 +131,9 @@ MATRIX: Mapping[str, Scenario] = {
     "all-at-once": Scenario(listens_after=1.0, parallelism=3),
     "short-grace": Scenario(responds_after=5.0, grace=2.0, issue="30321"),
     "one-replica": Scenario(replicas=1, order="start-first", issue="29148"),
-    "keep-alive": Scenario(traffic=Traffic.KEEP_ALIVE, responds_after=0.1, graceful=True, issue="26672"),
-    "post": Scenario(traffic=Traffic.POST, healthcheck=True, listens_after=5.0, replicas=1, order="start-first"),
-    "streaming": Scenario(traffic=Traffic.STREAMING, delay=2.0, issue="44815"),
+    "keep-alive": Scenario(traffic=TrafficKind.KEEP_ALIVE, responds_after=0.1, graceful=True, issue="26672"),
+    "post": Scenario(traffic=TrafficKind.POST, healthcheck=True, listens_after=5.0, replicas=1, order="start-first"),
+    "streaming": Scenario(traffic=TrafficKind.STREAMING, delay=2.0, issue="44815"),
     "scale-up": Scenario(event=Event.SCALE_UP, listens_after=1.0, replicas=2, issue="41896"),
     "scale-down": Scenario(event=Event.SCALE_DOWN, responds_after=5.0, issue="24531"),
     "drain": Scenario(event=Event.DRAIN, issue="34139"),

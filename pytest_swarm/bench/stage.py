@@ -9,7 +9,7 @@ from collections.abc import Mapping
 
 from pytest_swarm.analysis.load_settings.keywords import LoadOptions
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.bench.scenarios import Event, Scenario, Traffic
+from pytest_swarm.bench.scenarios import Event, Scenario, TrafficKind
 from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.images.sample_service import COMMAND, NAME
 from pytest_swarm.cluster.local import Cluster
@@ -21,21 +21,22 @@ from pytest_swarm.measure.observers.service_inspection import read_proc
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
-_OLD_IMAGE, _NEW_IMAGE = f"{NAME}:1", f"{NAME}:2"
+_OLD_IMAGE = f"{NAME}:1"
+_NEW_IMAGE = f"{NAME}:2"
 _HEALTHCHECK = Healthcheck(test=["CMD", COMMAND, "--check"], interval=0.5, retries=3, start_period=30.0)
 _NETWORK = "bench"
 _WAIT_SECONDS = 90.0
 _FAULT_SECONDS = 300.0
-_TRAFFIC: Mapping[Traffic, LoadOptions] = {
-    Traffic.FRESH: {},
-    Traffic.KEEP_ALIVE: {"keep_alive": True},
-    Traffic.POST: {"method": "POST", "body_bytes": 1000},
-    Traffic.STREAMING: {"path": "/stream"},
+_TRAFFIC: Mapping[TrafficKind, LoadOptions] = {
+    TrafficKind.FRESH: {},
+    TrafficKind.KEEP_ALIVE: {"keep_alive": True},
+    TrafficKind.POST: {"method": "POST", "body_bytes": 1000},
+    TrafficKind.STREAMING: {"path": "/stream"},
 }
 
 
 @dataclasses.dataclass(frozen=True)
-class Stage:
+class PreparedScenario:
     """A scenario whose service is running. Start a load with `load_options`, and then call `apply`."""
 
     cluster: Cluster
@@ -64,7 +65,9 @@ class Stage:
             self._apply_event()
 
     def _apply_event(self) -> None:
-        cluster, web, scenario = self.cluster, self.service, self.scenario
+        cluster = self.cluster
+        web = self.service
+        scenario = self.scenario
         match scenario.event:
             case Event.UPDATE:
                 web.update(image=_NEW_IMAGE)
@@ -106,13 +109,15 @@ class Stage:
         def with_network(spec: Spec) -> Spec:
             return {**spec, "TaskTemplate": {**spec["TaskTemplate"], "Networks": [{"Target": _NETWORK}]}}
 
-        started, superseded = clock.now(), [task["ID"] for task in self.service.tasks()]
+        started = clock.now()
+        superseded = [task["ID"] for task in self.service.tasks()]
         self.service.reconfigure(with_network)
         self.service.wait_converged(superseded=superseded)
         self.cluster.operations.append(Operation(Event.NETWORK.value, started, clock.now()))
 
     def _wait_running_elsewhere(self) -> None:
-        victim, expected = self.cluster.node_ids()[self.victim], self.scenario.replicas
+        victim = self.cluster.node_ids()[self.victim]
+        expected = self.scenario.replicas
 
         def attempt() -> Done[None] | NotYet:
             try:
@@ -124,7 +129,7 @@ class Stage:
         wait_until(attempt, what="all replicas on the other nodes", timeout=_WAIT_SECONDS)
 
 
-def prepare_stage(cluster: Cluster, scenario: Scenario, labels: Mapping[str, str] | None = None) -> Stage:
+def prepare_stage(cluster: Cluster, scenario: Scenario, labels: Mapping[str, str] | None = None) -> PreparedScenario:
     """Deploy the scenario's service with these labels. The caller resets the cluster afterwards."""
     if scenario.watches_dns or scenario.event is Event.NETWORK:
         _ensure_network(cluster)
@@ -152,7 +157,9 @@ def prepare_stage(cluster: Cluster, scenario: Scenario, labels: Mapping[str, str
         },
     )
     wait_listening(cluster, web)
-    return Stage(cluster, scenario, web, leader if scenario.event.kills_leader else _worker(cluster, web, scenario))
+    return PreparedScenario(
+        cluster, scenario, web, leader if scenario.event.kills_leader else _worker(cluster, web, scenario)
+    )
 
 
 def wait_listening(cluster: Cluster, service: Service) -> None:
@@ -171,10 +178,11 @@ def _worker(cluster: Cluster, service: Service, scenario: Scenario) -> str:
     """Return the worker that the scenario kills, preferably one with a task."""
     if scenario.event is not Event.WORKER_KILLED:
         return ""
-    workers, used = [node.name for node in cluster.nodes[cluster.managers :]], service.nodes()
+    workers = [node.name for node in cluster.nodes[cluster.managers :]]
+    used = service.nodes()
     return next((name for name in workers if name in used), workers[-1])
 
 
 def _ensure_network(cluster: Cluster) -> None:
-    if not any(each["Name"] == _NETWORK for each in cluster.api.networks()):
+    if not any(network["Name"] == _NETWORK for network in cluster.api.networks()):
         cluster.api.create_network(_NETWORK, driver="overlay")

@@ -14,7 +14,7 @@ from pytest_swarm.runtime.messages import Dialect
 NAMES = {"orchestrator": "swarmd", "docker": "Docker"}
 
 
-class Figures(Struct, frozen=True, kw_only=True, omit_defaults=True):
+class RunFigures(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The metrics of one run. Those of DNS and failover are None in a scenario that does not measure them."""
 
     sent: int
@@ -27,13 +27,13 @@ class Figures(Struct, frozen=True, kw_only=True, omit_defaults=True):
     failover_seconds: float | None = None
 
 
-class Row(Struct, kw_only=True):
+class ScenarioRow(Struct, kw_only=True):
     """The runs of one scenario on one orchestrator."""
 
     scenario: str
     description: str
     engine: str
-    runs: list[Figures] = []
+    runs: list[RunFigures] = []
     errors: list[str] = []
     """Why a run has no figures."""
     over_budget: list[str] = []
@@ -51,50 +51,58 @@ class Row(Struct, kw_only=True):
         self.over_budget += map(str, result.broken)
 
 
-def figures_of(result: Result) -> Figures:
-    ledger, metrics, orchestration = result.ledger, result.audits.metrics(), result.audits.orchestration
+def figures_of(result: Result) -> RunFigures:
+    ledger = result.ledger
+    metrics = result.audits.metrics()
+    orchestration = result.audits.orchestration
     watches = orchestration.dns if orchestration else ()
-    return Figures(
+    return RunFigures(
         sent=ledger.sent,
         lost=ledger.lost,
         p99_seconds=ledger.percentile(99),
         duration_seconds=ledger.operations_seconds,
-        dns_queries=_total(each.queries for each in watches),
-        dns_wrong=_total(each.wrong for each in watches),
-        dns_stale=_total(each.stale for each in watches),
+        dns_queries=_total(watch.queries for watch in watches),
+        dns_wrong=_total(watch.wrong for watch in watches),
+        dns_stale=_total(watch.stale for watch in watches),
         failover_seconds=metrics.get("failover"),
     )
 
 
-def cells(row: Row) -> dict[str, str]:
+def cells(row: ScenarioRow) -> dict[str, str]:
     """Return the row's line of the table: counts are totals, and times are medians."""
     runs = row.runs
-    lost = f"{sum(each.lost for each in runs)} of {sum(each.sent for each in runs)}"
-    queries = _total(each.dns_queries for each in runs)
+    queries = _total(run.dns_queries for run in runs)
     return {
         "scenario": row.scenario,
         "orchestrator": NAMES[row.engine],
-        "lost": "FAILED" if not runs else f"{lost}, {len(row.errors)} FAILED" if row.errors else lost,
-        "p99": _median(each.p99_seconds for each in runs),
-        "duration": _median(each.duration_seconds for each in runs),
-        "wrong DNS": f"{_total(each.dns_wrong for each in runs)} of {queries}" if queries else "-",
-        "stale DNS": str(_total(each.dns_stale for each in runs)) if queries else "-",
-        "failover": _median(each.failover_seconds for each in runs),
+        "lost": _lost_cell(row),
+        "p99": _median(run.p99_seconds for run in runs),
+        "duration": _median(run.duration_seconds for run in runs),
+        "wrong DNS": f"{_total(run.dns_wrong for run in runs)} of {queries}" if queries else "-",
+        "stale DNS": str(_total(run.dns_stale for run in runs)) if queries else "-",
+        "failover": _median(run.failover_seconds for run in runs),
     }
 
 
-def failures(rows: Sequence[Row]) -> list[str]:
+def _lost_cell(row: ScenarioRow) -> str:
+    if not row.runs:
+        return "FAILED"
+    lost = f"{sum(run.lost for run in row.runs)} of {sum(run.sent for run in row.runs)}"
+    return f"{lost}, {len(row.errors)} FAILED" if row.errors else lost
+
+
+def failures(rows: Sequence[ScenarioRow]) -> list[str]:
     """Return one line for each reason why the benchmark fails."""
     errors = [f"FAILED {row.title}: {error}" for row in rows for error in row.errors]
-    errors += [f"OVER BUDGET {row.title}: {each}" for row in rows for each in row.over_budget]
+    errors += [f"OVER BUDGET {row.title}: {breach}" for row in rows for breach in row.over_budget]
     return list(dict.fromkeys(errors))
 
 
 def _total(counts: Iterable[int | None]) -> int | None:
-    known = [each for each in counts if each is not None]
+    known = [count for count in counts if count is not None]
     return sum(known) if known else None
 
 
 def _median(seconds: Iterable[float | None]) -> str:
-    known = [each for each in seconds if each is not None]
+    known = [value for value in seconds if value is not None]
     return f"{statistics.median(known):.2f}s" if known else "-"

@@ -72,13 +72,14 @@ def add_engine_option(command: argparse._ActionsContainer) -> None:
 
 def add_options(command: argparse._ActionsContainer, group: str) -> None:
     """Add one group of the options that `Options` declares."""
-    for option in (each for each in DECLARATIONS if each.group == group):
-        add_option(command, option.field, _DEFAULTS.get(option.field))
+    for option in DECLARATIONS:
+        if option.group == group:
+            add_option(command, option.field, _DEFAULTS.get(option.field))
 
 
 def add_option(command: argparse._ActionsContainer, field: str, default: str | None = None, text: str = "") -> None:
     """Add the option for a field of `Options`, optionally with the command's own default and help text."""
-    option = next(each for each in DECLARATIONS if each.field == field)
+    option = next(declared for declared in DECLARATIONS if declared.field == field)
     shown = default or option.default_text
     text = (text or option.help).replace("%", "%%") + (f" (default: {shown})" if shown else "")
     parse = not_empty if field in _BASELINE_NAMES else argument(option.parse)
@@ -97,9 +98,9 @@ def add_report_options(command: argparse.ArgumentParser) -> argparse._ArgumentGr
 
 def options_from(args: argparse.Namespace, **more: Any) -> Options:
     """Return the session options of a command. Raises UsageError."""
-    given = {each.field: getattr(args, each.field, None) for each in DECLARATIONS} | more
+    given = {option.field: getattr(args, option.field, None) for option in DECLARATIONS} | more
     values = {field: value for field, value in given.items() if value not in (None, "")}
-    origins = {each.field: f"--{each.name}" for each in DECLARATIONS if each.field in values}
+    origins = {option.field: f"--{option.name}" for option in DECLARATIONS if option.field in values}
     try:
         return build_options(values, origins | {"host": "--swarm-host"}, "--")
     except ValueError as error:

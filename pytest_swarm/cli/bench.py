@@ -17,7 +17,7 @@ from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.bench.plan import Plan
 from pytest_swarm.bench.scenarios import Scenario
 from pytest_swarm.bench.stage import prepare_stage
-from pytest_swarm.bench.table import NAMES, Row, cells, failures
+from pytest_swarm.bench.table import NAMES, ScenarioRow, cells, failures
 from pytest_swarm.cli.reporting import FAILED, PASSED, add_result
 from pytest_swarm.cluster import engines
 from pytest_swarm.cluster.engines import docker_named
@@ -101,7 +101,7 @@ class Benchmark:
         self._console = console
         self._machine = machine
         self._rows = [
-            Row(scenario=name, description=plan.scenario(name).description, engine=engine)
+            ScenarioRow(scenario=name, description=plan.scenario(name).description, engine=engine)
             for name in plan.scenarios
             for engine in plan.options.engines
         ]
@@ -126,11 +126,14 @@ class Benchmark:
             unfinished = [row for row in rows if len(row.runs) + len(row.errors) < self._plan.options.repeat]
             for row in unfinished:
                 row.errors.append(message)
-            self._errors += [] if unfinished else [f"FAILED {NAMES[engine]}: {message}"]
+            if not unfinished:
+                self._errors.append(f"FAILED {NAMES[engine]}: {message}")
 
-    def _run(self, cluster: Cluster, row: Row, number: int) -> None:
-        plan, scenario = self._plan, self._plan.scenario(row.scenario)
-        name, total = plan.run_name(row.scenario, row.engine, number), len(self._rows) * plan.options.repeat
+    def _run(self, cluster: Cluster, row: ScenarioRow, number: int) -> None:
+        plan = self._plan
+        scenario = self._plan.scenario(row.scenario)
+        name = plan.run_name(row.scenario, row.engine, number)
+        total = len(self._rows) * plan.options.repeat
         self._console.note(f"[{next(self._numbers)}/{total}] {row.title}: {row.description}")
 
         def configure(load: str) -> MeasureConfig:
@@ -151,7 +154,8 @@ class Benchmark:
 
     def report(self, *, is_complete: bool = True) -> int:
         """Print the table, write the reports, and return the exit status."""
-        session, rows = self._session, [row for row in self._rows if row.runs or row.errors]
+        session = self._session
+        rows = [row for row in self._rows if row.runs or row.errors]
         problems = [*failures(rows), *self._errors]
         session.has_failed = has_regressed(session, self._measures) or bool(problems) or not is_complete
         overview = Overview(self._setup(), list(map(cells, rows)), [*self._plan.notes(), *problems])
@@ -167,12 +171,13 @@ class Benchmark:
         return self._scenario_of[run].measures(key)
 
     def _setup(self) -> str:
-        options, versions = self._plan.options, {each.docker_version for each in self._session.clusters.values()}
+        options = self._plan.options
+        versions = {cluster.docker_version for cluster in self._session.clusters.values()}
         ports = "routing mesh" if self._plan.has_mesh else "host-mode ports"
         parts = [f"{options.nodes} nodes", *map(docker_named, versions), ports, self._machine]
         return ", ".join(parts)
 
-    def _write_json(self, rows: list[Row], overview: Overview, is_complete: bool) -> None:
+    def _write_json(self, rows: list[ScenarioRow], overview: Overview, is_complete: bool) -> None:
         content = {
             "format": _FORMAT,
             "created": time.time(),

@@ -50,7 +50,7 @@ def add_bench_command(commands: Commands) -> None:
 
 
 def _scenario_names(text: str) -> list[str]:
-    names = [each.strip() for each in text.split(",")]
+    names = [name.strip() for name in text.split(",")]
     if not SCENARIOS.keys() >= set(names):
         raise ValueError("expected names that --list shows, separated by commas")
     return names
@@ -65,7 +65,7 @@ def _run(args: argparse.Namespace, progress: Progress) -> int:
     console = Console(progress)
     if args.list:
         width = max(map(len, SCENARIOS))
-        console.result(f"{name:{width}}  {each.description}" for name, each in SCENARIOS.items())
+        console.result(f"{name:{width}}  {scenario.description}" for name, scenario in SCENARIOS.items())
         return 0
     options = options_from(args)
     scenarios = {name: SCENARIOS[name] for name in args.scenarios or DEFAULT}

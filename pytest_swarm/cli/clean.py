@@ -88,7 +88,7 @@ def _clean(host: docker.DockerClient, options: argparse.Namespace, progress: Pro
     status = cleanup.prune(host, options)
     if options.runs:
         return status
-    users = [each.owner for each in cleanup.find_run_resources(host) if each.life is OwnerState.ALIVE or each.is_in_use]
+    users = [run.owner for run in cleanup.find_run_resources(host) if run.life is OwnerState.ALIVE or run.is_in_use]
     if users:
         # That process may be about to load an image, or to read a file of the cache.
         sys.stderr.write(f"the images and the cache were kept: process {users[0].process_id} uses them\n")

@@ -14,7 +14,7 @@ class FlagDialect(Dialect):
     option_prefix = "--"
 
     def __init__(self, command: argparse.ArgumentParser) -> None:
-        self._flags = {each.dest: each.option_strings[-1] for each in command._actions if each.option_strings}
+        self._flags = {action.dest: action.option_strings[-1] for action in command._actions if action.option_strings}
         self._flags["body_seconds"] = "--limit-rate"
 
     def name(self, setting: str) -> str:

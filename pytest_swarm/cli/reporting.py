@@ -25,7 +25,9 @@ from pytest_swarm.verdict.text import brief, quiet, warnings
 from pytest_swarm.verdict.wording import sentence
 from pytest_swarm.watch.verdict import DeployExplainer
 
-PASSED, FAILED, UNPROVEN = 0, 1, 6
+PASSED = 0
+FAILED = 1
+UNPROVEN = 6
 """Exit statuses. UNPROVEN is 6 because pytest uses 0 to 5."""
 
 
@@ -101,7 +103,8 @@ class Reporter:
         if found.doubt:
             return self._print_early(Word.UNPROVEN, found.doubt, UNPROVEN, found.subject)
         passed = Conclusion(result=Word.PASSED, subject=found.subject, totals=sentence(str(found)), notes=found.notes)
-        self.session.early_pass, self.session.early_verdict = passed, [each.text for each in brief(passed, [])]
+        self.session.early_pass = passed
+        self.session.early_verdict = [line.text for line in brief(passed, [])]
         self._verdict = "\n".join(self.session.early_verdict)
         self.console.result(brief(passed, [], self._page))
         return PASSED
@@ -113,9 +116,9 @@ class Reporter:
         self.session.any_failed = True
         message = self.names.apply(message) if self.names else message
         title, *log = message.strip().splitlines() or ["the command ended without a result"]
-        problem = Problem(code=word, title=title, evidence=tuple(Evidence("log", each) for each in log if each.strip()))
+        problem = Problem(code=word, title=title, evidence=tuple(Evidence("log", line) for line in log if line.strip()))
         lines = brief(Conclusion(result=word, subject=subject), [problem], logs=_logs_in(self._results))
-        self.session.early_verdict = [each.text for each in lines]
+        self.session.early_verdict = [line.text for line in lines]
         self.console.result(lines)
         return status
 
@@ -126,7 +129,7 @@ class Reporter:
         lines = brief(conclusion, problems, self._page, _logs_in(result.config.results))
         self.console.result(quiet(conclusion) if self.console.is_quiet else lines)
         whole = [*brief(conclusion, problems)[1:], *warnings(conclusion, problems)]
-        self._verdict = "\n".join([result.verdict(self.session.dialect), *(each.text for each in whole)])
+        self._verdict = "\n".join([result.verdict(self.session.dialect), *(line.text for line in whole)])
 
     @property
     def _page(self) -> str:
@@ -155,7 +158,8 @@ class Reporter:
         """Print an error in one line, and return the status."""
         self.console.stop_being_quiet()
         self.console.alert(message := " ".join(message.split()))
-        self.session.has_failed, self._verdict = True, f"{self._verdict}\n{message}".strip()
+        self.session.has_failed = True
+        self._verdict = f"{self._verdict}\n{message}".strip()
         if self._junit is not None and not self.session.runs:
             write_junit_error(self._junit, self._command, message)
         return status

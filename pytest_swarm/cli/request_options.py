@@ -135,12 +135,14 @@ def _body(parts: Sequence[str], *, is_binary: bool) -> bytes | None:
     """Join the parts as form fields. As in curl, line breaks are removed from a file, unless it is binary."""
     if not parts:
         return None
-    return b"&".join(
-        _read(Path(part[1:])).translate(None, b"" if is_binary else b"\r\n\0")
-        if part[:1] == "@"
-        else part.encode(errors="surrogateescape")
-        for part in parts
-    )
+    return b"&".join(_body_part(part, is_binary=is_binary) for part in parts)
+
+
+def _body_part(part: str, *, is_binary: bool) -> bytes:
+    if not part.startswith("@"):
+        return part.encode(errors="surrogateescape")
+    content = _read(Path(part[1:]))
+    return content if is_binary else content.translate(None, b"\r\n\0")
 
 
 def _read(file: Path) -> bytes:

@@ -56,7 +56,7 @@ def _has_fixture(plugin: object, name: str) -> bool:
 def _remove_option(parser: pytest.Parser, config: pytest.Config) -> None:
     """Remove Locust's option. pytest has no public API for this; if its internals change, the option stays."""
     options = getattr(getattr(parser, "_anonymous", None), "options", [])
-    for option in [each for each in options if set(each.names()) == _OPTION]:
+    for option in [declared for declared in options if set(declared.names()) == _OPTION]:
         options.remove(option)
         # Otherwise Locust's default would override the project's.
         vars(config.option).pop(option.dest, None)

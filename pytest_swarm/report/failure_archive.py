@@ -85,7 +85,8 @@ def _sources(cluster: Cluster) -> Iterable[tuple[str, Source]]:
             yield f"{node.name}/swarm.json", partial(_get_from_node, node, "/debug/swarm")
     for kind in ("nodes", "services", "tasks", "networks"):
         yield f"swarm/{kind}.json", partial(_get_from_swarm, cluster, f"/{kind}")
-    since, now = int(cluster.booted_at), int(clock.now())
+    since = int(cluster.booted_at)
+    now = int(clock.now())
     yield "swarm/events.jsonl", partial(_get_from_swarm, cluster, f"/events?since={since}&until={now}")
     yield "swarm/timeline.json", partial(_timeline, cluster)
 
@@ -118,12 +119,12 @@ def _get(api: Any, path: str) -> str:
 def _timeline(cluster: Cluster) -> str:
     operations = [
         {
-            "name": each.name,
-            "started": each.started,
-            "finished": each.finished if math.isfinite(each.finished) else None,
-            "is_fault": each.is_fault,
+            "name": operation.name,
+            "started": operation.started,
+            "finished": operation.finished if math.isfinite(operation.finished) else None,
+            "is_fault": operation.is_fault,
         }
-        for each in cluster.operations
+        for operation in cluster.operations
     ]
     return json.dumps(operations, indent=1)
 
@@ -152,7 +153,8 @@ def _write(path: Path, files: Mapping[str, str]) -> None:
         for name, text in files.items():
             content = cut_to_size(text.encode(errors="replace"))
             entry = tarfile.TarInfo(f"{path.name.removesuffix('.tar.gz')}/{name}")
-            entry.size, entry.mtime = len(content), int(time.time())
+            entry.size = len(content)
+            entry.mtime = int(time.time())
             archive.addfile(entry, io.BytesIO(content))
 
 

@@ -33,7 +33,8 @@ COLOURS: Mapping[str, str] = {
 
 _BANDS: Mapping[str, str] = {OPERATION: "#8a8f98", PART: "#c08a2d", FAULT: "#e5383b"}
 _LATENCY_COLOURS: Mapping[str, str] = {"p50": "#8a8f98", "p99": COLOURS[classes.ANSWERED]}
-_NAME_LENGTH, _ID_LENGTH = 22, 5
+_NAME_LENGTH = 22
+_ID_LENGTH = 5
 # Losses are stacked at the bottom, where they stay visible at any request rate.
 _STACKED = (*classes.LOST_CLASSES, classes.DUPLICATE, classes.ANSWERED)
 
@@ -44,17 +45,21 @@ def figure_of(timeline: Timeline) -> dict[str, Any]:
     members: dict[str, list[Bar]] = {name: [] for name in classes.CLASSES}
     for bar in timeline.bars:
         members[bar.entry.request_class].append(bar)
-    bars = {name: {**_positions(each), **details.columns(each)} for name, each in members.items() if each}
+    bars = {
+        name: {**_positions(of_class), **details.columns(of_class)} for name, of_class in members.items() if of_class
+    }
     if waits := [bar.wait for bar in timeline.bars if bar.entry.record.held_seconds]:
         bars[HELD] = _positions(waits)
     return {
         "seconds": timeline.seconds,
         "rows": timeline.rows,
-        "lanes": [{"label": lane_label(one), "first_row": one.first_row, "rows": one.rows} for one in timeline.lanes],
-        "bands": [{**vars(one), "is_part": one.kind == PART, "colour": _BANDS[one.kind]} for one in timeline.bands],
+        "lanes": [
+            {"label": lane_label(lane), "first_row": lane.first_row, "rows": lane.rows} for lane in timeline.lanes
+        ],
+        "bands": [{**vars(band), "is_part": band.kind == PART, "colour": _BANDS[band.kind]} for band in timeline.bands],
         "bars": bars,
         "texts": list(details.texts),
-        "bins": [_bin(each, timeline.seconds) for each in timeline.bins],
+        "bins": [_bin(interval, timeline.seconds) for interval in timeline.bins],
         "colours": {**{name: COLOURS[name] for name in bars}, **_LATENCY_COLOURS},
     }
 
@@ -81,7 +86,7 @@ def lane_label(lane: Lane) -> str:
     """Return a label that fits the margin: `n1 web.1.k3id8` is slot 1 of service web on node n1."""
     service, *ids = lane.task.split(".") if lane.node else [lane.task]
     name = service if len(service) <= _NAME_LENGTH else f"{service[: _NAME_LENGTH - 1]}…"
-    return " ".join(filter(None, [lane.node, ".".join([name, *(each[:_ID_LENGTH] for each in ids)])]))
+    return " ".join(filter(None, [lane.node, ".".join([name, *(identifier[:_ID_LENGTH] for identifier in ids)])]))
 
 
 def _positions(bars: Sequence[Bar]) -> dict[str, Any]:
@@ -92,14 +97,14 @@ def _positions(bars: Sequence[Bar]) -> dict[str, Any]:
     }
 
 
-def _bin(one: Bin, seconds: float) -> dict[str, Any]:
+def _bin(interval: Bin, seconds: float) -> dict[str, Any]:
     return {
-        "started": one.started,
+        "started": interval.started,
         # The last bin may extend beyond the run.
-        "finished": max(min(one.started + one.seconds, seconds), one.started),
-        "rates": {name: one.rates[name] for name in _STACKED if name in one.rates},
-        "p50": one.p50,
-        "p99": one.p99,
+        "finished": max(min(interval.started + interval.seconds, seconds), interval.started),
+        "rates": {name: interval.rates[name] for name in _STACKED if name in interval.rates},
+        "p50": interval.p50,
+        "p99": interval.p99,
     }
 
 
@@ -120,8 +125,12 @@ class RequestDetails:
         return {
             "id": [entry.record.request_id for entry in entries],
             "age": [rounded(entry.record.connection_age) if entry.record.reused else None for entry in entries],
-            "received": [rounded(one.received[0].time - self._origin) if one.received else None for one in entries],
-            "served": [rounded(one.finished[-1].time - self._origin) if one.finished else None for one in entries],
+            "received": [
+                rounded(entry.received[0].time - self._origin) if entry.received else None for entry in entries
+            ],
+            "served": [
+                rounded(entry.finished[-1].time - self._origin) if entry.finished else None for entry in entries
+            ],
             "outcome": self._indexes(f"{entry.how} in {entry.place}" for entry in entries),
             "client": self._indexes(entry.route for entry in entries),
             "response": self._indexes(_response(entry) for entry in entries),

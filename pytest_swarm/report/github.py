@@ -30,10 +30,11 @@ def step_summary(runs: Sequence[RunSummary], comparison: Comparison | None, base
     from tabulate import tabulate
 
     lines = []
-    for run in (each for each in runs if len(runs) == 1 or _has_failed(each)):
+    explained = runs if len(runs) == 1 else filter(_has_failed, runs)
+    for run in explained:
         shown = [*brief(run.concluded, run.problems), *warnings(run.concluded, run.problems)]
         lines += [f"<details open><summary>{_escaped(run.scenario)}</summary>", ""]
-        lines += ["<pre>", *(_escaped(each.text) for each in shown), "</pre>", "</details>", ""]
+        lines += ["<pre>", *(_escaped(line.text) for line in shown), "</pre>", "</details>", ""]
     lines += ["### Requests lost", "", tabulate([_row(run) for run in runs], headers="keys", tablefmt="github"), ""]
     if comparison is not None:
         lines += [f"### Compared with baseline {baseline}", "", *([f"Note: {_cell(note)}.", ""] if note else [])]
@@ -75,7 +76,8 @@ def error_commands(annotations: Sequence[str]) -> list[str]:
 
 
 def _annotation(run: Result) -> str:
-    (path, line), violations = run.config.location, run.messages(Severity.INVALID)
+    path, line = run.config.location
+    violations = run.messages(Severity.INVALID)
     title = "invalid load" if violations else "loss budget broken"
     causes = "; ".join(violations or map(str, run.broken))
     message = f"{run.config.scenario} {run.config.name}: {causes}\n{run.explain()}"
@@ -85,7 +87,7 @@ def _annotation(run: Result) -> str:
 
 def _row(run: RunSummary) -> dict[str, Any]:
     return {
-        "": "❌" if _has_failed(run) and not run.expected else "⚠️" if run.is_unproven else "✅",
+        "": _symbol(run),
         "test": _cell(f"{run.scenario} {run.load}"),
         "sent": run.sent,
         "lost": run.lost,
@@ -95,6 +97,12 @@ def _row(run: RunSummary) -> dict[str, Any]:
         "update": f"{run.operations_seconds:.3f} s",
         "verdict": _cell(run.verdict),
     }
+
+
+def _symbol(run: RunSummary) -> str:
+    if _has_failed(run) and not run.expected:
+        return "❌"
+    return "⚠️" if run.is_unproven else "✅"
 
 
 def _has_failed(run: RunSummary) -> bool:

@@ -37,10 +37,16 @@ def properties_of(results: Iterable[Result]) -> Iterator[tuple[str, object]]:
         yield from ((f"{prefix}.{key}", value) for key, value in figures.items() if value is not None)
         yield f"{prefix}.{_VALID}", "no" if run.messages(Severity.INVALID) else "yes"
         yield f"{prefix}.proves", "no" if run.messages(Severity.INVALID, Severity.UNPROVEN) else "yes"
-        yield f"{prefix}.budget", "broken" if run.broken else "kept" if run.verdicts else "none"
+        yield f"{prefix}.budget", _budget_state(run)
         yield f"{prefix}.verdict", run.verdict()
         if run.audits.shutdown is not None:
             yield f"{prefix}.shutdown", run.audits.shutdown.headline
+
+
+def _budget_state(run: Result) -> str:
+    if run.broken:
+        return "broken"
+    return "kept" if run.verdicts else "none"
 
 
 def shutdown_properties(audits: Iterable[ShutdownAudit]) -> Iterator[tuple[str, object]]:
@@ -61,14 +67,16 @@ def write_junit(path: Path, command: str, name: str, run: Result, failure: str) 
     if failure:
         ElementTree.SubElement(test, "failure", {"message": failure.partition("\n")[0]}).text = failure
     if run.audits.replay is not None:
-        _add_routes(suite, f"{command}.routes", run.audits.replay, {each.key for each in run.broken})
+        _add_routes(suite, f"{command}.routes", run.audits.replay, {verdict.key for verdict in run.broken})
     if run.audits.skew is not None:
         _add_tests(suite, f"{command}.tests", run.audits.skew, has_failed=bool(run.broken))
     if run.audits.statements is not None:
         _add_statements(suite, f"{command}.statements", run.audits.statements, has_failed=bool(run.broken))
-    for each in run.audits.acceptance.accepted if run.audits.acceptance else ():
-        case = ElementTree.SubElement(suite, "testcase", {"classname": f"{command}.accepted", "name": str(each.entry)})
-        ElementTree.SubElement(case, "skipped", {"message": each.entry.reason}).text = "\n".join(each.covers)
+    for accepted in run.audits.acceptance.accepted if run.audits.acceptance else ():
+        case = ElementTree.SubElement(
+            suite, "testcase", {"classname": f"{command}.accepted", "name": str(accepted.entry)}
+        )
+        ElementTree.SubElement(case, "skipped", {"message": accepted.entry.reason}).text = "\n".join(accepted.covers)
     _write(path, suite)
 
 
@@ -108,8 +116,10 @@ def _add_routes(suite: ElementTree.Element, classname: str, replay: ReplayAudit,
 
     for row in replay.routes:
         test = case(row.method, row.route)
-        failures = [each for each in replay.failures if (each.method, each.route) == (row.method, row.route)]
-        if lines := [f"fails {replay.where(each)}: {each}" for each in failures]:
+        failures = [
+            failure for failure in replay.failures if (failure.method, failure.route) == (row.method, row.route)
+        ]
+        if lines := [f"fails {replay.where(failure)}: {failure}" for failure in failures]:
             ElementTree.SubElement(test, route_tag, {"message": lines[0]}).text = "\n".join(lines)
         elif Outcome.ACCEPTED in row.cells.values():
             ElementTree.SubElement(test, "skipped", {"message": _ACCEPTED})
@@ -117,20 +127,21 @@ def _add_routes(suite: ElementTree.Element, classname: str, replay: ReplayAudit,
             ElementTree.SubElement(test, "skipped", {"message": row.skipped or "was not replayed"})
     for asset in replay.missing_assets:
         ElementTree.SubElement(case("GET", asset.path), asset_tag, {"message": f"is missing on {replay.new}: {asset}"})
-    for each in replay.excluded:
-        message = f"excluded: on the old version, it {each.reason}"
-        ElementTree.SubElement(case(each.method, each.route), "skipped", {"message": message})
+    for excluded in replay.excluded:
+        message = f"excluded: on the old version, it {excluded.reason}"
+        ElementTree.SubElement(case(excluded.method, excluded.route), "skipped", {"message": message})
 
 
 def _add_tests(suite: ElementTree.Element, classname: str, skew: SkewAudit, *, has_failed: bool) -> None:
     for row in skew.tests:
         test = ElementTree.SubElement(suite, "testcase", {"classname": classname, "name": row.name})
-        failures = [each for each in skew.test_failures if each.name == row.name]
+        failures = [failure for failure in skew.test_failures if failure.name == row.name]
         if lines := [
-            "\n    ".join([f"fails {skew.where(each.combination)}: {each.message}", *each.requests])
-            for each in failures
+            "\n    ".join([f"fails {skew.where(failure.combination)}: {failure.message}", *failure.requests])
+            for failure in failures
         ]:
-            tag, message = "failure" if has_failed else "skipped", lines[0].partition("\n")[0]
+            tag = "failure" if has_failed else "skipped"
+            message = lines[0].partition("\n")[0]
             ElementTree.SubElement(test, tag, {"message": message}).text = "\n".join(lines)
         elif Outcome.ACCEPTED in row.cells.values():
             ElementTree.SubElement(test, "skipped", {"message": _ACCEPTED})
@@ -140,13 +151,11 @@ def _add_tests(suite: ElementTree.Element, classname: str, skew: SkewAudit, *, h
 
 def _add_statements(suite: ElementTree.Element, classname: str, audit: StatementsAudit, *, has_failed: bool) -> None:
     """The run's own test stands for the statements that work, which may be thousands."""
-    for each in (*audit.failures, *audit.inconclusive, *audit.rejections):
-        test = ElementTree.SubElement(suite, "testcase", {"classname": classname, "name": each.statement})
-        tag, message = (
-            "failure" if has_failed and not each.doubt else "skipped",
-            each.doubt or "fails on the new schema",
-        )
-        ElementTree.SubElement(test, tag, {"message": f"{message}: {each.error}"}).text = each.statement
+    for finding in (*audit.failures, *audit.inconclusive, *audit.rejections):
+        test = ElementTree.SubElement(suite, "testcase", {"classname": classname, "name": finding.statement})
+        tag = "failure" if has_failed and not finding.doubt else "skipped"
+        message = finding.doubt or "fails on the new schema"
+        ElementTree.SubElement(test, tag, {"message": f"{message}: {finding.error}"}).text = finding.statement
 
 
 def has_load(properties: Iterable[tuple[str, object]]) -> bool:

@@ -371,7 +371,7 @@ class Drawing(_Part):
     figure: str
 
 
-class Outcome(_Part):
+class ProcessOutcome(_Part):
     """What one process has to report."""
 
     summary: Summary

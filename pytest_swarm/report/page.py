@@ -75,7 +75,7 @@ def write_page(
 
 
 def _find(directory: Path, run: RunSummary, pattern: str) -> list[str]:
-    return [str(each.relative_to(directory)) for each in sorted(directory.glob(f"{glob.escape(run.folder)}/{pattern}"))]
+    return [str(path.relative_to(directory)) for path in sorted(directory.glob(f"{glob.escape(run.folder)}/{pattern}"))]
 
 
 def draw(run: Result) -> Drawing:

@@ -35,16 +35,17 @@ def redact(files: Mapping[str, str], supplied: Collection[str] = ()) -> dict[str
     `supplied` lists values that appear in no spec, such as the contents of secrets and the headers of a load.
     """
     parsed = {name: _parse(text) for name, text in files.items()}
-    values, names = set[str](), set[str]()
+    values = set[str]()
+    names = set[str]()
     for key, value in _members(list(parsed.values())):
         if key in ("Name", "Hostname") and isinstance(value, str):
             # The archive would be unreadable without the names of services, nodes and networks.
             names.add(value)
         elif key.lower() == "env" and isinstance(value, list):
-            values.update(each.partition("=")[2] for each in value if isinstance(each, str))
+            values.update(variable.partition("=")[2] for variable in value if isinstance(variable, str))
     parts = {part for value in values - names for part in (*value.splitlines(), *secret_values([("", value)]))}
-    variables = dataclasses.replace(Mask.of(each for each in parts if len(each) >= _MIN_LENGTH), replacement=REDACTED)
-    mask = Mask.of(each for each in supplied if each not in names)
+    variables = dataclasses.replace(Mask.of(part for part in parts if len(part) >= _MIN_LENGTH), replacement=REDACTED)
+    mask = Mask.of(secret for secret in supplied if secret not in names)
 
     def hide(text: str) -> str:
         return _USERINFO.sub(f"{REDACTED}@", mask(variables.clean(text)))
@@ -64,7 +65,7 @@ def _parse(text: str) -> list[Any] | None:
             documents = [json.loads(part) for part in parts]
         except ValueError:
             continue
-        return documents if all(isinstance(each, dict | list) for each in documents) else None
+        return documents if all(isinstance(document, dict | list) for document in documents) else None
     return None
 
 
@@ -75,8 +76,8 @@ def _members(item: Any) -> Iterator[tuple[str, Any]]:
             yield key, value
             yield from _members(value)
     elif isinstance(item, list):
-        for each in item:
-            yield from _members(each)
+        for element in item:
+            yield from _members(element)
 
 
 def _redact_item(key: str, item: Any, hide: Callable[[str], str]) -> Any:
@@ -90,12 +91,12 @@ def _redact_item(key: str, item: Any, hide: Callable[[str], str]) -> Any:
         # The action of an event, such as `exec_create: /bin/sh -c ...`.
         return f"{item.partition(': ')[0]}: {REDACTED}" if item.startswith("exec_") and ": " in item else hide(item)
     if isinstance(item, list):
-        texts = [each for each in item if isinstance(each, str)]
+        texts = [element for element in item if isinstance(element, str)]
         if key in (*_COMMAND_KEYS, "args"):
             return _redact_command(texts, has_program=key in _COMMAND_KEYS)
         if key in ("env", "labels"):
-            return [f"{name}={REDACTED}" if sign else name for name, sign, _ in (each.partition("=") for each in texts)]
-        return [_redact_item("", each, hide) for each in item]
+            return [f"{name}={REDACTED}" if sign else name for name, sign, _ in (text.partition("=") for text in texts)]
+        return [_redact_item("", element, hide) for element in item]
     if isinstance(item, dict):
         if key in _MAP_KEYS:
             return {

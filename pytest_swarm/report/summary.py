@@ -66,7 +66,9 @@ def write_summary(directory: Path, summary: Summary) -> Path:
 def summarize_run(
     run: Result, dialect: Dialect = KEYWORDS, *, is_expected: bool = False, has_regressed: bool = False
 ) -> RunSummary:
-    ledger, config, violations = run.ledger, run.config, run.messages(Severity.INVALID)
+    ledger = run.ledger
+    config = run.config
+    violations = run.messages(Severity.INVALID)
     groups = group_losses(ledger.losses)[:_GROUPS_LISTED]
     conclusion, problems = verdict_of(run, dialect, has_regressed=has_regressed)
     return RunSummary(
@@ -88,26 +90,26 @@ def summarize_run(
         p50_seconds=ledger.percentile(50),
         p99_seconds=ledger.percentile(99),
         operations_seconds=ledger.operations_seconds,
-        operations=[_operation(each) for each in run.operations],
-        phases=[_phase(ledger, each) for each in ledger.phases],
+        operations=[_operation(operation) for operation in run.operations],
+        phases=[_phase(ledger, phase) for phase in ledger.phases],
         valid=not violations,
         violations=violations,
         unproven=run.messages(Severity.NOTE, Severity.CAVEAT),
         causes=[
             CauseSummary(
-                cause=each.cause.value,
-                code=each.code,
-                message=each.message,
-                count=each.count,
-                requests=list(each.requests),
-                advice=each.advice,
-                compose=each.lines,
-                first=each.first or msgspec.UNSET,
+                cause=cause.cause.value,
+                code=cause.code,
+                message=cause.message,
+                count=cause.count,
+                requests=list(cause.requests),
+                advice=cause.advice,
+                compose=cause.lines,
+                first=cause.first or msgspec.UNSET,
             )
-            for each in run.causes
+            for cause in run.causes
         ],
         control=ControlSummary(asked=run.control.asked, failed=run.control.failed, slowest_seconds=run.control.slowest),
-        budget=[_limit(each) for each in run.verdicts],
+        budget=[_limit(verdict) for verdict in run.verdicts],
         balance=ledger.sum_line(),
         verdict=run.verdict(),
         losses=[_loss(entry) for entry in ledger.losses[:_LOSSES_LISTED]],
@@ -122,7 +124,8 @@ def summarize_run(
         conclusion=conclusion,
         expected=is_expected or msgspec.UNSET,
         audits=run.audits if run.audits.present() else msgspec.UNSET,
-        findings=[FindingSummary(each.code, each.severity.value, str(each)) for each in run.findings] or msgspec.UNSET,
+        findings=[FindingSummary(finding.code, finding.severity.value, str(finding)) for finding in run.findings]
+        or msgspec.UNSET,
     )
 
 

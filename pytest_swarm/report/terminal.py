@@ -84,12 +84,14 @@ def run_lines(run: RunSummary) -> list[str]:
     counts = " + ".join(f"{run.classes[name]} {name}" for name in CLASSES if name != UNSENT and run.classes[name])
     unsent = f"; unsent {run.classes.unsent} of {run.requested} requested" if run.classes.unsent else ""
     lines = [f"{engine}sent {run.sent}{counts and ' = '}{counts}{unsent}", run.concluded.totals]
-    lines = [_wrap(each) for each in [*lines, *(f"over budget: {text}" for text in run.broken)]]
+    lines = [_wrap(line) for line in [*lines, *(f"over budget: {text}" for text in run.broken)]]
     # The failure message of the test has the evidence and the fixes.
     has_raised = (run.broken and not run.expected) or not run.valid
-    problems = [structs.replace(each, evidence=(), fix="", config="") if has_raised else each for each in run.problems]
+    problems = [
+        structs.replace(problem, evidence=(), fix="", config="") if has_raised else problem for problem in run.problems
+    ]
     details = [*problem_lines(problems, is_cut=True), *footnotes(run.concluded)]
-    return [*lines, *(each.text for each in details if each.text)]
+    return [*lines, *(line.text for line in details if line.text)]
 
 
 def failure_lines(failures: Sequence[FailureSummary], missing: Sequence[str]) -> list[str]:
@@ -147,13 +149,19 @@ def _run_row(run: RunSummary, name: str, classes: Iterable[str]) -> dict[str, ob
         "test": name,
         "sent": run.sent,
         "lost": run.lost,
-        **{each: run.classes[each] for each in classes},
+        **{request_class: run.classes[request_class] for request_class in classes},
         "downtime": _seconds(run.longest_gap_seconds),
         "p50": _seconds(run.p50_seconds),
         "p99": _seconds(run.p99_seconds),
         "update": _seconds(run.operations_seconds),
-        "valid": "unproven" if run.is_unproven else "yes" if run.valid else "NO",
+        "valid": _validity(run),
     }
+
+
+def _validity(run: RunSummary) -> str:
+    if run.is_unproven:
+        return "unproven"
+    return "yes" if run.valid else "NO"
 
 
 def _repetition_row(name: str, runs: Sequence[RunSummary], has_duplicates: bool) -> dict[str, object]:
@@ -190,7 +198,8 @@ def _table(rows: Sequence[Mapping[str, object]], name_column: str, optional: Col
     header, rule, *body = (f"  {line}" for line in _align(rows, without=[name_column]))
     if optional and len(rule) > WIDTH:
         return _table([{key: row[key] for key in row if key not in optional} for row in rows], name_column)
-    lines, names = [header, rule], [str(row[name_column]) for row in rows]
+    lines = [header, rule]
+    names = [str(row[name_column]) for row in rows]
     for previous, name, line in zip(["", *names], names, body, strict=False):
         lines += [line] if name == previous else [*textwrap.wrap(name, WIDTH, break_on_hyphens=False), line]
     return "\n".join(lines)

@@ -26,7 +26,9 @@ _LANES_READABLE = 40
 MOST_SUCCESS_BARS = 20_000
 """A run with more successful requests has bars for only a sample of them. All other requests have one."""
 
-OPERATION, FAULT, PART = "operation", "fault", "part"
+OPERATION = "operation"
+FAULT = "fault"
+PART = "part"
 
 Span = tuple[float, float]
 
@@ -111,7 +113,7 @@ def pack(spans: Sequence[Span]) -> list[int]:
     rows = [0] * len(spans)
     busy: list[tuple[float, int]] = []
     free: list[int] = []
-    for index in sorted(range(len(spans)), key=lambda each: spans[each]):
+    for index in sorted(range(len(spans)), key=lambda position: spans[position]):
         started, finished = spans[index]
         while busy and busy[0][0] <= started:
             heapq.heappush(free, heapq.heappop(busy)[1])
@@ -139,7 +141,7 @@ def _lay_out(entries: Sequence[Entry], origin: float) -> tuple[tuple[Lane, ...],
     # Sort by node, then by first request. Lanes with an unknown node come last.
     order = sorted(members, key=lambda lane: (not lane[0], lane[0], min(span for _, span in members[lane]), lane[1]))
     rows = {lane: pack([span for _, span in members[lane]]) for lane in order}
-    min_rows = max(2, sum(max(each) + 1 for each in rows.values()) // _LANES_READABLE)
+    min_rows = max(2, sum(max(of_lane) + 1 for of_lane in rows.values()) // _LANES_READABLE)
     lanes: list[Lane] = []
     bars: list[Bar] = []
     first_row = 0
@@ -167,20 +169,23 @@ def _lane_of(entry: Entry) -> tuple[str, str]:
 
 def _bands(operations: Sequence[Operation], origin: float, seconds: float) -> tuple[Band, ...]:
     def clip(interval: Operation | Replacement) -> Span | None:
-        started, finished = max(interval.started - origin, 0.0), min(interval.finished - origin, seconds)
+        started = max(interval.started - origin, 0.0)
+        finished = min(interval.finished - origin, seconds)
         return (started, finished) if started < finished else None
 
-    within = [(each, span) for each in operations if (span := clip(each))]
-    wholes = [(each.name, span, FAULT if each.is_fault else OPERATION) for each, span in within]
+    within = [(operation, span) for operation in operations if (span := clip(operation))]
+    wholes = [(operation.name, span, FAULT if operation.is_fault else OPERATION) for operation, span in within]
     rows = pack([span for _, span in within])
-    parts = [(part.slot, span, PART) for each, _ in within for part in each.replacements if (span := clip(part))]
+    parts = [
+        (part.slot, span, PART) for operation, _ in within for part in operation.replacements if (span := clip(part))
+    ]
     first_row = max(rows, default=-1) + 1
     rows += [first_row + row for row in pack([span for _, span, _ in parts])]
     return tuple(Band(name, *span, row, kind) for (name, span, kind), row in zip([*wholes, *parts], rows, strict=True))
 
 
 def _bins(entries: Iterable[Entry], origin: float, seconds: float) -> tuple[Bin, ...]:
-    width = next((each for each in _BIN_SECONDS if seconds <= each * _BINS_MAX), _BIN_SECONDS[-1])
+    width = next((candidate for candidate in _BIN_SECONDS if seconds <= candidate * _BINS_MAX), _BIN_SECONDS[-1])
     count = max(1, math.ceil(seconds / width))
     # The last request may end exactly at the end of the last bin.
     *ended, at_end = by_bin = [list[Entry]() for _ in range(count + 1)]
@@ -193,6 +198,8 @@ def _bins(entries: Iterable[Entry], origin: float, seconds: float) -> tuple[Bin,
 
 def _bin(started: float, width: float, entries: Sequence[Entry]) -> Bin:
     counts = Counter(entry.request_class for entry in entries)
-    latencies = sorted(each.record.seconds for each in entries if each.request_class == ANSWERED and each.record.timed)
+    latencies = sorted(
+        entry.record.seconds for entry in entries if entry.request_class == ANSWERED and entry.record.timed
+    )
     rates = {name: counts[name] / width for name in CLASSES if counts[name]}
     return Bin(started, width, rates, nearest_rank(latencies, 50), nearest_rank(latencies, 99))

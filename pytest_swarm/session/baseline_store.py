@@ -23,7 +23,7 @@ class BadBaseline(Exception):
     """A baseline is missing or unreadable."""
 
 
-class Baseline(NamedTuple):
+class SavedBaseline(NamedTuple):
     runs: Mapping[str, Figures]
     format: int
     docker_version: str
@@ -48,14 +48,14 @@ def load(storage: Path, name: str) -> Mapping[str, Figures]:
     return read(storage, name).runs
 
 
-def read(storage: Path, name: str, prefix: str = KEYWORDS.option_prefix) -> Baseline:
+def read(storage: Path, name: str, prefix: str = KEYWORDS.option_prefix) -> SavedBaseline:
     """Read a baseline. Raises BadBaseline."""
     path = storage / f"{name}.json"
     try:
         # From bytes, json detects UTF-16 and a byte order mark, which editors on Windows write.
         content = json.loads(path.read_bytes())
     except FileNotFoundError:
-        names = ", ".join(sorted(each.stem for each in storage.glob("*.json"))) or "none"
+        names = ", ".join(sorted(file.stem for file in storage.glob("*.json"))) or "none"
         raise BadBaseline(f"there is no {path}; available: {names}; save one with {prefix}save={name}") from None
     except (OSError, ValueError) as error:
         raise BadBaseline(f"{path} cannot be read: {error}") from None
@@ -64,7 +64,7 @@ def read(storage: Path, name: str, prefix: str = KEYWORDS.option_prefix) -> Base
         raise BadBaseline(
             f"{path} is not a baseline that this version can read: save it again with {prefix}save={name}"
         )
-    return Baseline(content["runs"], content["format"], str(content.get("docker_version") or ""))
+    return SavedBaseline(content["runs"], content["format"], str(content.get("docker_version") or ""))
 
 
 def _are_runs(runs: Any) -> bool:

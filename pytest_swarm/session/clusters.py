@@ -49,7 +49,8 @@ def session_cluster(
     A cluster named `reuse` is booted only if it does not exist, and is always kept.
     """
     require_architecture(images, host, node_image)
-    options, progress = session.options, session.progress
+    options = session.options
+    progress = session.progress
     # Each worker of pytest-xdist has a cluster of its own.
     worker = os.environ.get("PYTEST_XDIST_WORKER")
     name = f"{reuse}-{worker}" if reuse and worker else reuse or ""

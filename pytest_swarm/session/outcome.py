@@ -11,7 +11,7 @@ import msgspec
 
 from pytest_swarm.analysis.scenario_names import name_with_file, short_names
 from pytest_swarm.report.github import annotations_of
-from pytest_swarm.report.model import SCHEMA_VERSION, Outcome, Summary
+from pytest_swarm.report.model import SCHEMA_VERSION, ProcessOutcome, Summary
 from pytest_swarm.report.summary import summarize_cluster, summarize_failure, summarize_run
 from pytest_swarm.report.terminal import entry_hints
 from pytest_swarm.session.session import Session
@@ -34,14 +34,14 @@ def summarize(session: Session) -> Summary:
     )
 
 
-def outcome_of(session: Session) -> Outcome:
+def outcome_of(session: Session) -> ProcessOutcome:
     drawings = []
     if session.options.report_dir is not None and session.runs:
         # Jinja is imported only if there is a page to write.
         from pytest_swarm.report.page import draw
 
         drawings = [draw(run) for run in session.runs]
-    return Outcome(
+    return ProcessOutcome(
         summary=summarize(session),
         drawings=drawings,
         annotations=annotations_of(run for run in session.runs if not session.expects(run)),
@@ -65,27 +65,29 @@ def noting_kept_clusters(session: Session) -> Iterator[None]:
         raise
 
 
-def to_message(outcome: Outcome) -> dict[str, Any]:
+def to_message(outcome: ProcessOutcome) -> dict[str, Any]:
     """Convert an outcome to plain data, which is all that a worker can send."""
     message: dict[str, Any] = msgspec.to_builtins(outcome)
     return message
 
 
-def from_message(message: dict[str, Any]) -> Outcome:
-    return msgspec.convert(message, Outcome)
+def from_message(message: dict[str, Any]) -> ProcessOutcome:
+    return msgspec.convert(message, ProcessOutcome)
 
 
-def joined(outcomes: Sequence[Outcome]) -> Outcome:
+def joined(outcomes: Sequence[ProcessOutcome]) -> ProcessOutcome:
     """Join the outcomes of all processes, in their order."""
-    runs = [run for each in outcomes for run in each.summary.runs]
+    runs = [run for outcome in outcomes for run in outcome.summary.runs]
     names = short_names((run.test for run in runs), (name_with_file,))
     summary = Summary(
         schema_version=SCHEMA_VERSION,
         created=time.time(),
-        clusters=[cluster for each in outcomes for cluster in each.summary.clusters],
+        clusters=[cluster for outcome in outcomes for cluster in outcome.summary.clusters],
         runs=[msgspec.structs.replace(run, scenario=names[run.test]) for run in runs],
-        failures=[failure for each in outcomes for failure in each.summary.failures],
+        failures=[failure for outcome in outcomes for failure in outcome.summary.failures],
         shutdowns=[check for outcome in outcomes for check in outcome.summary.shutdowns or ()] or msgspec.UNSET,
     )
-    lists = [name for name in Outcome.__struct_fields__ if name != "summary"]
-    return Outcome(summary, **{name: [item for each in outcomes for item in getattr(each, name)] for name in lists})
+    lists = [name for name in ProcessOutcome.__struct_fields__ if name != "summary"]
+    return ProcessOutcome(
+        summary, **{name: [item for outcome in outcomes for item in getattr(outcome, name)] for name in lists}
+    )

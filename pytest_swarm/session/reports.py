@@ -10,7 +10,7 @@ from pathlib import Path
 from msgspec import structs
 
 from pytest_swarm.report.github import append_summary, early_summary, error_commands, step_summary
-from pytest_swarm.report.model import Outcome, Overview
+from pytest_swarm.report.model import Overview, ProcessOutcome
 from pytest_swarm.report.summary import write_summary
 from pytest_swarm.report.terminal import (
     comparison_lines,
@@ -37,7 +37,8 @@ def write_reports(
         return
     if session.early_pass:
         outcome = structs.replace(outcome, summary=structs.replace(outcome.summary, conclusion=session.early_pass))
-    summary, baseline = outcome.summary, session.options.compare or ""
+    summary = outcome.summary
+    baseline = session.options.compare or ""
     docker_version = docker_versions(summary.runs)
     # Only a note: a comparison across versions shows what an upgrade of Docker changes.
     note = version_change(session.baseline_docker_version, docker_version)
@@ -85,7 +86,7 @@ def _collecting(errors: list[OSError]) -> Iterator[None]:
         errors.append(error)
 
 
-def _write_files(outcome: Outcome, directory: Path, overview: Overview | None) -> Iterator[Path]:
+def _write_files(outcome: ProcessOutcome, directory: Path, overview: Overview | None) -> Iterator[Path]:
     if not outcome.summary.runs:
         remove_reports(directory)
     yield write_summary(directory, outcome.summary)

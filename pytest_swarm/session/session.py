@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from pytest_swarm.cluster.local import Cluster
     from pytest_swarm.measure.result import Result
     from pytest_swarm.report.failure_archive import FailureArchive
-    from pytest_swarm.report.model import Outcome, ShutdownSummary
+    from pytest_swarm.report.model import ProcessOutcome, ShutdownSummary
 
 
 @dataclasses.dataclass
@@ -58,7 +58,7 @@ class Session:
     notes: list[str] = dataclasses.field(default_factory=list)  # on the clusters' limits, for the end of the output
     failure_archives: list[FailureArchive] = dataclasses.field(default_factory=list)
     failures_not_archived: list[str] = dataclasses.field(default_factory=list)
-    outcomes_of_workers: list[Outcome] = dataclasses.field(default_factory=list)
+    outcomes_of_workers: list[ProcessOutcome] = dataclasses.field(default_factory=list)
     start_directory: Path = dataclasses.field(default_factory=Path.cwd)
     """What the options' folders are relative to: a test may change the working directory."""
 
@@ -84,7 +84,8 @@ class Session:
 
 def load_baseline(session: Session) -> None:
     """Read the baseline, and check the result folders, before anything runs. Raises UsageError."""
-    options, prefix = session.options, session.dialect.option_prefix
+    options = session.options
+    prefix = session.dialect.option_prefix
     for name, folder in {"report-dir": options.report_dir, "storage": options.save and options.storage}.items():
         if folder and (problem := write_problem(folder)):
             raise UsageError(f"{prefix}{name} is {str(folder)!r}: {problem}")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from allpairspy import AllPairs
 
-from pytest_swarm.bench.scenarios import MATRIX, Event, Scenario, Traffic
+from pytest_swarm.bench.scenarios import MATRIX, Event, Scenario, TrafficKind
 
 DIMENSIONS = {
     "event": list(Event),
@@ -16,7 +16,7 @@ DIMENSIONS = {
     "graceful": [False, True],
     "listens_after": [0.0, 0.2, 1.0, 5.0],
     "responds_after": [0.1, 1.0, 5.0, 15.0],
-    "traffic": list(Traffic),
+    "traffic": list(TrafficKind),
     "replicas": [1, 3, 10],
 }
 

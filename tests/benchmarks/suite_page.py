@@ -13,7 +13,7 @@ from pathlib import Path
 
 import msgspec
 
-from pytest_swarm.bench.table import Row, cells
+from pytest_swarm.bench.table import ScenarioRow, cells
 from pytest_swarm.cli.bench import FILE_NAME
 from tests.benchmarks.results import replace_section, table_of
 
@@ -23,7 +23,7 @@ TITLE = "The benchmark suite"
 
 def main(folder: Path) -> None:
     results = json.loads((folder / FILE_NAME).read_text(encoding="utf-8"))
-    rows = msgspec.convert(results["rows"], list[Row])
+    rows = msgspec.convert(results["rows"], list[ScenarioRow])
     day = time.strftime("%Y-%m-%d", time.gmtime(results["created"]))
     content = [
         f"Measured on {day} with {results['setup']}.",
