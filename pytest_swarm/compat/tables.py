@@ -709,6 +709,7 @@ RENAMED = {
         "scenario_of": "pytest_swarm.compat.removed",
     },
     "pytest_swarm.report.timeline": {"draw_up": "build_timeline"},
+    "pytest_swarm.session.outcome": {"Outcome": "ProcessOutcome"},
     "pytest_swarm.session.reports": {"conclude": "pytest_swarm.plugin"},
     "pytest_swarm.session.session": {
         "SESSION_KEY": "pytest_swarm.plugin.stash",
