@@ -10,6 +10,7 @@ It reads the source rather than the objects, so that types are shown as they are
 from __future__ import annotations
 
 import ast
+import functools
 import inspect
 import re
 import textwrap
@@ -125,6 +126,7 @@ def _field_members(cls: type) -> list[Member]:
     return [Member(_declared(field), text) for field, text in _fields(_definition(cls))]
 
 
+@functools.cache
 def members_of(cls: type) -> dict[str, Member]:
     """The public members of a class, by name."""
     definition = _definition(cls)

@@ -78,7 +78,7 @@ def test_an_unassigned_address_is_wrong() -> None:
 def test_a_gap_lasts_until_the_next_usable_response() -> None:
     samples = [sample(1, NEW), sample(2, code=3), sample(2.5), sample(3, NEW), sample(4, code=-1)]
     ledger = check_responses(samples, (Life(NEW, "web.1.new", 0.0),))
-    assert ledger.gaps == 2
+    assert ledger.outages == ledger.gaps == 2
     assert ledger.longest_gap == pytest.approx(1.01)
 
 
