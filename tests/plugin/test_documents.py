@@ -6,8 +6,6 @@ its fixtures and markers; test_example_types.py type-checks them.
 
 from __future__ import annotations
 
-import ast
-import dataclasses
 import functools
 import re
 import subprocess
@@ -18,7 +16,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from pytest_swarm import options
+from pytest_swarm import Cluster, DnsLedger, DnsWatch, ExistingSwarm, Fault, Ledger, LoadRun, Service, options
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.cli.main import _parser
 from pytest_swarm.cli.release.check_config import skew_config
@@ -27,6 +25,7 @@ from pytest_swarm.cli.release.settings import apply_settings
 from pytest_swarm.cluster.faults.methods import FaultMethods
 from tests.commands import PROGRAMS, parse, words_of
 from tests.documents import CHECKOUT, DOCUMENTS, Example, anchors, commands, examples, first_column, inline, languages
+from tests.reference import members_of
 
 PYTHON = examples("python")
 COMMANDS = commands()
@@ -254,49 +253,29 @@ def test_no_link_is_broken(path: Path) -> None:
 @pytest.mark.parametrize("path", DOCUMENTS, ids=lambda path: path.stem)
 def test_every_python_name_in_the_prose_exists(path: Path) -> None:
     """`swarm.x`, `run.x` and the like in inline code."""
-    from pytest_swarm import LoadRun
-    from pytest_swarm.analysis.ledger import Ledger
-    from pytest_swarm.cluster.dns.ledger import DnsLedger
-    from pytest_swarm.cluster.dns.watcher import DnsWatch
-    from pytest_swarm.cluster.faults.fault import Fault
-    from pytest_swarm.cluster.local import Cluster
-
-    owners = {
-        "swarm": {
-            *dir(Cluster),
-            *names_of("cluster/local", "Cluster"),
-            *names_of("cluster/existing", "ExistingSwarm"),
-        },
-        "run": {*names_of("plugin/load", "LoadRun"), *names_of("plugin/run", "Run")},
-        "ledger": {*dir(Ledger), *dir(DnsLedger), *(field.name for field in dataclasses.fields(DnsLedger))},
-        "watch": {*dir(DnsWatch), "samples"},
-        "fault": {*dir(Fault), *names_of("cluster/faults/fault", "Fault")},
-        "web": names_of("cluster/service", "Service"),
-    }
-    assert "ledger" in dir(LoadRun)
     for code in inline(path, "code_inline"):
         for owner, name in re.findall(r"\b(swarm|run|ledger|watch|fault|web)\.(\w+)", code.content):
             if f"{owner}.{name}" in LABELS:
                 continue
-            assert name in owners[owner], code.content
+            assert name in names_of(owner), code.content
 
 
+OWNERS = {
+    "swarm": [Cluster, ExistingSwarm],
+    "run": [LoadRun],
+    "ledger": [Ledger, DnsLedger],
+    "watch": [DnsWatch],
+    "fault": [Fault],
+    "web": [Service],
+}
 LABELS = {"swarm.readiness", "swarm.withdraw", "swarm.drain", "swarm.ingress", "swarm.early"}
 """Service labels, which look like attributes of `swarm`."""
 
 
 @functools.cache
-def names_of(module: str, name: str) -> set[str]:
-    """The attributes of a class of the plugin: what it defines and what its methods assign to self."""
-    tree = ast.parse((CHECKOUT / "pytest_swarm" / f"{module}.py").read_text())
-    (definition,) = [node for node in tree.body if isinstance(node, ast.ClassDef) and node.name == name]
-    methods = {node.name for node in definition.body if isinstance(node, ast.FunctionDef)}
-    assigned = {
-        node.attr
-        for node in ast.walk(definition)
-        if isinstance(node, ast.Attribute) and isinstance(node.value, ast.Name) and node.value.id == "self"
-    }
-    return methods | assigned
+def names_of(owner: str) -> set[str]:
+    """The attributes of the classes that the manual calls by this name."""
+    return {name for cls in OWNERS[owner] for name in (*dir(cls), *members_of(cls))}
 
 
 def test_the_workflows_call_only_make_targets_that_exist() -> None:
