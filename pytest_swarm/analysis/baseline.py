@@ -111,7 +111,7 @@ def parse_tolerances(text: str) -> Mapping[str, Tolerance]:
     """Parse `lost:0,p99:10%`. Raises BadBudget for an unknown metric or an invalid tolerance."""
     tolerances: dict[str, Tolerance] = {}
     for part in text.split(","):
-        key, colon, amount = (each.strip() for each in part.partition(":"))
+        key, colon, amount = (piece.strip() for piece in part.partition(":"))
         if not colon:
             raise BadBudget(f"expected FIGURE:RISE[,FIGURE:RISE...] such as lost:0,p99:10%, not {part.strip()!r}")
         unit_of(key)

@@ -68,7 +68,7 @@ AUDIT_KEYS = {
     "schema_changes": "no database schema was compared",
     LOCK_KEY: "no database was watched during a migration",
     **{f"writes_{fate}": "no write was read back" for fate in ("lost", "late", "duplicated")},
-    **{f"dns_{each}": "no DNS watch ended during the load" for each in ("wrong", "stale", "incomplete", "gaps")},
+    **{f"dns_{fault}": "no DNS watch ended during the load" for fault in ("wrong", "stale", "incomplete", "gaps")},
     "failover": "no leader failover was timed during the load",
 }
 """The keys that audits measure, each with the reason why a run may lack it."""
@@ -140,7 +140,7 @@ class Budget:
         """Parse an option value such as `lost=0,p99=2s`. Raises BadBudget."""
         limits: dict[str, str] = {}
         for part in text.split(","):
-            name, equals, value = (each.strip() for each in part.partition("="))
+            name, equals, value = (piece.strip() for piece in part.partition("="))
             if not equals:
                 raise BadBudget(f"expected KEY=LIMIT[,KEY=LIMIT...] such as lost=0,p99=2s, not {part.strip()!r}")
             if _key(name) in limits:

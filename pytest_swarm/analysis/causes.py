@@ -113,7 +113,9 @@ def find_causes(
         lives,
         facts,
         reaches_new_tasks=not facts.has_stale_upstreams and _reaches_new_tasks(ledger, lives),
-        change_started=min((each.started for phase in ledger.phases for each in phase.operations), default=math.inf),
+        change_started=min(
+            (operation.started for phase in ledger.phases for operation in phase.operations), default=math.inf
+        ),
         success_times=sorted(record.scheduled for record in successes),
         skew_causes=skew_causes(ledger, lives, facts),
         cold_until=_cold_until(ledger),

@@ -102,14 +102,14 @@ class _Endpoint:
             yield Reclassified(self.after[-1], new, True)
         elif self._is_significant(new, positions):
             self._confirmed[new] = len(positions)
-            yield from (Reclassified(self.after[each], new, True) for each in positions)
+            yield from (Reclassified(self.after[position], new, True) for position in positions)
 
     def _pop(self) -> Iterator[Reclassified]:
         if (new := self._differences.pop()) and new.error:
             positions = self._suspects[new]
             if self._confirmed.get(new) == len(positions):
                 del self._confirmed[new]
-                yield from (Reclassified(self.after[each], new, False) for each in positions)
+                yield from (Reclassified(self.after[position], new, False) for position in positions)
             elif new in self._confirmed:
                 yield Reclassified(self.after[-1], new, False)
             positions.pop()
@@ -123,9 +123,9 @@ class _Endpoint:
 
     def _changed_values(self) -> Mapping[Hashable, Difference]:
         """Return the differences in JSON values, by document. Equal documents are compared only once."""
-        examples = {_document(each): each for each in self.after if each.values}
+        examples = {_document(record): record for record in self.after if record.values}
         found = changed_values(self.before, list(examples.values()))
-        return {key: found[each.request_id] for key, each in examples.items() if each.request_id in found}
+        return {key: found[example.request_id] for key, example in examples.items() if example.request_id in found}
 
     def changes(self, ended: float) -> Iterator[Change]:
         """Yield the significant differences that are not losses. `ended` is the end of the last operation."""
@@ -139,14 +139,14 @@ class _Endpoint:
         settled = bisect.bisect_left(after, min(ended, after[-1].scheduled), key=_scheduled)
         final = [after[at] for at in range(settled, len(after)) if self._differences[at] not in self._confirmed]
         affected: dict[Difference, Records] = {
-            new: [after[each] for each in positions]
+            new: [after[position] for position in positions]
             for new, positions in found.items()
             if self._is_significant(new, positions)
         }
         affected[Difference(Code.SLOWER)] = _if_slower(self.before, final)
         for new, records in affected.items():
-            if good := [each for each in records if each.request_class == ANSWERED]:
-                late = sum(each.scheduled >= after[settled].scheduled for each in good)
+            if good := [record for record in records if record.request_class == ANSWERED]:
+                late = sum(record.scheduled >= after[settled].scheduled for record in good)
                 yield Change(common_path(good), new, len(good), good[0].scheduled, 0 < len(final) == late)
 
 
@@ -159,15 +159,17 @@ class Comparison:
 
     def add(self, records: Records) -> Iterator[Reclassified]:
         """Add responses, and yield how that reclassifies them and earlier ones, in order. Must be consumed."""
-        for key, responses in _by_endpoint(each for each in records if each.finished >= self._began).items():
+        for key, responses in _by_endpoint(record for record in records if record.finished >= self._began).items():
             if key in self._endpoints:
                 yield from self._endpoints[key].add(responses)
 
     def changes(self, ended: float) -> tuple[Change, ...]:
         changes: dict[Difference, list[Change]] = defaultdict(list)
-        for change in (each for one in self._endpoints.values() if one.after for each in one.changes(ended)):
+        for change in (
+            change for endpoint in self._endpoints.values() if endpoint.after for change in endpoint.changes(ended)
+        ):
             changes[change.difference].append(change)
-        return tuple(sorted(map(_merge_paths, changes.values()), key=lambda each: each.first))
+        return tuple(sorted(map(_merge_paths, changes.values()), key=lambda change: change.first))
 
 
 def compare(
@@ -177,9 +179,9 @@ def compare(
     records = records if status_only else with_rejections(records, began)
     comparison = Comparison(records, began, status_only)
     # Added all at once, no response ceases to be a loss.
-    lost = {id(each.record): each.difference for each in comparison.add(records)}
+    lost = {id(found.record): found.difference for found in comparison.add(records)}
     if lost:
-        records = [_as_loss(each, lost[id(each)]) if id(each) in lost else each for each in records]
+        records = [_as_loss(record, lost[id(record)]) if id(record) in lost else record for record in records]
     return records, comparison.changes(ended)
 
 
@@ -188,7 +190,7 @@ def endpoint_of(record: ClientRecord) -> Endpoint:
 
 
 def baselines_of(records: Records, began: float) -> Mapping[Endpoint, Records]:
-    return _by_endpoint(each for each in records if each.finished < began and each.request_class == ANSWERED)
+    return _by_endpoint(record for record in records if record.finished < began and record.request_class == ANSWERED)
 
 
 def _by_endpoint(records: Iterable[ClientRecord]) -> Mapping[Endpoint, Records]:
@@ -205,10 +207,10 @@ def _document(record: ClientRecord) -> Hashable:
 
 def _if_slower(before: Records, final: Records) -> Records:
     """Return the final successful responses if their median latency rose enough for users to notice."""
-    good = [each for each in final if each.request_class == ANSWERED]
-    if min(len(before), len(good)) < _MIN_LATENCY_SAMPLES or not all(each.timed for each in (*before, *good)):
+    good = [record for record in final if record.request_class == ANSWERED]
+    if min(len(before), len(good)) < _MIN_LATENCY_SAMPLES or not all(record.timed for record in (*before, *good)):
         return ()
-    old, new = (statistics.median(each.seconds for each in sample) for sample in (before, good))
+    old, new = (statistics.median(record.seconds for record in sample) for sample in (before, good))
     return good if new > max(FACTOR * old, old + _NOTICEABLE_SECONDS) else ()
 
 
@@ -218,31 +220,35 @@ def _as_loss(record: ClientRecord, new: Difference) -> ClientRecord:
 
 def common_path(records: Records) -> str:
     """Return the path of requests to one endpoint, with ids masked if they differ."""
-    return records[0].path if len({each.path for each in records}) == 1 else path_without_ids(records[0].path)
+    return records[0].path if len({record.path for record in records}) == 1 else path_without_ids(records[0].path)
 
 
 def _merge_paths(changes: Sequence[Change]) -> Change:
-    first = min(changes, key=lambda each: each.first)
-    count, is_lasting = sum(each.count for each in changes), all(each.is_lasting for each in changes)
+    first = min(changes, key=lambda change: change.first)
+    count, is_lasting = sum(change.count for change in changes), all(change.is_lasting for change in changes)
     return dataclasses.replace(first, count=count, is_lasting=is_lasting, others=len(changes) - 1)
 
 
 def without_broken_links(records: Records, began: float) -> tuple[Records, list[str]]:
     """Drop the requests for assets that were already missing before the change, and return notes that list them."""
-    broken = dict.fromkeys(each.path for each in records if each.finished < began and each.error in MISSING_ASSET)
+    broken = dict.fromkeys(
+        record.path for record in records if record.finished < began and record.error in MISSING_ASSET
+    )
     # A page with many assets is not checked completely before the change begins.
     unavailable = {
-        each.path: each.status
-        for each in records
-        if each.is_baseline and each.path not in broken and (each.error in MISSING_ASSET or _is_client_error(each))
+        record.path: record.status
+        for record in records
+        if record.is_baseline
+        and record.path not in broken
+        and (record.error in MISSING_ASSET or _is_client_error(record))
     }
     if not (broken or unavailable):
         return records, []
     counted = [
-        each
-        for each in records
-        if not (each.error in MISSING_ASSET and each.path in broken)
-        and not (each.request_class == HTTP_ERROR and unavailable.get(each.path, 0) == each.status)
+        record
+        for record in records
+        if not (record.error in MISSING_ASSET and record.path in broken)
+        and not (record.request_class == HTTP_ERROR and unavailable.get(record.path, 0) == record.status)
     ]
     notes = [("already missing before the change", broken), ("unavailable since the first request", unavailable)]
     return counted, [f"{label}, and not counted: {format_paths(list(paths))}" for label, paths in notes if paths]

@@ -58,17 +58,17 @@ def classify(
 
 def _without_versions(records: Sequence[ClientRecord]) -> Sequence[ClientRecord]:
     """Ignore versions if only some responses report one: a deploy may be the first to add the header."""
-    if all(each.version is not None for each in records if each.request_class == ANSWERED):
+    if all(record.version is not None for record in records if record.request_class == ANSWERED):
         return records
-    return [each if each.version is None else each.altered(version=None) for each in records]
+    return [record if record.version is None else record.altered(version=None) for record in records]
 
 
 def _fail_unversioned(records: Sequence[ClientRecord]) -> Sequence[ClientRecord]:
     """Turn a response without a version into an http-error, if others from the same URL have one."""
     versioned = {(record.method, record.path) for record in records if record.version is not None}
     return [
-        each.altered(request_class=HTTP_ERROR, error=UNVERSIONED, detail="the response has no version")
-        if each.request_class == ANSWERED and each.version is None and (each.method, each.path) in versioned
-        else each
-        for each in records
+        record.altered(request_class=HTTP_ERROR, error=UNVERSIONED, detail="the response has no version")
+        if record.request_class == ANSWERED and record.version is None and (record.method, record.path) in versioned
+        else record
+        for record in records
     ]

@@ -104,7 +104,7 @@ def trace(
     `nodes` maps addresses to node names. `is_on_node` is true for a port that is published in host mode.
     """
     by_client: dict[tuple[str, int], list[Flow]] = defaultdict(list)
-    for flow in sorted(flows, key=lambda each: each.time):
+    for flow in sorted(flows, key=lambda flow: flow.time):
         by_client[flow.node, flow.client_port].append(flow)
     opened: dict[str, float] = {}
     found = {}
@@ -129,12 +129,12 @@ def trace(
 
 def _nearest(moment: float, flows: Sequence[Flow]) -> Flow | None:
     """Return the flow closest in time: clients reuse their ports, so a port alone does not identify one."""
-    at = bisect_left(flows, moment, key=lambda each: each.time)
+    at = bisect_left(flows, moment, key=lambda flow: flow.time)
     near = [flow for flow in flows[max(0, at - 1) : at + 1] if abs(flow.time - moment) <= _MAX_SKEW_SECONDS]
-    return min(near, key=lambda each: abs(each.time - moment), default=None)
+    return min(near, key=lambda flow: abs(flow.time - moment), default=None)
 
 
 def _running_at(moment: float, tasks: Iterable[TaskPlace]) -> TaskPlace | None:
     """Return the task that was running at the time, or else the last one before it: addresses are reused."""
     started = [task for task in tasks if task.started - _POLL_LAG_SECONDS <= moment]
-    return max(started, key=lambda each: (each.finished >= moment, each.started), default=None)
+    return max(started, key=lambda place: (place.finished >= moment, place.started), default=None)

@@ -37,12 +37,14 @@ def without_denials(
     baselines = {key: ResponseBaseline(before) for key, before in earlier.items()}
     denied: set[int] = set()
     accepted: dict[Endpoint, float] = {}
-    for each in records:
-        if each.finished >= began and (is_stateful := recorded.get((each.method, each.path))) is not None:
-            if reports_quota(each) or (is_stateful and _is_denied(each, baselines.get(endpoint_of(each)))):
-                denied.add(id(each))
-            elif is_final and each.request_class == ANSWERED and (each.status or 0) < 400:
-                accepted[each.method, each.path] = max(each.scheduled, accepted.get((each.method, each.path), 0.0))
+    for record in records:
+        if record.finished >= began and (is_stateful := recorded.get((record.method, record.path))) is not None:
+            if reports_quota(record) or (is_stateful and _is_denied(record, baselines.get(endpoint_of(record)))):
+                denied.add(id(record))
+            elif is_final and record.request_class == ANSWERED and (record.status or 0) < 400:
+                accepted[record.method, record.path] = max(
+                    record.scheduled, accepted.get((record.method, record.path), 0.0)
+                )
 
     def as_counted(record: ClientRecord) -> ClientRecord:
         has_recovered = accepted.get((record.method, record.path), 0.0) > record.finished + _CLOCK_SKEW_SECONDS
@@ -52,7 +54,7 @@ def without_denials(
             return record.altered(request_class=ANSWERED, error=NOT_JUDGED)
         return record.altered(request_class=HTTP_ERROR) if is_tolerated and record.status == 403 else record
 
-    return [as_counted(each) if id(each) in denied else each for each in records]
+    return [as_counted(record) if id(record) in denied else record for record in records]
 
 
 def reports_quota(record: ClientRecord) -> bool:

@@ -61,32 +61,32 @@ class ResponseBaseline:
     """What the responses of one endpoint looked like before the change."""
 
     def __init__(self, records: Sequence[ClientRecord]) -> None:
-        shapes = {each.shape for each in records if each.shape}
+        shapes = {record.shape for record in records if record.shape}
         self.count = len(records)
-        self.with_cookies = sum(each.shape is not None and each.shape.had_cookies for each in records)
-        self.statuses = {each.status or 0 for each in records}
-        self.smallest = min(each.body_bytes for each in records)
-        self.largest = max(each.body_bytes for each in records)
-        self.location = _only({each.location for each in shapes})
-        self.titles = {_title_of(each) for each in shapes}
-        self.media_types = {each.media_type for each in shapes}
-        self.failures = {each.failure for each in shapes}
-        self.replaced_cookies = {name for each in shapes for name in each.replaced_cookies}
-        self.signs = {sign for each in shapes for sign in _signs_of(each)}
-        self.elements = set.intersection(*[set(each.elements) for each in shapes] or [set()])
-        self.was_cut_off = any(each.is_cut_off for each in shapes)
+        self.with_cookies = sum(record.shape is not None and record.shape.had_cookies for record in records)
+        self.statuses = {record.status or 0 for record in records}
+        self.smallest = min(record.body_bytes for record in records)
+        self.largest = max(record.body_bytes for record in records)
+        self.location = _only({shape.location for shape in shapes})
+        self.titles = {_title_of(shape) for shape in shapes}
+        self.media_types = {shape.media_type for shape in shapes}
+        self.failures = {shape.failure for shape in shapes}
+        self.replaced_cookies = {name for shape in shapes for name in shape.replaced_cookies}
+        self.signs = {sign for shape in shapes for sign in _signs_of(shape)}
+        self.elements = set.intersection(*[set(shape.elements) for shape in shapes] or [set()])
+        self.was_cut_off = any(shape.is_cut_off for shape in shapes)
 
-        self.had_password = any(each.asks_to_log_in for each in shapes)
-        self.offered_sign_in = any(each.signed_out for each in shapes)
-        self.was_signed_in = all(each.signed_in for each in shapes)
+        self.had_password = any(shape.asks_to_log_in for shape in shapes)
+        self.offered_sign_in = any(shape.signed_out for shape in shapes)
+        self.was_signed_in = all(shape.signed_in for shape in shapes)
         self.was_signed_out = (
             self.had_password or patterns.LOGIN in self.signs or bool(_SIGNED_OUT_STATUSES & self.statuses)
         )
 
-        fully_read = {each.shape for each in records if each.shape and not each.reading_limit}
-        key_sets = [frozenset(each.keys or ()) for each in fully_read]
+        fully_read = {record.shape for record in records if record.shape and not record.reading_limit}
+        key_sets = [frozenset(shape.keys or ()) for shape in fully_read]
         self.common_keys = frozenset.intersection(*key_sets) if key_sets else frozenset[str]()
-        self.error_keys = {key for each in shapes for key in _error_keys(each.keys or ())}
+        self.error_keys = {key for shape in shapes for key in _error_keys(shape.keys or ())}
         types = defaultdict(set)
         for shape in shapes:
             for key, kind in shape.types_by_key.items():
@@ -164,9 +164,11 @@ def _error_title(shape: Shape, baseline: ResponseBaseline, *, is_resized: bool) 
 def _media_type(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
     if shape.media_type in baseline.media_types:
         return None
-    before = " or ".join(sorted(each or "no type" for each in baseline.media_types))
+    before = " or ".join(sorted(media_type or "no type" for media_type in baseline.media_types))
     # A JSON client cannot use HTML, so this counts as an error page.
-    is_page = shape.media_type == "text/html" and all(each.endswith("json") for each in baseline.media_types)
+    is_page = shape.media_type == "text/html" and all(
+        media_type.endswith("json") for media_type in baseline.media_types
+    )
     return Difference(Code.STATUS_OR_TYPE, (shape.media_type or "no type", before), ERROR_PAGE if is_page else "")
 
 
@@ -224,7 +226,7 @@ def _depends_on_data(key: str, keys: Collection[str]) -> bool:
 def _is_empty_list(key: str, keys: Collection[str]) -> bool:
     """Whether `key` is present without any list items. An empty `key` stands for the whole document."""
     is_present = key in keys if key else not keys
-    return is_present and not any(each.startswith(f"{key}[]") for each in keys)
+    return is_present and not any(other.startswith(f"{key}[]") for other in keys)
 
 
 def _outermost(keys: Collection[str]) -> str:

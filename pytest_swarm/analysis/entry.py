@@ -130,4 +130,4 @@ class Entry(msgspec.Struct, frozen=True, gc=False):
 
 
 def _tasks(sources: Sequence[ServerEvent | TaskPlace]) -> str:
-    return " and ".join(f"task {each.task} at node {each.node}" for each in sources)
+    return " and ".join(f"task {source.task} at node {source.node}" for source in sources)

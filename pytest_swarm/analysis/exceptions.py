@@ -220,7 +220,7 @@ def _json_candidates(entry: dict[str, object], depth: int) -> Iterator[_Candidat
             found.append(_Candidate(_Rank.DATABASE_ERROR, _ESCAPES.sub("", text.partition("\n")[0])))
             found += _candidates(text.splitlines(), depth + 1)
     is_warning = not is_error and bool(levels & _WARNING_LEVELS)
-    yield from (each._replace(is_warning=each.is_warning or is_warning) for each in found)
+    yield from (candidate._replace(is_warning=candidate.is_warning or is_warning) for candidate in found)
 
 
 def _members(entry: dict[str, object], depth: int) -> Iterator[tuple[str, object]]:
@@ -239,7 +239,7 @@ def _first_text(members: Iterable[tuple[str, object]], key: re.Pattern[str]) -> 
 def _error_text(error: object) -> str:
     """Return an error field as text. Loggers write a string, an object, or a list of lines or of objects."""
     if isinstance(error, list):
-        return "\n".join(_error_text(each) for each in error if not isinstance(each, list))
+        return "\n".join(_error_text(item) for item in error if not isinstance(item, list))
     if isinstance(error, dict):
         return ": ".join(filter(None, (_first_text(_members(error, 0), key) for key in _ERROR_PARTS)))
     return error if isinstance(error, str) else ""

@@ -114,7 +114,9 @@ def blind_spots(ledger: Ledger, expected: Expectations) -> Iterator[RunFinding]:
     yield from (Code.LOCUSTFILE_ERROR(error=error) for error in output.errors)
     if output.clients:
         yield from hidden_by(output.clients)
-        if count := sum(each.request_class == ANSWERED and (each.record.status or 0) >= 500 for each in ledger.entries):
+        if count := sum(
+            entry.request_class == ANSWERED and (entry.record.status or 0) >= 500 for entry in ledger.entries
+        ):
             yield Code.ERRORS_ACCEPTED(count=count, noun="response" if count == 1 else "responses")
     elif ledger.answered and not ledger.is_logged:
         yield Code.NO_REQUEST_LOG()
@@ -124,13 +126,13 @@ def blind_spots(ledger: Ledger, expected: Expectations) -> Iterator[RunFinding]:
 
 def not_judged(ledger: Ledger) -> Iterator[RunFinding]:
     """Yield a caveat on the denied requests, and a reason if one is unexplained, or most of a run or its end is."""
-    if denied := [each.record for each in ledger.entries if each.record.error == NOT_JUDGED]:
+    if denied := [entry.record for entry in ledger.entries if entry.record.error == NOT_JUDGED]:
         yield Code.NOT_JUDGED(count=len(denied), first=f"{denied[0].method} {denied[0].path}, {denied[0].status}")
-        last = [each.record.error == NOT_JUDGED for each in ledger.entries if each.phase is ledger.phases[-1]]
-        before = (each.record for each in ledger.entries if each.phase.name == BEFORE)
-        known = {(each.method, each.path, each.status) for each in before if (each.status or 0) >= 400}
-        new = (each for each in denied if (each.method, each.path, each.status) not in known)
-        if first := next((each for each in new if not reports_quota(each)), None):
+        last = [entry.record.error == NOT_JUDGED for entry in ledger.entries if entry.phase is ledger.phases[-1]]
+        before = (entry.record for entry in ledger.entries if entry.phase.name == BEFORE)
+        known = {(record.method, record.path, record.status) for record in before if (record.status or 0) >= 400}
+        new = (record for record in denied if (record.method, record.path, record.status) not in known)
+        if first := next((record for record in new if not reports_quota(record)), None):
             yield Code.ROUTE_NOT_JUDGED(route=f"{first.method} {first.path}")
         elif 2 * len(denied) > ledger.sent or 2 * sum(last) > len(last):
             yield Code.MOSTLY_NOT_JUDGED(count=len(denied))
@@ -144,7 +146,9 @@ def hidden_by(clients: Iterable[str]) -> list[RunFinding]:
 
 def verdict(ledger: Ledger, findings: Sequence[RunFinding] = ()) -> Message:
     """Return one line with the number of lost requests, or with the reasons why that number proves nothing."""
-    invalid, unproven, caveats, _ = ([each.message for each in findings if each.severity is own] for own in Severity)
+    invalid, unproven, caveats, _ = (
+        [finding.message for finding in findings if finding.severity is own] for own in Severity
+    )
     if invalid:
         return Message("invalid run: {reasons}", reasons=Message.join("; ", [*invalid, *unproven]))
     if unproven:
@@ -155,7 +159,9 @@ def verdict(ledger: Ledger, findings: Sequence[RunFinding] = ()) -> Message:
 
 def _all_lost_afterwards(ledger: Ledger) -> bool:
     """Whether every request was lost after the last change, or just before a rollback: a version may be missing."""
-    rollbacks = {each.started for phase in ledger.phases for each in phase.operations if is_named(each, ROLLBACK)}
+    rollbacks = {
+        operation.started for phase in ledger.phases for operation in phase.operations if is_named(operation, ROLLBACK)
+    }
     periods = [[entry for entry in ledger.entries if entry.phase.name == AFTER]]
     for started in rollbacks:
         earlier = (entry for entry in ledger.entries if entry.record.scheduled < started)
@@ -183,12 +189,16 @@ def _empty_phases(ledger: Ledger) -> list[str]:
         if not phase.operations and phase not in edges and phase.finished - phase.started >= PAUSE_SECONDS
     ]
     # A migration replaces no task, and the requests after it show what it broke.
-    measured = [each for each in operations if not is_named(each, MIGRATION) or each.seconds >= PAUSE_SECONDS]
+    measured = [
+        operation
+        for operation in operations
+        if not is_named(operation, MIGRATION) or operation.seconds >= PAUSE_SECONDS
+    ]
     spans: list[Operation | Phase] = [*measured, *pauses]
     records = [entry.record for entry in ledger.entries]
     # A request may outlast an operation, and so overlap it without starting in it.
     return empty + [
         span.name
         for span in spans
-        if not any(each.scheduled < span.finished and each.finished > span.started for each in records)
+        if not any(record.scheduled < span.finished and record.finished > span.started for record in records)
     ]

@@ -26,11 +26,11 @@ def default_check(port: int, *, speaks_http: bool) -> Command:
 
 def candidate_checks(port: int, path: str) -> Iterator[Command]:
     """Yield candidates, best first: requests for the clients' path, then for `/`, then plain TCP connections."""
-    for each in dict.fromkeys(filter(_NEEDS_NO_QUOTING.fullmatch, (path.partition("?")[0], "/"))):
+    for candidate in dict.fromkeys(filter(_NEEDS_NO_QUOTING.fullmatch, (path.partition("?")[0], "/"))):
         for program in PROGRAMS:
-            yield _http_check(program, f"http://{_HOST}:{port}{each}")
-        yield "curl", "-fk", f"https://{_HOST}:{port}{each}"
-        yield "wget", "--no-check-certificate", "-q", "-O", "/dev/null", f"https://{_HOST}:{port}{each}"
+            yield _http_check(program, f"http://{_HOST}:{port}{candidate}")
+        yield "curl", "-fk", f"https://{_HOST}:{port}{candidate}"
+        yield "wget", "--no-check-certificate", "-q", "-O", "/dev/null", f"https://{_HOST}:{port}{candidate}"
     yield from _tcp_checks(port)
 
 

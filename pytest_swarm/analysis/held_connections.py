@@ -32,7 +32,7 @@ class Cut:
 
     def resembles(self, other: Cut) -> bool:
         """Whether both had the same client, kind and age, and lasted briefly (until a reconnect or the run ended)."""
-        is_brief = all(each.seconds < _BRIEF_SECONDS for each in (self, other))
+        is_brief = all(cut.seconds < _BRIEF_SECONDS for cut in (self, other))
         is_same_age = abs(self.age - other.age) < max(_SAME_AGE_SECONDS, _SAME_AGE_RATIO * self.age)
         return is_brief and is_same_age and (self.client, self.how) == (other.client, other.how)
 

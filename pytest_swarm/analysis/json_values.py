@@ -19,7 +19,7 @@ Document = tuple[tuple[str, ...], str]
 
 def changed_values(before: Sequence[ClientRecord], after: Sequence[ClientRecord]) -> Mapping[str, Difference]:
     """Return the differences of the responses after the change, by request id."""
-    baseline = [set(_items(each)) for each in set(_documents(before).values())]
+    baseline = [set(_items(document)) for document in set(_documents(before).values())]
     constants = {key: value for key, value in (set.intersection(*baseline) if baseline else ()) if value}
     if not constants:
         return {}
@@ -43,11 +43,11 @@ def changed_values(before: Sequence[ClientRecord], after: Sequence[ClientRecord]
 
 
 def _documents(records: Iterable[ClientRecord]) -> Mapping[str, Document]:
-    good = (each for each in records if each.request_class == ANSWERED)
+    good = (record for record in records if record.request_class == ANSWERED)
     return {
-        each.request_id: (each.shape.keys, each.values)
-        for each in good
-        if each.values and each.shape and each.shape.keys
+        record.request_id: (record.shape.keys, record.values)
+        for record in good
+        if record.values and record.shape and record.shape.keys
     }
 
 

@@ -117,7 +117,7 @@ class Ledger:
 
         Requests that ended around a node failure do not count: the node's last log lines may be lost.
         """
-        deaths = {each.started for phase in self.phases for each in phase.operations if each.killed}
+        deaths = {operation.started for phase in self.phases for operation in phase.operations if operation.killed}
         return sum(
             not entry.finished and not any(abs(entry.record.finished - death) < _LOG_LAG_SECONDS for death in deaths)
             for entry in self._successes
@@ -178,7 +178,7 @@ class Ledger:
         start = Instant(self.began, min(records, key=_finished).end.stalled)
         last = successes[-1].end if successes else start
         # A request that was sent before the last response and hangs beyond it is not downtime: no more were sent.
-        end = max((each.end for each in records if each.scheduled >= last.time), default=last)
+        end = max((record.end for record in records if record.scheduled >= last.time), default=last)
         # Nor is the wait for slow responses after the load has ended.
         last_due = max(map(_scheduled, records))
         edges = [(start, successes[0].end), (last, end)] if successes else [(start, end)]
@@ -219,7 +219,7 @@ class Ledger:
         """
         if phase is None:
             return _at_rank(self._latencies, percent)
-        return latency_percentile((each.record for each in self._successes if each.phase.name == phase), percent)
+        return latency_percentile((entry.record for entry in self._successes if entry.phase.name == phase), percent)
 
     def sum_line(self) -> str:
         """Format the counts by class, such as `sent 500 = 492 answered + 8 reset`. Empty classes are omitted."""
@@ -257,8 +257,8 @@ class Ledger:
         if not done:
             return "with no recorded operation"
         # A release's migrations belong to its update, and its rollback is another update.
-        updates = [each for each in changes if not is_named(each, MIGRATION)]
-        is_release = bool(updates) and all(is_named(each, "update", ROLLBACK) for each in updates)
+        updates = [operation for operation in changes if not is_named(operation, MIGRATION)]
+        is_release = bool(updates) and all(is_named(operation, "update", ROLLBACK) for operation in updates)
         changes, what = (updates, "update") if is_release else (changes, "change")
         count, what = (len(changes), what) if changes else (len(done), "fault")
         return f"in {count} {what}{'' if count == 1 else 's'}"
@@ -296,15 +296,15 @@ def balance(
     `led_to` maps request ids to the tasks that their connections were routed to.
     """
     operations = [operation for phase in phases for operation in phase.operations]
-    began = min((each.started for each in operations), default=math.inf)
-    ended = max((each.finished for each in operations), default=math.inf)
+    began = min((operation.started for operation in operations), default=math.inf)
+    ended = max((operation.finished for operation in operations), default=math.inf)
     counted, changes, broken_links = classify(records, began, ended, rules, strict_versions=strict_versions)
     requested -= len(records) - len(counted)
     entries = tuple(join(_in_order(counted), events, phases, led_to or {}))
     counts = Counter(entry.request_class for entry in entries)
     _check_balance(counts, requested)
     classes = {name: counts[name] for name in CLASSES}
-    caveats = (*limit_caveats(each.reading_limit for each in records), *rejection_notes(counted, began))
+    caveats = (*limit_caveats(record.reading_limit for record in records), *rejection_notes(counted, began))
     return Ledger(
         entries, tuple(phases), requested, classes, changes=changes, broken_links=tuple(broken_links), caveats=caveats
     )
@@ -312,11 +312,11 @@ def balance(
 
 def _in_order(records: Sequence[ClientRecord]) -> list[ClientRecord]:
     """Sort the records by id. Raises LedgerError if an id is repeated."""
-    ids = [each.request_id for each in records]
+    ids = [record.request_id for record in records]
     # `sorted` asks for the keys in order. This way, each id is unpacked only once.
     ordered = sorted(records, key=functools.partial(next, iter(ids)))
     ids.sort()
-    if repeated := {one for one, following in itertools.pairwise(ids) if one == following}:
+    if repeated := {request_id for request_id, following in itertools.pairwise(ids) if request_id == following}:
         raise LedgerError(f"{len(repeated)} requests have more than one record, first {min(repeated)}")
     return ordered
 
@@ -342,4 +342,6 @@ def _at_rank(ascending: Sequence[float], percent: float) -> float | None:
 
 def latency_percentile(records: Iterable[ClientRecord], percent: float) -> float | None:
     """Return a latency percentile of the successful requests, in seconds from their scheduled time."""
-    return nearest_rank((each.seconds for each in records if each.request_class == ANSWERED and each.timed), percent)
+    return nearest_rank(
+        (record.seconds for record in records if record.request_class == ANSWERED and record.timed), percent
+    )

@@ -43,8 +43,8 @@ def _by_event(events: Sequence[ServerEvent]) -> tuple[tuple[ServerEvent, ...], t
     if len(events) == 2 and events[0].event == RECEIVED and events[1].event == FINISHED:
         return (events[0],), (events[1],)
     # A log line may be read twice, live and again at the end: equal events count once.
-    log = sorted(dict.fromkeys(events), key=lambda each: (each.time, each.task))
-    return tuple(each for each in log if each.event == RECEIVED), tuple(each for each in log if each.event == FINISHED)
+    log = sorted(dict.fromkeys(events), key=lambda event: (event.time, event.task))
+    return tuple(line for line in log if line.event == RECEIVED), tuple(line for line in log if line.event == FINISHED)
 
 
 def _events_by_record(records: Sequence[ClientRecord], log: Sequence[ServerEvent]) -> Iterator[Sequence[ServerEvent]]:

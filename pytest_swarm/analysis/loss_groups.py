@@ -47,20 +47,20 @@ def group_losses(losses: Iterable[Entry]) -> tuple[LossGroup, ...]:
 def groups_with_entries(losses: Iterable[Entry]) -> list[tuple[LossGroup, Sequence[Entry]]]:
     """Return the groups, largest first, each with its requests in the order in which they ended."""
     similar = defaultdict(list)
-    for entry in sorted(losses, key=lambda each: each.record.finished):
+    for entry in sorted(losses, key=lambda entry: entry.record.finished):
         record = entry.record
         similar[record.method, path_without_ids(record.path), entry.kind, _ID.sub("", _evidence(record))].append(entry)
     groups = [(_group(entries), entries) for entries in similar.values()]
-    return sorted(groups, key=lambda each: (-each[0].count, each[0].first))
+    return sorted(groups, key=lambda ranked: (-ranked[0].count, ranked[0].first))
 
 
 def _group(entries: Sequence[Entry]) -> LossGroup:
-    records = [each.record for each in entries]
+    records = [entry.record for entry in entries]
     first = records[0]
     what = f"{'' if first.method == 'GET' else f'{first.method} '}{common_path(records)}: {entries[0].how}"
     if evidence := _evidence(first):
         what += f" ({evidence})" if first.error in _FOUND_BY_ANALYSIS else f', "{evidence}"'
-    due, examples = min(each.scheduled for each in records), tuple(each.story() for each in entries[:_EXAMPLES])
+    due, examples = min(record.scheduled for record in records), tuple(entry.story() for entry in entries[:_EXAMPLES])
     return LossGroup(what, len(records), due, first.finished, records[-1].finished, examples)
 
 

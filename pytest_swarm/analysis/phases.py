@@ -61,10 +61,10 @@ def is_named(operation: Operation, *names: str) -> bool:
 
 def describe_moment(moment: float, operations: Iterable[Operation]) -> str:
     """Return a phrase such as "after the migration"."""
-    begun = [each for each in operations if not each.is_fault and each.started <= moment]
+    begun = [operation for operation in operations if not operation.is_fault and operation.started <= moment]
     if not begun:
         return "under load"
-    last = max(begun, key=lambda each: each.started)
+    last = max(begun, key=lambda operation: operation.started)
     return f"{'during' if moment <= last.finished else 'after'} the {last.name}"
 
 
@@ -81,9 +81,9 @@ class Phase:
 def images_in_service(operations: Iterable[Operation]) -> frozenset[str]:
     """Return the images that must have served requests, given these operations."""
     changes = [operation for operation in operations if operation.images]
-    images = {image for each in changes if not each.has_failed for image in each.images}
-    deployed = {each.images[-1] for each in changes if not each.has_failed}
-    failed = {each.images[-1] for each in changes if each.has_failed}
+    images = {image for change in changes if not change.has_failed for image in change.images}
+    deployed = {change.images[-1] for change in changes if not change.has_failed}
+    failed = {change.images[-1] for change in changes if change.has_failed}
     return frozenset(images - (failed - deployed))
 
 
@@ -93,14 +93,14 @@ def split_into_phases(started: float, finished: float, operations: Sequence[Oper
     If operations overlap, each combination is a phase: `update`, `update + n2 killed`, `update`. If the run ended
     before an operation did, the phase after it is empty, which makes the run invalid. A fault may outlast the run.
     """
-    ordered = sorted(operations, key=lambda each: each.started)
-    clipped = [_clipped(each, started, finished) if each.is_fault else each for each in ordered]
-    spans = [each for each in clipped if each.started < each.finished]
-    moments = sorted({started, finished, *(each.started for each in spans), *(each.finished for each in spans)})
+    ordered = sorted(operations, key=lambda operation: operation.started)
+    clipped = [_clipped(operation, started, finished) if operation.is_fault else operation for operation in ordered]
+    spans = [span for span in clipped if span.started < span.finished]
+    moments = sorted({started, finished, *(span.started for span in spans), *(span.finished for span in spans)})
     busy = [
-        Phase(" + ".join(each.name for each in active), left, right, active)
+        Phase(" + ".join(operation.name for operation in active), left, right, active)
         for left, right in itertools.pairwise(moments)
-        if (active := tuple(each for each in spans if each.started <= left and right <= each.finished))
+        if (active := tuple(span for span in spans if span.started <= left and right <= span.finished))
     ]
     if not busy:
         return (Phase("steady", started, finished),)
@@ -139,18 +139,23 @@ def with_first_served(operations: Iterable[Operation], first_served: Mapping[str
     next one. If the log is empty, `SETTLING_SECONDS` is assumed.
     """
 
-    def with_served(each: Replacement) -> Replacement:
-        served = first_served.get(each.task, math.inf) if first_served else each.finished + SETTLING_SECONDS
-        return dataclasses.replace(each, served=served)
+    def with_served(replacement: Replacement) -> Replacement:
+        served = (
+            first_served.get(replacement.task, math.inf) if first_served else replacement.finished + SETTLING_SECONDS
+        )
+        return dataclasses.replace(replacement, served=served)
 
-    return [dataclasses.replace(each, replacements=tuple(map(with_served, each.replacements))) for each in operations]
+    return [
+        dataclasses.replace(operation, replacements=tuple(map(with_served, operation.replacements)))
+        for operation in operations
+    ]
 
 
 def slots_replaced_at(phase: Phase, moment: float) -> list[str]:
     """Return the slots that were being replaced at this time, or whose new task was not serving yet."""
     return [
-        each.slot
+        replacement.slot
         for operation in phase.operations
-        for each in operation.replacements
-        if each.started <= moment <= max(each.finished, each.served or each.finished)
+        for replacement in operation.replacements
+        if replacement.started <= moment <= max(replacement.finished, replacement.served or replacement.finished)
     ]

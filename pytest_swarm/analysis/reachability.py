@@ -52,8 +52,8 @@ class Route:
 def route_findings(ledger: Ledger, operations: Iterable[Operation], route: Route) -> Iterator[RunFinding]:
     """Yield the reasons why the losses of a run, or their absence, may not be those of the update."""
     service, reached = route.service, is_reached(ledger, route)
-    updates = [each for each in operations if each.name == "update"]
-    if updates and not any(each.replacements or each.images for each in updates):
+    updates = [operation for operation in operations if operation.name == "update"]
+    if updates and not any(update.replacements or update.images for update in updates):
         yield Code.NO_TASK_REPLACED()
     if reached is False and route.arrivals is not None and not route.arrivals.listens:
         if not route.reads_back:
@@ -79,7 +79,7 @@ def saw_change(ledger: Ledger, operations: Iterable[Operation], task_changes: It
     """Whether anything changed after the warm-up. Tasks and versions also show a change that another client made."""
     return (
         # Scaling counts only by its task changes, because the service may already have had that many replicas.
-        any(not each.name.startswith("scale ") for each in operations)
+        any(not operation.name.startswith("scale ") for operation in operations)
         or any(time > ledger.untouched_until for time in task_changes)
         or len(ledger.versions) > 1
     )

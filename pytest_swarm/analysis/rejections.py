@@ -18,10 +18,10 @@ def with_rejections(records: Sequence[ClientRecord], began: float) -> Sequence[C
     """Return the records, with new rejections as losses."""
     if not any(map(_reason, records)):
         return records
-    before = [each for each in records if each.request_class == ANSWERED and _is_before(each, began)]
+    before = [record for record in records if record.request_class == ANSWERED and _is_before(record, began)]
     if not before:
         return records
-    by_path = {(_reason(each), path_without_ids(each.path)) for each in before}
+    by_path = {(_reason(record), path_without_ids(record.path)) for record in before}
     by_extension = {(reason, _extension(path)) for reason, path in by_path}
     paths = {path for _, path in by_path}
 
@@ -32,7 +32,7 @@ def with_rejections(records: Sequence[ClientRecord], began: float) -> Sequence[C
         # A build renames its assets, and the server treats the new ones as it treated the old ones.
         return (_reason(record), _extension(path)) not in by_extension
 
-    return [_as_loss(each) if _reason(each) and is_new(each) else each for each in records]
+    return [_as_loss(record) if _reason(record) and is_new(record) else record for record in records]
 
 
 def rejection_notes(records: Sequence[ClientRecord], began: float) -> list[str]:

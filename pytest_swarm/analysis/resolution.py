@@ -25,14 +25,14 @@ def resolution_line(ledger: Ledger) -> str:
 
 def shortest_gap_seen(ledger: Ledger) -> float | None:
     """Return the shortest downtime during the changes that is detected with 95 % probability, if there is one."""
-    changes = [each for phase in ledger.phases for each in phase.operations if not each.is_fault]
+    changes = [operation for phase in ledger.phases for operation in phase.operations if not operation.is_fault]
     if not changes:
         return None
     # A request on a keep-alive connection cannot be refused.
     sent = (entry.record for entry in ledger.entries if entry.request_class != UNSENT and not entry.record.reused)
     # A busy machine may send a request later than scheduled. A sum with 0 would only take memory.
     moments = (record.scheduled + record.lateness if record.lateness else record.scheduled for record in sent)
-    return shortest_seen(moments, min(each.started for each in changes), max(each.finished for each in changes))
+    return shortest_seen(moments, min(change.started for change in changes), max(change.finished for change in changes))
 
 
 def milliseconds(seconds: float) -> str:

@@ -24,22 +24,24 @@ def migration_stalls(
     ledger: Ledger, audited: Mapping[str, float] | None = None, event: str = "the migration ran"
 ) -> Iterator[RunFinding]:
     """Yield one finding that names the longest stall, unless the `audited` metrics make a problem of it."""
-    migrations = [*{each for phase in ledger.phases for each in phase.operations if is_named(each, MIGRATION)}]
+    migrations = [
+        *{operation for phase in ledger.phases for operation in phase.operations if is_named(operation, MIGRATION)}
+    ]
     if not migrations or (audited or {}).get(LOCK_KEY, 0) > LOCK_SECONDS:
         return
-    began = min(each.started for each in migrations)
-    records = [each.record for each in ledger.entries if each.request_class == ANSWERED and each.record.timed]
+    began = min(migration.started for migration in migrations)
+    records = [entry.record for entry in ledger.entries if entry.request_class == ANSWERED and entry.record.timed]
     routes: dict[Endpoint, list[ClientRecord]] = {}
-    for each in records:
-        routes.setdefault((each.method, each.path), []).append(each)
+    for record in records:
+        routes.setdefault((record.method, record.path), []).append(record)
     stalls = []
     for route, own in routes.items():
-        waiting = [each for each in own if _overlap(each, migrations) >= _STALL_SECONDS / 2]
+        waiting = [record for record in own if _overlap(record, migrations) >= _STALL_SECONDS / 2]
         # A locustfile may send a route for the first time during the migration.
-        earlier = [each for each in own if each.finished <= began]
-        usual = [each.seconds for each in earlier or (each for each in own if not _overlap(each, migrations))]
+        earlier = [record for record in own if record.finished <= began]
+        usual = [record.seconds for record in earlier or (record for record in own if not _overlap(record, migrations))]
         if waiting and usual:
-            longest, typical = max(waiting, key=lambda each: each.seconds), median(usual)
+            longest, typical = max(waiting, key=lambda record: record.seconds), median(usual)
             limit = max(_SLOWDOWN * typical, (nearest_rank(usual, 90) or 0.0) + _STALL_SECONDS)
             if longest.seconds - _own_pauses(longest, records) >= limit:
                 stalls.append((longest.seconds, " ".join(route), typical))
@@ -57,24 +59,27 @@ def migration_stalls(
 def delays_between(ledger: Ledger, started: float, finished: float) -> dict[str, float]:
     """Return the longest time that a request of each route spent in a period, beyond the route's usual latency."""
     period = [Operation(MIGRATION, started, finished)]
-    records = [each.record for each in ledger.entries if each.record.timed]
+    records = [entry.record for entry in ledger.entries if entry.record.timed]
     routes: dict[str, list[ClientRecord]] = {}
-    for each in records:
-        routes.setdefault(f"{each.method} {each.path}", []).append(each)
+    for record in records:
+        routes.setdefault(f"{record.method} {record.path}", []).append(record)
     delays = {}
     for route, own in routes.items():
-        longest = max(own, key=lambda each: _overlap(each, period))
+        longest = max(own, key=lambda record: _overlap(record, period))
         if inside := _overlap(longest, period):
-            usual = median([each.seconds for each in own if not _overlap(each, period)] or [0.0])
+            usual = median([record.seconds for record in own if not _overlap(record, period)] or [0.0])
             delays[route] = min(inside, longest.seconds - usual - _own_pauses(longest, records))
     return delays
 
 
 def _overlap(record: ClientRecord, migrations: Sequence[Operation]) -> float:
-    return sum(max(min(record.finished, each.finished) - max(record.scheduled, each.started), 0) for each in migrations)
+    return sum(
+        max(min(record.finished, migration.finished) - max(record.scheduled, migration.started), 0)
+        for migration in migrations
+    )
 
 
 def _own_pauses(record: ClientRecord, records: Sequence[ClientRecord]) -> float:
     """Return how long the load generator itself was blocked during a request."""
-    before = max((each.end.stalled for each in records if each.finished <= record.scheduled), default=0.0)
+    before = max((other.end.stalled for other in records if other.finished <= record.scheduled), default=0.0)
     return record.end.stalled - before

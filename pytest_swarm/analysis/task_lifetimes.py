@@ -60,16 +60,18 @@ def lifetimes_of(transitions: Iterable[Transition]) -> tuple[TaskLifetime, ...]:
     """Return the lifetime of each task that reached the state running, in the order in which they did."""
     observed = list(transitions)
     histories = defaultdict(list)
-    for each in observed:
-        histories[each.task].append(each)
-    ran = dict.fromkeys(each.task for each in observed if each.state == "running")
+    for transition in observed:
+        histories[transition.task].append(transition)
+    ran = dict.fromkeys(transition.task for transition in observed if transition.state == "running")
     return tuple(_lifetime(histories[task]) for task in ran)
 
 
 def _lifetime(history: list[Transition]) -> TaskLifetime:
-    running = [each for each in history if each.state == "running"]
-    end = next((each for each in history[history.index(running[0]) :] if each.state != "running"), None)
-    stop_requested = next((each.time for each in running if each.desired != "running"), math.inf)
+    running = [transition for transition in history if transition.state == "running"]
+    end = next(
+        (transition for transition in history[history.index(running[0]) :] if transition.state != "running"), None
+    )
+    stop_requested = next((transition.time for transition in running if transition.desired != "running"), math.inf)
     return TaskLifetime(
         slot=running[0].slot,
         started=running[0].time,
@@ -77,6 +79,6 @@ def _lifetime(history: list[Transition]) -> TaskLifetime:
         has_failed=end is not None and end.state in ("failed", "complete") and stop_requested == math.inf,
         stop_requested=stop_requested,
         task=running[0].task,
-        near=max(NEAR_SECONDS, *(each.unseen_seconds for each in history)),
-        begun=next(each.time for each in history if each.state in ("starting", "running")),
+        near=max(NEAR_SECONDS, *(transition.unseen_seconds for transition in history)),
+        begun=next(transition.time for transition in history if transition.state in ("starting", "running")),
     )

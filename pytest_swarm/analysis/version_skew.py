@@ -81,13 +81,15 @@ def skew_causes(ledger: Ledger, tasks: Sequence[TaskLifetime], facts: ServiceFac
         signed_out = Cause.SESSION_GONE if facts.has_session else Cause.UNEXPLAINED
     by_error = {SIGNED_OUT: signed_out, **dict.fromkeys(MISSING_ASSET, Cause.FILE_UNKNOWN)}
     causes = {
-        each.record.request_id: by_error[each.record.error] for each in ledger.losses if each.record.error in by_error
+        entry.record.request_id: by_error[entry.record.error]
+        for entry in ledger.losses
+        if entry.record.error in by_error
     }
     for change in version_changes(ledger, tasks):
         for entries in _by_endpoint(ledger, change, facts):
-            lost = [each for each in entries if each.is_lost and each.record.scheduled >= change.first.started]
+            lost = [entry for entry in entries if entry.is_lost and entry.record.scheduled >= change.first.started]
             if len(lost) >= _MIN_FAILURES and (cause := _most_likely_cause(entries, change)):
-                causes |= {each.record.request_id: cause for each in lost}
+                causes |= {entry.record.request_id: cause for entry in lost}
     return causes
 
 
@@ -97,9 +99,14 @@ def is_migration(operation: Operation) -> bool:
 
 def version_changes(ledger: Ledger, tasks: Sequence[TaskLifetime]) -> Iterator[VersionChange]:
     """Yield each image change that started new tasks or followed a migration, in order."""
-    distinct = {each for phase in ledger.phases for each in phase.operations if each.images or is_migration(each)}
+    distinct = {
+        operation
+        for phase in ledger.phases
+        for operation in phase.operations
+        if operation.images or is_migration(operation)
+    }
     steps: list[list[Operation]] = []
-    for operation in sorted(distinct, key=lambda each: each.started):
+    for operation in sorted(distinct, key=lambda operation: operation.started):
         if steps and is_migration(steps[-1][-1]):
             steps[-1].append(operation)
         else:
@@ -119,9 +126,9 @@ def version_changes(ledger: Ledger, tasks: Sequence[TaskLifetime]) -> Iterator[V
 
 
 def describe_first_failure(entries: Iterable[Entry], changes: Sequence[VersionChange]) -> str:
-    entry = min(entries, key=lambda each: each.record.scheduled)
+    entry = min(entries, key=lambda failure: failure.record.scheduled)
     record, shape = entry.record, entry.record.shape
-    change = next((each for each in reversed(changes) if each.first.started <= record.finished), None)
+    change = next((change for change in reversed(changes) if change.first.started <= record.finished), None)
     if record.status is None or change is None:
         return ""
     images = change.operation.images
@@ -157,10 +164,10 @@ def _most_likely_cause(entries: Sequence[Entry], change: VersionChange) -> Cause
         _Sample(entry.record.scheduled, entry.is_lost, _candidates(entry, tasks), entry.record.finished)
         for entry in entries[::step]
     ]
-    failures = [each.moment for each in samples if each.has_failed]
+    failures = [sample.moment for sample in samples if sample.has_failed]
     if not failures:
         return None
-    last = max(each.moment for each in samples)
+    last = max(sample.moment for sample in samples)
     if cause := _caused_by_migration(samples, change):
         return cause
     if not change.new:
@@ -196,25 +203,25 @@ def _caused_by_migration(samples: Sequence[_Sample], change: VersionChange) -> C
     began, ended = change.migrations[0].started, change.migrations[-1].finished
     starts = [task.started - task.near for task in change.new]
     replacing = min([*starts, *(task.left_service - task.near for task in change.old)])
-    alone = [each for each in samples if began - _IN_FLIGHT_SECONDS <= each.moment < replacing]
-    if not any(each.has_failed for each in alone):
+    alone = [sample for sample in samples if began - _IN_FLIGHT_SECONDS <= sample.moment < replacing]
+    if not any(sample.has_failed for sample in alone):
         return None
-    before = [each for each in samples if each.moment < began - _IN_FLIGHT_SECONDS]
-    migrated = [each for each in alone if each.moment >= ended]
+    before = [sample for sample in samples if sample.moment < began - _IN_FLIGHT_SECONDS]
+    migrated = [sample for sample in alone if sample.moment >= ended]
     if _failure_rate(before) > _failure_rate(alone) / 4:
         return Cause.OWN_FAILURE
-    if migrated and not any(each.has_failed and each.moment >= ended + _IN_FLIGHT_SECONDS for each in samples):
+    if migrated and not any(sample.has_failed and sample.moment >= ended + _IN_FLIGHT_SECONDS for sample in samples):
         return Cause.DURING_MIGRATION
-    if change.new and not any(each.has_failed for each in migrated) and len(migrated) >= _MIN_FAILURES:
+    if change.new and not any(sample.has_failed for sample in migrated) and len(migrated) >= _MIN_FAILURES:
         return None
     old_ended = max(task.finished + task.near for task in change.old)
-    only_new = [each for each in samples if each.moment > old_ended]
+    only_new = [sample for sample in samples if sample.moment > old_ended]
     is_new_broken = _failure_rate(only_new) > _failure_rate(migrated or alone) / 2
     return Cause.BOTH_VERSIONS_BROKEN if is_new_broken else Cause.OLD_VERSION_MIGRATED
 
 
 def _failure_rate(samples: Sequence[_Sample]) -> float:
-    return sum(each.has_failed for each in samples) / max(len(samples), 1)
+    return sum(sample.has_failed for sample in samples) / max(len(samples), 1)
 
 
 def _hypotheses(change: VersionChange, first_failure: float, last_failure: float, last: float) -> Iterator[_Hypothesis]:
@@ -265,10 +272,10 @@ def _warm_up(task_ids: Collection[str], seconds: float, since: float) -> _Hypoth
 
 def _log_likelihood(samples: Sequence[_Sample], hypothesis: _Hypothesis) -> float:
     shares = [_failing_share(sample, hypothesis) for sample in samples]
-    observed_rate = sum(each.has_failed for each in samples) / max(sum(shares), 1.0)
+    observed_rate = sum(sample.has_failed for sample in samples) / max(sum(shares), 1.0)
     rate = hypothesis.rate or min(max(observed_rate, _MIN_RATE), _MAX_RATE)
     chances = (rate * share + _BACKGROUND_RATE * (1 - share) for share in shares)
-    return sum(math.log(p if each.has_failed else 1 - p) for each, p in zip(samples, chances, strict=True))
+    return sum(math.log(p if sample.has_failed else 1 - p) for sample, p in zip(samples, chances, strict=True))
 
 
 def _failing_share(sample: _Sample, hypothesis: _Hypothesis) -> float:
@@ -279,7 +286,7 @@ def _failing_share(sample: _Sample, hypothesis: _Hypothesis) -> float:
 
 def _candidates(entry: Entry, tasks: Sequence[TaskLifetime]) -> Sequence[TaskLifetime]:
     return (
-        _first_recipient(entry, tasks) or [each for each in tasks if each.may_serve_at(entry.record.scheduled)] or tasks
+        _first_recipient(entry, tasks) or [task for task in tasks if task.may_serve_at(entry.record.scheduled)] or tasks
     )
 
 
@@ -289,8 +296,8 @@ def _first_recipient(entry: Entry, tasks: Sequence[TaskLifetime]) -> Sequence[Ta
 
 
 def _looks_overloaded(entries: Sequence[Entry]) -> bool:
-    failed = [each.record for each in entries if each.is_lost]
-    usual_latency = statistics.median([each.record.seconds for each in entries if not each.is_lost] or [0.0])
+    failed = [entry.record for entry in entries if entry.is_lost]
+    usual_latency = statistics.median([entry.record.seconds for entry in entries if not entry.is_lost] or [0.0])
     is_reported = 2 * sum(map(_reports_overload, failed)) > len(failed)
     return is_reported or statistics.median(record.seconds for record in failed) > 3 * usual_latency + 0.5
 

@@ -42,7 +42,7 @@ class LiveStatus:
         sent = counts.total() - counts[UNSENT]
         lost = sum(counts[name] for name in LOST_CLASSES)
         rate = sent / max(time.monotonic() - self._began, 1.0)
-        slots = {each.slot for each in self._transitions()[-20:] if now - each.time < _RECENT_SECONDS}
+        slots = {transition.slot for transition in self._transitions()[-20:] if now - transition.time < _RECENT_SECONDS}
         replaced = f", replacing slot {' and '.join(map(str, sorted(slots)))}" if slots else ""
         return f"{sent} sent, {lost} lost, {rate:.0f} per second{replaced}"
 

@@ -193,9 +193,9 @@ def _is_running(process: psutil.Process) -> bool:
 
 
 def _send(processes: Iterable[psutil.Process], number: signal.Signals) -> None:
-    for each in processes:
+    for process in processes:
         with contextlib.suppress(psutil.Error):
-            each.send_signal(number)
+            process.send_signal(number)
 
 
 def _status(returned: int) -> int:

@@ -106,7 +106,7 @@ class Result:
 
     @property
     def broken(self) -> list[Verdict]:
-        return [each for each in self.verdicts if not each.is_kept]
+        return [limit for limit in self.verdicts if not limit.is_kept]
 
     @property
     def explainers(self) -> list[Explainer]:
@@ -114,7 +114,7 @@ class Result:
 
     def messages(self, *severities: str) -> list[str]:
         """Return the messages of the findings with these severities."""
-        return [str(each) for each in self.findings if each.severity in severities]
+        return [str(finding) for finding in self.findings if finding.severity in severities]
 
     def verdict(self, dialect: Dialect = KEYWORDS) -> str:
         """Return one line with what the run proves, or why it proves nothing."""
@@ -125,10 +125,10 @@ class Result:
     def explain(self, dialect: Dialect = KEYWORDS) -> str:
         """Return the verdict, each problem with its evidence and fix, the counts, and the first lost requests."""
         (conclusion, problems), ledger = verdict_of(self, dialect), self.ledger
-        doubts = [each for each in self.findings if each.severity in (Severity.INVALID, Severity.UNPROVEN)]
+        doubts = [finding for finding in self.findings if finding.severity in (Severity.INVALID, Severity.UNPROVEN)]
         # The first line has the doubts.
-        shown = [each for each in problems if each.fix or each.code not in {one.code for one in doubts}]
-        examples = [each for group in loss_groups.group_losses(ledger.losses) for each in group.examples]
+        shown = [problem for problem in problems if problem.fix or problem.code not in {doubt.code for doubt in doubts}]
+        examples = [example for group in loss_groups.group_losses(ledger.losses) for example in group.examples]
         details = [conclusion.subject, ledger.sum_line(), str(self.control), *examples[:_EXAMPLES]]
         return explanation(verdict(ledger, doubts).render(dialect), conclusion, shown, filter(None, details))
 
@@ -138,26 +138,26 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
     ledger, expected = observed.ledger, observed.expected
     findings = [*violations(ledger, expected), *blind_spots(ledger, expected)] if expected else []
     findings += observed.findings
-    findings += [Code.BROKEN_ASSETS(assets=each) for each in ledger.broken_links]
-    findings += [Code.NOT_CHECKED(limit=each) for each in ledger.caveats]
+    findings += [Code.BROKEN_ASSETS(assets=assets) for assets in ledger.broken_links]
+    findings += [Code.NOT_CHECKED(limit=caveat) for caveat in ledger.caveats]
     denials = list(not_judged(ledger))
-    findings += [each for each in denials if each.severity is Severity.CAVEAT]
+    findings += [denial for denial in denials if denial.severity is Severity.CAVEAT]
     audits = observed.audits.merged(change.audits)
     if config.names and audits.release:
         audits = structs.replace(audits, release=structs.replace(audits.release, names=config.names))
         change = dataclasses.replace(change, failure=config.names.apply(change.failure))
-    findings += [each for audit in audits.present().values() for each in audit.findings()]
+    findings += [finding for audit in audits.present().values() for finding in audit.findings()]
     if audits.release is not None:
-        findings = [audits.release.explaining(each) for each in findings]
+        findings = [audits.release.explaining(finding) for finding in findings]
     verdicts = tuple(config.budget.judge(ledger, audits.metrics(), audits.skew.covered() if audits.skew else ()))
     if config.tests_shutdown:
         verdicts = tuple(limit for limit in verdicts if limit.key != ABANDONED_KEY)
-    minor = [each for each in findings if each.severity not in (Severity.INVALID, Severity.UNPROVEN)]
+    minor = [finding for finding in findings if finding.severity not in (Severity.INVALID, Severity.UNPROVEN)]
     if change.cut_short:
         # Other reasons, such as a phase without requests, are only consequences of the early end.
         findings = [Code.CUT_SHORT(reason=change.cut_short), *minor]
-    elif findings == minor and all(each.is_kept for each in verdicts):
-        doubts = [each for each in denials if each not in minor]
+    elif findings == minor and all(limit.is_kept for limit in verdicts):
+        doubts = [denial for denial in denials if denial not in minor]
         doubts += [] if change.failure else audits.doubts()  # a failed step ends the run early
         findings += doubts[:1] or observed.findings_if_passing
     return Result(

@@ -29,7 +29,7 @@ def save_logs(swarm: Swarm, measured: Service, results: Path) -> list[RunFinding
 
 def save_logs_of(swarm: Swarm, services: Sequence[Service], results: Path) -> list[RunFinding]:
     """Save the logs of these services, of their stacks, and of what was removed earlier. Returns any failure."""
-    keep_logs(swarm, lambda: _with_stacks({each.id for each in services}, swarm.api.services()))
+    keep_logs(swarm, lambda: _with_stacks({service.id for service in services}, swarm.api.services()))
     return write_logs(log_archive_of(swarm), results, swarm.confidential)
 
 
@@ -50,11 +50,11 @@ def _with_stacks(ids: Collection[str], services: Sequence[ApiObject]) -> Iterato
     def label(service: ApiObject, name: str) -> str | None:
         return (service["Spec"].get("Labels") or {}).get(name)
 
-    stacks = {label(each, NAMESPACE_LABEL) for each in services if each["ID"] in ids} - {None}
-    own = [each for each in services if each["ID"] in ids or label(each, NAMESPACE_LABEL) in stacks]
-    specs = {each["Spec"]["Name"]: each["Spec"] for each in own}
-    for each in services:
-        if (original := label(each, COPY_LABEL)) in specs:
-            yield Logged(each["ID"], specs[original], "copy")
-        elif each["Spec"]["Name"] in specs:
-            yield Logged(each["ID"], each["Spec"])
+    stacks = {label(service, NAMESPACE_LABEL) for service in services if service["ID"] in ids} - {None}
+    own = [service for service in services if service["ID"] in ids or label(service, NAMESPACE_LABEL) in stacks]
+    specs = {service["Spec"]["Name"]: service["Spec"] for service in own}
+    for service in services:
+        if (original := label(service, COPY_LABEL)) in specs:
+            yield Logged(service["ID"], specs[original], "copy")
+        elif service["Spec"]["Name"] in specs:
+            yield Logged(service["ID"], service["Spec"])

@@ -66,7 +66,9 @@ class Series:
         body = None if workload.body is None else read_body(workload.body)
         sent = request_values(workload.headers, body, workload.path)
         in_read = request_values({}, None, workload.read_back or "")
-        in_routes = routes.secret_values([each.as_route(workload.request) for each in distinct_routes(workload.routes)])
+        in_routes = routes.secret_values(
+            [route.as_route(workload.request) for route in distinct_routes(workload.routes)]
+        )
         self.swarm.confidential.update(sent, in_routes, in_read, secret_values(workload.env.items()))
         if workload.locustfile is not None:
             # A custom locustfile runs in a fresh Locust process, as it would anywhere else.

@@ -102,7 +102,9 @@ class ServiceTarget:
     @property
     def operations(self) -> list[Operation]:
         """The operations and faults during the load, including faults that began earlier."""
-        return [each for each in self.swarm.operations[: self._operations_end] if each.finished > self._began]
+        return [
+            operation for operation in self.swarm.operations[: self._operations_end] if operation.finished > self._began
+        ]
 
     def start(self, workload: LoadSettings, config: MeasureConfig) -> None:
         __tracebackhide__ = True
@@ -198,7 +200,9 @@ class ServiceTarget:
 
     def _changes_of_all_tasks(self) -> list[float]:
         """A test may change any of its services, such as the database behind the measured one."""
-        return [each.time for service in (self.service, *self.swarm.services) for each in service.transitions]
+        return [
+            transition.time for service in (self.service, *self.swarm.services) for transition in service.transitions
+        ]
 
     def _new_generator(self, config: MeasureConfig, run_id: str) -> None:
         swarm, name, settings, files = self.swarm, self._name, self._workload, files_of(self.swarm, self._name)
@@ -252,7 +256,7 @@ class ServiceTarget:
         swarm, service, is_local = self.swarm, self.service, has_local_network(self.swarm)
         name = self._facts.name if is_local else service.deployment.name
         if not self._is_proxied:
-            task_changes = [each.time for each in service.transitions]
+            task_changes = [transition.time for transition in service.transitions]
             return self._generator.finish(cooldown_after(swarm.operations, task_changes, clock.now())), Route(name)
         arrivals = ArrivalCounter(swarm, service)
         arrivals.start()
@@ -315,7 +319,7 @@ class ServiceTarget:
         self._stopping = threads.submit(self._generator.stop)
         observers = threads.submit(self._observers.close)
         threads.shutdown(wait=False)
-        events = self._logs.finish([each.request_id for each in output.records if each.request_class == ANSWERED])
+        events = self._logs.finish([record.request_id for record in output.records if record.request_class == ANSWERED])
         observers.result()
         return events
 
@@ -323,13 +327,13 @@ class ServiceTarget:
         self, output: LoadOutput, events: Sequence[ServerEvent], route: Route, replay: ReplayAudit | None
     ) -> Observation:
         records, operations, workload = output.records, self.operations, self._workload
-        started = min((each.scheduled for each in records), default=clock.now())
-        finished = max((each.finished for each in records), default=started)
+        started = min((record.scheduled for record in records), default=clock.now())
+        finished = max((record.finished for record in records), default=started)
         phases = split_into_phases(started, finished, with_first_served(operations, first_served(events)))
         led_to = self._connections.tasks_of(records) if self._connections is not None else {}
         ledger = balance(records, events, phases, output.requested, led_to, workload.rules)
         # The wait for the first response is latency, not downtime, unless a fault was already active.
-        untouched_until = min([self._warmed_up, *(each.started for each in operations)])
+        untouched_until = min([self._warmed_up, *(operation.started for operation in operations)])
         ledger = dataclasses.replace(ledger, untouched_until=untouched_until)
         ledger, early_cuts = add_disconnects(ledger, self._held, 0.0, finished)
         causes = self._causes(ledger, route, replay)
@@ -337,7 +341,9 @@ class ServiceTarget:
             route = dataclasses.replace(route, has_stale_address=True)
         findings = [*route_findings(ledger, operations, route), *self._lowered, *early_cuts]
         if ledger.lost == ledger.sent > 0:
-            reason = diagnose([each.record for each in ledger.entries], has_locustfile=workload.locustfile is not None)
+            reason = diagnose(
+                [entry.record for entry in ledger.entries], has_locustfile=workload.locustfile is not None
+            )
             findings.insert(0, Code.ALL_FAILED(reason=reason))
         expected = Expectations(
             minimum_sent=workload.minimum_sent,
@@ -361,13 +367,13 @@ class ServiceTarget:
             return ()
         facts, records = self._facts, [entry.record for entry in ledger.entries]
         if self._is_proxied:
-            servers = list(dict.fromkeys(each.server for each in records if each.server))
+            servers = list(dict.fromkeys(record.server for record in records if record.server))
             image = self.entrance.deployment.image
             proxy, version = recognise(image, servers[:_MAX_SERVER_HEADERS]), version_of(image)
             facts = dataclasses.replace(
                 facts, proxy=proxy, proxy_version=version, has_stale_upstreams=bool(route.has_stale_upstreams)
             )
-        has_cookies = any(each.shape and each.shape.had_cookies for each in records)
+        has_cookies = any(record.shape and record.shape.had_cookies for record in records)
         has_session = has_cookies or "authorization" in map(str.lower, self._workload.headers)
         facts = dataclasses.replace(facts, has_session=has_session, stops=self._stopped_tasks.facts())
         # A known proxy has its own rules and advice.

@@ -55,7 +55,7 @@ class StackWatch:
         self._spec = spec
         self._ran: dict[str, ApiObject] = {}
         namespace = (spec.get("Labels") or {}).get(NAMESPACE_LABEL)
-        one_shots = [each.id for each in swarm.services if each.is_declared_one_shot] if namespace else []
+        one_shots = [other.id for other in swarm.services if other.is_declared_one_shot] if namespace else []
         self._tasks = StackTasks(swarm, namespace, one_shots) if namespace else None
         self.schemas = schemas(swarm, namespace) if schemas and namespace else None
 
@@ -85,7 +85,7 @@ class StackWatch:
             services = structs.replace(services or ServicesAudit(), exceptions=exceptions)
         schema = self.schemas.compare() if self.schemas is not None else None
         if schema is not None and services is not None:
-            lines = [*(each.line for each in exceptions), *(each.line for each in services.failures)]
+            lines = [*(exception.line for exception in exceptions), *(failure.line for failure in services.failures)]
             schema = schema.explaining(lines)
         return Audits(services=services, schema=schema.with_requests(ledger) if schema else None)
 
@@ -112,9 +112,13 @@ class StackWatch:
             if (lines := output.get(key))
         }
         # Each version may have other secrets in its environment.
-        variables = {each for task in tasks.values() for each in task["Spec"]["ContainerSpec"].get("Env") or ()}
+        variables = {variable for task in tasks.values() for variable in task["Spec"]["ContainerSpec"].get("Env") or ()}
         containers = [task["Spec"]["ContainerSpec"] for task in tasks.values()]
-        words = [word for each in containers for word in (*(each.get("Command") or ()), *(each.get("Args") or ()))]
+        words = [
+            word
+            for container in containers
+            for word in (*(container.get("Command") or ()), *(container.get("Args") or ()))
+        ]
         merged = {"Image": containers[0]["Image"], "Env": sorted(variables), "Args": words}
         redact = OutputFilter({**self._spec, "TaskTemplate": {"ContainerSpec": merged}}, self._swarm.confidential)
         return tuple(quote_exceptions(ledger.losses, began, logs, redact))

@@ -18,7 +18,7 @@ def with_writes(observed: Observation, results: Path) -> Observation:
     """Return the observation with the audit of its writes, or with a caveat if they were only accepted."""
     settings, ledger, doubts = observed.settings, observed.ledger, observed.findings_if_passing
     accepted = sum(
-        each.record.status == http.HTTPStatus.ACCEPTED and each.request_class == ANSWERED for each in ledger.entries
+        entry.record.status == http.HTTPStatus.ACCEPTED and entry.request_class == ANSWERED for entry in ledger.entries
     )
     if settings.read_back is None:
         # A locustfile can check its own jobs, and cannot be combined with reading back.
@@ -31,8 +31,8 @@ def with_writes(observed: Observation, results: Path) -> Observation:
     audit = audit_writes(
         writes,
         settings.read_back_timeout,
-        min((each.started for each in observed.operations), default=ledger.began),
-        failed={each.record.request_id for each in ledger.losses},
+        min((operation.started for operation in observed.operations), default=ledger.began),
+        failed={entry.record.request_id for entry in ledger.losses},
         are_accepted=accepted > 0,
         has_expected_text=settings.read_back_contains is not None,
     )

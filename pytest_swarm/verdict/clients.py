@@ -26,7 +26,7 @@ def keep_alive_lines(pages: Sequence[Entry], began: float) -> Iterator[str]:
     sent = [entry for entry in pages if entry.request_class != UNSENT]
     if _loss_rates_differ([sent]) and _loss_rates_differ(_periods(sent)):
         reused, new = (
-            _share_lost([each for each in sent if bool(each.record.keeps) is keeps]) for keeps in (True, False)
+            _share_lost([entry for entry in sent if bool(entry.record.keeps) is keeps]) for keeps in (True, False)
         )
         yield f"clients with keep-alive connections, such as browsers, lost {reused}; clients with new ones lost {new}"
     if retried := sum(bool(entry.record.sent_again) and entry.record.scheduled >= began for entry in sent):
@@ -63,9 +63,7 @@ def asset_count(assets: Sequence[Entry]) -> str:
     if not assets:
         return "the page has no script, style or image on its own host"
     missing = sum(entry.record.error == MISSING_ASSET for entry in assets)
-    return (
-        f"assets: {len({each.record.path for each in assets})}, requested {len(assets)} times, missing {missing} times"
-    )
+    return f"assets: {len({entry.record.path for entry in assets})}, requested {len(assets)} times, missing {missing} times"
 
 
 def broken_asset_lines(assets: Sequence[Entry]) -> Iterator[str]:

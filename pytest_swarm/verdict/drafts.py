@@ -71,7 +71,7 @@ class Draft:
     def absorb(self, other: Draft) -> None:
         """Take over the symptoms of a draft with the same cause. The title and the fix stay."""
         self.evidence += other.evidence
-        self.logged += [each for each in other.logged if each not in self.logged]
+        self.logged += [logged for logged in other.logged if logged not in self.logged]
         self.losses += other.losses
         self.routes |= other.routes
         self.steps |= other.steps
@@ -81,8 +81,10 @@ class Draft:
     def schema_changes(self, changes: Sequence[SchemaChange]) -> list[SchemaChange]:
         """Return the changes that its exceptions name."""
         if self.known_changes is not None:
-            return [each for each in changes if structs.replace(each, use=None) in self.known_changes]
-        return list(dict.fromkeys(one for each in self.logged for one in changes_named_in(changes, each.line)))
+            return [change for change in changes if structs.replace(change, use=None) in self.known_changes]
+        return list(
+            dict.fromkeys(change for logged in self.logged for change in changes_named_in(changes, logged.line))
+        )
 
 
 def merge(drafts: Iterable[Draft], changes: Sequence[SchemaChange]) -> list[Draft]:
@@ -98,17 +100,17 @@ def merge(drafts: Iterable[Draft], changes: Sequence[SchemaChange]) -> list[Draf
 
 def _home_of(draft: Draft, earlier: Collection[Draft], changes: Sequence[SchemaChange]) -> Draft | None:
     """Faults of a release have one cause if they affect the same version, and share an exception or a failed route."""
-    same = [each for each in earlier if each.title == draft.title]
+    same = [other for other in earlier if other.title == draft.title]
     if draft.rank is not Rank.RELEASE:
         return next(iter(same), None)
-    related = [each for each in earlier if each.rank is Rank.RELEASE and {each.age, draft.age} != {"old", "new"}]
+    related = [other for other in earlier if other.rank is Rank.RELEASE and {other.age, draft.age} != {"old", "new"}]
     traces = _traces(draft, changes)
-    by_exception = [each for each in related if traces & _traces(each, changes)]
+    by_exception = [other for other in related if traces & _traces(other, changes)]
     # The load sees less than the tests and the replay do: one route may fail there for two causes.
-    by_route = [each for each in related if draft.losses and draft.routes & each.routes]
-    judged = [each for each in related if draft.losses and draft.age == each.age != "" and each.keys]
+    by_route = [other for other in related if draft.losses and draft.routes & other.routes]
+    judged = [other for other in related if draft.losses and draft.age == other.age != "" and other.keys]
     return next(iter([*by_route, *by_exception, *same, *judged]), None)
 
 
 def _traces(draft: Draft, changes: Sequence[SchemaChange]) -> set[object]:
-    return {*(without_ids(each.line) for each in draft.logged), *draft.schema_changes(changes)}
+    return {*(without_ids(logged.line) for logged in draft.logged), *draft.schema_changes(changes)}

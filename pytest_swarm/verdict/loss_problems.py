@@ -60,17 +60,19 @@ def draft_of_cause(cause: Cause) -> Draft:
 def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:
     """Return a draft for each cause. Version skew gets one for each route, because its cause may be known by route."""
     # The losses of an unproven run have causes that a real update would not have, unless only a migration is missing.
-    doubts = [each.kind for each in run.findings if each.severity is Severity.UNPROVEN]
+    doubts = [finding.kind for finding in run.findings if finding.severity is Severity.UNPROVEN]
     is_diagnosed = run.change.failure or all(isinstance(kind, ReleaseCode) for kind in doubts)
-    drafts = [each for finding in (run.causes if is_diagnosed else ()) for each in _of_finding(finding)]
+    drafts = [draft for finding in (run.causes if is_diagnosed else ()) for draft in _of_finding(finding)]
     _add_first_warm_up(drafts, run)
-    explained = {id(entry) for each in drafts for entry in each.losses}
-    rest = [each for each in run.ledger.losses if id(each) not in explained]
+    explained = {id(entry) for draft in drafts for entry in draft.losses}
+    rest = [entry for entry in run.ledger.losses if id(entry) not in explained]
     drafts += _by_appearance(rest, is_watched=run.service is None)
-    rolled_back = min((each.started for each in run.operations if is_named(each, ROLLBACK)), default=float("inf"))
+    rolled_back = min(
+        (operation.started for operation in run.operations if is_named(operation, ROLLBACK)), default=float("inf")
+    )
     for draft in drafts:
         # A rollback ends the failures of the new version, though not at once.
-        steps = {each.record.finished >= rolled_back and draft.age != "new" for each in draft.losses}
+        steps = {entry.record.finished >= rolled_back and draft.age != "new" for entry in draft.losses}
         draft.steps = {Step.ROLLBACK if is_rollback else Step.ROLLOUT for is_rollback in steps}
     _add_exceptions(drafts, run, versions)
     return drafts
@@ -78,8 +80,8 @@ def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:
 
 def _of_finding(finding: Finding) -> Iterator[Draft]:
     by_route: dict[Route | None, list[Entry]] = defaultdict(list)
-    for each in finding.losses:
-        by_route[_route(each) if finding.cause in VERSION_SKEW_CAUSES else None].append(each)
+    for entry in finding.losses:
+        by_route[_route(entry) if finding.cause in VERSION_SKEW_CAUSES else None].append(entry)
     for route, entries in by_route.items():
         draft = draft_of_cause(finding.cause)
         draft.fix, draft.config, draft.losses = finding.advice, finding.config, entries
@@ -127,25 +129,25 @@ def _add_exceptions(drafts: Sequence[Draft], run: Measured, versions: Versions) 
         return
     owners = {id(entry): draft for draft in drafts for entry in draft.losses}
     for group, entries in groups_with_entries(filter(may_have_exception, run.ledger.losses)):
-        for each in (each for each in exceptions if each.requests == group.what):
-            age = versions.age(each.version)
+        for exception in (exception for exception in exceptions if exception.requests == group.what):
+            age = versions.age(exception.version)
             own = list(dict.fromkeys(owners[id(entry)] for entry in entries))
             for draft in [draft for draft in own if draft.age in (age, "")] or own[:1]:
-                draft.logged.append(Logged(age or each.version, each.line))
+                draft.logged.append(Logged(age or exception.version, exception.line))
 
 
 def describe_losses(draft: Draft, run: Measured) -> None:
     """Add what was lost, and when. Times count from the start of the change."""
-    began = min((each.started for each in run.operations), default=run.ledger.began)
+    began = min((operation.started for operation in run.operations), default=run.ledger.began)
     # There may be many missing assets, and the verdict lists them anyway.
-    assets = [each for each in draft.losses if each.record.error == MISSING_OLD_ASSET]
-    groups = group_losses(each for each in draft.losses if each.record.error != MISSING_OLD_ASSET)
-    rest = sum(each.count for each in groups[_GROUPS_SHOWN:])
-    draft.add("lost", *(each.line(began) for each in groups[:_GROUPS_SHOWN]), f"{rest} more" if rest else "")
+    assets = [entry for entry in draft.losses if entry.record.error == MISSING_OLD_ASSET]
+    groups = group_losses(entry for entry in draft.losses if entry.record.error != MISSING_OLD_ASSET)
+    rest = sum(group.count for group in groups[_GROUPS_SHOWN:])
+    draft.add("lost", *(group.line(began) for group in groups[:_GROUPS_SHOWN]), f"{rest} more" if rest else "")
     draft.add("lost", f"{assets[0].how}, {format_times(len(assets))}" if assets else "")
     draft.add("version", _stopped_version(draft, run) or _affected_version(draft, len(assets)))
-    if run.service is not None and any(not each.is_fault for each in run.operations):
-        times = Counter(describe_moment(each.record.finished, run.operations) for each in draft.losses)
+    if run.service is not None and any(not operation.is_fault for operation in run.operations):
+        times = Counter(describe_moment(entry.record.finished, run.operations) for entry in draft.losses)
         draft.add("when", ", ".join(f"{count} {when}" if len(times) > 1 else when for when, count in times.items()))
 
 

@@ -61,9 +61,9 @@ class Problem(_Part, frozen=True, kw_only=True):
 
     def first_and_other_evidence(self) -> tuple[list[Evidence], list[Evidence]]:
         """Split off the first evidence of each label."""
-        labels = [each.label for each in self.evidence]
-        first = [each for index, each in enumerate(self.evidence) if labels.index(each.label) == index]
-        return first, [each for each in self.evidence if each not in first]
+        labels = [evidence.label for evidence in self.evidence]
+        first = [evidence for index, evidence in enumerate(self.evidence) if labels.index(evidence.label) == index]
+        return first, [evidence for evidence in self.evidence if evidence not in first]
 
 
 class Conclusion(_Part, frozen=True, kw_only=True):

@@ -21,7 +21,7 @@ from swarm_loadgen.ids import without_ids
 from swarm_loadgen.record import LOST_CLASSES
 
 OVER_BUDGET = "over-budget"
-_OF_LOSSES = {"ratio", "seconds_with_loss", *(each.replace("-", "_") for each in LOST_CLASSES)}
+_OF_LOSSES = {"ratio", "seconds_with_loss", *(name.replace("-", "_") for name in LOST_CLASSES)}
 """The budget keys that count lost requests in another way than `lost`."""
 _ORDER = {
     "fails": 0,
@@ -82,33 +82,39 @@ def _drafts(run: ExplainedRun, dialect: Dialect) -> list[Draft]:
 def _doubts(run: Measured, dialect: Dialect) -> Iterator[Draft]:
     """A change that failed is a result, whatever else is in doubt."""
     is_in_doubt = run.status in (Status.INVALID, Status.UNPROVEN) and not run.change.was_interrupted
-    for each in run.findings if is_in_doubt else ():
-        if each.severity in (Severity.INVALID, Severity.UNPROVEN):
-            text = each.message.render(dialect)
-            yield Draft(Rank.DOUBT, each.code, text if each.message.template.startswith("{") else capitalized(text))
+    for finding in run.findings if is_in_doubt else ():
+        if finding.severity in (Severity.INVALID, Severity.UNPROVEN):
+            text = finding.message.render(dialect)
+            yield Draft(
+                Rank.DOUBT, finding.code, text if finding.message.template.startswith("{") else capitalized(text)
+            )
 
 
 def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterator[Draft]:
     """A limit of zero that a problem breaks says nothing new, and the problem of a lock states its own limit."""
-    stated = {key for each in drafts for key in each.keys} | ({"lost"} if run.ledger.lost else set())
-    broken = [each for each in run.broken if each.key not in stated or (each.allowed and each.key != LOCK_KEY)]
+    stated = {key for draft in drafts for key in draft.keys} | ({"lost"} if run.ledger.lost else set())
+    broken = [
+        verdict for verdict in run.broken if verdict.key not in stated or (verdict.allowed and verdict.key != LOCK_KEY)
+    ]
     if not broken:
         return
-    keys = {each.key for each in broken}
-    draft = Draft(Rank.LIMIT, OVER_BUDGET, f"The run exceeds its budget for {listed(each.key for each in broken)}")
+    keys = {verdict.key for verdict in broken}
+    draft = Draft(
+        Rank.LIMIT, OVER_BUDGET, f"The run exceeds its budget for {listed(verdict.key for verdict in broken)}"
+    )
     # Other problems name the step of the failures that they count.
     draft.steps = {Step.ROLLOUT} if keys - stated - _OF_LOSSES else set()
     draft.add("limit", *map(str, broken))
     # Without a limit, these are only warnings.
-    if any(each.startswith(("websocket", "stream")) for each in keys):
+    if any(key.startswith(("websocket", "stream")) for key in keys):
         draft.add("seen", *cut_lines(run.ledger))
     if any(verdict.key.endswith("_dropped") and verdict.seen for verdict in broken):
         draft.fix = "On the stop signal, close each WebSocket with code 1001 and end each stream, and then exit."
     if "changed" in keys:
         draft.add("seen", *run.ledger.change_lines())
-    if any(unit_of(each) == "seconds" for each in keys):
-        stalls = (each for each in run.findings if each.kind is Code.STALLED_DURING_MIGRATION)
-        draft.add("seen", *(each.message.render(dialect) for each in stalls))
+    if any(unit_of(key) == "seconds" for key in keys):
+        stalls = (finding for finding in run.findings if finding.kind is Code.STALLED_DURING_MIGRATION)
+        draft.add("seen", *(stall.message.render(dialect) for stall in stalls))
     yield draft
 
 
@@ -132,10 +138,10 @@ def _as_problem(draft: Draft, run: Measured, versions: Versions) -> Problem:
 def _distinct(logged: Sequence[Logged], changes: Sequence[SchemaChange]) -> Iterator[Logged]:
     """The application, its driver and the database all log one error. The application's line comes first."""
     seen: set[object] = set()
-    for each in sorted(logged, key=lambda each: not each.source.startswith(("old ", "new "))):
-        traces = {without_ids(each.line)[-_SAME_ENDING:], *changes_named_in(changes, each.line)}
+    for message in sorted(logged, key=lambda message: not message.source.startswith(("old ", "new "))):
+        traces = {without_ids(message.line)[-_SAME_ENDING:], *changes_named_in(changes, message.line)}
         if not traces & seen:
-            yield each
+            yield message
         seen |= traces
 
 
@@ -143,4 +149,4 @@ def _is_allowed(draft: Draft, run: Measured) -> bool:
     if run.status is Status.PASSED:
         return bool(run.verdicts)
     is_judged = bool(run.verdicts and draft.keys) and not (draft.losses or draft.has_failed_step)
-    return is_judged and not draft.keys & {each.key for each in run.broken}
+    return is_judged and not draft.keys & {verdict.key for verdict in run.broken}

@@ -22,7 +22,8 @@ _CRASH_FIXES = {
     "": "Read the service's saved log: the release may overload it, or send it what it cannot handle.",
 }
 _AFTER_A_FAILED_STEP = {
-    each.code for each in (Cause.ONE_REPLICA, Cause.ALL_REPLICAS, Cause.NO_TASK_LEFT, Cause.NOT_LISTENING, Cause.PROXY)
+    cause.code
+    for cause in (Cause.ONE_REPLICA, Cause.ALL_REPLICAS, Cause.NO_TASK_LEFT, Cause.NOT_LISTENING, Cause.PROXY)
 }
 _OF_A_CRASH = {Cause.OWN_FAILURE.code, Cause.UNEXPLAINED.code}
 
@@ -68,13 +69,13 @@ def _describe(failure: ServiceFailure, age: str) -> str:
 
 def with_failed_step(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
     """Add the step that failed. A version that cannot run is its cause, and the downtime since then its effect."""
-    culprit = next((each for each in drafts if "services_failed" in each.keys), None)
+    culprit = next((draft for draft in drafts if "services_failed" in draft.keys), None)
     effects, began = set(_OF_A_CRASH), 0.0
     if run.change.failure:
         failed = _failed_step(run)
-        unable = (each for each in drafts if each.code == "restart" or "services_failed" in each.keys)
+        unable = (draft for draft in drafts if draft.code == "restart" or "services_failed" in draft.keys)
         culprit = next(
-            (each for each in unable if failed.code != "migration-failed" and failed.steps <= each.steps), None
+            (draft for draft in unable if failed.code != "migration-failed" and failed.steps <= draft.steps), None
         )
         if culprit:
             culprit.add("step", f"the {'rollback' if Step.ROLLBACK in failed.steps else 'update'} failed")
@@ -82,22 +83,24 @@ def with_failed_step(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
         else:
             drafts, culprit = [*drafts, failed], failed
         effects |= _AFTER_A_FAILED_STEP
-        began = min((each.started for each in run.operations if each.has_failed), default=0.0)
+        began = min((operation.started for operation in run.operations if operation.has_failed), default=0.0)
     if culprit is None:
         return list(drafts)
     caused = [
-        each for each in drafts if each.code in effects and all(one.record.finished >= began for one in each.losses)
+        draft
+        for draft in drafts
+        if draft.code in effects and all(entry.record.finished >= began for entry in draft.losses)
     ]
-    for each in caused:
-        culprit.absorb(each)
-    return [each for each in drafts if each not in caused]
+    for effect in caused:
+        culprit.absorb(effect)
+    return [draft for draft in drafts if draft not in caused]
 
 
 def _failed_step(run: Measured) -> Draft:
     migrations = run.audits.release.migrations if run.audits.release else ()
-    migration = next((each for each in migrations if each.failure), None)
-    is_rollback = any(is_named(each, ROLLBACK) for each in run.operations)
-    if migration or any(each.has_failed and is_named(each, MIGRATION) for each in run.operations):
+    migration = next((migration for migration in migrations if migration.failure), None)
+    is_rollback = any(is_named(operation, ROLLBACK) for operation in run.operations)
+    if migration or any(operation.has_failed and is_named(operation, MIGRATION) for operation in run.operations):
         fix = "Make the migration succeed on the data that the old version has written."
         draft = Draft(Rank.STEP, "migration-failed", "The migration failed, so no service was updated", fix)
     else:
@@ -110,7 +113,7 @@ def _failed_step(run: Measured) -> Draft:
         line = relevant_line(migration.log) or "".join(migration.log[-1:])
         draft.logged += [Logged(f"new {migration.service}", line)] if line else []
     else:
-        lines = [each.strip() for each in run.change.failure.splitlines()]
+        lines = [line.strip() for line in run.change.failure.splitlines()]
         draft.add("error", *lines)
         # The error ends with the service's log, and the terminal has room only for its first lines.
         draft.logged += [Logged("", line)] if (line := relevant_line(lines[1:])) else []

@@ -34,7 +34,7 @@ def brief(conclusion: Conclusion, problems: Sequence[Problem], report: str = "",
     if conclusion.result is Word.PASSED:
         body, omitted = _of_a_pass(conclusion, PASS_LINES - len(head) - bool(report))
     else:
-        failing = [each for each in problems if not each.is_allowed]
+        failing = [problem for problem in problems if not problem.is_allowed]
         body, omitted = _of_a_failure(conclusion, failing, bool(report), _FIRST_LINES - len(head))
     where = [f"Report: {report}" + (f" ({counted(omitted, 'more note')})" if omitted else "")] if report else []
     where += [f"Logs: {logs}"] if logs and conclusion.result is not Word.PASSED else []
@@ -44,14 +44,14 @@ def brief(conclusion: Conclusion, problems: Sequence[Problem], report: str = "",
 
 def _acceptance(conclusion: Conclusion) -> list[Styled]:
     """These lines are never omitted: a pass depends on them."""
-    return [line for each in conclusion.acceptance for line in _paragraph(each)]
+    return [line for text in conclusion.acceptance for line in _paragraph(text)]
 
 
 def _of_a_pass(conclusion: Conclusion, room: int) -> tuple[list[Styled], int]:
     """Return the lines, and how many facts and notes they omit. The first note is the main limit: it always shows."""
     totals = _wrap(conclusion.totals, most=max(1, room - 1))
     room -= len(totals)
-    first = [line for each in conclusion.notes[:1] for line in _paragraph(each, "note: ", most=max(1, room))]
+    first = [line for note in conclusion.notes[:1] for line in _paragraph(note, "note: ", most=max(1, room))]
     room -= len(first)
     facts, notes = list(conclusion.facts), list(conclusion.notes[1:])
     fact_lines: list[Styled] = []
@@ -82,8 +82,8 @@ def _of_a_failure(
     if rest := len(problems[_PROBLEMS_SHOWN:]):
         lines += [Styled(f"... and {counted(rest, 'more problem')}"), Styled("")]
     lines += map(Styled, _wrap(conclusion.totals))
-    lines += [line for each in conclusion.facts for line in _paragraph(each)]
-    lines += [line for each in conclusion.notes[:_NOTES_SHOWN] for line in _paragraph(each, "note: ")]
+    lines += [line for fact in conclusion.facts for line in _paragraph(fact)]
+    lines += [line for note in conclusion.notes[:_NOTES_SHOWN] for line in _paragraph(note, "note: ")]
     return lines, len(conclusion.notes[_NOTES_SHOWN:])
 
 
@@ -95,14 +95,14 @@ def quiet(conclusion: Conclusion) -> list[Styled]:
 def explanation(first_line: str, conclusion: Conclusion, problems: Sequence[Problem], details: Iterable[str]) -> str:
     """Return the whole verdict of a test's run. The first line is not wrapped: tests match it in an exception."""
     lines = [*problem_lines(problems, is_cut=False), Styled("")] if problems else []
-    lines += [*footnotes(conclusion), *(line for each in details for line in _paragraph(each))]
-    return "\n".join([first_line, *(each.text for each in lines)])
+    lines += [*footnotes(conclusion), *(line for detail in details for line in _paragraph(detail))]
+    return "\n".join([first_line, *(line.text for line in lines)])
 
 
 def footnotes(conclusion: Conclusion) -> list[Styled]:
     """Return all warnings, facts and notes."""
-    notes = [line for each in conclusion.notes for line in _paragraph(each, "note: ")]
-    facts = [line for each in conclusion.facts for line in _paragraph(each)]
+    notes = [line for note in conclusion.notes for line in _paragraph(note, "note: ")]
+    facts = [line for fact in conclusion.facts for line in _paragraph(fact)]
     return [*warnings(conclusion, ()), *facts, *notes, *_acceptance(conclusion)]
 
 
@@ -114,18 +114,21 @@ def header(conclusion: Conclusion, warning_count: int = 0) -> list[Styled]:
     if len(text := f"{conclusion.subject}    {tail}".strip()) <= room:
         return [Styled(f"{word}  {text}".rstrip(), style, len(word))]
     # The end of an image's name, its tag, says most.
-    subject = " ".join(_shortened(each, room // 2 - 2) for each in conclusion.subject.split(" "))
+    subject = " ".join(_shortened(part, room // 2 - 2) for part in conclusion.subject.split(" "))
     first = Styled(f"{word}  {_shortened(subject, room)}", style, len(word))
     return [first, Styled(f"{'':{len(word)}}  {tail}")] if tail else [first]
 
 
 def warnings(conclusion: Conclusion, problems: Iterable[Problem]) -> list[Styled]:
     """Return the warnings, beginning with the problems that the budget allows."""
-    return [line for each in _warning_texts(conclusion, problems) for line in _paragraph(each, "warning: ")]
+    return [line for warning in _warning_texts(conclusion, problems) for line in _paragraph(warning, "warning: ")]
 
 
 def _warning_texts(conclusion: Conclusion, problems: Iterable[Problem]) -> list[str]:
-    return [*(f"allowed by the budget: {each.heading}" for each in problems if each.is_allowed), *conclusion.warnings]
+    return [
+        *(f"allowed by the budget: {problem.heading}" for problem in problems if problem.is_allowed),
+        *conclusion.warnings,
+    ]
 
 
 def problem_lines(problems: Iterable[Problem], *, is_cut: bool, room: int = _FIRST_LINES) -> Iterator[Styled]:
@@ -133,11 +136,11 @@ def problem_lines(problems: Iterable[Problem], *, is_cut: bool, room: int = _FIR
     for number, problem in enumerate(problems, 1):
         yield Styled("")
         first, *others = _wrap(problem.heading, WIDTH - len(_INDENT)) or [""]
-        for text in (f"{number}. {first}", *(f"{_INDENT}{each}" for each in others)):
+        for text in (f"{number}. {first}", *(f"{_INDENT}{other}" for other in others)):
             yield Styled(text, Style.TITLE, len(text))
         fix = _wrap(problem.fix, _TEXT_WIDTH)
         left = max(_MIN_EVIDENCE_LINES, room - 2 - len(others) - len(fix))
-        shown = _allotted(problem, left) if is_cut else [(each, None) for each in problem.evidence]
+        shown = _allotted(problem, left) if is_cut else [(evidence, None) for evidence in problem.evidence]
         for label, same in itertools.groupby(shown, key=lambda pair: pair[0].label):
             yield from _labelled(label, [line for pair in same for line in _evidence_lines(*pair)], Style.LABEL)
         config = [f"  {line}" for line in problem.config.splitlines()]
@@ -151,12 +154,12 @@ def problem_lines(problems: Iterable[Problem], *, is_cut: bool, room: int = _FIR
 def _allotted(problem: Problem, lines: int) -> list[tuple[Evidence, int | None]]:
     """Share the lines: the exception's, one for the first evidence of each other label, and the rest in order."""
     first, others = problem.first_and_other_evidence()
-    first.sort(key=lambda each: each.label != "log")
-    long = [each for each in first if len(each.text) > _TEXT_WIDTH and each.label != "requests"]
-    others = [each for each in others if each.label not in ("requests", "test", "when")]
-    long_others = [each for each in others if len(each.text) > _TEXT_WIDTH]
+    first.sort(key=lambda evidence: evidence.label != "log")
+    long = [evidence for evidence in first if len(evidence.text) > _TEXT_WIDTH and evidence.label != "requests"]
+    others = [evidence for evidence in others if evidence.label not in ("requests", "test", "when")]
+    long_others = [evidence for evidence in others if len(evidence.text) > _TEXT_WIDTH]
     claims = [*first[:1], *long[:1], *first[1:], *others, *long[1:], *long_others][:lines]
-    return [(each, claims.count(each)) for each in problem.evidence if each in claims]
+    return [(evidence, claims.count(evidence)) for evidence in problem.evidence if evidence in claims]
 
 
 def _evidence_lines(evidence: Evidence, most: int | None) -> list[str]:

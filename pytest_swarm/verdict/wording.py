@@ -24,8 +24,15 @@ class Versions:
     @classmethod
     def of(cls, run: Measured) -> Versions:
         services = run.audits.release.services if run.audits.release else ()
-        pairs = [(each.old_image, each.new_image) for each in services if each.old_image not in (None, each.new_image)]
-        pairs = pairs or [(each.images[0], each.images[-1]) for each in run.operations if each.images][:1]
+        pairs = [
+            (service.old_image, service.new_image)
+            for service in services
+            if service.old_image not in (None, service.new_image)
+        ]
+        pairs = (
+            pairs
+            or [(operation.images[0], operation.images[-1]) for operation in run.operations if operation.images][:1]
+        )
         names = run.audits.release.names if run.audits.release else None
         if not (pairs or names) and (audit := run.audits.skew):
             pairs = [(audit.old, audit.new)]
@@ -40,7 +47,9 @@ class Versions:
 
     def shorten(self, text: str) -> str:
         """Replace the images in one of our own messages. A ref such as `main` stays: evidence may have that word."""
-        if images := [re.escape(each) for each in (*self.old, *self.new) if self.age(each) and set(each) & set(":@ ")]:
+        if images := [
+            re.escape(image) for image in (*self.old, *self.new) if self.age(image) and set(image) & set(":@ ")
+        ]:
             text = re.sub(rf"(?<![\w/.-])({'|'.join(images)})(?![\w-]|\.\w)", lambda found: self.age(found[0]), text)
         return self.names.apply(text) if self.names else text
 

@@ -71,7 +71,7 @@ class ContainerEvents:
         relevant = self._before | self._container_ids()
         events = _json_lines(self._file.read_text(encoding="utf-8", errors="replace"))
         return pair_replacements(
-            each for each in events if set(each) >= _EVENT_KEYS and each["Actor"]["ID"] in relevant
+            event for event in events if set(event) >= _EVENT_KEYS and event["Actor"]["ID"] in relevant
         )
 
     def _container_ids(self) -> Set[str]:
@@ -99,7 +99,7 @@ def pair_replacements(events: Iterable[Mapping[str, Any]]) -> list[Replacement]:
         else:
             replacements.append(Replacement(name, stopped.pop(name, moment), moment))
     replacements += [Replacement(name, moment, moment) for name, moment in stopped.items()]
-    return sorted(replacements, key=lambda each: each.started)[:_REPLACEMENTS_MAX]
+    return sorted(replacements, key=lambda replacement: replacement.started)[:_REPLACEMENTS_MAX]
 
 
 def containers_behind(
@@ -109,11 +109,15 @@ def containers_behind(
 
     This excludes unrelated containers. `services` are swarm services, whose containers publish nothing themselves.
     """
-    names = {each["Name"] for each in services if _publishes(each, port)}
-    entrances = [each for each in containers if _publishes(each, port)]
-    entrances += [each for each in containers if names.intersection(_SWARM_SERVICE.findall(each.get("Labels", "")))]
-    shared = {network for each in entrances for network in _networks(each)} - _DEFAULT_NETWORKS
-    return {each["ID"] for each in entrances} | {each["ID"] for each in containers if shared & _networks(each)}
+    names = {service["Name"] for service in services if _publishes(service, port)}
+    entrances = [container for container in containers if _publishes(container, port)]
+    entrances += [
+        container for container in containers if names.intersection(_SWARM_SERVICE.findall(container.get("Labels", "")))
+    ]
+    shared = {network for entrance in entrances for network in _networks(entrance)} - _DEFAULT_NETWORKS
+    return {entrance["ID"] for entrance in entrances} | {
+        container["ID"] for container in containers if shared & _networks(container)
+    }
 
 
 def _json_lines(output: str) -> list[dict[str, Any]]:
@@ -136,8 +140,8 @@ def _local_engine() -> str | None:
     """Return the socket of a local engine, if one can be found without connecting to it."""
     if address := os.environ.get("DOCKER_HOST"):
         return address if address.startswith("unix://") else None
-    sockets = (Path(each).expanduser() for each in _SOCKETS)
-    return next((f"unix://{each}" for each in sockets if each.exists()), None)
+    sockets = (Path(location).expanduser() for location in _SOCKETS)
+    return next((f"unix://{socket}" for socket in sockets if socket.exists()), None)
 
 
 def _publishes(listed: Mapping[str, Any], port: int) -> bool:

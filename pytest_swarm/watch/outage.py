@@ -45,8 +45,8 @@ def outage_of(ledger: Ledger, began: float) -> Outage:
         seconds >= _LONG_SECONDS
         and seconds >= _LONG_FACTOR * _longest_interval(_successes(ledger), began)
         and any(
-            _overlap(each, started, started + seconds) >= (0 if each.is_lost else seconds / 2)
-            for each in ledger.entries
+            _overlap(entry, started, started + seconds) >= (0 if entry.is_lost else seconds / 2)
+            for entry in ledger.entries
         )
     )
     return Outage(started, seconds, is_long, is_open=False)

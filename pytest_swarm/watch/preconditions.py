@@ -31,8 +31,8 @@ def stable_since(records: Sequence[ClientRecord]) -> float | None:
 
     For 95 % confidence (the rule of three), a loss rate of 1 in 50 must be followed by 3 * 50 successes.
     """
-    ended = sorted(records, key=lambda each: each.finished)
-    lost = [number for number, each in enumerate(ended, 1) if each.request_class != ANSWERED]
+    ended = sorted(records, key=lambda record: record.finished)
+    lost = [number for number, record in enumerate(ended, 1) if record.request_class != ANSWERED]
     if not lost:
         return 0.0
     return ended[lost[-1] - 1].finished if (len(ended) - lost[-1]) * len(lost) >= 3 * lost[-1] else None
@@ -40,15 +40,15 @@ def stable_since(records: Sequence[ClientRecord]) -> float | None:
 
 def loses_many(records: Sequence[ClientRecord]) -> bool:
     """Whether so many requests fail that waiting is pointless."""
-    return sum(each.request_class != ANSWERED for each in records) > _MAX_LOSS_RATIO * len(records)
+    return sum(record.request_class != ANSWERED for record in records) > _MAX_LOSS_RATIO * len(records)
 
 
 def describe_instability(all_records: Sequence[ClientRecord], since: float) -> Message:
     """Describe the losses before the deploy: those from `since` on or, if there are none, all of them."""
-    recent = [each for each in all_records if each.scheduled >= since]
-    records = recent if any(each.request_class != ANSWERED for each in recent) else all_records
-    lost = [each for each in records if each.request_class != ANSWERED]
-    statuses = {each.status for each in lost}
+    recent = [record for record in all_records if record.scheduled >= since]
+    records = recent if any(record.request_class != ANSWERED for record in recent) else all_records
+    lost = [record for record in records if record.request_class != ANSWERED]
+    statuses = {record.status for record in lost}
     if _TOO_MANY_REQUESTS in statuses:
         template = "a rate limit rejected {share} before the deploy: {advice}"
     elif statuses == {_UNAVAILABLE} and len(lost) < len(records):
@@ -59,7 +59,7 @@ def describe_instability(all_records: Sequence[ClientRecord], since: float) -> M
         template,
         share=f"{len(lost)} of {len(records)} requests",
         advice=Message("use {use.rate:{rate}}, or exempt this machine", rate=_accepted_rate(records)),
-        kinds=format_kinds(Counter(kind_of(each, was_finished=False) for each in lost)),
+        kinds=format_kinds(Counter(kind_of(record, was_finished=False) for record in lost)),
     )
 
 
@@ -69,7 +69,11 @@ def redirect_target(records: Sequence[ClientRecord], settings: LoadSettings) -> 
     The string is also empty for intended redirects: if `expect` excludes 200, or a POST gets a temporary redirect.
     """
     statuses = _REDIRECTS if settings.method in ("GET", "HEAD") else _PERMANENT_REDIRECTS
-    seen = {(each.status, each.shape.location) for each in records if each.shape and each.request_class == ANSWERED}
+    seen = {
+        (record.status, record.shape.location)
+        for record in records
+        if record.shape and record.request_class == ANSWERED
+    }
     if len(seen) != 1 or 200 not in read_statuses(settings.expect):
         return ""
     ((status, location),) = seen
@@ -98,6 +102,6 @@ def _request_url(settings: LoadSettings) -> str:
 
 
 def _accepted_rate(records: Sequence[ClientRecord]) -> int:
-    due = [each.scheduled for each in records]
-    successes = sum(each.request_class == ANSWERED for each in records)
+    due = [record.scheduled for record in records]
+    successes = sum(record.request_class == ANSWERED for record in records)
     return max(1, int(_RATE_MARGIN * successes / max(max(due) - min(due), 1.0)))

@@ -45,11 +45,13 @@ def settle_rate(tried: float, slow: Sequence[ClientRecord], fast: Sequence[Clien
         return FIRST_RATE, f"{lost} of {len(fast)} requests failed at {tried:.0f} per second"
     late = nearest_rank((record.lateness for record in fast), 50)
     if late is None or late > _LATE_SECONDS:
-        seconds = max((each.finished for each in fast), default=0.0) - min((each.scheduled for each in fast), default=0)
+        seconds = max((record.finished for record in fast), default=0.0) - min(
+            (record.scheduled for record in fast), default=0
+        )
         safe = len(fast) / seconds / 2 if seconds else 0.0
         return min(max(safe, FIRST_RATE), tried), f"this machine is too busy to send {tried:.0f} requests per second"
     for percent, tolerated in _TOLERATED_SECONDS.items():
-        before, now = (latency_percentile(map(as_sent, each), percent) for each in (slow, fast))
+        before, now = (latency_percentile(map(as_sent, records), percent) for records in (slow, fast))
         if before is None or now is None or now > max(_SLOWDOWN_FACTOR * before, before + tolerated):
             return FIRST_RATE, f"latency rises at {tried:.0f} requests per second"
     return tried, ""

@@ -47,7 +47,7 @@ class BudgetMonitor:
     def add(self, records: Sequence[ClientRecord]) -> None:
         """Count the records that were written since the last call."""
         self._records += records
-        if any(self._is_reference(each) or each.scheduled < self._origin for each in records):
+        if any(self._is_reference(record) or record.scheduled < self._origin for record in records):
             self._start_over()
         elif records:
             self._count(self._screen([*self._reference, *records])[self._counted_reference :])
@@ -67,7 +67,7 @@ class BudgetMonitor:
         if _DOWNTIME in limits:
             now = now._replace(time=now.time - _RECORD_LAG_SECONDS)
             verdicts.append(Verdict(_DOWNTIME, limits[_DOWNTIME], self._downtime.longest(now)))
-        return [_rounded_up(each) for each in verdicts if not each.is_kept]
+        return [_rounded_up(verdict) for verdict in verdicts if not verdict.is_kept]
 
     def _is_reference(self, record: ClientRecord) -> bool:
         return record.finished < self._began or bool(record.is_baseline)
@@ -82,7 +82,7 @@ class BudgetMonitor:
         self._counted_reference = len(self._screen(self._reference))
         counted = self._screen(self._records)
         self._comparison = Comparison(counted, self._began, self._rules.status_only)
-        self._origin = min((each.scheduled for each in counted), default=math.inf)
+        self._origin = min((record.scheduled for record in counted), default=math.inf)
         self._total = 0
         self._lost = Counter[str]()
         self._lost_by_second = Counter[int]()
@@ -137,7 +137,9 @@ class _Downtime:
 
     def longest(self, now: Instant) -> float:
         """Return the longest interval, including the one that lasts until `now`. Exact only above the limit."""
-        return max([*self._excessive.values(), *(self._between(each.end, now) for each in self._successes[-1:]), 0.0])
+        return max(
+            [*self._excessive.values(), *(self._between(success.end, now) for success in self._successes[-1:]), 0.0]
+        )
 
     def _measure(self, index: int) -> None:
         if index >= 0:
@@ -162,7 +164,9 @@ def broken_in_the_end(budget: Budget, ledger: Ledger, began: float) -> list[Verd
     to the monitor: the counts, if requests were lost before the deploy (the verdict includes those losses); and the
     downtime, because only the monitor sees the responses that arrive while the last counted request hangs.
     """
-    since = dataclasses.replace(ledger, entries=tuple(each for each in ledger.entries if each.record.finished >= began))
+    since = dataclasses.replace(
+        ledger, entries=tuple(entry for entry in ledger.entries if entry.record.finished >= began)
+    )
     return [
         whole
         for whole, own in zip(budget.judge(ledger), budget.judge(since), strict=True)
@@ -178,7 +182,7 @@ def have_ended(records: Sequence[ClientRecord], moment: float, omitted: int = 0)
 
     `omitted` is the number of further records, all of which were written before that moment.
     """
-    numbers = {int(each.request_id.rpartition("-")[2]): each.scheduled for each in records}
+    numbers = {int(record.request_id.rpartition("-")[2]): record.scheduled for record in records}
     following = min((number for number, due in numbers.items() if due >= moment), default=None)
     return following is not None and omitted + sum(number < following for number in numbers) == following - 1
 

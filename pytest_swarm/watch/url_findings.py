@@ -27,7 +27,7 @@ def as_sent(record: ClientRecord) -> ClientRecord:
 
 def until_next_request(operation: Operation, records: Sequence[ClientRecord]) -> Operation:
     """Extend a very short operation to the next request, which is the first that can show its effect."""
-    due = (each.scheduled for each in records if each.scheduled >= operation.started)
+    due = (record.scheduled for record in records if record.scheduled >= operation.started)
     following = min(due, default=operation.finished)
     return dataclasses.replace(operation, finished=max(operation.finished, following + 1e-6))
 
@@ -45,15 +45,15 @@ def deploy_evidence(ledger: Ledger, pages: Sequence[ClientRecord], update: Opera
     `pages` are the unclassified records of all routes, or of the URL itself without its assets.
     """
     # The login page that an expired session gets is no sign of a deploy.
-    denied = {each.record.request_id for each in ledger.entries if each.record.error == NOT_JUDGED}
-    history = ResponseHistory([each for each in pages if not denied or each.request_id not in denied], update.started)
+    denied = {entry.record.request_id for entry in ledger.entries if entry.record.error == NOT_JUDGED}
+    history = ResponseHistory([page for page in pages if not denied or page.request_id not in denied], update.started)
     if history.are_mixed(update.finished):
         yield Code.VERSIONS_STILL_MIXED()
         return
     has_cuts = any(held is not None and held.cuts for held in (ledger.websockets, ledger.streams))
     if ledger.lost or has_cuts or outage_of(ledger, update.started).is_long:
         return
-    has_changed = any(each.is_deploy_evidence for each in ledger.changes) or history.have_changed()
+    has_changed = any(change.is_deploy_evidence for change in ledger.changes) or history.have_changed()
     version = history.constant_version()
     if history.were_cached() and not (has_changed or history.has_new_body()):
         yield Code.ONLY_CACHED()
@@ -71,8 +71,8 @@ def deploy_evidence(ledger: Ledger, pages: Sequence[ClientRecord], update: Opera
 
 def is_still_old_version(pages: Sequence[ClientRecord], began: float, moment: float) -> bool:
     """Whether only the old version had responded until a moment, and was still responding."""
-    earlier = [each for each in pages if each.finished < moment]
-    last = max(earlier, key=lambda each: each.scheduled, default=None)
+    earlier = [page for page in pages if page.finished < moment]
+    last = max(earlier, key=lambda page: page.scheduled, default=None)
     history = ResponseHistory(earlier, began)
     has_changed = history.have_changed() or history.has_new_body()
     return last is not None and last.request_class == ANSWERED and not has_changed

@@ -116,7 +116,7 @@ class UrlTarget:
             )
         new, deploy = self.generator.reader.records(self._monitored), self.deploy
         self._monitored += len(new)
-        self._monitor.add([each for each in new if each.scheduled >= self._since])
+        self._monitor.add([record for record in new if record.scheduled >= self._since])
         remaining = self._rate * max(deploy.finished + self.options.after - time.time(), 0.0)
         return self._monitor.broken(deploy, self.generator.measured_until(), int(remaining))
 
@@ -254,18 +254,18 @@ class UrlTarget:
 
     def _pages(self, since: float = 0.0) -> list[ClientRecord]:
         return main_requests(
-            [each for each in self.generator.reader.records() if each.scheduled >= since], self.workload
+            [record for record in self.generator.reader.records() if record.scheduled >= since], self.workload
         )
 
     def _observe(
         self, output: LoadOutput, replaced: Sequence[Replacement] = (), undone: Operation | None = None
     ) -> Observation:
-        records = [each for each in output.records if self._since <= each.scheduled < self.counted_until]
+        records = [record for record in output.records if self._since <= record.scheduled < self.counted_until]
         deploy = dataclasses.replace(self.deploy, replacements=tuple(replaced))
-        operations = [until_next_request(each, records) for each in (deploy, undone) if each]
+        operations = [until_next_request(operation, records) for operation in (deploy, undone) if operation]
         began = deploy.started
-        started = min((each.scheduled for each in records), default=began)
-        ended = max((each.finished for each in records), default=operations[0].finished)
+        started = min((record.scheduled for record in records), default=began)
+        ended = max((record.finished for record in records), default=operations[0].finished)
         requested = output.requested - (len(output.records) - len(records))
         phases = split_into_phases(started, ended, operations)
         ledger = balance(records, [], phases, requested, rules=self.workload.rules, strict_versions=False)

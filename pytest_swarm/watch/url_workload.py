@@ -61,14 +61,14 @@ def fixed_rate(workload: LoadSettings, options: WatchOptions) -> float | None:
     if workload.until is not None or workload.body_seconds:
         return rate_selection.STREAM_RATE
     # Writes are sent no more often than necessary.
-    methods = {each.method for each in workload.routes} or {workload.method}
+    methods = {route.method for route in workload.routes} or {workload.method}
     return None if methods <= set(SAFE_METHODS) and not workload.read_back else rate_selection.FIRST_RATE
 
 
 def main_requests(records: Sequence[ClientRecord], workload: LoadSettings) -> list[ClientRecord]:
     """Return the requests for all routes, or for the URL itself without its assets."""
     path = workload.shown_path
-    return [each for each in records if workload.routes or each.path == path]
+    return [record for record in records if workload.routes or record.path == path]
 
 
 def address_of(workload: LoadSettings) -> str:

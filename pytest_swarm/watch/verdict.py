@@ -57,7 +57,7 @@ class DeployExplainer(Explainer):
         if run.change.cut_short and run.status is not Status.INVALID and not run.change.was_interrupted:
             yield f"only a part of the run was measured: {run.change.cut_short}"
         undo, began = run.change.undo, run.operations[0].started
-        if undo and is_still_old_version([each.record for each in _pages(run)], began, undo.started):
+        if undo and is_still_old_version([entry.record for entry in _pages(run)], began, undo.started):
             yield (
                 "no response had shown a new version before the undo. A rollback by one release may have replaced "
                 f"the good one: check what is running, and {NAME_THE_VERSION}"
@@ -69,7 +69,7 @@ class DeployExplainer(Explainer):
             yield from undo_lines(run.change.undo, run.ledger, began)
         if run.change.was_interrupted and not run.change.is_half_done:
             yield "the interruption came after the command had ended"
-        if run.status is Status.UNPROVEN and any(each.kind is Code.NO_CHANGE_SEEN for each in run.findings):
+        if run.status is Status.UNPROVEN and any(finding.kind is Code.NO_CHANGE_SEEN for finding in run.findings):
             return  # the figures say nothing about a deploy
         yield from keep_alive_lines(_pages(run), began)
         if not (run.ledger.lost or _downtime(run, only_long=True)):
@@ -87,13 +87,13 @@ class DeployExplainer(Explainer):
 
 def with_deploy_details(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
     """Add the failures of the command and its undo, the downtime, and the fixes that only `watch` has."""
-    losing = sorted((each for each in drafts if each.losses), key=lambda each: -len(each.losses))
+    losing = sorted((draft for draft in drafts if draft.losses), key=lambda draft: -len(draft.losses))
     for worst in losing[:1]:
         worst.add("down", _downtime(run))
-    for draft in (each for each in losing if each.code == Cause.FILE_UNKNOWN.code):
+    for draft in (draft for draft in losing if draft.code == Cause.FILE_UNKNOWN.code):
         draft.add("assets", *broken_asset_lines(_assets(run)))
-    for finding in (each for each in run.findings if each.kind in _FIXES):
-        for draft in (each for each in drafts if each.code == finding.code):
+    for finding in (finding for finding in run.findings if finding.kind in _FIXES):
+        for draft in (draft for draft in drafts if draft.code == finding.code):
             draft.fix = _fix(finding.kind, run.ledger)
     found = [*_command_drafts(run), *drafts]
     if run.change.undo and not found:
@@ -145,7 +145,7 @@ def _downtime(run: Measured, *, only_long: bool = False) -> str:
 
 
 def _pages(run: Measured) -> list[Entry]:
-    paths = {each.name for each in run.settings.routes} or {run.settings.shown_path}
+    paths = {route.name for route in run.settings.routes} or {run.settings.shown_path}
     return [entry for entry in run.ledger.entries if entry.record.path in paths]
 
 
@@ -163,7 +163,7 @@ def undo_lines(undo: Undo, ledger: Ledger, began: float) -> Iterator[str]:
     lost = [entry.record for entry in ledger.losses if entry.record.finished >= began]
     if not lost:
         return
-    last_lost = max(each.scheduled for each in lost)
+    last_lost = max(record.scheduled for record in lost)
     later = [entry.record.finished for entry in ledger.entries if entry.record.scheduled > last_lost]
     if len(later) < _RECOVERED_AFTER:
         after = [entry for entry in ledger.entries if entry.record.scheduled >= undo.finished]
@@ -171,8 +171,8 @@ def undo_lines(undo: Undo, ledger: Ledger, began: float) -> Iterator[str]:
             yield f"the service has not recovered: {still} of {len(after)} requests were lost after the undo"
         return
     recovered = min(later)
-    seconds = recovered - max(min(each.scheduled for each in lost), began)
-    was_over = recovered < undo.broke and max(each.finished for each in lost) < undo.broke
+    seconds = recovered - max(min(record.scheduled for record in lost), began)
+    was_over = recovered < undo.broke and max(record.finished for record in lost) < undo.broke
     when = "before" if was_over else f"{max(recovered - undo.broke, 0.0):.1f} s after"
     impact = f"users were affected for {seconds:.1f} s, with {len(lost) / seconds:.0f} requests lost per second"
     yield f"the service recovered {when} the budget broke; {impact}"

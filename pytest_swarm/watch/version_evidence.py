@@ -65,9 +65,11 @@ class ResponseHistory:
     """The successful responses of one or many routes before a command `began`, and since."""
 
     def __init__(self, records: Sequence[ClientRecord], began: float) -> None:
-        good = sorted((each for each in records if each.request_class == ANSWERED), key=lambda each: each.scheduled)
-        self._before = [each for each in good if each.finished < began]
-        self._since = [each for each in good if each.scheduled >= began]
+        good = sorted(
+            (record for record in records if record.request_class == ANSWERED), key=lambda record: record.scheduled
+        )
+        self._before = [record for record in good if record.finished < began]
+        self._since = [record for record in good if record.scheduled >= began]
         self._changed: dict[Signal, bool] = {}
 
     def have_changed(self) -> bool:
@@ -80,12 +82,12 @@ class ResponseHistory:
 
     def constant_version(self) -> str:
         """Return the version that all responses report, or an empty string."""
-        versions = {each.version for each in (*self._before, *self._since)}
+        versions = {record.version for record in (*self._before, *self._since)}
         return (versions.pop() or "") if len(versions) == 1 else ""
 
     def were_cached(self) -> bool:
         """Whether no request since the command began has reached the origin server."""
-        return bool(self._since) and all(each.cached for each in self._since)
+        return bool(self._since) and all(record.cached for record in self._since)
 
     def are_mixed(self, finished: float) -> bool:
         """Whether the last responses after the command `finished` still come from both versions."""
@@ -93,14 +95,18 @@ class ResponseHistory:
         if signal is None:
             return False
         # Only routes that change count: those with a new value, and others that named the same version as these.
-        versions = {_route(each): each.version for each in self._before}
+        versions = {_route(record): record.version for record in self._before}
         groups = {route: (signal is _IDENTITY[0] and version) or route for route, version in versions.items()}
         read = self._by_route(signal)
         known = {_UNCHANGED, *_values(self._before, read)}
         changed = {
-            groups[_route(each)] for each in self._since if (value := read(each)) is not None and value not in known
+            groups[_route(record)]
+            for record in self._since
+            if (value := read(record)) is not None and value not in known
         }
-        late = [each for each in self._since if each.scheduled >= finished and groups.get(_route(each)) in changed]
+        late = [
+            record for record in self._since if record.scheduled >= finished and groups.get(_route(record)) in changed
+        ]
         after = _values(late, read)
         return len({value in known for value in after[-min(_TAIL, math.ceil(len(after) / 2)) :]}) > 1
 
@@ -115,7 +121,7 @@ class ResponseHistory:
 
     def _by_route(self, signal: Signal) -> Signal:
         """Return the signal relative to each route's first response, so that all routes form one sample."""
-        firsts = {_route(each): each for each in reversed(self._before) if signal(each) is not None}
+        firsts = {_route(record): record for record in reversed(self._before) if signal(record) is not None}
 
         def read(record: ClientRecord) -> str | None:
             first, value = firsts.get(_route(record)), signal(record)
@@ -128,7 +134,7 @@ class ResponseHistory:
 
 
 def _values(records: Sequence[ClientRecord], signal: Signal) -> list[str]:
-    return [value for each in records if (value := signal(each)) is not None]
+    return [value for record in records if (value := signal(record)) is not None]
 
 
 def _has_new_values(baseline: Sequence[str], later: Sequence[str]) -> bool:
@@ -154,7 +160,7 @@ def have_all_reconnected(records: Sequence[ClientRecord], began: float) -> bool:
 
     This is the only evidence of a reload that changes no response.
     """
-    before = _last_requests([each for each in records if each.scheduled < began])
+    before = _last_requests([record for record in records if record.scheduled < began])
     if len(before) < _MIN_CLIENTS or any(len(connections) > 1 for connections in before.values()):
         return False
     by_client = _last_requests(records)
@@ -165,22 +171,22 @@ def have_all_reconnected(records: Sequence[ClientRecord], began: float) -> bool:
 
 def _hit_limit(last: Sequence[ClientRecord], previous: Sequence[ClientRecord]) -> bool:
     """Whether a limit on requests or age may have closed the connections that these requests were the last on."""
-    if 2 * sum(not each.nth_on_connection % _REQUEST_LIMIT_STEP for each in last) > len(last):
+    if 2 * sum(not record.nth_on_connection % _REQUEST_LIMIT_STEP for record in last) > len(last):
         return True
-    ages = [each.connection_age for each in last]
+    ages = [record.connection_age for record in last]
     if previous:
-        return abs(min(ages) / max(min(each.connection_age for each in previous), 0.001) - 1) < _AGE_TOLERANCE
-    opened = [each.scheduled - each.connection_age for each in last]
+        return abs(min(ages) / max(min(record.connection_age for record in previous), 0.001) - 1) < _AGE_TOLERANCE
+    opened = [record.scheduled - record.connection_age for record in last]
     return max(ages) - min(ages) < (max(opened) - min(opened)) / 2
 
 
 def _last_requests(records: Sequence[ClientRecord]) -> Mapping[str, dict[str, ClientRecord]]:
     """Return the last request on each connection, in order, for each client that uses keep-alive."""
-    keep_alive = {_client(each.connection or "") for each in records if each.reused}
+    keep_alive = {_client(record.connection or "") for record in records if record.reused}
     by_client: dict[str, dict[str, ClientRecord]] = defaultdict(dict)
-    for each in sorted(records, key=lambda record: record.scheduled):
-        if (connection := each.connection) and (client := _client(connection)) in keep_alive:
-            by_client[client][connection] = each
+    for record in sorted(records, key=lambda record: record.scheduled):
+        if (connection := record.connection) and (client := _client(connection)) in keep_alive:
+            by_client[client][connection] = record
     return by_client
 
 

@@ -81,20 +81,24 @@ class AcceptanceAudit(Audit, frozen=True, kw_only=True):
 
     def doubts(self) -> list[RunFinding]:
         """Return why a run that would pass is unproven."""
-        return [AcceptanceCode.TESTS_CUT_SHORT(test=each) for each in self.tests_not_run]
+        return [AcceptanceCode.TESTS_CUT_SHORT(test=test) for test in self.tests_not_run]
 
     @property
     def covers_restart(self) -> bool:
-        return any(each.entry.key == FAILED_RESTART.key for each in self.accepted)
+        return any(accepted.entry.key == FAILED_RESTART.key for accepted in self.accepted)
 
     def after_migration(self) -> set[tuple[str, str, int]]:
         """Return the method, route and status of the old version's accepted failures on the new schema."""
-        failures = (each for one in self.accepted for each in one.requests)
-        return {(each.method, each.route, each.status) for each in failures if each.combination is Combination.OLD}
+        failures = (request for accepted in self.accepted for request in accepted.requests)
+        return {
+            (failure.method, failure.route, failure.status)
+            for failure in failures
+            if failure.combination is Combination.OLD
+        }
 
 
 def fits(pattern: str, path: str) -> bool:
     """`*` matches within a segment of the path, and `**` across segments."""
     parts = re.split(r"(\*+)", pattern)
-    expression = "".join("[^/]*" if each == "*" else ".*" if "*" in each else re.escape(each) for each in parts)
+    expression = "".join("[^/]*" if part == "*" else ".*" if "*" in part else re.escape(part) for part in parts)
     return re.fullmatch(expression, path) is not None

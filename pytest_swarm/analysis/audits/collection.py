@@ -44,8 +44,8 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
         both = structs.replace(self, **other.present())
         if both.schema is None or both.replay is None:
             return both
-        lines = [each.exception for each in both.replay.failures]
-        lines += [each.line for problem in (both.skew.problems if both.skew else ()) for each in problem.errors]
+        lines = [failure.exception for failure in both.replay.failures]
+        lines += [error.line for problem in (both.skew.problems if both.skew else ()) for error in problem.errors]
         return structs.replace(both, schema=both.schema.explaining(lines))
 
     def schema_changes(self) -> Sequence[SchemaChange]:
@@ -54,7 +54,7 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
     def doubts(self) -> list[RunFinding]:
         """Return why a run that would pass is unproven."""
         audits = (self.replay, self.skew, self.acceptance)
-        return self.missing_evidence() + [each for one in audits if one for each in one.doubts()]
+        return self.missing_evidence() + [doubt for audit in audits if audit for doubt in audit.doubts()]
 
     def missing_evidence(self) -> list[RunFinding]:
         if self.statements:

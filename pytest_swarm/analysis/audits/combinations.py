@@ -63,7 +63,7 @@ _DETAILS = {
 }
 
 OF_A_RELEASE: tuple[Combination, ...] = tuple(
-    each for each in Combination if each not in (Combination.SECOND_TASK, Combination.NEW_TESTS)
+    combination for combination in Combination if combination not in (Combination.SECOND_TASK, Combination.NEW_TESTS)
 )
 """In the order in which they run. The other two cannot be chosen, and are reported only if they fail."""
 

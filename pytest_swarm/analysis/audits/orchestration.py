@@ -35,11 +35,11 @@ class OrchestrationAudit(Audit, frozen=True, kw_only=True):
 
     def metrics(self) -> Mapping[str, float]:
         fields = ("wrong", "stale", "incomplete", "gaps") if self.dns else ()
-        counts = {f"dns_{name}": sum(getattr(each, name) for each in self.dns) for name in fields}
+        counts = {f"dns_{name}": sum(getattr(watch, name) for watch in self.dns) for name in fields}
         return {**counts, "failover": max(self.failover_seconds)} if self.failover_seconds else counts
 
     def facts(self) -> list[str]:
-        return [*map(str, self.dns), *(f"leader failover: {each:.2f} s" for each in self.failover_seconds)]
+        return [*map(str, self.dns), *(f"leader failover: {seconds:.2f} s" for seconds in self.failover_seconds)]
 
     def since(self, earlier: OrchestrationAudit) -> OrchestrationAudit | None:
         """Return what a cluster has added to its `earlier` record, if anything."""

@@ -54,30 +54,33 @@ class Exercised(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
 def missing_evidence(release: ReleaseAudit, exercised: Exercised) -> list[RunFinding]:
     """Return why a release is unproven even if nothing has failed, the most fundamental reason first."""
     missing = missing_of_release(release)
-    if unreached := [each for each, was_reached in exercised.reached.items() if not was_reached]:
+    if unreached := [version for version, was_reached in exercised.reached.items() if not was_reached]:
         missing.append(Missing.NOT_REACHED(combinations=", ".join(unreached)))
     if 2 * exercised.tests_judged < exercised.tests:
         missing.append(Missing.TESTS_NOT_JUDGED(count=exercised.tests_judged, total=exercised.tests))
-    unhealthy = (each for each in release.services if each.is_healthy is False and not each.is_idle)
-    return missing + [Missing.HEALTH_UNKNOWN(service=each.name) for each in unhealthy]
+    unhealthy = (service for service in release.services if service.is_healthy is False and not service.is_idle)
+    return missing + [Missing.HEALTH_UNKNOWN(service=service.name) for service in unhealthy]
 
 
 def missing_of_release(release: ReleaseAudit) -> list[RunFinding]:
     """Return the reasons that apply to every method: the new code or its migration did not run."""
-    return [*_same_code(release), *(each for each in release.findings() if each.severity is _UNPROVEN)]
+    return [*_same_code(release), *(finding for finding in release.findings() if finding.severity is _UNPROVEN)]
 
 
 def untested_services(release: ReleaseAudit) -> Iterator[str]:
     """Yield a warning for each service that lacks evidence, in a release that has it for another."""
-    for same in (each for each in release.same_code if not each.mount):
+    for same in (code for code in release.same_code if not code.mount):
         yield f"both versions of {same.service} have the same image content and settings"
-    for name in (each.name for each in release.services if each.was_reached is False):
+    for name in (service.name for service in release.services if service.was_reached is False):
         yield f"the new version of {name} received no request: add a test that reaches it"
 
 
 def _same_code(release: ReleaseAudit) -> Iterator[RunFinding]:
-    yield from (Missing.CODE_HIDDEN(service=each.service, mount=each.mount) for each in release.same_code if each.mount)
-    same = {each.service for each in release.same_code if not each.mount}
-    changed = {*(each.name for each in release.services), *(each.service for each in release.migrations)}
+    yield from (Missing.CODE_HIDDEN(service=code.service, mount=code.mount) for code in release.same_code if code.mount)
+    same = {code.service for code in release.same_code if not code.mount}
+    changed = {
+        *(service.name for service in release.services),
+        *(migration.service for migration in release.migrations),
+    }
     if same and changed <= same:
         yield Missing.SAME_IMAGE(services=", ".join(sorted(same)))

@@ -51,10 +51,10 @@ def quote_exceptions(
 
     `began` is when the change started, and `logs` are keyed by task id.
     """
-    if all(each.record.scheduled >= began for each in losses):
+    if all(loss.record.scheduled >= began for loss in losses):
         # What the service also logged while all requests succeeded explains nothing.
         since = began - _USUAL_SECONDS
-        usual = {without_ids(each.text) for log in logs.values() for each in log.lines if since <= each.time < began}
+        usual = {without_ids(line.text) for log in logs.values() for line in log.lines if since <= line.time < began}
         logs = {task: log._replace(lines=_without(usual, log.lines)) for task, log in logs.items()}
     for group, entries in groups_with_entries(filter(may_have_exception, losses))[:_MAX_GROUPS]:
         voters = entries[:: math.ceil(len(entries) / _MAX_VOTERS)]
@@ -69,7 +69,7 @@ def quote_exceptions(
 
 def _without(usual: set[str], lines: Sequence[LogLine]) -> Sequence[LogLine]:
     # The parts of a stack trace are the same for many exceptions.
-    return [each for each in lines if each.text.startswith((" ", "Traceback")) or without_ids(each.text) not in usual]
+    return [line for line in lines if line.text.startswith((" ", "Traceback")) or without_ids(line.text) not in usual]
 
 
 def _logged_during(
@@ -86,9 +86,9 @@ def _logged_during(
 
 
 def _window(lines: Sequence[LogLine], since: float, until: float) -> list[str]:
-    start = bisect_left(lines, since, key=lambda each: each.time)
-    end = bisect_right(lines, until, key=lambda each: each.time)
+    start = bisect_left(lines, since, key=lambda line: line.time)
+    end = bisect_right(lines, until, key=lambda line: line.time)
     limit = min(len(lines), end + _MAX_LINES // 2)
     while start < end < limit and lines[end].time - lines[end - 1].time < _BURST_SECONDS:
         end += 1
-    return [each.text for each in lines[max(start, end - _MAX_LINES) : end]]
+    return [line.text for line in lines[max(start, end - _MAX_LINES) : end]]

@@ -145,25 +145,28 @@ class ReleaseAudit(Audit, frozen=True, kw_only=True):
 
     def findings(self) -> Sequence[RunFinding]:
         # The migration command takes the place of a one-shot service.
-        is_migrated = any(each.is_command for each in self.migrations)
+        is_migrated = any(migration.is_command for migration in self.migrations)
         unproven, warning = ReleaseCode.MIGRATION_NOT_RUN, ReleaseCode.OLD_IMAGE_KEPT
-        kinds = [unproven if each.is_one_shot and not is_migrated else warning for each in self.kept]
+        kinds = [unproven if service.is_one_shot and not is_migrated else warning for service in self.kept]
         kept = [
-            kind(service=each.name, image=self.named(each.image)) for kind, each in zip(kinds, self.kept, strict=True)
+            kind(service=service.name, image=self.named(service.image))
+            for kind, service in zip(kinds, self.kept, strict=True)
         ]
-        skipped = {each.service: each.reason for each in self.skipped_migrations}
+        skipped = {migration.service: migration.reason for migration in self.skipped_migrations}
         kept += [ReleaseCode.MIGRATION_SKIPPED(service=name, reason=reason) for name, reason in skipped.items()]
-        idle = [each.name for each in self.services if each.is_idle and each.name not in skipped]
+        idle = [service.name for service in self.services if service.is_idle and service.name not in skipped]
         kept += [ReleaseCode.NO_REPLICAS(service=name) for name in idle if not is_migrated]
         kept += [ReleaseCode.HELPER_FAILS(service=name, why=why) for name, why in self.failing_before.items()]
-        changed = {*(each.name for each in self.services), *(each.service for each in self.migrations)}
+        changed = {*(service.name for service in self.services), *(migration.service for migration in self.migrations)}
         if changed and changed <= self.failing_before.keys():
             kept.append(ReleaseCode.ONLY_HELPERS(services=", ".join(sorted(changed))))
-        return kept + [ReleaseCode.ONE_SHOT_UNDECLARED(service=each.name) for each in self.services if each.has_exited]
+        return kept + [
+            ReleaseCode.ONE_SHOT_UNDECLARED(service=service.name) for service in self.services if service.has_exited
+        ]
 
     def explaining(self, finding: RunFinding) -> RunFinding:
         """Return the finding, or a caveat if it says that nothing was replaced although services were added."""
-        started = [each.name for each in self.services if each.old_image is None and not each.is_idle]
+        started = [service.name for service in self.services if service.old_image is None and not service.is_idle]
         if finding.kind is Code.NO_TASK_REPLACED and started:
             return ReleaseCode.ONLY_ADDED(services=", ".join(started))
         return finding

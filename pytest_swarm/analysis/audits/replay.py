@@ -154,32 +154,34 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
         return {"routes_failed": failed, "assets_missing": len(self.missing_assets)}
 
     def findings(self) -> Sequence[RunFinding]:
-        found = [ReplayCode[each.code](**each.params) for each in self.notices]
+        found = [ReplayCode[notice.code](**notice.params) for notice in self.notices]
         # A failed route is evidence, however little else was covered.
         has_failed = self.failures or self.restart_failure
-        return [each for each in found if not (has_failed and each.severity is Severity.UNPROVEN)]
+        return [finding for finding in found if not (has_failed and finding.severity is Severity.UNPROVEN)]
 
     def doubts(self) -> list[RunFinding]:
         """Return why a run that would pass is unproven."""
-        return [Code.ROUTE_NOT_JUDGED(route=f"{each.method} {each.route}") for each in self.routes if each.is_unproven]
+        return [
+            Code.ROUTE_NOT_JUDGED(route=f"{route.method} {route.route}") for route in self.routes if route.is_unproven
+        ]
 
     def failing_rows(self) -> list[RouteFailure]:
         """Return the first failure of each route."""
         first: dict[tuple[str, str], RouteFailure] = {}
-        for each in self.failures:
-            first.setdefault((each.method, each.route), each)
+        for failure in self.failures:
+            first.setdefault((failure.method, failure.route), failure)
         return list(first.values())
 
     def causes(self) -> dict[tuple[str, str, int | None], Cause]:
         """Return the cause of the load's losses by method, route and status, which are too few to show it."""
         failing: dict[tuple[str, str, int | None], set[Combination]] = {}
-        for each in self.failures:
-            failing.setdefault((each.method, each.route, each.status), set()).add(each.combination)
+        for failure in self.failures:
+            failing.setdefault((failure.method, failure.route, failure.status), set()).add(failure.combination)
         return {key: _cause_of(combinations, self.combinations) for key, combinations in failing.items()}
 
     def by_severity(self) -> list[RouteResult]:
         """Return the routes, the failed and the changed ones first."""
-        return sorted(self.routes, key=lambda each: (not each.has_failed, not each.change))
+        return sorted(self.routes, key=lambda route: (not route.has_failed, not route.change))
 
     def where(self, failure: RouteFailure) -> str:
         return failure.combination.describe(self.old, self.new)

@@ -169,7 +169,7 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
     def metrics(self) -> Mapping[str, float]:
         metrics: dict[str, float] = {"schema_changes": len(self.changes)} if self.compared else {}
         if self.locks is not None:
-            metrics[LOCK_KEY] = max((each.seconds for each in self.blocked), default=0.0)
+            metrics[LOCK_KEY] = max((route.seconds for route in self.blocked), default=0.0)
         return metrics
 
     def findings(self) -> Sequence[RunFinding]:
@@ -181,7 +181,7 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
 
     def row_findings(self) -> list[RunFinding]:
         """Return one warning for all vanished rows, the emptiest table first."""
-        tables = [str(each) for each in sorted(self.vanished_rows, key=lambda each: each.after / each.before)]
+        tables = [str(rows) for rows in sorted(self.vanished_rows, key=lambda rows: rows.after / rows.before)]
         if rest := tables[_TABLES_SHOWN:]:
             tables[_TABLES_SHOWN:] = [f"and {len(rest)} more"]
         return [SchemaFinding.ROWS_VANISHED(tables=", ".join(tables))] if tables else []
@@ -195,8 +195,8 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
             if seconds >= _MIN_BLOCKED_SECONDS
         ]
         longest: dict[str, BlockedRoute] = {}
-        for each in sorted(found, key=lambda each: -each.seconds):
-            longest.setdefault(each.route, each)
+        for route in sorted(found, key=lambda route: -route.seconds):
+            longest.setdefault(route.route, route)
         return structs.replace(self, blocked=tuple(longest.values()))
 
     def explaining(self, lines: Iterable[str]) -> SchemaAudit:
@@ -204,20 +204,20 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
         by_line = {line: changes_named_in(self.changes, line) for line in lines}
         named = {change for changes in by_line.values() for change in changes}
         is_table_unknown = any(UPSERT_ERROR in line for line in by_line)
-        failing = {(each.service, each.database, each.table) for each in named}
+        failing = {(change.service, change.database, change.table) for change in named}
         changes = []
-        for each in self.changes:
-            has_failed = is_table_unknown or (each.service, each.database, each.table) in failing
-            use = each.use.despite_failures() if each.use and has_failed else each.use
-            changes.append(structs.replace(each, is_in_exception=each.is_in_exception or each in named, use=use))
-        return structs.replace(self, changes=tuple(sorted(changes, key=lambda each: not each.is_in_exception)))
+        for change in self.changes:
+            has_failed = is_table_unknown or (change.service, change.database, change.table) in failing
+            use = change.use.despite_failures() if change.use and has_failed else change.use
+            changes.append(structs.replace(change, is_in_exception=change.is_in_exception or change in named, use=use))
+        return structs.replace(self, changes=tuple(sorted(changes, key=lambda change: not change.is_in_exception)))
 
 
 def changes_named_in(changes: Iterable[SchemaChange], line: str) -> tuple[SchemaChange, ...]:
     """Return the changes whose table, column or constraint an exception names. Only the closest matches count."""
-    scored = [(_closeness(each, line), each) for each in changes]
+    scored = [(_closeness(change, line), change) for change in changes]
     best = max((score for score, _ in scored), default=0)
-    return tuple(each for score, each in scored if score == best > 0)
+    return tuple(change for score, change in scored if score == best > 0)
 
 
 def _closeness(change: SchemaChange, line: str) -> int:

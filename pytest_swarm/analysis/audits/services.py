@@ -73,15 +73,15 @@ class ServicesAudit(Audit, frozen=True, kw_only=True):
     restart: Restart | None = None
 
     def metrics(self) -> Mapping[str, float]:
-        failed = {each.service for each in self.failures}
+        failed = {failure.service for failure in self.failures}
         if self.restart and self.restart.failure:
             failed.add(self.restart.service)
         return {"services_failed": len(failed)} if self.watched else {}
 
     def findings(self) -> Sequence[RunFinding]:
         notes = [
-            ServicesFinding.SERVICE_FAILED_BEFORE(service=each.service, error=each.error)
-            for each in self.failing_before
+            ServicesFinding.SERVICE_FAILED_BEFORE(service=failure.service, error=failure.error)
+            for failure in self.failing_before
         ]
         if self.restart and self.restart.untested:
             notes.append(ReplayCode.RESTART_UNTESTED(reason=self.restart.untested))

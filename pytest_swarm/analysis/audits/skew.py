@@ -154,27 +154,27 @@ class SkewAudit(Audit, frozen=True, kw_only=True):
     seconds: Annotated[float, Meta(description="How long the check took, without the steps of the release.")] = 0.0
 
     def metrics(self) -> Mapping[str, float]:
-        errors = {"errors_logged": sum(len(each.errors) for each in self.problems)}
-        return errors | ({"tests_failed": sum(each.has_failed for each in self.tests)} if self.tests else {})
+        errors = {"errors_logged": sum(len(problem.errors) for problem in self.problems)}
+        return errors | ({"tests_failed": sum(test.has_failed for test in self.tests)} if self.tests else {})
 
     def findings(self) -> list[RunFinding]:
         return [
-            *(SkewCode.REJECTED_BY_OLD(request=each) for each in self.rejected_by_old),
-            *(SkewCode.ERROR_RECOVERED(error=str(each)) for each in self.recovered_errors[:_ERRORS_SHOWN]),
-            *(SkewCode.NOT_CONFIRMED(reason=each) for each in [self.unconfirmed] if each),
+            *(SkewCode.REJECTED_BY_OLD(request=request) for request in self.rejected_by_old),
+            *(SkewCode.ERROR_RECOVERED(error=str(error)) for error in self.recovered_errors[:_ERRORS_SHOWN]),
+            *(SkewCode.NOT_CONFIRMED(reason=reason) for reason in [self.unconfirmed] if reason),
         ]
 
     def covered(self) -> set[str]:
         """Return the keys whose failures another key counts: a failed route also fails its test, and logs an error."""
-        with_tests = all(each.routes for each in self.problems if each.tests)
-        with_errors = all(each.routes or each.tests for each in self.problems if each.errors)
+        with_tests = all(problem.routes for problem in self.problems if problem.tests)
+        with_errors = all(problem.routes or problem.tests for problem in self.problems if problem.errors)
         return {
             key for key, is_covered in {"tests_failed": with_tests, "errors_logged": with_errors}.items() if is_covered
         }
 
     def doubts(self) -> list[RunFinding]:
         """Return why a run that would pass is unproven."""
-        return [SkewCode.TEST_STOPPED_PASSING(test=each.name) for each in self.tests if each.is_unproven]
+        return [SkewCode.TEST_STOPPED_PASSING(test=test.name) for test in self.tests if test.is_unproven]
 
     def has_old_accepted_new(self) -> bool:
         """Whether the old version got all that the new one issued. A session ends at its first failure."""

@@ -98,10 +98,14 @@ class StatementsAudit(Audit, frozen=True, kw_only=True):
     inconclusive: Annotated[tuple[FailedStatement, ...], Meta(description="They timed out on the new schema.")] = ()
 
     def metrics(self) -> Mapping[str, float]:
-        return {KEY: len({(each.service, each.statement) for each in self.failures})} if self.is_replayed else {}
+        return (
+            {KEY: len({(failure.service, failure.statement) for failure in self.failures})} if self.is_replayed else {}
+        )
 
     def findings(self) -> Sequence[RunFinding]:
-        found = [SqlFinding.SQL_INCONCLUSIVE(doubt=each.doubt, error=each.error) for each in self.inconclusive]
+        found = [
+            SqlFinding.SQL_INCONCLUSIVE(doubt=statement.doubt, error=statement.error) for statement in self.inconclusive
+        ]
         found += [SqlFinding.SQL_OMITTED(count=count, reason=reason) for reason, count in self.omitted.items()]
         if self.tests_failure and self._has_enough_tests():
             found.append(SqlFinding.SQL_PARTIAL(failure=self.tests_failure))

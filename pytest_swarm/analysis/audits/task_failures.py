@@ -34,7 +34,7 @@ class FailedTask:
             return False
         if self.version != other.version and not other.line:
             return False
-        lines = {without_ids(each.line) for each in (self, other) if each.line is not None}
+        lines = {without_ids(failure.line) for failure in (self, other) if failure.line is not None}
         return without_ids(self.status) == without_ids(other.status) and len(lines) <= 1
 
 
@@ -51,23 +51,23 @@ def judge_failures(
     A task often fails while its stack starts, until its database is up. So an earlier failure excuses only later ones
     that resemble it, and none if the service had been `stable` since. The services that are `down` never ran again.
     """
-    faults = [each for each in operations if each.is_fault]
+    faults = [operation for operation in operations if operation.is_fault]
     own = [
         task
-        for task in sorted(tasks, key=lambda each: each.time)
-        if not any(each.started <= task.time <= each.finished + _AFTER_FAULT_SECONDS for each in faults)
+        for task in sorted(tasks, key=lambda failed: failed.time)
+        if not any(fault.started <= task.time <= fault.finished + _AFTER_FAULT_SECONDS for fault in faults)
     ]
     earlier = [task for task in own if task.time < began and task.service not in stable]
-    rollbacks = [each.started for each in operations if each.name.endswith("rollback")]
+    rollbacks = [operation.started for operation in operations if operation.name.endswith("rollback")]
     started: dict[tuple[str, str, int], list[FailedTask]] = defaultdict(list)
     continued = {task.service: [task] for task in earlier if task.service in down}
-    for task in (each for each in own if each.time >= began):
-        known = [each for each in earlier if each.service == task.service]
-        if any(map(task.resembles, [each for each in known if each.line is not None] or known)):
+    for task in (failed for failed in own if failed.time >= began):
+        known = [failed for failed in earlier if failed.service == task.service]
+        if any(map(task.resembles, [failed for failed in known if failed.line is not None] or known)):
             continued.setdefault(task.service, []).append(task)
         else:
             started[task.service, task.version, sum(moment <= task.time for moment in rollbacks)].append(task)
-    groups = [each for each in started.values() if len(each) >= _MIN_REJECTIONS or each[0].how != "rejected"]
+    groups = [slots for slots in started.values() if len(slots) >= _MIN_REJECTIONS or slots[0].how != "rejected"]
     return (
         tuple(_failure(group, describe_moment(group[0].time, operations)) for group in groups),
         tuple(_failure(group, "before the change") for group in continued.values()),
@@ -75,7 +75,7 @@ def judge_failures(
 
 
 def _failure(tasks: Sequence[FailedTask], when: str) -> ServiceFailure:
-    first = next((each for each in tasks if each.line), tasks[0])
+    first = next((failed for failed in tasks if failed.line), tasks[0])
     return ServiceFailure(
         service=first.service,
         version=first.version,

@@ -92,27 +92,27 @@ def audit_writes(
 
     `failed` has the ids of lost requests: a response with a good status may be an error page or a login form.
     """
-    acknowledged = [each for each in writes if each.is_acknowledged and each.request_id not in failed]
-    others = [each for each in writes if not each.is_acknowledged or each.request_id in failed]
-    stored = [each for each in acknowledged if each.copies]
-    lost = sorted((each for each in acknowledged if each.copies == 0), key=lambda each: each.sent)
-    unread = Counter(each.failure for each in acknowledged if each.copies is None)
+    acknowledged = [write for write in writes if write.is_acknowledged and write.request_id not in failed]
+    others = [write for write in writes if not write.is_acknowledged or write.request_id in failed]
+    stored = [write for write in acknowledged if write.copies]
+    lost = sorted((write for write in acknowledged if write.copies == 0), key=lambda write: write.sent)
+    unread = Counter(write.failure for write in acknowledged if write.copies is None)
     # A page may show the marker of a single write several times.
-    single = min((each.copies for each in stored if each.copies), default=1)
-    was_awaited = 2 * sum(each.missing_for is not None for each in stored) > len(stored)
+    single = min((write.copies for write in stored if write.copies), default=1)
+    was_awaited = 2 * sum(write.missing_for is not None for write in stored) > len(stored)
     return WritesAudit(
         timeout_seconds=timeout,
         acknowledged=len(acknowledged),
         lost=len(lost),
-        vanished=sum(each.was_seen for each in lost),
-        late=sum((each.missing_for or 0.0) >= timeout for each in stored),
-        duplicated=sum((each.copies or 0) >= 2 * single for each in writes),
+        vanished=sum(write.was_seen for write in lost),
+        late=sum((write.missing_for or 0.0) >= timeout for write in stored),
+        duplicated=sum((write.copies or 0) >= 2 * single for write in writes),
         unread=unread.total(),
         unread_reason=unread.most_common(1)[0][0] if unread else "",
-        unacknowledged=sum(bool(each.copies) for each in others),
-        unknown=sum(each.is_in_doubt and not each.copies for each in others),
+        unacknowledged=sum(bool(write.copies) for write in others),
+        unknown=sum(write.is_in_doubt and not write.copies for write in others),
         is_asynchronous=was_awaited or are_accepted,
         may_show_only_acceptance=are_accepted and not (was_awaited or has_expected_text or lost),
-        lost_markers=tuple(each.marker for each in lost[:_EXAMPLES]),
+        lost_markers=tuple(write.marker for write in lost[:_EXAMPLES]),
         lost_between=(round(lost[0].sent - began, 3), round(lost[-1].sent - began, 3)) if lost else None,
     )

@@ -30,10 +30,10 @@ _PROBLEMS = {
 
 def read_keywords(values: dict[str, Any]) -> None:
     """Validate and normalise the keywords, after those of the request. Raises ValueError."""
-    for name in [each for each in values if each.startswith("read_back") and values[each] is None]:
+    for name in [name for name in values if name.startswith("read_back") and values[name] is None]:
         del values[name]
     if "read_back" not in values:
-        if extra := next((each for each in values if each.startswith("read_back")), None):
+        if extra := next((name for name in values if name.startswith("read_back")), None):
             raise invalid(extra, "needs {use.read_back}")
         return
     template = values["read_back"]
@@ -68,7 +68,7 @@ def _require_marker(values: dict[str, Any]) -> None:
     """A write needs a marker, unless the server assigns its id and an expected text shows that it is stored."""
     sent = [values.get("path", ""), *values["headers"].values(), (values.get("body") or b"").decode(errors="replace")]
     contains = values.get("read_back_contains", PLACEHOLDER)
-    if PLACEHOLDER in values["read_back"] + contains and not any(PLACEHOLDER in each for each in sent):
+    if PLACEHOLDER in values["read_back"] + contains and not any(PLACEHOLDER in text for text in sent):
         problem = "needs a marker in each write: put {{id}} in {name.body} or in the path"
         has_server_ids = PLACEHOLDER not in values["read_back"] and "read_back_contains" not in values
         raise invalid("read_back", problem + (", or add {use.read_back_contains}" if has_server_ids else ""))

@@ -163,7 +163,7 @@ class LoadSettings:
 
     @property
     def rules(self) -> Rules:
-        return Rules(self.status_only, {(each.method, each.name): each.is_stateful for each in self.routes})
+        return Rules(self.status_only, {(route.method, route.name): route.is_stateful for route in self.routes})
 
     @property
     def request(self) -> Request:
@@ -311,7 +311,7 @@ def _read_request(values: dict[str, Any]) -> None:
 
 def _check_encodings(setting: str, headers: Mapping[str, str]) -> None:
     accepted = next((value for name, value in headers.items() if name.lower() == "accept-encoding"), "")
-    for encoding in (each.partition(";")[0].strip().lower() for each in accepted.split(",")):
+    for encoding in (item.partition(";")[0].strip().lower() for item in accepted.split(",")):
         if encoding and encoding not in READABLE_ENCODINGS:
             raise invalid(setting, "cannot read pages in {encoding}: remove it from Accept-Encoding", encoding=encoding)
 
@@ -335,4 +335,4 @@ def _read_url(values: dict[str, Any]) -> None:
 
 
 def _names(settings: Iterable[str]) -> Message:
-    return Message(" and ".join(f"{{name.{each}}}" for each in settings))
+    return Message(" and ".join(f"{{name.{setting}}}" for setting in settings))

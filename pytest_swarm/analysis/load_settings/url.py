@@ -66,7 +66,12 @@ def read_url(url: object) -> Url:
     if has_whitespace or parts.scheme not in DEFAULT_PORTS or not _HOST.fullmatch(host) or port == 0:
         raise error
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-    return Url(parts.scheme, host, port, "".join(each if each.isascii() else urllib.parse.quote(each) for each in path))
+    return Url(
+        parts.scheme,
+        host,
+        port,
+        "".join(character if character.isascii() else urllib.parse.quote(character) for character in path),
+    )
 
 
 def read_connect_to(value: object) -> tuple[str, ...]:

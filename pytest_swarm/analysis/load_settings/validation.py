@@ -66,7 +66,7 @@ def read_statuses(expect: object) -> frozenset[int]:
         if len(expect) > _MAX_TEXT_LENGTH:
             raise error
         matches = [_STATUS_RANGE.fullmatch(part.strip()) for part in expect.split(",")]
-        ranges = [range(int(each[1]), int(each[2] or each[1]) + 1) if each else () for each in matches]
+        ranges = [range(int(match[1]), int(match[2] or match[1]) + 1) if match else () for match in matches]
         if not all(ranges):
             raise error
         return frozenset(itertools.chain(*ranges))
@@ -138,7 +138,7 @@ def read_environment(env: object) -> Mapping[str, str]:
 def read_options(options: object) -> tuple[str, ...]:
     """Return command-line options for Locust or for the user's file."""
     arguments = read_command("options", options)
-    for option in (each.partition("=")[0] for each in arguments):
+    for option in (argument.partition("=")[0] for argument in arguments):
         for names, advice in _RESERVED_OPTIONS.items():
             if option in names:
                 raise invalid("options", "has {option}: " + advice, option=option)

@@ -108,7 +108,9 @@ class ConnectionFollower:
 
 def task_addresses(task: Mapping[str, Any]) -> frozenset[str]:
     attachments = task.get("NetworksAttachments") or ()
-    return frozenset(each.partition("/")[0] for one in attachments for each in one.get("Addresses") or ())
+    return frozenset(
+        address.partition("/")[0] for attachment in attachments for address in attachment.get("Addresses") or ()
+    )
 
 
 def _run(node: Node, script: str) -> str:

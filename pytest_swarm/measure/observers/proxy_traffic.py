@@ -91,7 +91,7 @@ def _wait_until_unused(cluster: Cluster, stale: Set[str], traffic: LoadGenerator
     def sample() -> Sample:
         moment, counts = time.monotonic(), traffic.reader.counts()
         tables = pool.map(lambda node: node.read_command(["conntrack", "-L", "-p", "tcp"]), nodes)
-        losses = sum(counts[each] for each in LOST_CLASSES)
+        losses = sum(counts[name] for name in LOST_CLASSES)
         return Sample(moment, counts[ANSWERED], losses, stale_connections("\n".join(tables), stale))
 
     with ThreadPoolExecutor(len(nodes)) as pool:
@@ -165,7 +165,7 @@ class ArrivalCounter:
         ended = clock.now()
         if self._before is None or (after := self._packets()) is None:
             return None
-        requests = sum(each.request_class != UNSENT and self._began <= each.scheduled < ended for each in records)
+        requests = sum(record.request_class != UNSENT and self._began <= record.scheduled < ended for record in records)
         packets = sum(count - self._before.get(task, 0) for task, count in after.items())
         return Arrivals(requests, packets, self._listens())
 

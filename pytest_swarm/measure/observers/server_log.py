@@ -186,7 +186,7 @@ class LogCollector:
         for container in containers:
             self._read_log(container)
         with self._lock:
-            return {each.id for each in containers if each.log_name not in self._problems}
+            return {container.id for container in containers if container.log_name not in self._problems}
 
     def _containers(self, node: Node) -> list[_Container]:
         if node.is_down:  # the request would hang, and the node's earlier output was already streamed
@@ -194,7 +194,10 @@ class LogCollector:
         listed: list[Mapping[str, Any]] = []
         with self._recording_errors(f"the containers of {node.name}"):
             listed = node.client.api.containers(all=True, filters={"label": f"{SERVICE_LABEL}={self._service_id}"})
-        return [_Container(node, each["Id"], each["State"], str(each["Labels"].get(TASK_LABEL, ""))) for each in listed]
+        return [
+            _Container(node, description["Id"], description["State"], str(description["Labels"].get(TASK_LABEL, "")))
+            for description in listed
+        ]
 
     def _start_stream(self, container: _Container) -> None:
         with self._recording_errors(container.log_name):

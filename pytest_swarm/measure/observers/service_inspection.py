@@ -165,7 +165,7 @@ def process_of(text: str) -> tuple[str, set[str]]:
     mask = int(caught[1], 16) if caught else 0
     # Servers overwrite their command line: `nginx: master process nginx -g ...`.
     program = re.split(r"[\0 :]", text.rpartition("\n")[2])[0].rpartition("/")[2]
-    return program, {each.name for each in signal.Signals if mask >> (each - 1) & 1}
+    return program, {member.name for member in signal.Signals if mask >> (member - 1) & 1}
 
 
 def read_proc(cluster: Cluster, task: Mapping[str, Any], *files: str, pid: int | None = None) -> str:

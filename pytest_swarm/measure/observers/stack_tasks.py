@@ -40,7 +40,7 @@ _HOW: dict[str, How] = {"failed": "crashed", "rejected": "rejected", "complete":
 def stack_services(swarm: Swarm, namespace: str) -> list[ApiObject]:
     """Return the services of a stack, without the temporary copies of a replay."""
     services = swarm.api.services(filters={"label": f"{NAMESPACE_LABEL}={namespace}"})
-    return [each for each in services if COPY_LABEL not in each["Spec"]["Labels"]]
+    return [service for service in services if COPY_LABEL not in service["Spec"]["Labels"]]
 
 
 def short_name(service: ApiObject) -> str:
@@ -87,13 +87,15 @@ class StackTasks:
         """Wait for the last poll, and report the failures that started after `began`."""
         self._thread.join(_FINISH_SECONDS)
         problem = "the managers did not respond in time" if self._thread.is_alive() else self._problem
-        lasting = [each for each in dict(self._services).values() if not self._is_one_shot(each)]
-        names = {each["ID"]: short_name(each) for each in lasting if not self._has_completed_before(each, began)}
+        lasting = [service for service in dict(self._services).values() if not self._is_one_shot(service)]
+        names = {
+            service["ID"]: short_name(service) for service in lasting if not self._has_completed_before(service, began)
+        }
         since = [(names.get(task["ServiceID"]), changed_at(task)) for task in self._first if is_running(task)]
         stable = {name for name, _ in since} - {name for name, moment in since if moment > began - _STABLE_SECONDS}
         running = {names.get(task["ServiceID"]) for task in (*self._first, *self._last) if is_running(task)}
         failures, failing_before = judge_failures(
-            [each for each in dict(self._failed).values() if each.service in names.values()],
+            [failed for failed in dict(self._failed).values() if failed.service in names.values()],
             began,
             operations,
             stable=set(filter(None, stable)),
@@ -128,7 +130,7 @@ class StackTasks:
     def _poll(self) -> None:
         began = clock.now()
         try:
-            services = {each["ID"]: each for each in stack_services(self._swarm, self._namespace)}
+            services = {service["ID"]: service for service in stack_services(self._swarm, self._namespace)}
             listed = self._swarm.api.tasks(filters={"label": f"{NAMESPACE_LABEL}={self._namespace}"})
         except engine_errors() as error:  # the leader may be changing; the next poll sees what this one missed
             self._problem = one_line(error)
@@ -148,7 +150,7 @@ class StackTasks:
             self._stopping.add(task["ID"])
         elif state == "complete" and task["ID"] not in self._stopping and may_exit(service):
             self._completed.add(service["ID"])
-            was_complete = any(each["ID"] == task["ID"] and state_of(each) == state for each in self._first)
+            was_complete = any(first["ID"] == task["ID"] and state_of(first) == state for first in self._first)
             if was_complete or self._is_one_shot(service):
                 return
         if state in _HOW and task["ID"] not in self._stopping and task["ID"] not in self._failed:
@@ -167,7 +169,7 @@ class StackTasks:
 
     def _explain(self, task: ApiObject, how: How, redact: OutputFilter) -> str:
         """Return the task's exception, else the output of its failed healthcheck, else its last message."""
-        lines = [each.text for each in read_task_log(self._swarm.api, task["ID"], SEARCHED_LINES)]
+        lines = [logged.text for logged in read_task_log(self._swarm.api, task["ID"], SEARCHED_LINES)]
         if line := relevant_line(lines, redact):
             return line
         if how == "unhealthy":
