@@ -30,9 +30,11 @@ class _Context(NamedTuple):
 
 
 def _for_proxy(context: _Context) -> Advice:
-    facts, proxy = context.facts, context.facts.proxy or NGINX
+    facts = context.facts
+    proxy = context.facts.proxy or NGINX
     if facts.proxy:
-        title, advice = proxy.title, proxy.advice
+        title = proxy.title
+        advice = proxy.advice
     else:
         title = "The proxy"
         advice = (
@@ -148,11 +150,16 @@ class Cause(Enum):
         cls, value: str, code: str, what: str | SkewCause, advice: str | Callable[[_Context], Advice] = ""
     ) -> Cause:
         cause = object.__new__(cls)
-        cause._value_, cause.code = value, code
+        cause._value_ = value
+        cause.code = code
         if isinstance(what, SkewCause):
-            cause.skew, cause.message, cause.advice = what, what.message, f"{what.fix[0].upper()}{what.fix[1:]}."
+            cause.skew = what
+            cause.message = what.message
+            cause.advice = f"{what.fix[0].upper()}{what.fix[1:]}."
         else:
-            cause.skew, cause.message, cause.advice = None, what, advice
+            cause.skew = None
+            cause.message = what
+            cause.advice = advice
         return cause
 
     NODE_DIED = (

@@ -67,8 +67,10 @@ class Row:
         if self.baseline is None or self.now is None:
             return "-"
         difference = self.now - self.baseline
-        sign = "+" if difference > 0 else "-" if difference < 0 else ""
-        percent = f" ({difference / self.baseline:+.1%})" if self.baseline and difference else ""
+        if not difference:
+            return format_figure(0, unit_of(self.key))
+        sign = "+" if difference > 0 else "-"
+        percent = f" ({difference / self.baseline:+.1%})" if self.baseline else ""
         return f"{sign}{format_figure(abs(difference), unit_of(self.key))}{percent}"
 
     def _allowed(self) -> str:
@@ -137,7 +139,8 @@ def with_full_names(then: Mapping[str, Figures], tests: Iterable[str]) -> tuple[
     by_short_name = defaultdict(list)
     for test in sorted(set(tests)):
         by_short_name[name_of_format_1(test)].append(test)
-    named, ambiguous = {}, []
+    named = {}
+    ambiguous = []
     for run, figures in then.items():
         short, _, load = run.rpartition(" ")
         candidates = by_short_name.get(short, [short])

@@ -54,8 +54,10 @@ def _of_streams(unit: Unit, read: Callable[[WebSockets], float]) -> _Metric:
     return _Metric(unit, lambda run: read(run.streams) if run.streams else None, "no response was an event stream")
 
 
-LOCK_KEY, LOCK_SECONDS = "migration_lock", 10.0
-"""The longest wait of a request for a migration's lock, and its implied limit."""
+LOCK_KEY = "migration_lock"
+"""The longest wait of a request for a migration's lock."""
+LOCK_SECONDS = 10.0
+"""The implied limit of that wait."""
 ABANDONED_KEY = "abandoned"
 AUDIT_KEYS = {
     ABANDONED_KEY: "only the fixture `load` and `check` test the shutdown",

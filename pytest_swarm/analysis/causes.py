@@ -172,8 +172,10 @@ def _reaches_new_tasks(ledger: Ledger, tasks: Sequence[TaskLifetime]) -> bool:
 
 def _cause_of(entry: Entry, run: _Run) -> Cause:
     """Return the cause of one loss. The rules with the strongest evidence come first."""
-    tasks, facts = run.tasks, run.facts
-    began, ended = entry.record.scheduled, entry.record.finished
+    tasks = run.tasks
+    facts = run.facts
+    began = entry.record.scheduled
+    ended = entry.record.finished
     operations = {*entry.phase.operations, *entry.ended_in.operations}
     faults = [operation for operation in operations if operation.is_fault]
     if any(operation.killed for operation in operations):
@@ -265,8 +267,10 @@ def _cause_behind_proxy(entry: Entry, run: _Run, is_starting: bool) -> Cause | N
     """
     if entry.request_class == REFUSED:
         return None
-    facts, record = run.facts, entry.record
-    began, ended = record.scheduled, record.finished
+    facts = run.facts
+    record = entry.record
+    began = record.scheduled
+    ended = record.finished
     any_exited = any(task.finished <= ended + task.near for task in run.tasks)
     exited_in_flight = [task for task in run.tasks if began < task.finished - _EXIT_LAG_SECONDS <= ended]
     # An in-flight request fails as soon as its task exits, unless the proxy misses the exit and keeps waiting.

@@ -129,7 +129,8 @@ class _Endpoint:
 
     def changes(self, ended: float) -> Iterator[Change]:
         """Yield the significant differences that are not losses. `ended` is the end of the last operation."""
-        after, by_value = self.after, self._changed_values()
+        after = self.after
+        by_value = self._changed_values()
         found: dict[Difference, array[int]] = defaultdict(lambda: array("L"))
         for position, new in enumerate(self._differences):
             if new is None and by_value:
@@ -165,10 +166,10 @@ class Comparison:
 
     def changes(self, ended: float) -> tuple[Change, ...]:
         changes: dict[Difference, list[Change]] = defaultdict(list)
-        for change in (
-            change for endpoint in self._endpoints.values() if endpoint.after for change in endpoint.changes(ended)
-        ):
-            changes[change.difference].append(change)
+        for endpoint in self._endpoints.values():
+            if endpoint.after:
+                for change in endpoint.changes(ended):
+                    changes[change.difference].append(change)
         return tuple(sorted(map(_merge_paths, changes.values()), key=lambda change: change.first))
 
 
@@ -210,7 +211,8 @@ def _if_slower(before: Records, final: Records) -> Records:
     good = [record for record in final if record.request_class == ANSWERED]
     if min(len(before), len(good)) < _MIN_LATENCY_SAMPLES or not all(record.timed for record in (*before, *good)):
         return ()
-    old, new = (statistics.median(record.seconds for record in sample) for sample in (before, good))
+    old = statistics.median(record.seconds for record in before)
+    new = statistics.median(record.seconds for record in good)
     return good if new > max(FACTOR * old, old + _NOTICEABLE_SECONDS) else ()
 
 
@@ -225,7 +227,8 @@ def common_path(records: Records) -> str:
 
 def _merge_paths(changes: Sequence[Change]) -> Change:
     first = min(changes, key=lambda change: change.first)
-    count, is_lasting = sum(change.count for change in changes), all(change.is_lasting for change in changes)
+    count = sum(change.count for change in changes)
+    is_lasting = all(change.is_lasting for change in changes)
     return dataclasses.replace(first, count=count, is_lasting=is_lasting, others=len(changes) - 1)
 
 

@@ -96,16 +96,22 @@ class ResponseBaseline:
 
 def difference(record: ClientRecord, baseline: ResponseBaseline) -> Difference | None:
     """Return only the most important difference, because the others usually follow from it."""
-    shape, status = record.shape, record.status or 0
+    shape = record.shape
+    status = record.status or 0
     assert shape is not None
     is_out = not baseline.was_signed_out and (status in _SIGNED_OUT_STATUSES or patterns.LOGIN in _signs_of(shape))
     is_partial = status == HTTPStatus.MULTI_STATUS and status not in baseline.statuses  # as tRPC reports a failed call
     if is_partial and (errors := _error_keys(shape.keys or ()) - baseline.error_keys):
         return Difference(Code.ERROR_KEYS, (_outermost(errors),), ERROR_PAGE)
     if is_out or status not in baseline.statuses or baseline.location not in (None, shape.location):
-        now, before = _format_status([status], shape.location), _format_status(baseline.statuses, baseline.location)
-        is_error = record.request_class == ANSWERED and patterns.ERROR_LOCATION in _signs_of(shape)
-        return Difference(Code.STATUS_OR_TYPE, (now, before), SIGNED_OUT if is_out else ERROR_PAGE if is_error else "")
+        now = _format_status([status], shape.location)
+        before = _format_status(baseline.statuses, baseline.location)
+        error = ""
+        if is_out:
+            error = SIGNED_OUT
+        elif record.request_class == ANSWERED and patterns.ERROR_LOCATION in _signs_of(shape):
+            error = ERROR_PAGE
+        return Difference(Code.STATUS_OR_TYPE, (now, before), error)
     if record.request_class != ANSWERED:
         return None
     if 300 <= status < 400:
@@ -188,7 +194,8 @@ def _session(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
 def _json_keys(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
     if shape.keys is None:
         return None
-    keys, types = frozenset(shape.keys), baseline.constant_types
+    keys = frozenset(shape.keys)
+    types = baseline.constant_types
     gone = baseline.common_keys - keys - baseline.error_keys
     if errors := _error_keys(shape.keys) - baseline.error_keys:
         # Next to complete data, an error key may be only a warning.
@@ -241,7 +248,8 @@ def quote_keys(keys: Sequence[str]) -> str:
 
 
 def _title(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
-    now, before = _title_of(shape), _only(baseline.titles)
+    now = _title_of(shape)
+    before = _only(baseline.titles)
     return None if before is None or before == now else Difference(Code.TITLE, (now, before))
 
 

@@ -105,7 +105,8 @@ class Entry(msgspec.Struct, frozen=True, gc=False):
     @property
     def route(self) -> str:
         """The target of the request and, if known, its connection."""
-        record, target = self.record, f"to {self.record.target}"
+        record = self.record
+        target = f"to {self.record.target}"
         if record.reused is None:
             return target
         if record.connection is None:

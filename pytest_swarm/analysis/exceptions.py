@@ -124,12 +124,14 @@ def shortened(text: str, redact: Callable[[str], str] = str) -> str:
 
 
 def _cause(lines: Sequence[str]) -> str:
-    best, quoted = 0, ""
+    best = 0
+    quoted = ""
     for rank, text, is_warning in _candidates([part for line in lines for part in line.splitlines()]):
         if is_warning and rank is not _Rank.EXCEPTION:
             continue
         if (own := _Rank.FAILURE_WORD if is_warning else rank) >= best:
-            best, quoted = own, text
+            best = own
+            quoted = text
     return quoted
 
 

@@ -80,7 +80,8 @@ class Expectations:
 
 def violations(ledger: Ledger, expected: Expectations) -> Iterator[RunFinding]:
     """Yield a finding for each guard that the run broke."""
-    output, control = expected.output, expected.output.control
+    output = expected.output
+    control = expected.output.control
     yield from (Code.WORKER_LOST(reason=reason) for reason in output.lost_workers)
     if output.in_flight:
         yield Code.IN_FLIGHT(count=output.in_flight)

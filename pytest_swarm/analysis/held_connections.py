@@ -8,7 +8,8 @@ from collections.abc import Mapping, Sequence
 
 from swarm_loadgen.record import CUT, OPENED, WebSocketEvent
 
-_SAME_AGE_SECONDS, _SAME_AGE_RATIO = 1.0, 0.1
+_SAME_AGE_SECONDS = 1.0
+_SAME_AGE_RATIO = 0.1
 _BRIEF_SECONDS = 2.0
 
 
@@ -90,7 +91,8 @@ def websockets_of(events: Sequence[WebSocketEvent], finished: float) -> WebSocke
     opened: dict[int, float] = {}
     disconnected: dict[int, Cut] = {}
     for event in events:
-        client, moment = event.client, event.moment
+        client = event.client
+        moment = event.moment
         if event.event == CUT:
             seconds = max(finished - moment, 0.0)
             disconnected[client] = Cut(client, moment, event.how, seconds, False, moment - opened.get(client, moment))

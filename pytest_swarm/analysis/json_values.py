@@ -29,9 +29,10 @@ def changed_values(before: Sequence[ClientRecord], after: Sequence[ClientRecord]
         for document in set(later.values())
     }
     hashes = defaultdict(set)
-    for key, value in (item for values in changed.values() for item in values.items()):
-        if not value.startswith(_LITERAL):
-            hashes[key].add(value)
+    for changed_values in changed.values():
+        for key, value in changed_values.items():
+            if not value.startswith(_LITERAL):
+                hashes[key].add(value)
     # A deploy changes a value once. A hashed value that keeps changing is a slow clock or counter, and is ignored.
     ticking = {key for key, values in hashes.items() if len(values) > 1}
     differences = {

@@ -28,7 +28,8 @@ from swarm_loadgen.record import ANSWERED, CLASSES, DUPLICATE, LOST_CLASSES, UNS
 
 _LOG_LAG_SECONDS = 2.0  # how late a log line may arrive on a busy machine
 _CHANGES_SHOWN = 20
-_scheduled, _finished = operator.attrgetter("scheduled"), operator.attrgetter("finished")
+_scheduled = operator.attrgetter("scheduled")
+_finished = operator.attrgetter("finished")
 
 
 class LedgerError(Exception):
@@ -238,7 +239,8 @@ class Ledger:
     @property
     def told_changes(self) -> list[str]:
         """Descriptions of the first changes, and the number of further ones."""
-        shown, more = list(map(str, self.changes[:_CHANGES_SHOWN])), len(self.changes) - _CHANGES_SHOWN
+        shown = list(map(str, self.changes[:_CHANGES_SHOWN]))
+        more = len(self.changes) - _CHANGES_SHOWN
         return [*shown, f"{more} more differences"] if more > 0 else shown
 
     def verdict(self) -> str:
@@ -259,8 +261,12 @@ class Ledger:
         # A release's migrations belong to its update, and its rollback is another update.
         updates = [operation for operation in changes if not is_named(operation, MIGRATION)]
         is_release = bool(updates) and all(is_named(operation, "update", ROLLBACK) for operation in updates)
-        changes, what = (updates, "update") if is_release else (changes, "change")
-        count, what = (len(changes), what) if changes else (len(done), "fault")
+        if is_release:
+            changes = updates
+        count = len(changes or done)
+        what = "update" if is_release else "change"
+        if not changes:
+            what = "fault"
         return f"in {count} {what}{'' if count == 1 else 's'}"
 
     @functools.cached_property

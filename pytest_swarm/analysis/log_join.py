@@ -54,7 +54,8 @@ def _events_by_record(records: Sequence[ClientRecord], log: Sequence[ServerEvent
         if end < len(log):
             request_id = record.request_id
             while end < len(log) and log[end].request_id <= request_id:
-                start += log[end].request_id < request_id
+                if log[end].request_id < request_id:
+                    start += 1
                 end += 1
         yield log[start:end]
         start = end

@@ -33,7 +33,8 @@ class LossGroup:
     def line(self, since: float) -> str:
         # A request that was in flight at `since` was lost after it.
         began = min(max(self.due, since), self.first)
-        first, last = (f"{moment - since:.1f} s" for moment in (began, self.last))
+        first = f"{began - since:.1f} s"
+        last = f"{self.last - since:.1f} s"
         when = f"at {first}" if first == last else f"from {first} to {last}"
         method = "GET " if self.what.startswith("/") else ""
         return f"{method}{self.what}, {format_times(self.count)} {when}"
@@ -57,10 +58,13 @@ def groups_with_entries(losses: Iterable[Entry]) -> list[tuple[LossGroup, Sequen
 def _group(entries: Sequence[Entry]) -> LossGroup:
     records = [entry.record for entry in entries]
     first = records[0]
-    what = f"{'' if first.method == 'GET' else f'{first.method} '}{common_path(records)}: {entries[0].how}"
+    what = f"{common_path(records)}: {entries[0].how}"
+    if first.method != "GET":
+        what = f"{first.method} {what}"
     if evidence := _evidence(first):
         what += f" ({evidence})" if first.error in _FOUND_BY_ANALYSIS else f', "{evidence}"'
-    due, examples = min(record.scheduled for record in records), tuple(entry.story() for entry in entries[:_EXAMPLES])
+    due = min(record.scheduled for record in records)
+    examples = tuple(entry.story() for entry in entries[:_EXAMPLES])
     return LossGroup(what, len(records), due, first.finished, records[-1].finished, examples)
 
 

@@ -9,8 +9,9 @@ from collections.abc import Iterable, Mapping, Sequence
 
 BEFORE = "before"
 AFTER = "after"
-MIGRATION, ROLLBACK = "migration", "rollback"
-"""The names of the operations of a release, besides its update."""
+# The names of the operations of a release, besides its update.
+MIGRATION = "migration"
+ROLLBACK = "rollback"
 
 SETTLING_SECONDS = 5.0
 """The assumed time until a new task listens, if no log shows when it first served a request."""

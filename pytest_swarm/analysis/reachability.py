@@ -51,7 +51,8 @@ class Route:
 
 def route_findings(ledger: Ledger, operations: Iterable[Operation], route: Route) -> Iterator[RunFinding]:
     """Yield the reasons why the losses of a run, or their absence, may not be those of the update."""
-    service, reached = route.service, is_reached(ledger, route)
+    service = route.service
+    reached = is_reached(ledger, route)
     updates = [operation for operation in operations if operation.name == "update"]
     if updates and not any(update.replacements or update.images for update in updates):
         yield Code.NO_TASK_REPLACED()

@@ -39,20 +39,24 @@ def migration_stalls(
         waiting = [record for record in own if _overlap(record, migrations) >= _STALL_SECONDS / 2]
         # A locustfile may send a route for the first time during the migration.
         earlier = [record for record in own if record.finished <= began]
-        usual = [record.seconds for record in earlier or (record for record in own if not _overlap(record, migrations))]
-        if waiting and usual:
-            longest, typical = max(waiting, key=lambda record: record.seconds), median(usual)
-            limit = max(_SLOWDOWN * typical, (nearest_rank(usual, 90) or 0.0) + _STALL_SECONDS)
+        unaffected = earlier or [record for record in own if not _overlap(record, migrations)]
+        latencies = [record.seconds for record in unaffected]
+        if waiting and latencies:
+            longest = max(waiting, key=lambda record: record.seconds)
+            typical = median(latencies)
+            limit = max(_SLOWDOWN * typical, (nearest_rank(latencies, 90) or 0.0) + _STALL_SECONDS)
             if longest.seconds - _own_pauses(longest, records) >= limit:
                 stalls.append((longest.seconds, " ".join(route), typical))
     if stalls:
-        (seconds, name, typical), more = max(stalls), len(stalls) - 1
+        seconds, name, typical = max(stalls)
+        more = len(stalls) - 1
+        noun = "routes" if more > 1 else "route"
         yield Code.STALLED_DURING_MIGRATION(
             route=name,
             event=event,
             seconds=seconds,
             usual=f"{typical:.1f} s" if typical >= 1 else f"{max(1000 * typical, 1):.0f} ms",
-            others=f", and {more} more route{'s' * (more > 1)} stalled" if more else "",
+            others=f", and {more} more {noun} stalled" if more else "",
         )
 
 

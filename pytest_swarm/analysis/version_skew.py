@@ -31,7 +31,8 @@ _MIN_PER_ENDPOINT = 20  # endpoints with fewer responses are pooled: a Locust fi
 _MAX_SAMPLES = 3000  # more add no certainty, so a longer run is subsampled
 _MARGIN = 3.0  # the lead in log-likelihood that a hypothesis needs over every other
 _BACKGROUND_RATE = 0.01  # the failure rate of a task that a hypothesis considers healthy
-_MIN_RATE, _MAX_RATE = 0.05, 0.99
+_MIN_RATE = 0.05
+_MAX_RATE = 0.99
 _IN_FLIGHT_SECONDS = 1.0  # how far from a migration a request may start and still be affected by its locks
 _WARM_UP_SECONDS = (1.0, 2.0, 4.0, 8.0, 16.0, 32.0)
 _OVERLOAD_STATUSES = (429, 503, 504)
@@ -114,7 +115,9 @@ def version_changes(ledger: Ledger, tasks: Sequence[TaskLifetime]) -> Iterator[V
     seen: set[str] = set()
     since = -math.inf
     for step, following in itertools.zip_longest(steps, steps[1:]):
-        operation, began, until = step[-1], step[0].started, following[0].started if following else math.inf
+        operation = step[-1]
+        began = step[0].started
+        until = following[0].started if following else math.inf
         migrations = tuple(filter(is_migration, step))
         old = [task for task in tasks if task.since < operation.started and began < task.finished]
         new = [task for task in tasks if operation.started <= task.since < until and operation.images]
@@ -127,7 +130,8 @@ def version_changes(ledger: Ledger, tasks: Sequence[TaskLifetime]) -> Iterator[V
 
 def describe_first_failure(entries: Iterable[Entry], changes: Sequence[VersionChange]) -> str:
     entry = min(entries, key=lambda failure: failure.record.scheduled)
-    record, shape = entry.record, entry.record.shape
+    record = entry.record
+    shape = entry.record.shape
     change = next((change for change in reversed(changes) if change.first.started <= record.finished), None)
     if record.status is None or change is None:
         return ""
@@ -159,7 +163,8 @@ def _by_endpoint(ledger: Ledger, change: VersionChange, facts: ServiceFacts) -> 
 
 def _most_likely_cause(entries: Sequence[Entry], change: VersionChange) -> Cause | None:
     """Return None if warm-up or shutdown explains the failures equally well."""
-    tasks, step = [*change.old, *change.new], math.ceil(len(entries) / _MAX_SAMPLES)
+    tasks = [*change.old, *change.new]
+    step = math.ceil(len(entries) / _MAX_SAMPLES)
     samples = [
         _Sample(entry.record.scheduled, entry.is_lost, _candidates(entry, tasks), entry.record.finished)
         for entry in entries[::step]
@@ -175,7 +180,8 @@ def _most_likely_cause(entries: Sequence[Entry], change: VersionChange) -> Cause
     fits: dict[Cause | None, float] = defaultdict(lambda: -math.inf)
     for hypothesis in _hypotheses(change, min(failures), max(failures), last):
         fits[hypothesis.cause] = max(fits[hypothesis.cause], _log_likelihood(samples, hypothesis))
-    own_fit, lifecycle_fit = fits.pop(Cause.OWN_FAILURE), fits.pop(None)
+    own_fit = fits.pop(Cause.OWN_FAILURE)
+    lifecycle_fit = fits.pop(None)
     (cause, fit), (runner_up, runner_up_fit), *_ = sorted(fits.items(), key=lambda item: -item[1])
     is_close = fit < runner_up_fit + _MARGIN
     if is_close and {cause, runner_up} <= _WHILE_BOTH_RAN:
@@ -200,7 +206,8 @@ def _caused_by_migration(samples: Sequence[_Sample], change: VersionChange) -> C
     """
     if not change.migrations:
         return None
-    began, ended = change.migrations[0].started, change.migrations[-1].finished
+    began = change.migrations[0].started
+    ended = change.migrations[-1].finished
     starts = [task.started - task.near for task in change.new]
     replacing = min([*starts, *(task.left_service - task.near for task in change.old)])
     alone = [sample for sample in samples if began - _IN_FLIGHT_SECONDS <= sample.moment < replacing]
@@ -226,7 +233,8 @@ def _failure_rate(samples: Sequence[_Sample]) -> float:
 
 def _hypotheses(change: VersionChange, first_failure: float, last_failure: float, last: float) -> Iterator[_Hypothesis]:
     """`last` is the time of the last response."""
-    old, new = {task.task for task in change.old}, {task.task for task in change.new}
+    old = {task.task for task in change.old}
+    new = {task.task for task in change.new}
     began = max(first_failure, min(task.since - task.near for task in change.new))
     old_ended = max(task.finished + task.near for task in change.old)
     ended = min(last_failure, old_ended)
@@ -234,8 +242,10 @@ def _hypotheses(change: VersionChange, first_failure: float, last_failure: float
         old_fails = new_fails_early = Cause.VERSIONS_CLASH
         new_fails = both_fail = Cause.NO_WAY_BACK
     else:
-        old_fails, new_fails_early = Cause.OLD_VERSION_BROKEN, Cause.NEW_VERSION_TOO_EARLY
-        new_fails, both_fail = Cause.NEW_VERSION_BROKEN, Cause.BOTH_VERSIONS_BROKEN
+        old_fails = Cause.OLD_VERSION_BROKEN
+        new_fails_early = Cause.NEW_VERSION_TOO_EARLY
+        new_fails = Cause.NEW_VERSION_BROKEN
+        both_fail = Cause.BOTH_VERSIONS_BROKEN
     yield _Hypothesis(old_fails, lambda task, moment: task.task in old and moment >= began)
     # If both versions ran until the end, as in a paused update, failures cannot be tied to their overlap.
     if old_ended < last:
@@ -275,7 +285,9 @@ def _log_likelihood(samples: Sequence[_Sample], hypothesis: _Hypothesis) -> floa
     observed_rate = sum(sample.has_failed for sample in samples) / max(sum(shares), 1.0)
     rate = hypothesis.rate or min(max(observed_rate, _MIN_RATE), _MAX_RATE)
     chances = (rate * share + _BACKGROUND_RATE * (1 - share) for share in shares)
-    return sum(math.log(p if sample.has_failed else 1 - p) for sample, p in zip(samples, chances, strict=True))
+    return sum(
+        math.log(chance if sample.has_failed else 1 - chance) for sample, chance in zip(samples, chances, strict=True)
+    )
 
 
 def _failing_share(sample: _Sample, hypothesis: _Hypothesis) -> float:

@@ -38,7 +38,8 @@ class LiveStatus:
             self._thread.join()
 
     def line(self) -> str:
-        counts, now = self._reader.counts(), clock.now()
+        counts = self._reader.counts()
+        now = clock.now()
         sent = counts.total() - counts[UNSENT]
         lost = sum(counts[name] for name in LOST_CLASSES)
         rate = sent / max(time.monotonic() - self._began, 1.0)

@@ -18,8 +18,9 @@ import psutil
 
 from swarm_loadgen.placeholders import redact_urls
 
-NOT_FOUND, NOT_EXECUTABLE = 127, 126
-"""The exit statuses that a shell returns for a command that it cannot run."""
+# The exit statuses that a shell returns for a command that it cannot run.
+NOT_FOUND = 127
+NOT_EXECUTABLE = 126
 GRACE_SECONDS = 10.0
 """How long a command has to clean up, from SIGINT to SIGTERM and from SIGTERM to SIGKILL."""
 _MARKER = "SWARM_ROLLOUT_COMMAND"

@@ -124,7 +124,8 @@ class Result:
 
     def explain(self, dialect: Dialect = KEYWORDS) -> str:
         """Return the verdict, each problem with its evidence and fix, the counts, and the first lost requests."""
-        (conclusion, problems), ledger = verdict_of(self, dialect), self.ledger
+        conclusion, problems = verdict_of(self, dialect)
+        ledger = self.ledger
         doubts = [finding for finding in self.findings if finding.severity in (Severity.INVALID, Severity.UNPROVEN)]
         # The first line has the doubts.
         shown = [problem for problem in problems if problem.fix or problem.code not in {doubt.code for doubt in doubts}]
@@ -135,7 +136,8 @@ class Result:
 
 def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome) -> Result:
     """Check an observation against the guards and the budget."""
-    ledger, expected = observed.ledger, observed.expected
+    ledger = observed.ledger
+    expected = observed.expected
     findings = [*violations(ledger, expected), *blind_spots(ledger, expected)] if expected else []
     findings += observed.findings
     findings += [Code.BROKEN_ASSETS(assets=assets) for assets in ledger.broken_links]

@@ -41,7 +41,8 @@ def write_logs(archive: LogArchive, results: Path, confidential: Collection[str]
 def notes_on_logs(results: Path, failures: Sequence[RunFinding]) -> list[str]:
     """Return where the logs are, and what is missing, for a run that ends without a verdict."""
     folder = results / LOGS_FOLDER
-    return [*([f"the logs of the services are in {folder}"] if folder.is_dir() else []), *map(str, failures)]
+    notes = [f"the logs of the services are in {folder}"] if folder.is_dir() else []
+    return [*notes, *map(str, failures)]
 
 
 def _with_stacks(ids: Collection[str], services: Sequence[ApiObject]) -> Iterator[Logged]:

@@ -99,7 +99,8 @@ class Series:
             target.close()
 
     def _stop_prepared(self) -> None:
-        prepared, self._prepared = self._prepared, None
+        prepared = self._prepared
+        self._prepared = None
         if prepared is not None:
             prepared.stop()
 

@@ -108,8 +108,10 @@ class ServiceTarget:
 
     def start(self, workload: LoadSettings, config: MeasureConfig) -> None:
         __tracebackhide__ = True
-        swarm, service, progress = self.swarm, self.service, self.swarm.progress
-        self._workload, self._results = workload, config.results
+        swarm = self.swarm
+        service = self.service
+        self._workload = workload
+        self._results = config.results
         self._needs_change = self._expect_change and bool(config.budget.limits)
         self._new_generator(config, self.run_id)
         spec = service.inspect()["Spec"]
@@ -122,7 +124,8 @@ class ServiceTarget:
         # Behind a proxy, the client's connections end at the proxy.
         ports = [] if self._is_proxied else service.published_ports
         self._connections = ConnectionFollower(swarm, service, workload.port or ports[0]) if ports else None
-        self._began, self._earlier_orchestration = clock.now(), orchestration_of(swarm)
+        self._began = clock.now()
+        self._earlier_orchestration = orchestration_of(swarm)
         try:
             with self._timed("warm-up"):
                 self._generator.prepare()
@@ -139,7 +142,7 @@ class ServiceTarget:
             self._discard(error)
             raise
         self._warmed_up = clock.now()
-        progress.clear()
+        swarm.progress.clear()
         self._status.start()
         self._during_change.enter_context(self._timed("change"))
 
@@ -178,7 +181,8 @@ class ServiceTarget:
             self._discard(error)
 
     def close(self) -> None:
-        stopping, self._stopping = self._stopping, None
+        stopping = self._stopping
+        self._stopping = None
         if stopping is not None:
             stopping.result()
 
@@ -205,9 +209,13 @@ class ServiceTarget:
         ]
 
     def _new_generator(self, config: MeasureConfig, run_id: str) -> None:
-        swarm, name, settings, files = self.swarm, self._name, self._workload, files_of(self.swarm, self._name)
+        swarm = self.swarm
+        name = self._name
+        settings = self._workload
+        files = files_of(swarm, name)
         targets = NodeTargets(swarm, self.entrance, settings.targets, settings.port)
-        prepared, self._prepared = self._prepared, None
+        prepared = self._prepared
+        self._prepared = None
         launcher = prepared or launcher_for(swarm, name, files, config.results, user_folder(settings))
         self._generator = LoadGenerator(
             targets, launcher, files, settings, run_id, config.results, is_prepared=prepared is not None
@@ -221,11 +229,14 @@ class ServiceTarget:
 
     def _avoid_overload(self, config: MeasureConfig) -> None:
         """Restart the load at lower rates until the service sustains it, if that is allowed. Raises Overloaded."""
-        first, restarts = None, 0
+        first = None
+        restarts = 0
         while overload := self._generator.overload():
             if self._workload.on_overload == "stop" or not overload.can_lower or restarts == _MAX_RESTARTS:
                 raise Overloaded(overload.message)
-            first, restarts, rate = first or overload, restarts + 1, overload.sustainable
+            first = first or overload
+            restarts += 1
+            rate = overload.sustainable
             self.swarm.progress(f"the load overloads the application: lowering its rate to {rate:g} per second")
             self._lowered = [Code.RATE_LOWERED(first=first.rate, rate=rate, symptom=first.symptom)]
             # The requests so far are discarded: their losses say nothing about the change.
@@ -253,7 +264,9 @@ class ServiceTarget:
 
     def _cool_down(self) -> tuple[LoadOutput, Route]:
         """Let the load end. Behind a proxy, check meanwhile where the proxy sends the requests."""
-        swarm, service, is_local = self.swarm, self.service, has_local_network(self.swarm)
+        swarm = self.swarm
+        service = self.service
+        is_local = has_local_network(swarm)
         name = self._facts.name if is_local else service.deployment.name
         if not self._is_proxied:
             task_changes = [transition.time for transition in service.transitions]
@@ -326,7 +339,9 @@ class ServiceTarget:
     def _observe(
         self, output: LoadOutput, events: Sequence[ServerEvent], route: Route, replay: ReplayAudit | None
     ) -> Observation:
-        records, operations, workload = output.records, self.operations, self._workload
+        records = output.records
+        operations = self.operations
+        workload = self._workload
         started = min((record.scheduled for record in records), default=clock.now())
         finished = max((record.finished for record in records), default=started)
         phases = split_into_phases(started, finished, with_first_served(operations, first_served(events)))
@@ -341,9 +356,8 @@ class ServiceTarget:
             route = dataclasses.replace(route, has_stale_address=True)
         findings = [*route_findings(ledger, operations, route), *self._lowered, *early_cuts]
         if ledger.lost == ledger.sent > 0:
-            reason = diagnose(
-                [entry.record for entry in ledger.entries], has_locustfile=workload.locustfile is not None
-            )
+            failures = [entry.record for entry in ledger.entries]
+            reason = diagnose(failures, has_locustfile=workload.locustfile is not None)
             findings.insert(0, Code.ALL_FAILED(reason=reason))
         expected = Expectations(
             minimum_sent=workload.minimum_sent,
@@ -354,7 +368,8 @@ class ServiceTarget:
             is_open_ended=workload.is_open_ended,
         )
         deployment = self.service.deployment
-        engine, version = self.swarm.engine.name, self.swarm.docker_version
+        engine = self.swarm.engine.name
+        version = self.swarm.docker_version
         title = engine_named(engine).title_on(version)
         info = ServiceInfo(engine, deployment.image, deployment.replicas, self.policy, version, title)
         audits = self.stack.audits(ledger, self._warmed_up, operations, self._logs)
@@ -365,11 +380,13 @@ class ServiceTarget:
     def _causes(self, ledger: Ledger, route: Route, replay: ReplayAudit | None) -> tuple[Finding, ...]:
         if not ledger.lost:
             return ()
-        facts, records = self._facts, [entry.record for entry in ledger.entries]
+        facts = self._facts
+        records = [entry.record for entry in ledger.entries]
         if self._is_proxied:
             servers = list(dict.fromkeys(record.server for record in records if record.server))
             image = self.entrance.deployment.image
-            proxy, version = recognise(image, servers[:_MAX_SERVER_HEADERS]), version_of(image)
+            proxy = recognise(image, servers[:_MAX_SERVER_HEADERS])
+            version = version_of(image)
             facts = dataclasses.replace(
                 facts, proxy=proxy, proxy_version=version, has_stale_upstreams=bool(route.has_stale_upstreams)
             )

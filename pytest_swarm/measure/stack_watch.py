@@ -91,7 +91,8 @@ class StackWatch:
 
     def keep_streamed(self, collector: LogCollector) -> None:
         """Archive the streamed logs: they are all that is left of a deleted task, or one on a failed node."""
-        output, tasks = collector.raw_output(), dict(self._ran)
+        output = collector.raw_output()
+        tasks = dict(self._ran)
         log_archive_of(self._swarm).add(
             bounded_log(source_of(task, self._spec), output[key]) for key, task in tasks.items() if key in output
         )

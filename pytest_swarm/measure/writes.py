@@ -16,7 +16,9 @@ from swarm_loadgen.write_record import WRITES_FILE, WriteRecord
 
 def with_writes(observed: Observation, results: Path) -> Observation:
     """Return the observation with the audit of its writes, or with a caveat if they were only accepted."""
-    settings, ledger, doubts = observed.settings, observed.ledger, observed.findings_if_passing
+    settings = observed.settings
+    ledger = observed.ledger
+    doubts = observed.findings_if_passing
     accepted = sum(
         entry.record.status == http.HTTPStatus.ACCEPTED and entry.request_class == ANSWERED for entry in ledger.entries
     )

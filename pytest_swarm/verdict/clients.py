@@ -30,7 +30,8 @@ def keep_alive_lines(pages: Sequence[Entry], began: float) -> Iterator[str]:
         )
         yield f"clients with keep-alive connections, such as browsers, lost {reused}; clients with new ones lost {new}"
     if retried := sum(bool(entry.record.sent_again) and entry.record.scheduled >= began for entry in sent):
-        requests, were = ("1 request", "was") if retried == 1 else (f"{retried} requests", "were")
+        requests = "1 request" if retried == 1 else f"{retried} requests"
+        were = "was" if retried == 1 else "were"
         yield f"{requests} met a keep-alive connection that was closing, and {were} retried, as browsers do"
 
 
@@ -53,7 +54,8 @@ def _loss_rates_differ(periods: Sequence[Sequence[Entry]]) -> bool:
     excess = variance = 0.0
     for period in periods:
         reused = [entry for entry in period if entry.record.keeps]
-        lost, share = sum(entry.is_lost for entry in period), len(reused) / max(len(period), 1)
+        lost = sum(entry.is_lost for entry in period)
+        share = len(reused) / max(len(period), 1)
         excess += sum(entry.is_lost for entry in reused) - lost * share
         variance += lost * share * (1 - share)
     return abs(excess) > 2 * math.sqrt(variance)
@@ -63,7 +65,8 @@ def asset_count(assets: Sequence[Entry]) -> str:
     if not assets:
         return "the page has no script, style or image on its own host"
     missing = sum(entry.record.error == MISSING_ASSET for entry in assets)
-    return f"assets: {len({entry.record.path for entry in assets})}, requested {len(assets)} times, missing {missing} times"
+    paths = {entry.record.path for entry in assets}
+    return f"assets: {len(paths)}, requested {len(assets)} times, missing {missing} times"
 
 
 def broken_asset_lines(assets: Sequence[Entry]) -> Iterator[str]:
@@ -97,14 +100,14 @@ def _held(ledger: Ledger) -> list[tuple[str, WebSockets]]:
 
 
 def _server_close_lines(kind: str, held: WebSockets) -> Iterator[str]:
-    if usual := held.by_itself:
-        ways = ", ".join(dict.fromkeys(cut.how for cut in usual))
-        age = sum(cut.age for cut in usual) / len(usual)
+    if periodic := held.by_itself:
+        ways = ", ".join(dict.fromkeys(cut.how for cut in periodic))
+        age = sum(cut.age for cut in periodic) / len(periodic)
         yield (
             f"the server closes {kind} after about {age:.1f} s ({ways}), and did so before the deploy, too: these "
-            f"{len(usual)} are not counted"
+            f"{len(periodic)} are not counted"
         )
-    if any(cut.how.startswith(_APPLICATION_CLOSE) for cut in (*held.cuts, *usual)):
+    if any(cut.how.startswith(_APPLICATION_CLOSE) for cut in (*held.cuts, *periodic)):
         yield (
             "close codes from 4000 are the application's own: it may expect a message, which --websocket-message and "
             "--websocket-heartbeat send"

@@ -62,7 +62,8 @@ def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:
     # The losses of an unproven run have causes that a real update would not have, unless only a migration is missing.
     doubts = [finding.kind for finding in run.findings if finding.severity is Severity.UNPROVEN]
     is_diagnosed = run.change.failure or all(isinstance(kind, ReleaseCode) for kind in doubts)
-    drafts = [draft for finding in (run.causes if is_diagnosed else ()) for draft in _of_finding(finding)]
+    causes = run.causes if is_diagnosed else ()
+    drafts = [draft for finding in causes for draft in _of_finding(finding)]
     _add_first_warm_up(drafts, run)
     explained = {id(entry) for draft in drafts for entry in draft.losses}
     rest = [entry for entry in run.ledger.losses if id(entry) not in explained]
@@ -72,8 +73,9 @@ def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:
     )
     for draft in drafts:
         # A rollback ends the failures of the new version, though not at once.
-        steps = {entry.record.finished >= rolled_back and draft.age != "new" for entry in draft.losses}
-        draft.steps = {Step.ROLLBACK if is_rollback else Step.ROLLOUT for is_rollback in steps}
+        for entry in draft.losses:
+            is_of_rollback = entry.record.finished >= rolled_back and draft.age != "new"
+            draft.steps.add(Step.ROLLBACK if is_of_rollback else Step.ROLLOUT)
     _add_exceptions(drafts, run, versions)
     return drafts
 
@@ -84,10 +86,14 @@ def _of_finding(finding: Finding) -> Iterator[Draft]:
         by_route[_route(entry) if finding.cause in VERSION_SKEW_CAUSES else None].append(entry)
     for route, entries in by_route.items():
         draft = draft_of_cause(finding.cause)
-        draft.fix, draft.config, draft.losses = finding.advice, finding.config, entries
-        draft.routes = {route} if route else set()
-        # Only this sentence names the version.
-        draft.add("first", finding.first.partition(", ")[2].removesuffix(".") if not route else "")
+        draft.fix = finding.advice
+        draft.config = finding.config
+        draft.losses = entries
+        if route:
+            draft.routes = {route}
+        else:
+            # Only this sentence names the version.
+            draft.add("first", finding.first.partition(", ")[2].removesuffix("."))
         yield draft
 
 
@@ -109,13 +115,17 @@ def _by_appearance(losses: Sequence[Entry], *, is_watched: bool) -> Iterator[Dra
     """Without a cluster, only the client's side of a loss is known."""
     groups: dict[tuple[_Text, Route | None], list[Entry]] = defaultdict(list)
     for entry in losses:
-        text = _BEFORE if entry.was_lost_before else _appearance(entry) if is_watched else _NOT_DIAGNOSED
+        text = _appearance(entry, is_watched=is_watched)
         groups[text, _route(entry) if text is _ERRORS else None].append(entry)
     for (text, route), entries in groups.items():
         yield Draft(Rank.RELEASE if route else Rank.LOSSES, *text, losses=entries, routes={route} if route else set())
 
 
-def _appearance(entry: Entry) -> _Text:
+def _appearance(entry: Entry, *, is_watched: bool) -> _Text:
+    if entry.was_lost_before:
+        return _BEFORE
+    if not is_watched:
+        return _NOT_DIAGNOSED
     if entry.record.error in MISSING_ASSET:
         return _MISSING_ASSET
     if entry.record.error == SIGNED_OUT:
@@ -129,7 +139,9 @@ def _add_exceptions(drafts: Sequence[Draft], run: Measured, versions: Versions) 
         return
     owners = {id(entry): draft for draft in drafts for entry in draft.losses}
     for group, entries in groups_with_entries(filter(may_have_exception, run.ledger.losses)):
-        for exception in (exception for exception in exceptions if exception.requests == group.what):
+        for exception in exceptions:
+            if exception.requests != group.what:
+                continue
             age = versions.age(exception.version)
             own = list(dict.fromkeys(owners[id(entry)] for entry in entries))
             for draft in [draft for draft in own if draft.age in (age, "")] or own[:1]:

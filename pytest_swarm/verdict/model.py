@@ -57,7 +57,10 @@ class Problem(_Part, frozen=True, kw_only=True):
 
     @property
     def heading(self) -> str:
-        return f"{self.title} ({self.lost} request{'s' * (self.lost > 1)} lost)" if self.lost else self.title
+        if not self.lost:
+            return self.title
+        noun = "requests" if self.lost > 1 else "request"
+        return f"{self.title} ({self.lost} {noun} lost)"
 
     def first_and_other_evidence(self) -> tuple[list[Evidence], list[Evidence]]:
         """Split off the first evidence of each label."""

@@ -81,18 +81,20 @@ def _drafts(run: ExplainedRun, dialect: Dialect) -> list[Draft]:
 
 def _doubts(run: Measured, dialect: Dialect) -> Iterator[Draft]:
     """A change that failed is a result, whatever else is in doubt."""
-    is_in_doubt = run.status in (Status.INVALID, Status.UNPROVEN) and not run.change.was_interrupted
-    for finding in run.findings if is_in_doubt else ():
+    if run.status not in (Status.INVALID, Status.UNPROVEN) or run.change.was_interrupted:
+        return
+    for finding in run.findings:
         if finding.severity in (Severity.INVALID, Severity.UNPROVEN):
             text = finding.message.render(dialect)
-            yield Draft(
-                Rank.DOUBT, finding.code, text if finding.message.template.startswith("{") else capitalized(text)
-            )
+            starts_with_name = finding.message.template.startswith("{")
+            yield Draft(Rank.DOUBT, finding.code, text if starts_with_name else capitalized(text))
 
 
 def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterator[Draft]:
     """A limit of zero that a problem breaks says nothing new, and the problem of a lock states its own limit."""
-    stated = {key for draft in drafts for key in draft.keys} | ({"lost"} if run.ledger.lost else set())
+    stated = {key for draft in drafts for key in draft.keys}
+    if run.ledger.lost:
+        stated.add("lost")
     broken = [
         verdict for verdict in run.broken if verdict.key not in stated or (verdict.allowed and verdict.key != LOCK_KEY)
     ]
@@ -103,7 +105,8 @@ def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterato
         Rank.LIMIT, OVER_BUDGET, f"The run exceeds its budget for {listed(verdict.key for verdict in broken)}"
     )
     # Other problems name the step of the failures that they count.
-    draft.steps = {Step.ROLLOUT} if keys - stated - _OF_LOSSES else set()
+    if keys - stated - _OF_LOSSES:
+        draft.steps = {Step.ROLLOUT}
     draft.add("limit", *map(str, broken))
     # Without a limit, these are only warnings.
     if any(key.startswith(("websocket", "stream")) for key in keys):

@@ -9,8 +9,6 @@ from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.masking import is_secret_name
 from swarm_loadgen.record import UNSENT
 
-_LOGINS = {True: "logged in", False: "not logged in", None: "login unknown"}
-
 
 def tested_by_load(run: Measured) -> str:
     return f"Tested {format_coverage(*_of_load(run))}."
@@ -23,7 +21,13 @@ def reads_one_page(run: Measured) -> bool:
 
 
 def format_coverage(routes: int, writes: int, is_logged_in: bool | None) -> str:
-    return f"{counted(routes, 'route')}, {counted(writes, 'write')}, {_LOGINS[is_logged_in]}"
+    return f"{counted(routes, 'route')}, {counted(writes, 'write')}, {_login(is_logged_in)}"
+
+
+def _login(is_logged_in: bool | None) -> str:
+    if is_logged_in is None:
+        return "login unknown"
+    return "logged in" if is_logged_in else "not logged in"
 
 
 def _of_load(run: Measured) -> tuple[int, int, bool | None]:

@@ -37,12 +37,15 @@ class ServicesExplainer(Explainer):
 
 
 def crash_drafts(run: Measured, versions: Versions) -> Iterator[Draft]:
-    for failure in run.audits.services.failures if run.audits.services else ():
+    if run.audits.services is None:
+        return
+    for failure in run.audits.services.failures:
         age = versions.age(failure.version)
         what = f"The {age} version of {failure.service}" if age else f"The service {failure.service}"
         draft = Draft(Rank.RELEASE, "service-failed", f"{what} {VERBS[failure.how]}", _CRASH_FIXES[age], age=age)
         draft.add("service", _describe(failure, age))
-        draft.logged += [Logged(f"{age} {failure.service}".strip(), failure.line)] if failure.line else []
+        if failure.line:
+            draft.logged.append(Logged(f"{age} {failure.service}".strip(), failure.line))
         draft.steps = {Step.ROLLBACK if failure.when.endswith(ROLLBACK) and age != "new" else Step.ROLLOUT}
         draft.keys = {"services_failed"}
         yield draft
@@ -70,7 +73,8 @@ def _describe(failure: ServiceFailure, age: str) -> str:
 def with_failed_step(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
     """Add the step that failed. A version that cannot run is its cause, and the downtime since then its effect."""
     culprit = next((draft for draft in drafts if "services_failed" in draft.keys), None)
-    effects, began = set(_OF_A_CRASH), 0.0
+    effects = set(_OF_A_CRASH)
+    began = 0.0
     if run.change.failure:
         failed = _failed_step(run)
         unable = (draft for draft in drafts if draft.code == "restart" or "services_failed" in draft.keys)
@@ -81,7 +85,8 @@ def with_failed_step(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
             culprit.add("step", f"the {'rollback' if Step.ROLLBACK in failed.steps else 'update'} failed")
             culprit.has_failed_step = True
         else:
-            drafts, culprit = [*drafts, failed], failed
+            drafts = [*drafts, failed]
+            culprit = failed
         effects |= _AFTER_A_FAILED_STEP
         began = min((operation.started for operation in run.operations if operation.has_failed), default=0.0)
     if culprit is None:
@@ -104,17 +109,19 @@ def _failed_step(run: Measured) -> Draft:
         fix = "Make the migration succeed on the data that the old version has written."
         draft = Draft(Rank.STEP, "migration-failed", "The migration failed, so no service was updated", fix)
     else:
-        name, age = (ROLLBACK, "old") if is_rollback else ("update", "new")
+        name = ROLLBACK if is_rollback else "update"
+        age = "old" if is_rollback else "new"
         fix = f"Make the {age} version start and pass its healthcheck: the saved log has its output."
         draft = Draft(Rank.STEP, f"{name}-incomplete", f"The {name} failed", fix)
     draft.steps = {Step.ROLLBACK if is_rollback else Step.ROLLOUT}
     if migration:
         draft.add("service", f"new {migration.service}: {migration.failure}, after {migration.seconds:.1f} s")
-        line = relevant_line(migration.log) or "".join(migration.log[-1:])
-        draft.logged += [Logged(f"new {migration.service}", line)] if line else []
+        if line := relevant_line(migration.log) or "".join(migration.log[-1:]):
+            draft.logged.append(Logged(f"new {migration.service}", line))
     else:
         lines = [line.strip() for line in run.change.failure.splitlines()]
         draft.add("error", *lines)
         # The error ends with the service's log, and the terminal has room only for its first lines.
-        draft.logged += [Logged("", line)] if (line := relevant_line(lines[1:])) else []
+        if line := relevant_line(lines[1:]):
+            draft.logged.append(Logged("", line))
     return draft

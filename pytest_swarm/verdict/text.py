@@ -32,12 +32,16 @@ def brief(conclusion: Conclusion, problems: Sequence[Problem], report: str = "",
     """Return the verdict of a command, without its warnings. What does not fit is counted, and is in the report."""
     head = header(conclusion, len(_warning_texts(conclusion, problems)))
     if conclusion.result is Word.PASSED:
-        body, omitted = _of_a_pass(conclusion, PASS_LINES - len(head) - bool(report))
+        report_lines = 1 if report else 0
+        body, omitted = _of_a_pass(conclusion, PASS_LINES - len(head) - report_lines)
     else:
         failing = [problem for problem in problems if not problem.is_allowed]
         body, omitted = _of_a_failure(conclusion, failing, bool(report), _FIRST_LINES - len(head))
-    where = [f"Report: {report}" + (f" ({counted(omitted, 'more note')})" if omitted else "")] if report else []
-    where += [f"Logs: {logs}"] if logs and conclusion.result is not Word.PASSED else []
+    where = []
+    if report:
+        where.append(f"Report: {report} ({counted(omitted, 'more note')})" if omitted else f"Report: {report}")
+    if logs and conclusion.result is not Word.PASSED:
+        where.append(f"Logs: {logs}")
     lines = [*head, *body, *_acceptance(conclusion), *map(Styled, where)]
     return lines if lines[-1].text else lines[:-1]
 
@@ -53,11 +57,13 @@ def _of_a_pass(conclusion: Conclusion, room: int) -> tuple[list[Styled], int]:
     room -= len(totals)
     first = [line for note in conclusion.notes[:1] for line in _paragraph(note, "note: ", most=max(1, room))]
     room -= len(first)
-    facts, notes = list(conclusion.facts), list(conclusion.notes[1:])
+    facts = list(conclusion.facts)
+    notes = list(conclusion.notes[1:])
     fact_lines: list[Styled] = []
     note_lines: list[Styled] = []
     # The limits of a release matter more than its durations. Those of a watched deploy are the same in every run.
-    for items in (notes, facts) if conclusion.safety else (facts, notes):
+    by_priority = (notes, facts) if conclusion.safety else (facts, notes)
+    for items in by_priority:
         while items and room > len(fact_lines) + len(note_lines):
             if items is facts:
                 fact_lines += _paragraph(_take_line(facts), most=1)
@@ -108,9 +114,12 @@ def footnotes(conclusion: Conclusion) -> list[Styled]:
 
 def header(conclusion: Conclusion, warning_count: int = 0) -> list[Styled]:
     word = conclusion.result.upper()
-    safety = [f"{step}: {value}" for step, value in conclusion.safety.items()]
-    tail = "    ".join([*safety, *([f"({counted(warning_count, 'warning')} above)"] if warning_count else [])])
-    style, room = _STYLES.get(conclusion.result, Style.WARNING), WIDTH - len(word) - 2
+    remarks = [f"{step}: {value}" for step, value in conclusion.safety.items()]
+    if warning_count:
+        remarks.append(f"({counted(warning_count, 'warning')} above)")
+    tail = "    ".join(remarks)
+    style = _STYLES.get(conclusion.result, Style.WARNING)
+    room = WIDTH - len(word) - 2
     if len(text := f"{conclusion.subject}    {tail}".strip()) <= room:
         return [Styled(f"{word}  {text}".rstrip(), style, len(word))]
     # The end of an image's name, its tag, says most.
@@ -145,10 +154,15 @@ def problem_lines(problems: Iterable[Problem], *, is_cut: bool, room: int = _FIR
             yield from _labelled(label, [line for pair in same for line in _evidence_lines(*pair)], Style.LABEL)
         config = [f"  {line}" for line in problem.config.splitlines()]
         yield from _labelled("fix", [*fix, *config], Style.GOOD)
-        if accept := problem.accept[: _ACCEPT_SHOWN if is_cut else None]:
-            rest = len(problem.accept) - len(accept)
-            more = [f"# and {counted(rest, 'more line')} in the report"] * bool(rest)
-            yield from _labelled("accept", [_HOW_TO_ACCEPT, *accept, *more], Style.LABEL)
+        if problem.accept:
+            yield from _labelled("accept", _accept_lines(problem.accept, is_cut=is_cut), Style.LABEL)
+
+
+def _accept_lines(lines: Sequence[str], *, is_cut: bool) -> list[str]:
+    omitted = len(lines) - _ACCEPT_SHOWN
+    if not is_cut or omitted <= 0:
+        return [_HOW_TO_ACCEPT, *lines]
+    return [_HOW_TO_ACCEPT, *lines[:_ACCEPT_SHOWN], f"# and {counted(omitted, 'more line')} in the report"]
 
 
 def _allotted(problem: Problem, lines: int) -> list[tuple[Evidence, int | None]]:

@@ -36,14 +36,17 @@ class Versions:
         names = run.audits.release.names if run.audits.release else None
         if not (pairs or names) and (audit := run.audits.skew):
             pairs = [(audit.old, audit.new)]
-        old, new = (tuple(dict.fromkeys(pair[index] or "" for pair in pairs)) for index in (0, 1))
+        old = tuple(dict.fromkeys(image or "" for image, _ in pairs))
+        new = tuple(dict.fromkeys(image or "" for _, image in pairs))
         return cls(old, new, names)
 
     def age(self, version: str) -> Age:
         """`version` is an image, or the name of a version."""
         if self.names and version in self.names.pair:
             return "old" if version == self.names.old else "new"
-        return "" if (version in self.old) == (version in self.new) else "old" if version in self.old else "new"
+        if (version in self.old) == (version in self.new):
+            return ""
+        return "old" if version in self.old else "new"
 
     def shorten(self, text: str) -> str:
         """Replace the images in one of our own messages. A ref such as `main` stays: evidence may have that word."""

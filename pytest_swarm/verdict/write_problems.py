@@ -59,9 +59,11 @@ def write_drafts(run: Measured) -> Iterator[Draft]:
         f"Stored data is wrong: {headline}",
         _DELIVERY_FIX,
     )
-    draft.steps, draft.keys = {Step.ROLLOUT}, {key for key, count in writes.metrics().items() if count}
+    draft.steps = {Step.ROLLOUT}
+    draft.keys = {key for key, count in writes.metrics().items() if count}
     if writes.lost_between is not None:
-        never, (first, last) = writes.lost - writes.vanished, writes.lost_between
+        never = writes.lost - writes.vanished
+        first, last = writes.lost_between
         how = {"never appeared": never, "had been read before": writes.vanished}
         fates = " and ".join(f"{count} {text}" for text, count in how.items() if count)
         draft.add("lost", f"{fates}, such as {', '.join(writes.lost_markers)}")

@@ -58,7 +58,8 @@ class ContainerEvents:
 
     def stop(self) -> list[Replacement]:
         """Stop recording and return the replacements. A second call returns none."""
-        process, self._process = self._process, None
+        process = self._process
+        self._process = None
         if process is None:
             return []
         process.terminate()
@@ -93,7 +94,8 @@ def pair_replacements(events: Iterable[Mapping[str, Any]]) -> list[Replacement]:
     replacements: list[Replacement] = []
     stopped: dict[str, float] = {}
     for event in events:
-        name, moment = event["Actor"]["Attributes"].get("name", event["Actor"]["ID"]), event["timeNano"] / 1e9
+        name = event["Actor"]["Attributes"].get("name", event["Actor"]["ID"])
+        moment = event["timeNano"] / 1e9
         if event["Action"] == "die":
             stopped[name] = moment
         else:

@@ -176,7 +176,8 @@ class DeployCommand:
             self._load_failure = f"{failure}, {time.time() - self._target.deploy.started:.1f} s after the command began"
 
     def _cool_down(self) -> None:
-        target, after = self._target, self._target.options.after
+        target = self._target
+        after = self._target.options.after
         if self._is_half_done:
             self._keep_sending("the command was interrupted; ", lambda: False)
         elif not self._may_undo:
@@ -204,7 +205,8 @@ class DeployCommand:
         self._wait(lambda: bool(self._load_failure) or is_done(), seconds)
 
     def _roll_back(self, deploy: RunningCommand) -> Undo:
-        broke, self._target.counted_until = time.time(), math.inf
+        broke = time.time()
+        self._target.counted_until = math.inf
         name = undo_command.display_name(self._undo_command)
         self._console.alert(
             f"note: the budget broke ({'; '.join(map(str, self._broken_limits))}), so `{name}` runs now"

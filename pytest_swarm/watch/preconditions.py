@@ -18,8 +18,9 @@ from swarm_loadgen.browser_rules import origin_of
 from swarm_loadgen.record import ANSWERED, ClientRecord
 
 REDIRECTS = "{url} redirects to {location}: use that URL, or {use.expect:'300-399'} to accept redirects"
-_TOO_MANY_REQUESTS, _UNAVAILABLE = 429, 503
-"""Traefik's rate limiter returns 429, and nginx's 503."""
+# Traefik's rate limiter returns 429, and nginx's 503.
+_TOO_MANY_REQUESTS = 429
+_UNAVAILABLE = 503
 _REDIRECTS = (301, 302, 303, 307, 308)
 _PERMANENT_REDIRECTS = (301, 308)
 _RATE_MARGIN = 0.8  # the suggested rate, as a fraction of the rate that the service accepted

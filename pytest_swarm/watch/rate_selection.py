@@ -51,7 +51,8 @@ def settle_rate(tried: float, slow: Sequence[ClientRecord], fast: Sequence[Clien
         safe = len(fast) / seconds / 2 if seconds else 0.0
         return min(max(safe, FIRST_RATE), tried), f"this machine is too busy to send {tried:.0f} requests per second"
     for percent, tolerated in _TOLERATED_SECONDS.items():
-        before, now = (latency_percentile(map(as_sent, records), percent) for records in (slow, fast))
+        before = latency_percentile(map(as_sent, slow), percent)
+        now = latency_percentile(map(as_sent, fast), percent)
         if before is None or now is None or now > max(_SLOWDOWN_FACTOR * before, before + tolerated):
             return FIRST_RATE, f"latency rises at {tried:.0f} requests per second"
     return tried, ""

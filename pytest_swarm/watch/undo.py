@@ -60,7 +60,8 @@ class BudgetMonitor:
         """
         if not self._total:
             return []
-        limits, phase = self._budget.limits, Phase(update.name, update.started, update.finished, (update,))
+        limits = self._budget.limits
+        phase = Phase(update.name, update.started, update.finished, (update,))
         totals = Ledger((), (phase,), self._total + remaining, {name: self._lost[name] for name in CLASSES})
         cumulative = Budget({key: limit for key, limit in limits.items() if key in _CUMULATIVE})
         verdicts = cumulative.judge(totals, {_SECONDS_WITH_LOSS: len(self._lost_by_second)})

@@ -110,11 +110,10 @@ class UrlTarget:
     def broken_now(self) -> list[Verdict]:
         """Return the limits that are exceeded whatever happens next. Requests after `counted_until` count, too."""
         if self._monitor is None:
-            self._monitor, self._monitored = (
-                undo.BudgetMonitor(self._config.budget, self._began, self.workload.rules),
-                0,
-            )
-        new, deploy = self.generator.reader.records(self._monitored), self.deploy
+            self._monitor = undo.BudgetMonitor(self._config.budget, self._began, self.workload.rules)
+            self._monitored = 0
+        new = self.generator.reader.records(self._monitored)
+        deploy = self.deploy
         self._monitored += len(new)
         self._monitor.add([record for record in new if record.scheduled >= self._since])
         remaining = self._rate * max(deploy.finished + self.options.after - time.time(), 0.0)
@@ -162,7 +161,8 @@ class UrlTarget:
         self.workload = dataclasses.replace(workload, rate=self._rate)
         host = HostTarget(destination.host, destination.port)
         clients = UrlClients(str(self._rate_file), KEEP_ALIVE_EVERY)
-        launcher, run_id = ProcessLauncher(files / "load", results, None), f"watch-{secrets.token_hex(6)}"
+        launcher = ProcessLauncher(files / "load", results, None)
+        run_id = f"watch-{secrets.token_hex(6)}"
         self.generator = LoadGenerator(
             host, launcher, files / "load", self.workload, run_id, results, url_clients=clients
         )
@@ -209,7 +209,8 @@ class UrlTarget:
 
     def _select_rate(self) -> None:
         """Try the rate that the first latencies allow, and lower it if the service does not sustain it."""
-        slow, tried_since = self._pages(), time.time()
+        slow = self._pages()
+        tried_since = time.time()
         self._set_rate(rate_selection.rate_for(slow))
         time.sleep(_MEASURE_SECONDS)
         if self._rate <= rate_selection.FIRST_RATE:

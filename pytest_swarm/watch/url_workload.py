@@ -44,7 +44,8 @@ def url_workload(request: Mapping[str, Any], options: WatchOptions) -> LoadSetti
     highest = MAX_RATE * (workload.workers + workload.remote_workers)
     if options.rate is not None and not MIN_RATE <= options.rate <= highest:
         template = "{name.rate} is {rate:g}: expected {low} to {high} requests per second"
-        template += ", or more {name.workers}" if options.rate > highest else ""
+        if options.rate > highest:
+            template += ", or more {name.workers}"
         raise BadLoad(Message(template, rate=options.rate, low=MIN_RATE, high=highest))
     assert workload.destination is not None
     try:

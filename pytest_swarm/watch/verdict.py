@@ -56,7 +56,8 @@ class DeployExplainer(Explainer):
             yield _downtime(run, only_long=True)
         if run.change.cut_short and run.status is not Status.INVALID and not run.change.was_interrupted:
             yield f"only a part of the run was measured: {run.change.cut_short}"
-        undo, began = run.change.undo, run.operations[0].started
+        undo = run.change.undo
+        began = run.operations[0].started
         if undo and is_still_old_version([entry.record for entry in _pages(run)], began, undo.started):
             yield (
                 "no response had shown a new version before the undo. A rollback by one release may have replaced "
@@ -88,13 +89,14 @@ class DeployExplainer(Explainer):
 def with_deploy_details(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
     """Add the failures of the command and its undo, the downtime, and the fixes that only `watch` has."""
     losing = sorted((draft for draft in drafts if draft.losses), key=lambda draft: -len(draft.losses))
-    for worst in losing[:1]:
-        worst.add("down", _downtime(run))
-    for draft in (draft for draft in losing if draft.code == Cause.FILE_UNKNOWN.code):
-        draft.add("assets", *broken_asset_lines(_assets(run)))
-    for finding in (finding for finding in run.findings if finding.kind in _FIXES):
-        for draft in (draft for draft in drafts if draft.code == finding.code):
-            draft.fix = _fix(finding.kind, run.ledger)
+    if losing:
+        losing[0].add("down", _downtime(run))
+    for draft in losing:
+        if draft.code == Cause.FILE_UNKNOWN.code:
+            draft.add("assets", *broken_asset_lines(_assets(run)))
+    fixes = {finding.code: _fix(finding.kind, run.ledger) for finding in run.findings if finding.kind in _FIXES}
+    for draft in drafts:
+        draft.fix = fixes.get(draft.code, draft.fix)
     found = [*_command_drafts(run), *drafts]
     if run.change.undo and not found:
         # A limit that broke while the deploy ran may hold for the whole run, as a percentile does.

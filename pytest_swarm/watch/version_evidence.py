@@ -124,7 +124,8 @@ class ResponseHistory:
         firsts = {_route(record): record for record in reversed(self._before) if signal(record) is not None}
 
         def read(record: ClientRecord) -> str | None:
-            first, value = firsts.get(_route(record)), signal(record)
+            first = firsts.get(_route(record))
+            value = signal(record)
             # That many first responses equal themselves says nothing about how stable the signal is.
             if first is None or (first is record and len(firsts) > 1):
                 return None

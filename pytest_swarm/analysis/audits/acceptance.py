@@ -99,6 +99,11 @@ class AcceptanceAudit(Audit, frozen=True, kw_only=True):
 
 def fits(pattern: str, path: str) -> bool:
     """`*` matches within a segment of the path, and `**` across segments."""
-    parts = re.split(r"(\*+)", pattern)
-    expression = "".join("[^/]*" if part == "*" else ".*" if "*" in part else re.escape(part) for part in parts)
+    expression = "".join(_as_expression(part) for part in re.split(r"(\*+)", pattern))
     return re.fullmatch(expression, path) is not None
+
+
+def _as_expression(part: str) -> str:
+    if part == "*":
+        return "[^/]*"
+    return ".*" if "*" in part else re.escape(part)

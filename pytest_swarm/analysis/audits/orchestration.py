@@ -43,5 +43,6 @@ class OrchestrationAudit(Audit, frozen=True, kw_only=True):
 
     def since(self, earlier: OrchestrationAudit) -> OrchestrationAudit | None:
         """Return what a cluster has added to its `earlier` record, if anything."""
-        dns, failovers = self.dns[len(earlier.dns) :], self.failover_seconds[len(earlier.failover_seconds) :]
+        dns = self.dns[len(earlier.dns) :]
+        failovers = self.failover_seconds[len(earlier.failover_seconds) :]
         return OrchestrationAudit(dns=dns, failover_seconds=failovers) if dns or failovers else None

@@ -69,10 +69,12 @@ def missing_of_release(release: ReleaseAudit) -> list[RunFinding]:
 
 def untested_services(release: ReleaseAudit) -> Iterator[str]:
     """Yield a warning for each service that lacks evidence, in a release that has it for another."""
-    for same in (code for code in release.same_code if not code.mount):
-        yield f"both versions of {same.service} have the same image content and settings"
-    for name in (service.name for service in release.services if service.was_reached is False):
-        yield f"the new version of {name} received no request: add a test that reaches it"
+    for code in release.same_code:
+        if not code.mount:
+            yield f"both versions of {code.service} have the same image content and settings"
+    for service in release.services:
+        if service.was_reached is False:
+            yield f"the new version of {service.name} received no request: add a test that reaches it"
 
 
 def _same_code(release: ReleaseAudit) -> Iterator[RunFinding]:

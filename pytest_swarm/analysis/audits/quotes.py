@@ -54,8 +54,8 @@ def quote_exceptions(
     if all(loss.record.scheduled >= began for loss in losses):
         # What the service also logged while all requests succeeded explains nothing.
         since = began - _USUAL_SECONDS
-        usual = {without_ids(line.text) for log in logs.values() for line in log.lines if since <= line.time < began}
-        logs = {task: log._replace(lines=_without(usual, log.lines)) for task, log in logs.items()}
+        earlier = {without_ids(line.text) for log in logs.values() for line in log.lines if since <= line.time < began}
+        logs = {task: log._replace(lines=_without(earlier, log.lines)) for task, log in logs.items()}
     for group, entries in groups_with_entries(filter(may_have_exception, losses))[:_MAX_GROUPS]:
         voters = entries[:: math.ceil(len(entries) / _MAX_VOTERS)]
         votes: dict[str, dict[str, list[tuple[str, str]]]] = defaultdict(lambda: defaultdict(list))
@@ -67,9 +67,9 @@ def quote_exceptions(
             yield LoggedException(requests=group.what, count=group.count, version=version, task=task, line=line)
 
 
-def _without(usual: set[str], lines: Sequence[LogLine]) -> Sequence[LogLine]:
+def _without(known: set[str], lines: Sequence[LogLine]) -> Sequence[LogLine]:
     # The parts of a stack trace are the same for many exceptions.
-    return [line for line in lines if line.text.startswith((" ", "Traceback")) or without_ids(line.text) not in usual]
+    return [line for line in lines if line.text.startswith((" ", "Traceback")) or without_ids(line.text) not in known]
 
 
 def _logged_during(

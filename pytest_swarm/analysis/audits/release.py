@@ -146,23 +146,22 @@ class ReleaseAudit(Audit, frozen=True, kw_only=True):
     def findings(self) -> Sequence[RunFinding]:
         # The migration command takes the place of a one-shot service.
         is_migrated = any(migration.is_command for migration in self.migrations)
-        unproven, warning = ReleaseCode.MIGRATION_NOT_RUN, ReleaseCode.OLD_IMAGE_KEPT
-        kinds = [unproven if service.is_one_shot and not is_migrated else warning for service in self.kept]
-        kept = [
-            kind(service=service.name, image=self.named(service.image))
-            for kind, service in zip(kinds, self.kept, strict=True)
-        ]
+        findings = []
+        for kept in self.kept:
+            is_missing = kept.is_one_shot and not is_migrated
+            kind = ReleaseCode.MIGRATION_NOT_RUN if is_missing else ReleaseCode.OLD_IMAGE_KEPT
+            findings.append(kind(service=kept.name, image=self.named(kept.image)))
         skipped = {migration.service: migration.reason for migration in self.skipped_migrations}
-        kept += [ReleaseCode.MIGRATION_SKIPPED(service=name, reason=reason) for name, reason in skipped.items()]
-        idle = [service.name for service in self.services if service.is_idle and service.name not in skipped]
-        kept += [ReleaseCode.NO_REPLICAS(service=name) for name in idle if not is_migrated]
-        kept += [ReleaseCode.HELPER_FAILS(service=name, why=why) for name, why in self.failing_before.items()]
-        changed = {*(service.name for service in self.services), *(migration.service for migration in self.migrations)}
+        findings += [ReleaseCode.MIGRATION_SKIPPED(service=name, reason=reason) for name, reason in skipped.items()]
+        if not is_migrated:
+            idle = [service.name for service in self.services if service.is_idle and service.name not in skipped]
+            findings += [ReleaseCode.NO_REPLICAS(service=name) for name in idle]
+        findings += [ReleaseCode.HELPER_FAILS(service=name, why=why) for name, why in self.failing_before.items()]
+        changed = {service.name for service in self.services} | {migration.service for migration in self.migrations}
         if changed and changed <= self.failing_before.keys():
-            kept.append(ReleaseCode.ONLY_HELPERS(services=", ".join(sorted(changed))))
-        return kept + [
-            ReleaseCode.ONE_SHOT_UNDECLARED(service=service.name) for service in self.services if service.has_exited
-        ]
+            findings.append(ReleaseCode.ONLY_HELPERS(services=", ".join(sorted(changed))))
+        exited = [service.name for service in self.services if service.has_exited]
+        return findings + [ReleaseCode.ONE_SHOT_UNDECLARED(service=name) for name in exited]
 
     def explaining(self, finding: RunFinding) -> RunFinding:
         """Return the finding, or a caveat if it says that nothing was replaced although services were added."""

@@ -81,7 +81,8 @@ class TableUse(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unk
         if self.statements is None:
             return _USES[self.read, self.written].format(self.reason)
         verb = "only read" if self.read and not self.written else "used"
-        used = f"{self.statements or 'no'} statement{'s' * (self.statements > 1)} of the old tests {verb} it"
+        noun = "statements" if self.statements > 1 else "statement"
+        used = f"{self.statements or 'no'} {noun} of the old tests {verb} it"
         return f"{used}, but {self.reason}" if self.reason else used
 
     def despite_failures(self) -> TableUse:
@@ -125,7 +126,9 @@ class VanishedRows(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     after: int
 
     def __str__(self) -> str:
-        before = f"{'at least ' * (self.before >= MAX_ROWS)}{self.before} row{'s' * (self.before > 1)}"
+        before = f"{self.before} rows" if self.before > 1 else f"{self.before} row"
+        if self.before >= MAX_ROWS:
+            before = f"at least {before}"
         return f"{self.table} went from {before} to {self.after}"
 
 
@@ -195,8 +198,8 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
             if seconds >= _MIN_BLOCKED_SECONDS
         ]
         longest: dict[str, BlockedRoute] = {}
-        for route in sorted(found, key=lambda route: -route.seconds):
-            longest.setdefault(route.route, route)
+        for blocked in sorted(found, key=lambda blocked: -blocked.seconds):
+            longest.setdefault(blocked.route, blocked)
         return structs.replace(self, blocked=tuple(longest.values()))
 
     def explaining(self, lines: Iterable[str]) -> SchemaAudit:
@@ -223,9 +226,10 @@ def changes_named_in(changes: Iterable[SchemaChange], line: str) -> tuple[Schema
 def _closeness(change: SchemaChange, line: str) -> int:
     has_table = _names(line, change.table.rpartition(".")[2])
     if _names(line, change.constraint) or _names(line, change.column):
-        return 2 + has_table
+        return 3 if has_table else 2
     # An error about another column of the same table has another reason.
-    return int(has_table and (change.kind.startswith("table") or not _MENTIONS_COLUMN.search(line)))
+    is_about_table = change.kind.startswith("table") or not _MENTIONS_COLUMN.search(line)
+    return 1 if has_table and is_about_table else 0
 
 
 def _names(line: str, name: str) -> bool:

@@ -120,7 +120,8 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         """Return what may harm users although no request counts as abandoned."""
         if self.not_tested or self.fault is not None:
             return []
-        first, last = self.stops[0], self.stops[-1]
+        first = self.stops[0]
+        last = self.stops[-1]
         caveats = []
         if first.abandoned:
             caveats.append(f"one stop abandoned requests ({first.abandoned}): test the shutdown on a slower route")

@@ -168,9 +168,8 @@ class SkewAudit(Audit, frozen=True, kw_only=True):
         """Return the keys whose failures another key counts: a failed route also fails its test, and logs an error."""
         with_tests = all(problem.routes for problem in self.problems if problem.tests)
         with_errors = all(problem.routes or problem.tests for problem in self.problems if problem.errors)
-        return {
-            key for key, is_covered in {"tests_failed": with_tests, "errors_logged": with_errors}.items() if is_covered
-        }
+        is_covered = {"tests_failed": with_tests, "errors_logged": with_errors}
+        return {key for key in is_covered if is_covered[key]}
 
     def doubts(self) -> list[RunFinding]:
         """Return why a run that would pass is unproven."""

@@ -61,13 +61,14 @@ def judge_failures(
     rollbacks = [operation.started for operation in operations if operation.name.endswith("rollback")]
     started: dict[tuple[str, str, int], list[FailedTask]] = defaultdict(list)
     continued = {task.service: [task] for task in earlier if task.service in down}
-    for task in (failed for failed in own if failed.time >= began):
+    later = [task for task in own if task.time >= began]
+    for task in later:
         known = [failed for failed in earlier if failed.service == task.service]
         if any(map(task.resembles, [failed for failed in known if failed.line is not None] or known)):
             continued.setdefault(task.service, []).append(task)
         else:
             started[task.service, task.version, sum(moment <= task.time for moment in rollbacks)].append(task)
-    groups = [slots for slots in started.values() if len(slots) >= _MIN_REJECTIONS or slots[0].how != "rejected"]
+    groups = [group for group in started.values() if len(group) >= _MIN_REJECTIONS or group[0].how != "rejected"]
     return (
         tuple(_failure(group, describe_moment(group[0].time, operations)) for group in groups),
         tuple(_failure(group, "before the change") for group in continued.values()),

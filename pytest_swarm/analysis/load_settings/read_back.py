@@ -12,7 +12,8 @@ from swarm_loadgen.markers import PLACEHOLDER
 from swarm_loadgen.read_rules import FIELD
 from swarm_loadgen.write_record import Trial
 
-_MIN_SECONDS, _MAX_SECONDS = 0.1, 3600.0
+_MIN_SECONDS = 0.1
+_MAX_SECONDS = 3600.0
 _EXAMPLES = "a path such as /orders/{id}, /orders/{json.id} or {location}"
 _PROBLEMS = {
     write_record.NO_ADDRESS: "the response to a write has no value for {path}: name a JSON field or a Location header "

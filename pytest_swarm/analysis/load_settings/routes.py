@@ -9,7 +9,8 @@ from pytest_swarm.analysis.load_settings.validation import RESERVED_HEADERS
 from swarm_loadgen.config import Method, Route
 from swarm_loadgen.request import SUCCESS_STATUSES, Request
 
-MAX_ENTRIES, MAX_DISTINCT = 5000, 300
+MAX_ENTRIES = 5000
+MAX_DISTINCT = 300
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)

@@ -201,7 +201,8 @@ class LoadSettings:
         if self.locustfile is not None:
             return 1
         # Slow uploads need at least two requests, because `watch` sends its first request at full speed.
-        count = self.users if self.rate is None else max(2 if self.body_seconds else 1, int(self.rate))
+        fewest = 2 if self.body_seconds else 1
+        count = self.users if self.rate is None else max(fewest, int(self.rate))
         # Every route needs a response before the change, to compare later ones with.
         count += len(distinct_routes(self.routes)) * (2 if self.read_back else 1)
         return count if self.requests is None else min(self.requests, count)
@@ -249,7 +250,8 @@ def _open_load(values: Mapping[str, Any]) -> LoadSettings:
             "and {name.duration} define an open load: remove them, or remove {extra}, which only a closed load has"
         )
         raise invalid("rate", problem, extra=_names(extra))
-    rate, duration = values.get("rate"), values.get("duration")
+    rate = values.get("rate")
+    duration = values.get("duration")
     if not rate or rate < 0:
         raise unexpected("rate", rate, "a number above 0 for an open load")
     _check_duration(duration)
@@ -311,7 +313,8 @@ def _read_request(values: dict[str, Any]) -> None:
 
 def _check_encodings(setting: str, headers: Mapping[str, str]) -> None:
     accepted = next((value for name, value in headers.items() if name.lower() == "accept-encoding"), "")
-    for encoding in (item.partition(";")[0].strip().lower() for item in accepted.split(",")):
+    for item in accepted.split(","):
+        encoding = item.partition(";")[0].strip().lower()
         if encoding and encoding not in READABLE_ENCODINGS:
             raise invalid(setting, "cannot read pages in {encoding}: remove it from Accept-Encoding", encoding=encoding)
 
@@ -326,7 +329,8 @@ def _read_url(values: dict[str, Any]) -> None:
     url = read_url(values["url"])
     if extra := [name for name in ("scheme", "path") if name in values]:
         raise invalid("url", "includes the scheme and the path: remove {extra}", extra=_names(extra))
-    values["scheme"], values["path"] = url.scheme, url.path
+    values["scheme"] = url.scheme
+    values["path"] = url.path
     values["connect_to"] = read_connect_to(values.get("connect_to") or ())
     if values.get("cacert") is not None:
         if url.scheme != "https" or values.get("insecure"):

@@ -54,7 +54,8 @@ def read_url(url: object) -> Url:
     error = unexpected("url", redact_url(prefix + url).removeprefix(prefix), _EXAMPLE)
     try:
         parts = urllib.parse.urlsplit(prefix + url)
-        port, host = parts.port, parts.hostname or ""
+        port = parts.port
+        host = parts.hostname or ""
         host = host if host.isascii() else host.encode("idna").decode("ascii")
     except ValueError:
         raise error from None

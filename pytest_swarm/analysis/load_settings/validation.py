@@ -138,7 +138,8 @@ def read_environment(env: object) -> Mapping[str, str]:
 def read_options(options: object) -> tuple[str, ...]:
     """Return command-line options for Locust or for the user's file."""
     arguments = read_command("options", options)
-    for option in (argument.partition("=")[0] for argument in arguments):
+    for argument in arguments:
+        option = argument.partition("=")[0]
         for names, advice in _RESERVED_OPTIONS.items():
             if option in names:
                 raise invalid("options", "has {option}: " + advice, option=option)

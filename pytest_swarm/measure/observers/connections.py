@@ -58,7 +58,8 @@ class ConnectionFollower:
     def stop(self) -> None:
         """Stop recording. Idempotent."""
         self._subscription.close()
-        recorders, self._recorders = self._recorders, []
+        recorders = self._recorders
+        self._recorders = []
         if recorders:
             time.sleep(_EVENT_DELAY_SECONDS)
             with ThreadPoolExecutor(len(recorders)) as pool:

@@ -17,7 +17,8 @@ from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from swarm_loadgen.config import HELD_CLIENTS, STREAMS_FILE, WEBSOCKETS_FILE
 from swarm_loadgen.record import NOT_OPENED, OPENED, WebSocketEvent
 
-WEBSOCKETS, STREAMS = "WebSockets", "streams"
+WEBSOCKETS = "WebSockets"
+STREAMS = "streams"
 _FILES = {WEBSOCKETS: WEBSOCKETS_FILE, STREAMS: STREAMS_FILE}
 _OPEN_SECONDS = 30.0
 _WRONG_ORIGIN_STATUSES = (403, 404)

@@ -89,7 +89,8 @@ def _wait_until_unused(cluster: Cluster, stale: Set[str], traffic: LoadGenerator
     nodes = [node for node in cluster.nodes if not node.is_down]
 
     def sample() -> Sample:
-        moment, counts = time.monotonic(), traffic.reader.counts()
+        moment = time.monotonic()
+        counts = traffic.reader.counts()
         tables = pool.map(lambda node: node.read_command(["conntrack", "-L", "-p", "tcp"]), nodes)
         losses = sum(counts[name] for name in LOST_CLASSES)
         return Sample(moment, counts[ANSWERED], losses, stale_connections("\n".join(tables), stale))

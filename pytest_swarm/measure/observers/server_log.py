@@ -201,7 +201,8 @@ class LogCollector:
 
     def _start_stream(self, container: _Container) -> None:
         with self._recording_errors(container.log_name):
-            log, name = container.open_log(follow=1), f"service-log-{container.task}"
+            log = container.open_log(follow=1)
+            name = f"service-log-{container.task}"
             thread = threading.Thread(target=self._read_stream, args=(container, log), name=name, daemon=True)
             with self._lock:
                 self._streamed.add(container.id)
@@ -260,7 +261,8 @@ class LogCollector:
             logger.warning("the service's log could not be read", extra={"what": source, "error": text})
 
     def _read(self, container: _Container, log: LogReader) -> None:
-        rest, tail = b"", LogTail()
+        rest = b""
+        tail = LogTail()
         for chunk in log:
             lines, _, rest = (rest + chunk).rpartition(b"\n")
             self._add(lines, container, tail)
@@ -268,7 +270,8 @@ class LogCollector:
 
     def _add(self, output: bytes, container: _Container, tail: LogTail) -> None:
         """Record the events, and add the other lines to `tail`, which belongs to one read of the log from its start."""
-        events, others = [], []
+        events = []
+        others = []
         for line in output.decode(errors="replace").split("\n"):
             text = without_timestamp(line)
             if '"event"' in text and (event := parse_line(text, container.task, container.node.name)):

@@ -176,7 +176,8 @@ def read_proc(cluster: Cluster, task: Mapping[str, Any], *files: str, pid: int |
 
 def _find_healthcheck(cluster: Cluster, task: Mapping[str, Any], port: int, path: str) -> Command | None:
     """Return the first healthcheck that passes in the task; an empty command if all fail, None on timeout."""
-    api, container = cluster.node_of(task).client.api, task["Status"]["ContainerStatus"]["ContainerID"]
+    api = cluster.node_of(task).client.api
+    container = task["Status"]["ContainerStatus"]["ContainerID"]
     missing: set[str] = set()
     deadline = time.monotonic() + _ALL_CHECKS_SECONDS
     for check in candidate_checks(port, path):

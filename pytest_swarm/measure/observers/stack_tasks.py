@@ -142,7 +142,8 @@ class StackTasks:
         now = clock.now()
         for task in sorted(tasks, key=changed_at, reverse=True):
             self._record(task, services[task["ServiceID"]], now)
-        self._polled, self._problem = began, ""
+        self._polled = began
+        self._problem = ""
 
     def _record(self, task: ApiObject, service: ApiObject, now: float) -> None:
         state = state_of(task)
