@@ -22,14 +22,14 @@ Advice = tuple[str, Sequence[Fix]]
 """What to do, and the settings for it."""
 
 
-class _Context(NamedTuple):
+class _AdviceContext(NamedTuple):
     facts: ServiceFacts
     max_latency: float
     stale_seconds: float
     stop: Stop
 
 
-def _for_proxy(context: _Context) -> Advice:
+def _for_proxy(context: _AdviceContext) -> Advice:
     facts = context.facts
     proxy = context.facts.proxy or NGINX
     if facts.proxy:
@@ -58,14 +58,14 @@ def _traefik_fix(facts: ServiceFacts) -> Fix:
     return Fix(TRAEFIK.lines.format(label=label, endpoint="  endpoint_mode: vip\n"), f'endpoint_mode="vip", {keyword}')
 
 
-def _for_stale_address(context: _Context) -> Advice:
+def _for_stale_address(context: _AdviceContext) -> Advice:
     advice = "Make it resolve the name for each new connection, whatever the TTL, or connect to a virtual IP."
     addresses = context.facts.stale_addresses
     observed = [f"{stale.caller} kept connecting to a stopped task of {stale.callee}." for stale in addresses]
     return " ".join([*dict.fromkeys(observed), advice]), []
 
 
-def _for_shutdown(context: _Context) -> Advice:
+def _for_shutdown(context: _AdviceContext) -> Advice:
     """A longer grace period helps only a task that was killed while it was finishing its requests."""
     task = context.stop.facts
     ending = context.stop.ending
@@ -100,14 +100,14 @@ def _describe_ending(stop: Stop) -> str:
     return f"The task was killed (exit code {stop.facts.exit_code}) at the end of {grace_period}. "
 
 
-def _for_errors_while_stopping(context: _Context) -> Advice:
+def _for_errors_while_stopping(context: _AdviceContext) -> Advice:
     return (
         f"On {context.stop.facts.signal}, first close the listener and finish the in-flight requests."
         " Only then close what they need, such as database pools."
     ), []
 
 
-def _for_one_replica(context: _Context) -> Advice:
+def _for_one_replica(context: _AdviceContext) -> Advice:
     advice = "Start the new task first"
     if context.facts.has_host_ports:
         advice += ", with ports of `mode: ingress`: two tasks cannot bind the same host port"
@@ -116,7 +116,7 @@ def _for_one_replica(context: _Context) -> Advice:
     return _update_config(context, advice, fixes.update_config("order", "start-first"))
 
 
-def _update_config(context: _Context, advice: str, fix: Fix) -> Advice:
+def _update_config(context: _AdviceContext, advice: str, fix: Fix) -> Advice:
     """Add a healthcheck if the orchestrator would otherwise stop the old task before the new one listens."""
     if context.facts.has_healthcheck or context.facts.awaits_listening:
         return f"{advice}:", [fix]
@@ -124,7 +124,7 @@ def _update_config(context: _Context, advice: str, fix: Fix) -> Advice:
     return f"{advice}. {healthcheck_advice}", [fix, *healthcheck]
 
 
-def _healthcheck(context: _Context, advice: str = "Add a healthcheck") -> Advice:
+def _healthcheck(context: _AdviceContext, advice: str = "Add a healthcheck") -> Advice:
     facts = context.facts
     if facts.check is None:
         check = default_check(facts.target_port, speaks_http=facts.speaks_http)
@@ -143,11 +143,11 @@ class Cause(Enum):
 
     code: str
     message: str
-    advice: str | Callable[[_Context], Advice]
+    advice: str | Callable[[_AdviceContext], Advice]
     skew: SkewCause | None
 
     def __new__(
-        cls, value: str, code: str, what: str | SkewCause, advice: str | Callable[[_Context], Advice] = ""
+        cls, value: str, code: str, what: str | SkewCause, advice: str | Callable[[_AdviceContext], Advice] = ""
     ) -> Cause:
         cause = object.__new__(cls)
         cause._value_ = value
@@ -325,5 +325,5 @@ def advice_for_cause(
     """
     if isinstance(cause.advice, str):
         return cause.advice, ""
-    advice, settings = cause.advice(_Context(facts, max_latency, stale_seconds, stop or Stop()))
+    advice, settings = cause.advice(_AdviceContext(facts, max_latency, stale_seconds, stop or Stop()))
     return advice, fixes.render(settings, facts.form)

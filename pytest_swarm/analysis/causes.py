@@ -71,7 +71,7 @@ class Finding:
 
 
 @dataclasses.dataclass(frozen=True)
-class _Run:
+class _Circumstances:
     tasks: Sequence[TaskLifetime]
     facts: ServiceFacts
     reaches_new_tasks: bool
@@ -109,7 +109,7 @@ def find_causes(
     `replayed` has the causes that a replay has established, by method, route and status.
     """
     successes = [entry.record for entry in ledger.entries if entry.request_class == ANSWERED]
-    run = _Run(
+    run = _Circumstances(
         lives,
         facts,
         reaches_new_tasks=not facts.has_stale_upstreams and _reaches_new_tasks(ledger, lives),
@@ -170,7 +170,7 @@ def _reaches_new_tasks(ledger: Ledger, tasks: Sequence[TaskLifetime]) -> bool:
     return any(entry.request_class == ANSWERED and entry.record.scheduled > since for entry in ledger.entries)
 
 
-def _cause_of(entry: Entry, run: _Run) -> Cause:
+def _cause_of(entry: Entry, run: _Circumstances) -> Cause:
     """Return the cause of one loss. The rules with the strongest evidence come first."""
     tasks = run.tasks
     facts = run.facts
@@ -230,7 +230,7 @@ def _is_from_proxy(entry: Entry, facts: ServiceFacts) -> bool:
     return facts.is_proxied and entry.record.status in GATEWAY_STATUSES
 
 
-def _met_stale_address(entry: Entry, run: _Run) -> bool:
+def _met_stale_address(entry: Entry, run: _Circumstances) -> bool:
     """Whether the request failed in a caller while that was connecting to a stopped task.
 
     Refused attempts leave no trace, so the address counts as used until a request succeeds after the last known one.
@@ -260,7 +260,7 @@ def _was_not_accepted(entry: Entry, tasks: Sequence[TaskLifetime]) -> bool:
     )
 
 
-def _cause_behind_proxy(entry: Entry, run: _Run, is_starting: bool) -> Cause | None:
+def _cause_behind_proxy(entry: Entry, run: _Circumstances, is_starting: bool) -> Cause | None:
     """Explain why a proxy got no response: by the state of the tasks if possible, otherwise by the proxy itself.
 
     Returns None if no task started or stopped, or if the error did not come from the proxy.
@@ -303,11 +303,11 @@ def _not_ready(facts: ServiceFacts) -> Cause:
     return Cause.HEALTHY_TOO_EARLY if facts.has_healthcheck else Cause.NOT_LISTENING
 
 
-def _no_task_is_ready(run: _Run, moment: float) -> bool:
+def _no_task_is_ready(run: _Circumstances, moment: float) -> bool:
     return all(task.has_left_by(moment) or task.started > moment or run.is_starting(task, moment) for task in run.tasks)
 
 
-def _was_between_tasks(entry: Entry, run: _Run) -> bool:
+def _was_between_tasks(entry: Entry, run: _Circumstances) -> bool:
     """Whether all old tasks were stopping and their replacements were not serving yet.
 
     A fast gateway error means that a replacement refused the proxy; it then counts as serving only after a success.

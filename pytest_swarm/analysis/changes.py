@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from pytest_swarm.analysis.differences import FACTOR, Code, Difference, ResponseBaseline, difference
+from pytest_swarm.analysis.differences import FACTOR, Difference, DifferenceCode, ResponseBaseline, difference
 from pytest_swarm.analysis.json_values import changed_values
 from pytest_swarm.analysis.kinds import MISSING_ASSET, NOT_JUDGED
 from pytest_swarm.analysis.rejections import with_rejections
@@ -50,7 +50,7 @@ class Change:
     @property
     def is_deploy_evidence(self) -> bool:
         """Whether the difference indicates a deploy. JSON values and latency also change without one."""
-        return self.difference.code not in (Code.VALUE, Code.HASHED_VALUE, Code.SLOWER)
+        return self.difference.code not in (DifferenceCode.VALUE, DifferenceCode.HASHED_VALUE, DifferenceCode.SLOWER)
 
     def __str__(self) -> str:
         path = f"{self.path} (and {self.others} more)" if self.others else self.path
@@ -66,7 +66,7 @@ class Reclassified(NamedTuple):
     is_loss: bool
 
 
-class _Endpoint:
+class _EndpointResponses:
     """The responses of one endpoint since the change, in the order of their requests, and how each one differs."""
 
     def __init__(self, before: Records, status_only: bool) -> None:
@@ -117,7 +117,7 @@ class _Endpoint:
 
     def _is_significant(self, new: Difference, positions: Sequence[int]) -> bool:
         # Only a request that sent cookies can have one replaced.
-        comparable = self._baseline.with_cookies if new.code is Code.COOKIE else self._baseline.count
+        comparable = self._baseline.with_cookies if new.code is DifferenceCode.COOKIE else self._baseline.count
         count = len(positions)
         return count >= _MIN_COUNT and is_significant(count, positions[-1] - positions[0] + 1, comparable)
 
@@ -144,19 +144,21 @@ class _Endpoint:
             for new, positions in found.items()
             if self._is_significant(new, positions)
         }
-        affected[Difference(Code.SLOWER)] = _if_slower(self.before, final)
+        affected[Difference(DifferenceCode.SLOWER)] = _if_slower(self.before, final)
         for new, records in affected.items():
             if good := [record for record in records if record.request_class == ANSWERED]:
                 late = sum(record.scheduled >= after[settled].scheduled for record in good)
                 yield Change(common_path(good), new, len(good), good[0].scheduled, 0 < len(final) == late)
 
 
-class Comparison:
+class ResponseComparison:
     """Compares responses with those that ended before a change `began`. They may be added all at once, or in parts."""
 
     def __init__(self, records: Records, began: float, status_only: bool = False) -> None:
         self._began = began
-        self._endpoints = {key: _Endpoint(before, status_only) for key, before in baselines_of(records, began).items()}
+        self._endpoints = {
+            key: _EndpointResponses(before, status_only) for key, before in baselines_of(records, began).items()
+        }
 
     def add(self, records: Records) -> Iterator[Reclassified]:
         """Add responses, and yield how that reclassifies them and earlier ones, in order. Must be consumed."""
@@ -178,7 +180,7 @@ def compare(
 ) -> tuple[Records, tuple[Change, ...]]:
     """Return the records with new sign-outs, error pages and browser rejections as losses, and the other changes."""
     records = records if status_only else with_rejections(records, began)
-    comparison = Comparison(records, began, status_only)
+    comparison = ResponseComparison(records, began, status_only)
     # Added all at once, no response ceases to be a loss.
     lost = {id(found.record): found.difference for found in comparison.add(records)}
     if lost:

@@ -26,7 +26,7 @@ _POLL_LAG_SECONDS = 1.0  # the delay until the start or exit of a task is observ
 
 
 @dataclasses.dataclass(frozen=True)
-class Track:
+class ConntrackEntry:
     """One conntrack entry. `asked` is the original destination, and `endpoint` the destination after NAT."""
 
     client: str
@@ -62,10 +62,10 @@ class TaskPlace:
     finished: float = math.inf
 
 
-def parse_track(line: str) -> Track | None:
+def parse_track(line: str) -> ConntrackEntry | None:
     """Parse a line of `conntrack -L` or `conntrack -E -o timestamp`."""
     found = _LINE.search(line)
-    return found and Track(
+    return found and ConntrackEntry(
         client=found["client"],
         client_port=int(found["port"]),
         asked=found["asked"],

@@ -22,7 +22,7 @@ _LIST = re.compile(r"\[\]")
 _KEYS_SHOWN = 3
 
 
-class Code(Enum):
+class DifferenceCode(Enum):
     """The types of differences. Each value is a message template whose subject is the response."""
 
     STATUS_OR_TYPE = "returns {} instead of {}"
@@ -48,7 +48,7 @@ class Code(Enum):
 
 
 class Difference(NamedTuple):
-    code: Code
+    code: DifferenceCode
     arguments: tuple[str, ...] = ()
     error: str = ""
     """Set if the response counts as lost, whatever its status."""
@@ -102,7 +102,7 @@ def difference(record: ClientRecord, baseline: ResponseBaseline) -> Difference |
     is_out = not baseline.was_signed_out and (status in _SIGNED_OUT_STATUSES or patterns.LOGIN in _signs_of(shape))
     is_partial = status == HTTPStatus.MULTI_STATUS and status not in baseline.statuses  # as tRPC reports a failed call
     if is_partial and (errors := _error_keys(shape.keys or ()) - baseline.error_keys):
-        return Difference(Code.ERROR_KEYS, (_outermost(errors),), ERROR_PAGE)
+        return Difference(DifferenceCode.ERROR_KEYS, (_outermost(errors),), ERROR_PAGE)
     if is_out or status not in baseline.statuses or baseline.location not in (None, shape.location):
         now = _format_status([status], shape.location)
         before = _format_status(baseline.statuses, baseline.location)
@@ -111,13 +111,13 @@ def difference(record: ClientRecord, baseline: ResponseBaseline) -> Difference |
             error = SIGNED_OUT
         elif record.request_class == ANSWERED and patterns.ERROR_LOCATION in _signs_of(shape):
             error = ERROR_PAGE
-        return Difference(Code.STATUS_OR_TYPE, (now, before), error)
+        return Difference(DifferenceCode.STATUS_OR_TYPE, (now, before), error)
     if record.request_class != ANSWERED:
         return None
     if 300 <= status < 400:
         return _cookies(shape, baseline)  # Clients ignore the body of a redirect.
     if baseline.smallest and not record.body_bytes:
-        return Difference(Code.EMPTY, error=ERROR_PAGE)
+        return Difference(DifferenceCode.EMPTY, error=ERROR_PAGE)
     return _shape_difference(shape, baseline, _size(record.body_bytes, shape, baseline))
 
 
@@ -148,7 +148,7 @@ def _cookies(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
         return None
     session = min(filter(patterns.is_session_cookie, replaced), default="")
     is_session = session or patterns.SESSION_COOKIE in _signs_of(shape) - baseline.signs
-    return Difference(Code.COOKIE, (session or min(replaced),), SIGNED_OUT if is_session else "")
+    return Difference(DifferenceCode.COOKIE, (session or min(replaced),), SIGNED_OUT if is_session else "")
 
 
 def _password(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
@@ -156,7 +156,7 @@ def _password(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
         return None
     # The same page may only have gained a login form.
     is_same_page = bool(shape.title) and _title_of(shape) in baseline.titles
-    return Difference(Code.PASSWORD, error="" if is_same_page else SIGNED_OUT)
+    return Difference(DifferenceCode.PASSWORD, error="" if is_same_page else SIGNED_OUT)
 
 
 def _error_title(shape: Shape, baseline: ResponseBaseline, *, is_resized: bool) -> Difference | None:
@@ -164,7 +164,7 @@ def _error_title(shape: Shape, baseline: ResponseBaseline, *, is_resized: bool) 
     is_replaced = is_resized or 2 * len(baseline.elements.difference(shape.elements)) > len(baseline.elements)
     new = _signs_of(shape) - baseline.signs
     is_error = patterns.NOTICE_TITLE in new or (patterns.ERROR_TITLE in new and is_replaced)
-    return Difference(Code.ERROR_TITLE, (shape.title,), ERROR_PAGE) if is_error else None
+    return Difference(DifferenceCode.ERROR_TITLE, (shape.title,), ERROR_PAGE) if is_error else None
 
 
 def _media_type(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
@@ -175,12 +175,14 @@ def _media_type(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
     is_page = shape.media_type == "text/html" and all(
         media_type.endswith("json") for media_type in baseline.media_types
     )
-    return Difference(Code.STATUS_OR_TYPE, (shape.media_type or "no type", before), ERROR_PAGE if is_page else "")
+    return Difference(
+        DifferenceCode.STATUS_OR_TYPE, (shape.media_type or "no type", before), ERROR_PAGE if is_page else ""
+    )
 
 
 def _failure(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
     is_new = shape.failure and shape.failure not in baseline.failures
-    return Difference(Code.FAILURE, (shape.failure,), ERROR_PAGE) if is_new else None
+    return Difference(DifferenceCode.FAILURE, (shape.failure,), ERROR_PAGE) if is_new else None
 
 
 def _session(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
@@ -188,7 +190,11 @@ def _session(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
     if shape.signed_in or not shape.signed_out or not baseline.was_signed_in:
         return None
     # If the page always offered a sign-in too, a redesign may have moved the sign-out control into a script.
-    return Difference(Code.NO_SIGN_OUT) if baseline.offered_sign_in else Difference(Code.ANONYMOUS, error=SIGNED_OUT)
+    return (
+        Difference(DifferenceCode.NO_SIGN_OUT)
+        if baseline.offered_sign_in
+        else Difference(DifferenceCode.ANONYMOUS, error=SIGNED_OUT)
+    )
 
 
 def _json_keys(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
@@ -201,19 +207,19 @@ def _json_keys(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
         # Next to complete data, an error key may be only a warning.
         has_null = any(kind == "-" and types.get(key) in TYPES for key, kind in shape.types_by_key.items())
         if has_null or any("*" not in key for key in gone):
-            return Difference(Code.ERROR_WITHOUT_DATA, (_outermost(errors),), ERROR_PAGE)
+            return Difference(DifferenceCode.ERROR_WITHOUT_DATA, (_outermost(errors),), ERROR_PAGE)
     if missing := {key for key in gone if not _depends_on_data(key, keys)}:
-        return Difference(Code.MISSING_KEYS, (_outermost(missing),))
+        return Difference(DifferenceCode.MISSING_KEYS, (_outermost(missing),))
     if errors:
-        return Difference(Code.ERROR_KEYS, (_outermost(errors),))
+        return Difference(DifferenceCode.ERROR_KEYS, (_outermost(errors),))
     # A new version that cannot find the old one's data responds successfully, with empty lists.
     lists = {key.partition("[]")[0] for key in baseline.common_keys - keys if "[]" in key}
     if empty := sorted(key for key in lists if _is_empty_list(key, keys)):
-        return Difference(Code.EMPTY_LIST, (f'"{empty[0]}"' if empty[0] else "its JSON",))
+        return Difference(DifferenceCode.EMPTY_LIST, (f'"{empty[0]}"' if empty[0] else "its JSON",))
     # A client that expects a number fails on a string.
     for key, kind in shape.types_by_key.items():
         if (before := types.get(key, kind)) != kind and before in TYPES and kind in TYPES:
-            return Difference(Code.VALUE_TYPE, (TYPES[kind], TYPES[before], key))
+            return Difference(DifferenceCode.VALUE_TYPE, (TYPES[kind], TYPES[before], key))
     return None
 
 
@@ -250,20 +256,20 @@ def quote_keys(keys: Sequence[str]) -> str:
 def _title(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
     now = _title_of(shape)
     before = _only(baseline.titles)
-    return None if before is None or before == now else Difference(Code.TITLE, (now, before))
+    return None if before is None or before == now else Difference(DifferenceCode.TITLE, (now, before))
 
 
 def _end_tag(shape: Shape, baseline: ResponseBaseline) -> Difference | None:
     """A missing end tag is not a loss, because minifiers omit it too."""
-    return Difference(Code.NO_END_TAG) if shape.is_cut_off and not baseline.was_cut_off else None
+    return Difference(DifferenceCode.NO_END_TAG) if shape.is_cut_off and not baseline.was_cut_off else None
 
 
 def _size(size: int, shape: Shape, baseline: ResponseBaseline) -> Difference | None:
     if shape.media_type.endswith("json"):  # Its size depends on the data.
         return None
     if size > FACTOR * baseline.largest + _MIN_BYTES:
-        return Difference(Code.LARGER)
-    return Difference(Code.SMALLER) if FACTOR * size + _MIN_BYTES < baseline.smallest else None
+        return Difference(DifferenceCode.LARGER)
+    return Difference(DifferenceCode.SMALLER) if FACTOR * size + _MIN_BYTES < baseline.smallest else None
 
 
 def _title_of(shape: Shape) -> str:

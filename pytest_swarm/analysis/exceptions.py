@@ -68,7 +68,7 @@ _WARNING_LEVELS = {"warn", "warning", "notice", "info", "debug"}
 _PINO_ERRORS = (50, 60)  # loggers with other scales also write the level's name
 
 
-class _Rank(IntEnum):
+class _Relevance(IntEnum):
     FAILURE_WORD = 1
     ERROR_LEVEL = 2
     DATABASE_ERROR = 3
@@ -76,7 +76,7 @@ class _Rank(IntEnum):
 
 
 class _Candidate(NamedTuple):
-    rank: _Rank
+    rank: _Relevance
     text: str
     is_warning: bool = False
     """Whether the program logged it below the error level."""
@@ -113,7 +113,7 @@ def errors_in(lines: Sequence[str]) -> Iterator[str]:
     for rank, text, _ in _candidates([part for line in lines for part in line.splitlines()]):
         if found := _POSTGRES_ERROR.search(text):
             yield text[found.start() :]
-        elif rank >= _Rank.DATABASE_ERROR and not _NO_ERROR.search(text):
+        elif rank >= _Relevance.DATABASE_ERROR and not _NO_ERROR.search(text):
             yield text
 
 
@@ -127,9 +127,9 @@ def _cause(lines: Sequence[str]) -> str:
     best = 0
     quoted = ""
     for rank, text, is_warning in _candidates([part for line in lines for part in line.splitlines()]):
-        if is_warning and rank is not _Rank.EXCEPTION:
+        if is_warning and rank is not _Relevance.EXCEPTION:
             continue
-        if (own := _Rank.FAILURE_WORD if is_warning else rank) >= best:
+        if (own := _Relevance.FAILURE_WORD if is_warning else rank) >= best:
             best = own
             quoted = text
     return quoted
@@ -164,7 +164,7 @@ def _candidates(lines: Sequence[str], depth: int = 0) -> Iterator[_Candidate]:
             margin = start if line[:start].strip(" |+") or "|" in line[:start] else 0
         elif margin is not None and (name := _python_exception(line, margin)):
             margin = None
-            yield _Candidate(_Rank.EXCEPTION, name)
+            yield _Candidate(_Relevance.EXCEPTION, name)
         elif margin is not None and (line.startswith("  ") or line[margin:].startswith("  ")):
             continue  # Source code, which may itself name an exception.
         elif (candidate := _ranked(line)) is not None:
@@ -184,17 +184,19 @@ def _ranked(line: str) -> _Candidate | None:
         return None
     line = _LOGGER.sub("", line)
     if (found := _EXCEPTION.search(line)) and not re.search(r"\bServer Error: ", line[: found.end()]):
-        return _Candidate(_Rank.EXCEPTION, found["ruby"] or line[found.start() :], _is_warning(line, found.start()))
+        return _Candidate(
+            _Relevance.EXCEPTION, found["ruby"] or line[found.start() :], _is_warning(line, found.start())
+        )
     if re.fullmatch(_TYPE, line):
         # A type without a message explains little; the error's properties may follow.
-        return _Candidate(_Rank.DATABASE_ERROR, line)
+        return _Candidate(_Relevance.DATABASE_ERROR, line)
     if found := _ERROR_LEVEL.search(line):
-        rank = _Rank.ERROR_LEVEL
+        rank = _Relevance.ERROR_LEVEL
     elif (found := _FAILURE_WORDS.search(line)) and not _ACCESS.search(line):
-        rank = _Rank.FAILURE_WORD
+        rank = _Relevance.FAILURE_WORD
     else:
         return None
-    rank = _Rank.DATABASE_ERROR if _DATABASE_WORDS.search(line) else rank
+    rank = _Relevance.DATABASE_ERROR if _DATABASE_WORDS.search(line) else rank
     return _Candidate(rank, line, _is_warning(line, found.start()))
 
 
@@ -215,11 +217,11 @@ def _json_candidates(entry: dict[str, object], depth: int) -> Iterator[_Candidat
     message = _first_text(members, _MESSAGE_KEY)
     levels = {str(value).lower() for key, value in members if _LEVEL_KEY.search(key)}
     is_error = bool(levels & _ERROR_LEVELS) or entry.get("level") in _PINO_ERRORS
-    found = [_Candidate(_Rank.ERROR_LEVEL, _ESCAPES.sub("", message.partition("\n")[0]))] if is_error else []
+    found = [_Candidate(_Relevance.ERROR_LEVEL, _ESCAPES.sub("", message.partition("\n")[0]))] if is_error else []
     found += _candidates(message.splitlines(), depth + 1)
     for key, value in members:
         if _ERROR_KEY.search(key) and (text := _error_text(value)):
-            found.append(_Candidate(_Rank.DATABASE_ERROR, _ESCAPES.sub("", text.partition("\n")[0])))
+            found.append(_Candidate(_Relevance.DATABASE_ERROR, _ESCAPES.sub("", text.partition("\n")[0])))
             found += _candidates(text.splitlines(), depth + 1)
     is_warning = not is_error and bool(levels & _WARNING_LEVELS)
     yield from (candidate._replace(is_warning=candidate.is_warning or is_warning) for candidate in found)

@@ -14,7 +14,7 @@ _BRIEF_SECONDS = 2.0
 
 
 @dataclasses.dataclass(frozen=True)
-class Cut:
+class Disconnect:
     """A disconnect that the client did not initiate, at `moment` (seconds since the epoch), after `age` seconds."""
 
     client: int
@@ -31,7 +31,7 @@ class Cut:
         """Whether the server sent a close frame, or ended the stream's response."""
         return self.how.startswith("closed") or self.how == "ended"
 
-    def resembles(self, other: Cut) -> bool:
+    def resembles(self, other: Disconnect) -> bool:
         """Whether both had the same client, kind and age, and lasted briefly (until a reconnect or the run ended)."""
         is_brief = all(cut.seconds < _BRIEF_SECONDS for cut in (self, other))
         is_same_age = abs(self.age - other.age) < max(_SAME_AGE_SECONDS, _SAME_AGE_RATIO * self.age)
@@ -43,8 +43,8 @@ class WebSockets:
     """The long-lived connections of a run, one per client: WebSockets or, despite the name, event streams."""
 
     clients: int
-    cuts: tuple[Cut, ...]
-    by_itself: tuple[Cut, ...] = ()
+    cuts: tuple[Disconnect, ...]
+    by_itself: tuple[Disconnect, ...] = ()
     """Disconnects that the server causes at a fixed age, regardless of any change. They are not in `cuts`."""
 
     @property
@@ -77,7 +77,7 @@ class WebSockets:
         """Move periodic disconnects to `by_itself`, if the server showed the same pattern before `began`."""
         before = [cut for cut in self.cuts if cut.moment < began]
 
-        def is_periodic(cut: Cut) -> bool:
+        def is_periodic(cut: Disconnect) -> bool:
             others = self.cuts if cut.moment < began else before
             return any(other is not cut and cut.resembles(other) for other in others)
 
@@ -89,13 +89,15 @@ def websockets_of(events: Sequence[WebSocketEvent], finished: float) -> WebSocke
     """Pair each disconnect with its reconnect. `events` are in order, and `finished` is the end of the run."""
     cuts = []
     opened: dict[int, float] = {}
-    disconnected: dict[int, Cut] = {}
+    disconnected: dict[int, Disconnect] = {}
     for event in events:
         client = event.client
         moment = event.moment
         if event.event == CUT:
             seconds = max(finished - moment, 0.0)
-            disconnected[client] = Cut(client, moment, event.how, seconds, False, moment - opened.get(client, moment))
+            disconnected[client] = Disconnect(
+                client, moment, event.how, seconds, False, moment - opened.get(client, moment)
+            )
         elif event.event == OPENED:
             opened[client] = moment
             if (cut := disconnected.pop(client, None)) is not None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from pytest_swarm.analysis.differences import Code, Difference, quote_keys
+from pytest_swarm.analysis.differences import Difference, DifferenceCode, quote_keys
 from swarm_loadgen.record import ANSWERED, ClientRecord
 
 _LITERAL = "="  # marks an item of `ClientRecord.values` that is a value, not a hash
@@ -60,7 +60,7 @@ def _items(document: Document) -> Iterator[tuple[str, str]]:
 def _difference(keys: Sequence[str], values: Mapping[str, str], constants: Mapping[str, str]) -> Difference:
     shown = next((key for key in keys if values[key].startswith(_LITERAL)), None)
     if shown is None:
-        return Difference(Code.HASHED_VALUE, (quote_keys(keys),))
+        return Difference(DifferenceCode.HASHED_VALUE, (quote_keys(keys),))
     before = f" instead of {constants[shown][1:]}" if constants[shown].startswith(_LITERAL) else ""
     others = f", and another value in {quote_keys([key for key in keys if key != shown])}" if len(keys) > 1 else ""
-    return Difference(Code.VALUE, (values[shown][1:] + before, shown, others))
+    return Difference(DifferenceCode.VALUE, (values[shown][1:] + before, shown, others))

@@ -15,7 +15,7 @@ GATEWAY_STATUSES = (502, 503, 504)
 
 
 @dataclasses.dataclass(frozen=True)
-class Arrivals:
+class PacketCount:
     """The packets that arrived at a service's tasks while this many requests were sent."""
 
     requests: int
@@ -30,13 +30,13 @@ class Arrivals:
 
 
 @dataclasses.dataclass(frozen=True)
-class Route:
+class ServiceRoute:
     """How requests reach the updated service."""
 
     service: str
     proxy: str = ""
     """The service in front of it, which may respond without forwarding."""
-    arrivals: Arrivals | None = None
+    arrivals: PacketCount | None = None
     """None if packets could not be counted."""
     has_stale_upstreams: bool | None = False
     """Whether the proxy still sent requests to stopped tasks at the end; None if unknown."""
@@ -49,7 +49,7 @@ class Route:
     """Whether requests were lost because a caller sent them to a stopped task, so that the new ones got none."""
 
 
-def route_findings(ledger: Ledger, operations: Iterable[Operation], route: Route) -> Iterator[RunFinding]:
+def route_findings(ledger: Ledger, operations: Iterable[Operation], route: ServiceRoute) -> Iterator[RunFinding]:
     """Yield the reasons why the losses of a run, or their absence, may not be those of the update."""
     service = route.service
     reached = is_reached(ledger, route)
@@ -86,7 +86,7 @@ def saw_change(ledger: Ledger, operations: Iterable[Operation], task_changes: It
     )
 
 
-def is_reached(ledger: Ledger, route: Route) -> bool | None:
+def is_reached(ledger: Ledger, route: ServiceRoute) -> bool | None:
     """Whether requests reached the service, by its log, its responses or its packet counts; None if unknown."""
     has_gateway_errors = any(entry.record.status in GATEWAY_STATUSES for entry in ledger.losses)
     if not route.proxy or ledger.is_logged or len(ledger.versions) > 1 or has_gateway_errors or route.has_stale_address:

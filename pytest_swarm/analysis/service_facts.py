@@ -17,7 +17,7 @@ INITS = ("tini", "docker-init", "dumb-init")
 
 
 @dataclasses.dataclass(frozen=True)
-class Server:
+class KnownServer:
     """A server that exits immediately on SIGTERM, and the signal that shuts it down gracefully."""
 
     title: str
@@ -26,17 +26,19 @@ class Server:
     """The configuration that a graceful shutdown needs; `{seconds}` is the time for in-flight requests."""
 
 
-PHP_FPM = Server("PHP-FPM", "SIGQUIT", "`process_control_timeout = {seconds}s` under [global] in its configuration")
-_APACHE = Server("Apache", "SIGWINCH")
+PHP_FPM = KnownServer(
+    "PHP-FPM", "SIGQUIT", "`process_control_timeout = {seconds}s` under [global] in its configuration"
+)
+_APACHE = KnownServer("Apache", "SIGWINCH")
 _SERVERS = {
-    "nginx": Server("nginx", "SIGQUIT"),
-    "openresty": Server("nginx", "SIGQUIT"),
+    "nginx": KnownServer("nginx", "SIGQUIT"),
+    "openresty": KnownServer("nginx", "SIGQUIT"),
     "php-fpm": PHP_FPM,
     "apache2": _APACHE,
     "httpd": _APACHE,
-    "haproxy": Server("haproxy", "SIGUSR1"),
-    "unicorn": Server("unicorn", "SIGQUIT"),
-    "lighttpd": Server("lighttpd", "SIGINT"),
+    "haproxy": KnownServer("haproxy", "SIGUSR1"),
+    "unicorn": KnownServer("unicorn", "SIGQUIT"),
+    "lighttpd": KnownServer("lighttpd", "SIGINT"),
 }
 _PROGRAM = re.compile(
     rf"({'|'.join(_SERVERS)})(-?\d[\d.]*)?([-.](foreground|debug|angel|prefork|worker|event))?", re.ASCII
@@ -44,7 +46,7 @@ _PROGRAM = re.compile(
 """Matches versions, variants and wrappers that forward signals, but not metrics exporters."""
 
 
-def server_named(program: str) -> Server | None:
+def server_named(program: str) -> KnownServer | None:
     """Identify a server by its executable, such as `php-fpm8.2` or `apache2-foreground`."""
     found = _PROGRAM.fullmatch(program)
     return _SERVERS[found[1]] if found else None
@@ -57,7 +59,7 @@ class StopFacts:
     image: str = ""
     signal: str = "SIGTERM"
     grace_seconds: float = 10.0
-    server: Server | None = None
+    server: KnownServer | None = None
     is_behind_shell: bool = False
     """Whether the main process is a shell, which does not forward the signal."""
     exit_code: int | None = None

@@ -11,7 +11,7 @@ import enum
 from typing import Literal, NamedTuple
 
 
-class _Fault(NamedTuple):
+class _MessageAndFix(NamedTuple):
     message: str
     fix: str
     version: Literal["old", "new", ""] = ""
@@ -22,7 +22,7 @@ _ACCEPT_OLD_REQUESTS = "accept the old form of the request too, until open pages
 _SHARE_SESSIONS = "sign sessions with a key that all tasks read from a secret, or keep them in a shared store"
 
 
-class SkewCause(_Fault, enum.Enum):
+class SkewCause(_MessageAndFix, enum.Enum):
     SECOND_TASK = (
         "the old version fails beside a second task of itself, as in every start-first update",
         "let two tasks share their files and locks, or run one replica with `order: stop-first`",

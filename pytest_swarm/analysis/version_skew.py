@@ -57,7 +57,7 @@ class VersionChange(NamedTuple):
         return self.migrations[0] if self.migrations else self.operation
 
 
-class _Sample(NamedTuple):
+class _Response(NamedTuple):
     moment: float
     has_failed: bool
     candidates: Sequence[TaskLifetime]
@@ -166,7 +166,7 @@ def _most_likely_cause(entries: Sequence[Entry], change: VersionChange) -> Cause
     tasks = [*change.old, *change.new]
     step = math.ceil(len(entries) / _MAX_SAMPLES)
     samples = [
-        _Sample(entry.record.scheduled, entry.is_lost, _candidates(entry, tasks), entry.record.finished)
+        _Response(entry.record.scheduled, entry.is_lost, _candidates(entry, tasks), entry.record.finished)
         for entry in entries[::step]
     ]
     failures = [sample.moment for sample in samples if sample.has_failed]
@@ -199,7 +199,7 @@ def _most_likely_cause(entries: Sequence[Entry], change: VersionChange) -> Cause
     return Cause.OVERLOADED if cause is Cause.VERSIONS_CLASH and _looks_overloaded(entries) else cause
 
 
-def _caused_by_migration(samples: Sequence[_Sample], change: VersionChange) -> Cause | None:
+def _caused_by_migration(samples: Sequence[_Response], change: VersionChange) -> Cause | None:
     """Explain failures that began between the start of a migration and the first replacement of a task.
 
     Returns None if they began later, or if the hypotheses about the new version have to decide.
@@ -227,7 +227,7 @@ def _caused_by_migration(samples: Sequence[_Sample], change: VersionChange) -> C
     return Cause.BOTH_VERSIONS_BROKEN if is_new_broken else Cause.OLD_VERSION_MIGRATED
 
 
-def _failure_rate(samples: Sequence[_Sample]) -> float:
+def _failure_rate(samples: Sequence[_Response]) -> float:
     return sum(sample.has_failed for sample in samples) / max(len(samples), 1)
 
 
@@ -280,7 +280,7 @@ def _warm_up(task_ids: Collection[str], seconds: float, since: float) -> _Hypoth
     return _Hypothesis(None, lambda task, moment: task.task in task_ids and since <= moment <= task.started + seconds)
 
 
-def _log_likelihood(samples: Sequence[_Sample], hypothesis: _Hypothesis) -> float:
+def _log_likelihood(samples: Sequence[_Response], hypothesis: _Hypothesis) -> float:
     shares = [_failing_share(sample, hypothesis) for sample in samples]
     observed_rate = sum(sample.has_failed for sample in samples) / max(sum(shares), 1.0)
     rate = hypothesis.rate or min(max(observed_rate, _MIN_RATE), _MAX_RATE)
@@ -290,7 +290,7 @@ def _log_likelihood(samples: Sequence[_Sample], hypothesis: _Hypothesis) -> floa
     )
 
 
-def _failing_share(sample: _Sample, hypothesis: _Hypothesis) -> float:
+def _failing_share(sample: _Response, hypothesis: _Hypothesis) -> float:
     """Return the share of the sample's candidate tasks that the hypothesis expects to fail."""
     moment = sample.ended if hypothesis.applies_at_end else sample.moment
     return sum(hypothesis.fails(task, moment) for task in sample.candidates) / len(sample.candidates)

@@ -20,7 +20,7 @@ from pytest_swarm.analysis.ledger import Ledger, balance
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation, images_in_service, split_into_phases, with_first_served
 from pytest_swarm.analysis.proxies import recognise, version_of
-from pytest_swarm.analysis.reachability import Route, route_findings, saw_change
+from pytest_swarm.analysis.reachability import ServiceRoute, route_findings, saw_change
 from pytest_swarm.analysis.stalls import migration_stalls
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
 from pytest_swarm.cluster.conditions import is_updating, was_updating_at
@@ -262,7 +262,7 @@ class ServiceTarget:
         self._during_change.close()
         self._operations_end = len(self.swarm.operations)
 
-    def _cool_down(self) -> tuple[LoadOutput, Route]:
+    def _cool_down(self) -> tuple[LoadOutput, ServiceRoute]:
         """Let the load end. Behind a proxy, check meanwhile where the proxy sends the requests."""
         swarm = self.swarm
         service = self.service
@@ -270,12 +270,14 @@ class ServiceTarget:
         name = self._facts.name if is_local else service.deployment.name
         if not self._is_proxied:
             task_changes = [transition.time for transition in service.transitions]
-            return self._generator.finish(cooldown_after(swarm.operations, task_changes, clock.now())), Route(name)
+            return self._generator.finish(cooldown_after(swarm.operations, task_changes, clock.now())), ServiceRoute(
+                name
+            )
         arrivals = ArrivalCounter(swarm, service)
         arrivals.start()
         is_stale = wait_for_stale_upstreams(swarm, service, self._generator)
         output = self._generator.finish()
-        return output, Route(
+        return output, ServiceRoute(
             name,
             self.entrance.name,
             arrivals.finish(output.records),
@@ -337,7 +339,7 @@ class ServiceTarget:
         return events
 
     def _observe(
-        self, output: LoadOutput, events: Sequence[ServerEvent], route: Route, replay: ReplayAudit | None
+        self, output: LoadOutput, events: Sequence[ServerEvent], route: ServiceRoute, replay: ReplayAudit | None
     ) -> Observation:
         records = output.records
         operations = self.operations
@@ -377,7 +379,7 @@ class ServiceTarget:
         audits = audits.merged(Audits(orchestration=orchestration_of(self.swarm).since(self._earlier_orchestration)))
         return Observation(workload, ledger, operations, expected, findings, causes=causes, service=info, audits=audits)
 
-    def _causes(self, ledger: Ledger, route: Route, replay: ReplayAudit | None) -> tuple[Finding, ...]:
+    def _causes(self, ledger: Ledger, route: ServiceRoute, replay: ReplayAudit | None) -> tuple[Finding, ...]:
         if not ledger.lost:
             return ()
         facts = self._facts

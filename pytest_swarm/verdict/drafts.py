@@ -14,8 +14,8 @@ from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.verdict.model import Evidence, Step
 from swarm_loadgen.ids import without_ids
 
-Age = Literal["old", "new", ""]
-Route = tuple[str, str, int]
+OldOrNew = Literal["old", "new", ""]
+FailedRoute = tuple[str, str, int]
 """The method, the path and the status of a failed request."""
 
 
@@ -34,7 +34,7 @@ class Rank(enum.IntEnum):
     LIMIT = enum.auto()
 
 
-class Logged(NamedTuple):
+class LoggedLine(NamedTuple):
     source: str
     """Such as `old web`; may be empty."""
     line: str
@@ -47,12 +47,12 @@ class Draft:
     title: str
     fix: str = ""
     config: str = ""
-    age: Age = ""
+    age: OldOrNew = ""
     """The version that fails, if it is only one."""
     evidence: list[Evidence] = dataclasses.field(default_factory=list)
-    logged: list[Logged] = dataclasses.field(default_factory=list)
+    logged: list[LoggedLine] = dataclasses.field(default_factory=list)
     losses: list[Entry] = dataclasses.field(default_factory=list)
-    routes: set[Route] = dataclasses.field(default_factory=set)
+    routes: set[FailedRoute] = dataclasses.field(default_factory=set)
     steps: set[Step] = dataclasses.field(default_factory=set)
     keys: set[str] = dataclasses.field(default_factory=set)
     """The budget keys that count its symptoms, apart from its losses."""

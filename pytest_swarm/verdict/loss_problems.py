@@ -15,7 +15,7 @@ from pytest_swarm.analysis.kinds import MISSING_ASSET, format_times
 from pytest_swarm.analysis.loss_groups import group_losses, groups_with_entries
 from pytest_swarm.analysis.phases import ROLLBACK, describe_moment, is_named
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
-from pytest_swarm.verdict.drafts import Draft, Logged, Rank, Route
+from pytest_swarm.verdict.drafts import Draft, FailedRoute, LoggedLine, Rank
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
 from pytest_swarm.verdict.wording import Versions, capitalized, listed
@@ -81,7 +81,7 @@ def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:
 
 
 def _of_finding(finding: Finding) -> Iterator[Draft]:
-    by_route: dict[Route | None, list[Entry]] = defaultdict(list)
+    by_route: dict[FailedRoute | None, list[Entry]] = defaultdict(list)
     for entry in finding.losses:
         by_route[_route(entry) if finding.cause in VERSION_SKEW_CAUSES else None].append(entry)
     for route, entries in by_route.items():
@@ -107,13 +107,13 @@ def _add_first_warm_up(drafts: Sequence[Draft], run: Measured) -> None:
             return
 
 
-def _route(entry: Entry) -> Route:
+def _route(entry: Entry) -> FailedRoute:
     return entry.record.method, path_without_ids(entry.record.path), entry.record.status or 0
 
 
 def _by_appearance(losses: Sequence[Entry], *, is_watched: bool) -> Iterator[Draft]:
     """Without a cluster, only the client's side of a loss is known."""
-    groups: dict[tuple[_Text, Route | None], list[Entry]] = defaultdict(list)
+    groups: dict[tuple[_Text, FailedRoute | None], list[Entry]] = defaultdict(list)
     for entry in losses:
         text = _appearance(entry, is_watched=is_watched)
         groups[text, _route(entry) if text is _ERRORS else None].append(entry)
@@ -145,7 +145,7 @@ def _add_exceptions(drafts: Sequence[Draft], run: Measured, versions: Versions) 
             age = versions.age(exception.version)
             own = list(dict.fromkeys(owners[id(entry)] for entry in entries))
             for draft in [draft for draft in own if draft.age in (age, "")] or own[:1]:
-                draft.logged.append(Logged(age or exception.version, exception.line))
+                draft.logged.append(LoggedLine(age or exception.version, exception.line))
 
 
 def describe_losses(draft: Draft, run: Measured) -> None:

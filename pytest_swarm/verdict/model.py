@@ -31,7 +31,7 @@ class Step(enum.StrEnum):
     ROLLBACK = "rollback"
 
 
-class _Part(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class _VerdictPart(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     pass
 
 
@@ -42,7 +42,7 @@ class Evidence(Struct, frozen=True, forbid_unknown_fields=True):
     text: str
 
 
-class Problem(_Part, frozen=True, kw_only=True):
+class Problem(_VerdictPart, frozen=True, kw_only=True):
     """The lost requests, failed routes and tests, exceptions, crashes and schema changes that have one cause."""
 
     code: Annotated[str, Meta(description="A stable identifier, such as `migration` or `stopped-in-flight`.")]
@@ -69,7 +69,7 @@ class Problem(_Part, frozen=True, kw_only=True):
         return first, [evidence for evidence in self.evidence if evidence not in first]
 
 
-class Conclusion(_Part, frozen=True, kw_only=True):
+class Conclusion(_VerdictPart, frozen=True, kw_only=True):
     """The parts of the verdict around its problems."""
 
     result: Word

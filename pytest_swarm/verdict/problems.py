@@ -10,7 +10,7 @@ from pytest_swarm.analysis.budget import LOCK_KEY, unit_of
 from pytest_swarm.analysis.findings import Code, Severity
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.verdict.clients import cut_lines
-from pytest_swarm.verdict.drafts import Draft, Logged, Rank, merge
+from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank, merge
 from pytest_swarm.verdict.explainer import ExplainedRun
 from pytest_swarm.verdict.loss_problems import describe_losses
 from pytest_swarm.verdict.model import Evidence, Problem, Step
@@ -138,7 +138,7 @@ def _as_problem(draft: Draft, run: Measured, versions: Versions) -> Problem:
     )
 
 
-def _distinct(logged: Sequence[Logged], changes: Sequence[SchemaChange]) -> Iterator[Logged]:
+def _distinct(logged: Sequence[LoggedLine], changes: Sequence[SchemaChange]) -> Iterator[LoggedLine]:
     """The application, its driver and the database all log one error. The application's line comes first."""
     seen: set[object] = set()
     for message in sorted(logged, key=lambda message: not message.source.startswith(("old ", "new "))):

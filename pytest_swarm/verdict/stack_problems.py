@@ -10,7 +10,7 @@ from pytest_swarm.analysis.audits.services import VERBS, ServiceFailure, Service
 from pytest_swarm.analysis.exceptions import relevant_line
 from pytest_swarm.analysis.phases import MIGRATION, ROLLBACK, is_named
 from pytest_swarm.analysis.skew_causes import SkewCause
-from pytest_swarm.verdict.drafts import Draft, Logged, Rank
+from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
@@ -45,7 +45,7 @@ def crash_drafts(run: Measured, versions: Versions) -> Iterator[Draft]:
         draft = Draft(Rank.RELEASE, "service-failed", f"{what} {VERBS[failure.how]}", _CRASH_FIXES[age], age=age)
         draft.add("service", _describe(failure, age))
         if failure.line:
-            draft.logged.append(Logged(f"{age} {failure.service}".strip(), failure.line))
+            draft.logged.append(LoggedLine(f"{age} {failure.service}".strip(), failure.line))
         draft.steps = {Step.ROLLBACK if failure.when.endswith(ROLLBACK) and age != "new" else Step.ROLLOUT}
         draft.keys = {"services_failed"}
         yield draft
@@ -56,7 +56,7 @@ def restart_drafts(run: Measured) -> Iterator[Draft]:
     if restart and restart.failure:
         cause = SkewCause.RESTART
         draft = Draft(Rank.RELEASE, "restart", capitalized(cause.message), sentence(cause.fix), age="old")
-        draft.logged.append(Logged(f"old {restart.service}", restart.failure))
+        draft.logged.append(LoggedLine(f"old {restart.service}", restart.failure))
         draft.add("fails", f"{restart.service} exits as soon as a container of old is restarted")
         draft.steps = {Step.ROLLBACK}
         draft.keys = {"services_failed"}
@@ -117,11 +117,11 @@ def _failed_step(run: Measured) -> Draft:
     if migration:
         draft.add("service", f"new {migration.service}: {migration.failure}, after {migration.seconds:.1f} s")
         if line := relevant_line(migration.log) or "".join(migration.log[-1:]):
-            draft.logged.append(Logged(f"new {migration.service}", line))
+            draft.logged.append(LoggedLine(f"new {migration.service}", line))
     else:
         lines = [line.strip() for line in run.change.failure.splitlines()]
         draft.add("error", *lines)
         # The error ends with the service's log, and the terminal has room only for its first lines.
         if line := relevant_line(lines[1:]):
-            draft.logged.append(Logged("", line))
+            draft.logged.append(LoggedLine("", line))
     return draft

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable, Sequence
 
 from pytest_swarm.analysis.audits.release import VersionNames
-from pytest_swarm.verdict.drafts import Age
+from pytest_swarm.verdict.drafts import OldOrNew
 from pytest_swarm.verdict.outcome import Measured
 
 _LISTED = 3
@@ -40,7 +40,7 @@ class Versions:
         new = tuple(dict.fromkeys(image or "" for _, image in pairs))
         return cls(old, new, names)
 
-    def age(self, version: str) -> Age:
+    def age(self, version: str) -> OldOrNew:
         """`version` is an image, or the name of a version."""
         if self.names and version in self.names.pair:
             return "old" if version == self.names.old else "new"

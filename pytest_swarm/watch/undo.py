@@ -13,7 +13,7 @@ from collections import Counter
 from collections.abc import Sequence
 
 from pytest_swarm.analysis.budget import Budget, Verdict
-from pytest_swarm.analysis.changes import Comparison, without_broken_links
+from pytest_swarm.analysis.changes import ResponseComparison, without_broken_links
 from pytest_swarm.analysis.classification import DEFAULT_RULES, Rules
 from pytest_swarm.analysis.denials import without_denials
 from pytest_swarm.analysis.ledger import Ledger
@@ -82,7 +82,7 @@ class BudgetMonitor:
         self._reference = list(filter(self._is_reference, self._records))
         self._counted_reference = len(self._screen(self._reference))
         counted = self._screen(self._records)
-        self._comparison = Comparison(counted, self._began, self._rules.status_only)
+        self._comparison = ResponseComparison(counted, self._began, self._rules.status_only)
         self._origin = min((record.scheduled for record in counted), default=math.inf)
         self._total = 0
         self._lost = Counter[str]()

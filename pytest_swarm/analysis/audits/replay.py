@@ -66,12 +66,12 @@ class ReplayCode(FindingKind):
     RECORDING_LIMITED = Severity.NOTE, "{limit}"
 
 
-class _Part(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class _OfRoute(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     method: str
     route: Annotated[str, Meta(description="The path and the selectors in its query, with * in place of ids.")]
 
 
-class RouteResult(_Part, frozen=True, kw_only=True):
+class RouteResult(_OfRoute, frozen=True, kw_only=True):
     """One row of the matrix."""
 
     cells: Annotated[dict[Combination, Outcome], Meta(description="The outcome in each combination that was run.")]
@@ -85,7 +85,7 @@ class RouteResult(_Part, frozen=True, kw_only=True):
         return Outcome.FAILED in self.cells.values()
 
 
-class RouteFailure(_Part, frozen=True, kw_only=True):
+class RouteFailure(_OfRoute, frozen=True, kw_only=True):
     """The first failed request of a route in one combination."""
 
     combination: Combination
@@ -100,7 +100,7 @@ class RouteFailure(_Part, frozen=True, kw_only=True):
         return ", ".join(filter(None, [f"{self.method} {self.route}", what, self.exception and f"`{self.exception}`"]))
 
 
-class ExcludedRoute(_Part, frozen=True, kw_only=True):
+class ExcludedRoute(_OfRoute, frozen=True, kw_only=True):
     """A recorded route that does not repeat on the old version alone."""
 
     reason: str

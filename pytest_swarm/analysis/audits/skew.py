@@ -51,11 +51,11 @@ class SkewCode(FindingKind):
     NOT_CONFIRMED = Severity.CAVEAT, "failures were not compared with a fresh old version: {reason}"
 
 
-class _Part(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
+class _SkewPart(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
     pass
 
 
-class TestResult(_Part, frozen=True, kw_only=True):
+class TestResult(_SkewPart, frozen=True, kw_only=True):
     """One test of the team's suite. Without JUnit XML, the whole command is one test."""
 
     __test__ = False
@@ -73,7 +73,7 @@ class TestResult(_Part, frozen=True, kw_only=True):
         return Outcome.FAILED in self.cells.values()
 
 
-class TestFailure(_Part, frozen=True, kw_only=True):
+class TestFailure(_SkewPart, frozen=True, kw_only=True):
     """A failure of a test in one combination."""
 
     __test__ = False
@@ -83,7 +83,7 @@ class TestFailure(_Part, frozen=True, kw_only=True):
     requests: Annotated[tuple[str, ...], Meta(description="The last ones before it, each with its version.")] = ()
 
 
-class LoggedError(_Part, frozen=True, kw_only=True):
+class LoggedError(_SkewPart, frozen=True, kw_only=True):
     """An exception or SQL error that the control did not have."""
 
     service: str
@@ -95,7 +95,7 @@ class LoggedError(_Part, frozen=True, kw_only=True):
         return f"{' '.join(filter(None, [self.version, self.service]))} logged: {self.line}"
 
 
-class SkewProblem(_Part, frozen=True, kw_only=True):
+class SkewProblem(_SkewPart, frozen=True, kw_only=True):
     """The failed tests, failed routes and logged errors that have one cause."""
 
     cause: CauseCode
@@ -113,7 +113,7 @@ class SkewProblem(_Part, frozen=True, kw_only=True):
     ] = False
 
 
-class OldReads(_Part, frozen=True, kw_only=True):
+class OldReads(_SkewPart, frozen=True, kw_only=True):
     """The reads that were stable just before the migration, and were repeated with the same sessions."""
 
     count: int

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
 
-from pytest_swarm.analysis.service_facts import INITS, Server, server_named
+from pytest_swarm.analysis.service_facts import INITS, KnownServer, server_named
 
 _LAST_SECONDS = 1.0
 _SEPARATE_SECONDS = 0.5
@@ -37,7 +37,7 @@ class Process(Struct, frozen=True):
         return f"`{self.program} {arguments[0]}`" if is_plain else f"`{self.program}`"
 
     @property
-    def known_server(self) -> Server | None:
+    def known_server(self) -> KnownServer | None:
         return server_named(self.program)
 
 

@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.analysis.connection_tracking import parse_track
-from pytest_swarm.analysis.reachability import Arrivals
+from pytest_swarm.analysis.reachability import PacketCount
 from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.connections import task_addresses
@@ -47,7 +47,7 @@ Connections = Mapping[tuple[str, int, str, int], int]
 
 
 @dataclasses.dataclass(frozen=True)
-class Sample:
+class TrafficSample:
     """The numbers of successful and of lost requests, and the connections to stale addresses, at one moment."""
 
     moment: float
@@ -88,12 +88,12 @@ def wait_for_stale_upstreams(cluster: Swarm, service: Service, traffic: LoadGene
 def _wait_until_unused(cluster: Cluster, stale: Set[str], traffic: LoadGenerator) -> bool | None:
     nodes = [node for node in cluster.nodes if not node.is_down]
 
-    def sample() -> Sample:
+    def sample() -> TrafficSample:
         moment = time.monotonic()
         counts = traffic.reader.counts()
         tables = pool.map(lambda node: node.read_command(["conntrack", "-L", "-p", "tcp"]), nodes)
         losses = sum(counts[name] for name in LOST_CLASSES)
-        return Sample(moment, counts[ANSWERED], losses, stale_connections("\n".join(tables), stale))
+        return TrafficSample(moment, counts[ANSWERED], losses, stale_connections("\n".join(tables), stale))
 
     with ThreadPoolExecutor(len(nodes)) as pool:
         first = sample()
@@ -128,7 +128,7 @@ def stale_connections(table: str, stale: Set[str]) -> Connections:
     }
 
 
-def is_used_between(first: Sample, last: Sample) -> bool | None:
+def is_used_between(first: TrafficSample, last: TrafficSample) -> bool | None:
     """Whether any connection is new or carried data between the samples; None if there were too few requests.
 
     An idle connection's conntrack timeout falls by exactly the elapsed time. Traffic resets the timeout, and an
@@ -142,7 +142,7 @@ def is_used_between(first: Sample, last: Sample) -> bool | None:
     return False if last.successes - first.successes >= _MIN_REQUESTS else None
 
 
-def is_lasting_outage(first: Sample, last: Sample) -> bool:
+def is_lasting_outage(first: TrafficSample, last: TrafficSample) -> bool:
     """Whether all requests have failed for so long that further samples would show nothing."""
     is_outage = last.successes == first.successes and last.losses > first.losses
     return is_outage and last.moment >= first.moment + _OUTAGE_SECONDS
@@ -161,14 +161,14 @@ class ArrivalCounter:
         self._before = self._packets()
         self._began = clock.now()
 
-    def finish(self, records: Iterable[ClientRecord]) -> Arrivals | None:
+    def finish(self, records: Iterable[ClientRecord]) -> PacketCount | None:
         """Return the requests sent and the packets received since `start`; None if the counters cannot be read."""
         ended = clock.now()
         if self._before is None or (after := self._packets()) is None:
             return None
         requests = sum(record.request_class != UNSENT and self._began <= record.scheduled < ended for record in records)
         packets = sum(count - self._before.get(task, 0) for task, count in after.items())
-        return Arrivals(requests, packets, self._listens())
+        return PacketCount(requests, packets, self._listens())
 
     def _listens(self) -> bool:
         """Return False only if it is certain that no task accepts connections."""

@@ -65,7 +65,7 @@ def first_served(events: Iterable[ServerEvent]) -> dict[str, float]:
 
 
 @dataclasses.dataclass(frozen=True)
-class _Container:
+class _TaskContainer:
     node: Node
     id: str
     state: str
@@ -80,8 +80,8 @@ class _Container:
         return LogReader(self.node.client.api, path, {"timestamps": 1, **options}, TRANSFER_TIMEOUT_SECONDS)
 
 
-class _Stream(NamedTuple):
-    container: _Container
+class _LogStream(NamedTuple):
+    container: _TaskContainer
     log: LogReader
     thread: threading.Thread
 
@@ -98,7 +98,7 @@ class LogCollector:
         self._service_id = service_id
         self._events: dict[ServerEvent, None] = {}
         self._tails: dict[str, LogTail] = {}
-        self._streams: dict[str, _Stream] = {}
+        self._streams: dict[str, _LogStream] = {}
         self._streamed: set[str] = set()
         self._complete: set[str] = set()
         self._problems: dict[str, str] = {}
@@ -188,34 +188,36 @@ class LogCollector:
         with self._lock:
             return {container.id for container in containers if container.log_name not in self._problems}
 
-    def _containers(self, node: Node) -> list[_Container]:
+    def _containers(self, node: Node) -> list[_TaskContainer]:
         if node.is_down:  # the request would hang, and the node's earlier output was already streamed
             return []
         listed: list[Mapping[str, Any]] = []
         with self._recording_errors(f"the containers of {node.name}"):
             listed = node.client.api.containers(all=True, filters={"label": f"{SERVICE_LABEL}={self._service_id}"})
         return [
-            _Container(node, description["Id"], description["State"], str(description["Labels"].get(TASK_LABEL, "")))
+            _TaskContainer(
+                node, description["Id"], description["State"], str(description["Labels"].get(TASK_LABEL, ""))
+            )
             for description in listed
         ]
 
-    def _start_stream(self, container: _Container) -> None:
+    def _start_stream(self, container: _TaskContainer) -> None:
         with self._recording_errors(container.log_name):
             log = container.open_log(follow=1)
             name = f"service-log-{container.task}"
             thread = threading.Thread(target=self._read_stream, args=(container, log), name=name, daemon=True)
             with self._lock:
                 self._streamed.add(container.id)
-                self._streams[container.id] = _Stream(container, log, thread)
+                self._streams[container.id] = _LogStream(container, log, thread)
                 thread.start()
 
-    def _read_stream(self, container: _Container, log: LogReader) -> None:
+    def _read_stream(self, container: _TaskContainer, log: LogReader) -> None:
         with contextlib.suppress(*engine_errors()):  # the next read reports an error that persists
             self._read(container, log)
         with self._lock:
             del self._streams[container.id]
 
-    def _read_log(self, container: _Container) -> None:
+    def _read_log(self, container: _TaskContainer) -> None:
         with self._lock:
             if container.id in self._complete:
                 return
@@ -227,11 +229,11 @@ class LogCollector:
                 with self._lock:
                     self._complete.add(container.id)
 
-    def _open_streams(self) -> list[_Stream]:
+    def _open_streams(self) -> list[_LogStream]:
         with self._lock:
             return list(self._streams.values())
 
-    def _close_streams(self) -> list[_Stream]:
+    def _close_streams(self) -> list[_LogStream]:
         streams = self._open_streams()
         for stream in streams:
             stream.log.close()
@@ -260,7 +262,7 @@ class LogCollector:
         if not is_known:
             logger.warning("the service's log could not be read", extra={"what": source, "error": text})
 
-    def _read(self, container: _Container, log: LogReader) -> None:
+    def _read(self, container: _TaskContainer, log: LogReader) -> None:
         rest = b""
         tail = LogTail()
         for chunk in log:
@@ -268,7 +270,7 @@ class LogCollector:
             self._add(lines, container, tail)
         self._add(rest, container, tail)
 
-    def _add(self, output: bytes, container: _Container, tail: LogTail) -> None:
+    def _add(self, output: bytes, container: _TaskContainer, tail: LogTail) -> None:
         """Record the events, and add the other lines to `tail`, which belongs to one read of the log from its start."""
         events = []
         others = []

@@ -12,7 +12,15 @@ from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.analysis.fixes import Form
 from pytest_swarm.analysis.healthchecks import Command, candidate_checks
-from pytest_swarm.analysis.service_facts import INITS, PHP_FPM, SHELLS, Server, ServiceFacts, StopFacts, server_named
+from pytest_swarm.analysis.service_facts import (
+    INITS,
+    PHP_FPM,
+    SHELLS,
+    KnownServer,
+    ServiceFacts,
+    StopFacts,
+    server_named,
+)
 from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.image_names import tag_or_digest
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL, image_of, stop_grace_seconds, update_policy
@@ -104,7 +112,7 @@ def add_container_facts(facts: ServiceFacts, cluster: Swarm, service: Service, p
     return facts
 
 
-def _with_server(facts: ServiceFacts, server: Server | None) -> ServiceFacts:
+def _with_server(facts: ServiceFacts, server: KnownServer | None) -> ServiceFacts:
     return dataclasses.replace(facts, speaks_http=server is not PHP_FPM)  # PHP-FPM speaks FastCGI.
 
 
@@ -127,7 +135,7 @@ def inspected_stop(cluster: Cluster, task: Mapping[str, Any]) -> StopFacts:
     return dataclasses.replace(facts, server=_server_of_process(program, caught), is_behind_shell=is_behind_shell)
 
 
-def _server_of_command(container: Mapping[str, Any], image: Mapping[str, Any]) -> Server | None:
+def _server_of_command(container: Mapping[str, Any], image: Mapping[str, Any]) -> KnownServer | None:
     entrypoint = container.get("Command") or image.get("Entrypoint") or []
     argv = [*entrypoint, *(container.get("Args") or ([] if container.get("Command") else image.get("Cmd")) or [])]
     commands = [word for before, word in zip(["", *argv], argv, strict=False) if _BEFORE_COMMAND.fullmatch(before)]
@@ -138,7 +146,7 @@ def _server_of_command(container: Mapping[str, Any], image: Mapping[str, Any]) -
     return next(filter(None, servers), None)
 
 
-def _server_of_process(program: str, caught: Set[str]) -> Server | None:
+def _server_of_process(program: str, caught: Set[str]) -> KnownServer | None:
     server = server_named(program)
     return server if server and server.signal in caught else None
 

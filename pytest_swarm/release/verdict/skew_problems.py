@@ -11,7 +11,7 @@ from pytest_swarm.analysis.audits.combinations import Combination
 from pytest_swarm.analysis.audits.replay import ReplayAudit, RouteFailure
 from pytest_swarm.analysis.audits.skew import SkewProblem
 from pytest_swarm.release.verdict.known_problems import entries_for
-from pytest_swarm.verdict.drafts import Draft, Logged, Rank
+from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank
 from pytest_swarm.verdict.loss_problems import draft_of_cause
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.wording import Versions, capitalized, counted, listed, sentence
@@ -39,7 +39,7 @@ def skew_drafts(audits: Audits, versions: Versions) -> Iterator[Draft]:
         if problem.tests or problem.routes or problem.errors:
             _add_symptoms(draft, problem, replay, versions)
         elif problem.cause == "restart":
-            draft.logged.append(Logged("old", replay.restart_failure))
+            draft.logged.append(LoggedLine("old", replay.restart_failure))
             draft.add(
                 "fails", f"all {counted(len(replay.routes), 'route')}, as soon as a container of old is restarted"
             )
@@ -66,7 +66,7 @@ def _add_symptoms(draft: Draft, problem: SkewProblem, replay: ReplayAudit, versi
     failures = (each for each in replay.failures if each.combination in problem.combinations)
     own = [each for each in failures if f"{each.method} {each.route}" in problem.routes]
     # The logs name the service, so their lines come first.
-    draft.logged += [Logged(f"{each.version} {each.service}".strip(), each.line) for each in problem.errors]
+    draft.logged += [LoggedLine(f"{each.version} {each.service}".strip(), each.line) for each in problem.errors]
     _add_routes(draft, own, versions)
     draft.add("when", _when(problem))
     draft.add("service", listed(problem.services))
@@ -93,7 +93,9 @@ def _add_routes(draft: Draft, failures: Sequence[RouteFailure], versions: Versio
             "fails",
             text if len(names) == 1 else f"{text}, as {'does' if len(names) == 2 else 'do'} {listed(names[1:])}",
         )
-    draft.logged += [Logged(versions.age(each.version), each.exception) for each in first.values() if each.exception]
+    draft.logged += [
+        LoggedLine(versions.age(each.version), each.exception) for each in first.values() if each.exception
+    ]
 
 
 def _add_assets(draft: Draft, replay: ReplayAudit) -> None:

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from pytest_swarm.analysis.audits.statements import KEY, ON_ROWS, FailedStatement, StatementsAudit
 from pytest_swarm.release.verdict.skew_scope import summary_without_update
 from pytest_swarm.runtime.messages import Dialect
-from pytest_swarm.verdict.drafts import Draft, Logged, Rank
+from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
@@ -53,7 +53,7 @@ def statement_drafts(audit: StatementsAudit | None) -> Iterator[Draft]:
         draft = Draft(Rank.RELEASE, "migration", title, _FIX, age="old", steps=set(Step), keys={KEY})
         draft.known_changes = [first.change] if first.change else []
         draft.accept = [first.entry.key]
-        draft.logged.append(Logged(first.service, first.error))
+        draft.logged.append(LoggedLine(first.service, first.error))
         if first.statement == ON_ROWS:
             draft.title = "The migration fails on the rows that the old tests wrote"
             draft.fix = "Make the migration succeed on the data that the old version has written."

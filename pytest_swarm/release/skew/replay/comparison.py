@@ -10,7 +10,7 @@ from http import HTTPStatus
 
 from pytest_swarm.analysis.audits.replay import Outcome
 from pytest_swarm.analysis.denials import reports_quota
-from pytest_swarm.analysis.differences import Code, ResponseBaseline, difference
+from pytest_swarm.analysis.differences import DifferenceCode, ResponseBaseline, difference
 from pytest_swarm.release.skew.replay.bindings import MARKER
 from pytest_swarm.release.skew.replay.messages import Response
 from pytest_swarm.release.skew.replay.operations import failed_calls
@@ -27,7 +27,7 @@ _MISSING_FIELD = re.compile(
 )
 _NOT_UNDERSTOOD = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED, HTTPStatus.UNSUPPORTED_MEDIA_TYPE)
 _INVALID = (HTTPStatus.OK, HTTPStatus.BAD_REQUEST, HTTPStatus.UNPROCESSABLE_ENTITY)
-_REPORTED_CHANGES = (Code.STATUS_OR_TYPE, Code.MISSING_KEYS, Code.VALUE_TYPE)
+_REPORTED_CHANGES = (DifferenceCode.STATUS_OR_TYPE, DifferenceCode.MISSING_KEYS, DifferenceCode.VALUE_TYPE)
 """Other differences, such as the title or the size, depend on the data that earlier replays wrote."""
 
 

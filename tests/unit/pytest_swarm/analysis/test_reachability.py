@@ -12,7 +12,7 @@ import pytest
 from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.ledger import ClientRecord, Ledger, ServerEvent, balance
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
-from pytest_swarm.analysis.reachability import Arrivals, Route, is_reached, route_findings, saw_change
+from pytest_swarm.analysis.reachability import PacketCount, ServiceRoute, is_reached, route_findings, saw_change
 from pytest_swarm.measure.observers.proxy_traffic import ArrivalCounter, packets_in
 from pytest_swarm.report.github import step_summary
 from pytest_swarm.report.junit import properties_of
@@ -27,12 +27,12 @@ from tests.unit.pytest_swarm.rollouts import books, load_run, session_of
 UPDATE = Operation("update", 2.0, 8.0, (Replacement("slot 1", 3.0, 5.0),), ("api:1", "api:2"))
 SAME_AGAIN = Operation("update", 2.0, 2.1)
 NAMELESS = [record(n, at=float(n), version=None) for n in range(10)]
-TOO_FEW, ENOUGH = Arrivals(requests=100, packets=3), Arrivals(requests=100, packets=400)
+TOO_FEW, ENOUGH = PacketCount(requests=100, packets=3), PacketCount(requests=100, packets=400)
 UNREACHED = "no request reached api; use path=, or url= if the proxy routes by host name"
 
 
 def found(
-    route: Route,
+    route: ServiceRoute,
     operation: Operation = UPDATE,
     records: Sequence[ClientRecord] = NAMELESS,
     log: Sequence[ServerEvent] = (),
@@ -41,16 +41,16 @@ def found(
     return [str(each) for each in route_findings(ledger, [operation], route) if each.severity == "unproven"]
 
 
-def caveat_of(ledger: Ledger, route: Route) -> str:
+def caveat_of(ledger: Ledger, route: ServiceRoute) -> str:
     return "".join(str(each) for each in route_findings(ledger, [], route) if each.severity == "caveat")
 
 
 def test_an_update_that_replaced_no_task_proves_nothing() -> None:
-    assert found(Route("api"), SAME_AGAIN) == [
+    assert found(ServiceRoute("api"), SAME_AGAIN) == [
         "the update replaced no task: this image and these settings were already running"
     ]
-    assert found(Route("api")) == []
-    assert found(Route("api"), Operation("scale 3 to 3", 2.0, 2.1)) == []
+    assert found(ServiceRoute("api")) == []
+    assert found(ServiceRoute("api"), Operation("scale 3 to 3", 2.0, 2.1)) == []
 
 
 @pytest.mark.parametrize(
@@ -74,18 +74,18 @@ def test_what_counts_as_a_change(operations, task_changes, last_version, expecte
 @pytest.mark.parametrize(
     ("route", "expected"),
     [
-        (Route("api", proxy="edge", arrivals=TOO_FEW), [UNREACHED]),
+        (ServiceRoute("api", proxy="edge", arrivals=TOO_FEW), [UNREACHED]),
         (
-            Route("api", proxy="edge", arrivals=TOO_FEW, has_locustfile=True),
+            ServiceRoute("api", proxy="edge", arrivals=TOO_FEW, has_locustfile=True),
             ["no request reached api; let the locustfile request a path that it serves"],
         ),
-        (Route("api", proxy="edge", arrivals=ENOUGH), []),
-        (Route("api", proxy="edge"), []),
-        (Route("api", arrivals=TOO_FEW), []),
+        (ServiceRoute("api", proxy="edge", arrivals=ENOUGH), []),
+        (ServiceRoute("api", proxy="edge"), []),
+        (ServiceRoute("api", arrivals=TOO_FEW), []),
     ],
     ids=["the proxy responds itself", "the same for a Locust file", "the proxy forwards", "unknown", "no proxy"],
 )
-def test_a_service_that_got_no_request_proves_nothing(route: Route, expected: list[str]) -> None:
+def test_a_service_that_got_no_request_proves_nothing(route: ServiceRoute, expected: list[str]) -> None:
     assert found(route) == expected
 
 
@@ -105,16 +105,16 @@ def test_a_service_that_got_no_request_proves_nothing(route: Route, expected: li
     ids=["by its log", "by its versions", "by its proxy's complaints"],
 )
 def test_a_service_that_was_reached_shows_it(records: Sequence[ClientRecord], log: Sequence[ServerEvent]) -> None:
-    assert found(Route("api", proxy="edge", arrivals=TOO_FEW), records=records, log=log) == []
+    assert found(ServiceRoute("api", proxy="edge", arrivals=TOO_FEW), records=records, log=log) == []
 
 
 def test_reachability_is_unknown_without_evidence() -> None:
     ledger = balance(NAMELESS, [], split_into_phases(0.0, 12.0, [UPDATE]), len(NAMELESS))
 
-    assert is_reached(ledger, Route("api", proxy="edge")) is None
-    assert is_reached(ledger, Route("api", proxy="edge", arrivals=TOO_FEW)) is False
-    assert is_reached(ledger, Route("api", proxy="edge", arrivals=ENOUGH)) is True
-    assert is_reached(ledger, Route("api")) is True
+    assert is_reached(ledger, ServiceRoute("api", proxy="edge")) is None
+    assert is_reached(ledger, ServiceRoute("api", proxy="edge", arrivals=TOO_FEW)) is False
+    assert is_reached(ledger, ServiceRoute("api", proxy="edge", arrivals=ENOUGH)) is True
+    assert is_reached(ledger, ServiceRoute("api")) is True
 
 
 @pytest.mark.parametrize(
@@ -129,7 +129,7 @@ def test_zero_losses_are_unproven_while_a_proxy_may_have_stale_upstreams(
     has_stale_upstreams: bool | None, gap: str, caveat: str
 ) -> None:
     """A run that already has losses needs no caveat."""
-    route = Route("api", proxy="edge", arrivals=ENOUGH, has_stale_upstreams=has_stale_upstreams)
+    route = ServiceRoute("api", proxy="edge", arrivals=ENOUGH, has_stale_upstreams=has_stale_upstreams)
     ledger = balance(NAMELESS, [], split_into_phases(0.0, 12.0, [UPDATE]), len(NAMELESS))
     records = [*NAMELESS, record(11, "reset", at=4.0)]
     with_loss = balance(records, [], split_into_phases(0.0, 12.0, [UPDATE]), len(records))
@@ -142,7 +142,7 @@ def test_zero_losses_are_unproven_while_a_proxy_may_have_stale_upstreams(
 
 
 def test_losses_that_only_this_kernel_causes_prove_nothing() -> None:
-    route = Route("api", proxy="edge", lacks_virtual_ip=True)
+    route = ServiceRoute("api", proxy="edge", lacks_virtual_ip=True)
     records = [*NAMELESS, record(11, "reset", at=4.0)]
 
     (message,) = found(route, records=records)
@@ -200,7 +200,7 @@ def test_incoming_packets_are_counted_while_the_load_ends(address: str, listens:
     during = counter._began + 1e-6
 
     arrivals = counter.finish([record(1, at=during), record(2, at=0.0), record(3, "unsent", at=during)])
-    assert arrivals == Arrivals(1, 7, listens)
+    assert arrivals == PacketCount(1, 7, listens)
     # A worker receives many packets, but they are the replies to its polling.
     assert arrivals.are_too_few is not listens
     assert commands == [["cat", "/proc/7/net/dev"]] * 2
@@ -215,7 +215,7 @@ def test_on_an_existing_swarm_nothing_is_counted() -> None:
 
 
 def test_a_caller_with_a_stale_address_explains_why_the_new_tasks_get_no_requests() -> None:
-    route = Route("api", proxy="web", arrivals=TOO_FEW)
+    route = ServiceRoute("api", proxy="web", arrivals=TOO_FEW)
 
     assert found(route) == [UNREACHED]
     assert found(dataclasses.replace(route, has_stale_address=True)) == []

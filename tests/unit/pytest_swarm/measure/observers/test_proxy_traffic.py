@@ -12,7 +12,7 @@ import pytest
 
 from pytest_swarm.measure.observers.proxy_traffic import (
     STALE_TIMEOUT,
-    Sample,
+    TrafficSample,
     is_used_between,
     stale_addresses,
     stale_connections,
@@ -55,10 +55,10 @@ def test_only_connections_that_another_task_serves_count() -> None:
     assert {key[1] for key in stale_connections(table, {"10.0.1.5"})} == {2, 3}
 
 
-def seen(moment: float, *connections: tuple[int, int], requests: int = 1000) -> Sample:
+def seen(moment: float, *connections: tuple[int, int], requests: int = 1000) -> TrafficSample:
     """A sample of connections, each with its port and its remaining conntrack timeout."""
     table = "\n".join(line("ESTABLISHED", "10.0.1.2", "10.0.1.5", "10.0.1.8", *each) for each in connections)
-    return Sample(moment, requests, 0, stale_connections(table, {"10.0.1.5"}))
+    return TrafficSample(moment, requests, 0, stale_connections(table, {"10.0.1.5"}))
 
 
 @pytest.mark.parametrize(
@@ -84,7 +84,9 @@ def seen(moment: float, *connections: tuple[int, int], requests: int = 1000) -> 
         "one request is enough to show it",
     ],
 )
-def test_an_up_to_date_proxy_neither_opens_nor_uses_a_stale_connection(last: Sample, expected: bool | None) -> None:
+def test_an_up_to_date_proxy_neither_opens_nor_uses_a_stale_connection(
+    last: TrafficSample, expected: bool | None
+) -> None:
     assert is_used_between(seen(10.0, (1, 431999), requests=0), last) is expected
 
 
