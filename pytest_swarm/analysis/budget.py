@@ -162,17 +162,25 @@ class Budget:
         The `covered` keys have no implied limit, because another key counts the same failures.
         """
         audited = audited or {}
-        exceeded = {key: limit for key, limit in _IMPLIED.items() if audited.get(key, 0) > limit and key not in covered}
-        limits = {**self.limits, **exceeded, **self.limits} if self.limits else {}
         return [
             Verdict(key, limit, audited.get(key, _metric(key).read(ledger)), _metric(key).missing)
-            for key, limit in limits.items()
+            for key, limit in self._limits_for(audited, covered).items()
         ]
 
     def allows(self, audited: Mapping[str, float], covered: Container[str]) -> bool:
         """Whether the metrics of some audits are within their limits, as `judge` will find them."""
-        limits = {key: limit for key, limit in _IMPLIED.items() if key not in covered} | dict(self.limits)
-        return not self.limits or all(value <= limits.get(key, value) for key, value in audited.items())
+        limits = self._limits_for(audited, covered)
+        return all(audited[key] <= limit for key, limit in limits.items() if key in audited)
+
+    def _limits_for(self, audited: Mapping[str, float], covered: Container[str]) -> dict[str, float]:
+        """Return the budget's own limits, followed by the implied ones that these metrics exceed."""
+        if not self.limits:
+            return {}
+        limits = dict(self.limits)
+        for key, limit in _IMPLIED.items():
+            if key not in covered and audited.get(key, 0) > limit:
+                limits.setdefault(key, limit)
+        return limits
 
     def __str__(self) -> str:
         return ", ".join(f"{key}={format_figure(limit, _metric(key).unit)}" for key, limit in self.limits.items())
