@@ -50,6 +50,8 @@ class MeasureConfig:
     """Whether the shutdown check follows, which then judges the key `abandoned`."""
     explainers: Sequence[Explainer] = ()
     """What the optional checks contribute to the verdict."""
+    expect_change: bool = False
+    """Whether a run on a service that meets a budget is unproven if nothing changed."""
 
 
 @dataclasses.dataclass(frozen=True)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Callable
 
 from pytest_swarm.analysis.load_settings.routes import distinct_routes
@@ -75,11 +76,9 @@ class Series:
             self._stop_prepared()
         # The previous load's process would take CPU time from this one.
         self._close_targets()
-        config = self._configure(f"load{len(self._targets) + 1}")
+        config = dataclasses.replace(self._configure(f"load{len(self._targets) + 1}"), expect_change=expect_change)
         prepared = None if self._targets else self._prepared
-        target = ServiceTarget(
-            self.swarm, service, config.name, through, prepared, expect_change=expect_change, schemas=self._schemas
-        )
+        target = ServiceTarget(self.swarm, service, config.name, through, prepared, schemas=self._schemas)
         self._targets.append(target)
         return Measurement(target, workload, config)
 

@@ -66,10 +66,7 @@ def cooldown_after(operations: Sequence[Operation], task_changes: Sequence[float
 
 
 class ServiceTarget:
-    """A service that receives requests directly, or `through` a proxy. `prepared` is a pre-started launcher.
-
-    With `expect_change`, a run that meets a budget is unproven if nothing changed.
-    """
+    """A service that receives requests directly, or `through` a proxy. `prepared` is a pre-started launcher."""
 
     def __init__(
         self,
@@ -79,7 +76,6 @@ class ServiceTarget:
         through: Service | None,
         prepared: Launcher | None = None,
         *,
-        expect_change: bool = False,
         schemas: SchemaSource | None = None,
     ) -> None:
         self.swarm = swarm
@@ -89,7 +85,6 @@ class ServiceTarget:
         self.run_id = f"{name}-{secrets.token_hex(6)}"
         self._name = name
         self._prepared = prepared
-        self._expect_change = expect_change
         self._schemas = schemas
         self._is_proxied = self.entrance is not service
         self._began = self._warmed_up = 0.0
@@ -112,7 +107,7 @@ class ServiceTarget:
         service = self.service
         self._workload = workload
         self._results = config.results
-        self._needs_change = self._expect_change and bool(config.budget.limits)
+        self._needs_change = config.expect_change and bool(config.budget.limits)
         self._new_generator(config, self.run_id)
         spec = service.inspect()["Spec"]
         self.policy = update_policy(spec)

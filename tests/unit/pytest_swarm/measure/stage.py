@@ -159,8 +159,8 @@ class Stage:
         nothing: Any = SimpleNamespace(start=lambda: None, stop=lambda: None, tasks_of=lambda records: {})
         monkeypatch.setattr(pytest_swarm.measure.service_target, "ConnectionFollower", lambda *args: nothing)
         monkeypatch.setattr(pytest_swarm.load.launcher, "ControlTarget", lambda *args: Target(self.actions))
-        config = MeasureConfig("test", results, budget or Budget())
-        self.target = ServiceTarget(cluster, service, "load1", None, expect_change=expect_change)
+        config = MeasureConfig("test", results, budget or Budget(), expect_change=expect_change)
+        self.target = ServiceTarget(cluster, service, "load1", None)
         self.run = LoadRun(Measurement(self.target, settings or LoadSettings(requests=1), config))
 
     def end(self, fate: str, control: str = "answered", status: int | None = None) -> None:
