@@ -6,8 +6,6 @@ import dataclasses
 from collections.abc import Sequence
 from pathlib import Path
 
-from msgspec import structs
-
 from pytest_swarm.analysis import loss_groups
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release import VersionNames
@@ -140,29 +138,23 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
     """Check an observation against the guards and the budget."""
     ledger = observed.ledger
     expected = observed.expected
-    findings = [*violations(ledger, expected), *blind_spots(ledger, expected)] if expected else []
-    findings += observed.findings
-    findings += [Code.BROKEN_ASSETS(assets=assets) for assets in ledger.broken_links]
-    findings += [Code.NOT_CHECKED(limit=caveat) for caveat in ledger.caveats]
-    denials = list(not_judged(ledger))
-    findings += [denial for denial in denials if denial.severity is Severity.CAVEAT]
     audits = observed.audits.merged(change.audits)
-    if config.names and audits.release:
-        audits = structs.replace(audits, release=structs.replace(audits.release, names=config.names))
-        change = dataclasses.replace(change, failure=config.names.apply(change.failure))
-    findings += [finding for audit in audits.present().values() for finding in audit.findings()]
-    if audits.release is not None:
-        findings = [audits.release.explaining(finding) for finding in findings]
-    verdicts = tuple(config.budget.judge(ledger, audits.metrics(), audits.skew.covered() if audits.skew else ()))
+    if config.names:
+        audits = audits.with_names(config.names)
+        change = dataclasses.replace(change, failure=audits.named(change.failure))
+    verdicts = tuple(config.budget.judge(ledger, audits.metrics(), audits.covered()))
     if config.tests_shutdown:
         verdicts = tuple(limit for limit in verdicts if limit.key != ABANDONED_KEY)
+    denials = list(not_judged(ledger))
+    findings = audits.findings(_findings_of_load(observed, denials))
     minor = [finding for finding in findings if finding.severity not in (Severity.INVALID, Severity.UNPROVEN)]
     if change.cut_short:
         # Other reasons, such as a phase without requests, are only consequences of the early end.
         findings = [Code.CUT_SHORT(reason=change.cut_short), *minor]
     elif findings == minor and all(limit.is_kept for limit in verdicts):
         doubts = [denial for denial in denials if denial not in minor]
-        doubts += [] if change.failure else audits.doubts()  # a failed step ends the run early
+        if not change.failure:  # a failed step ends the run early
+            doubts += audits.doubts()
         findings += doubts[:1] or observed.findings_if_passing
     return Result(
         config=config,
@@ -179,3 +171,16 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
         address=observed.address,
         audits=audits,
     )
+
+
+def _findings_of_load(observed: Observation, denials: Sequence[RunFinding]) -> list[RunFinding]:
+    ledger = observed.ledger
+    findings: list[RunFinding] = []
+    if observed.expected:
+        findings += violations(ledger, observed.expected)
+        findings += blind_spots(ledger, observed.expected)
+    findings += observed.findings
+    findings += [Code.BROKEN_ASSETS(assets=assets) for assets in ledger.broken_links]
+    findings += [Code.NOT_CHECKED(limit=caveat) for caveat in ledger.caveats]
+    findings += [denial for denial in denials if denial.severity is Severity.CAVEAT]
+    return findings

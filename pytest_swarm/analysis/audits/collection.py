@@ -10,7 +10,7 @@ from pytest_swarm.analysis.audits.acceptance import AcceptanceAudit
 from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.audits.proof import missing_evidence, missing_of_release
-from pytest_swarm.analysis.audits.release import ReleaseAudit
+from pytest_swarm.analysis.audits.release import ReleaseAudit, VersionNames
 from pytest_swarm.analysis.audits.replay import ReplayAudit
 from pytest_swarm.analysis.audits.schema import SchemaAudit, SchemaChange
 from pytest_swarm.analysis.audits.services import ServicesAudit
@@ -47,6 +47,27 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
         lines = [failure.exception for failure in both.replay.failures]
         lines += [error.line for problem in (both.skew.problems if both.skew else ()) for error in problem.errors]
         return structs.replace(both, schema=both.schema.explaining(lines))
+
+    def with_names(self, names: VersionNames) -> Audits:
+        """Return the audits with the names that the user has for the versions of the release."""
+        if self.release is None:
+            return self
+        return structs.replace(self, release=structs.replace(self.release, names=names))
+
+    def named(self, text: str) -> str:
+        """Return the text with the names of the versions in place of their images."""
+        return self.release.named(text) if self.release else text
+
+    def findings(self, of_load: Sequence[RunFinding]) -> list[RunFinding]:
+        """Return the load's findings, as far as the audits do not explain them, followed by those of the audits."""
+        findings = [*of_load, *(finding for audit in self.present().values() for finding in audit.findings())]
+        if self.release is None:
+            return findings
+        return [self.release.explaining(finding) for finding in findings]
+
+    def covered(self) -> set[str]:
+        """Return the budget keys whose failures another key counts."""
+        return self.skew.covered() if self.skew else set()
 
     def schema_changes(self) -> Sequence[SchemaChange]:
         return self.schema.changes if self.schema else ()
