@@ -32,7 +32,10 @@ class ExplainedRun(Measured, Protocol):
 
 
 class Explainer:
-    """Explains one check. A subclass overrides the methods to which it contributes. Empty lines are left out."""
+    """Explains one check. A subclass overrides the methods to which it contributes. Empty lines are left out.
+
+    It only explains: the budget, the findings and the outcome of the change decide the run's status.
+    """
 
     topic = Topic.SERVICES
     warning_kinds: Collection[FindingKind] = ()

@@ -169,6 +169,14 @@ def test_a_port_that_is_not_published_is_rejected_by_the_call(stage: Stage) -> N
     assert load.runs == []
 
 
+def test_a_load_expects_a_change_unless_its_call_says_otherwise(stage: Stage) -> None:
+    load = Load(Series(stage.run.cluster, lambda name: MeasureConfig("test", stage.results)))
+
+    runs = [load(stage.run.service), load(stage.run.service, expect_change=False)]
+
+    assert [run._measurement.config.expect_change for run in runs] == [True, False]
+
+
 @pytest.mark.parametrize(("fault_began", "downtime"), [(None, 0.0), (0.5, 1.0)])
 def test_the_wait_for_the_first_response_is_downtime_only_during_a_fault(stage: Stage, fault_began, downtime) -> None:
     stage.end("answered")
