@@ -54,8 +54,10 @@ def _of_streams(unit: Unit, read: Callable[[WebSockets], float]) -> _Metric:
     return _Metric(unit, lambda run: read(run.streams) if run.streams else None, "no response was an event stream")
 
 
-LOCK_KEY, LOCK_SECONDS = "migration_lock", 10.0
-"""The longest wait of a request for a migration's lock, and its implied limit."""
+LOCK_KEY = "migration_lock"
+"""The longest wait of a request for a migration's lock."""
+LOCK_SECONDS = 10.0
+"""The implied limit of that wait."""
 ABANDONED_KEY = "abandoned"
 AUDIT_KEYS = {
     ABANDONED_KEY: "only the fixture `load` and `check` test the shutdown",
@@ -68,7 +70,7 @@ AUDIT_KEYS = {
     "schema_changes": "no database schema was compared",
     LOCK_KEY: "no database was watched during a migration",
     **{f"writes_{fate}": "no write was read back" for fate in ("lost", "late", "duplicated")},
-    **{f"dns_{each}": "no DNS watch ended during the load" for each in ("wrong", "stale", "incomplete", "gaps")},
+    **{f"dns_{fault}": "no DNS watch ended during the load" for fault in ("wrong", "stale", "incomplete", "gaps")},
     "failover": "no leader failover was timed during the load",
 }
 """The keys that audits measure, each with the reason why a run may lack it."""
@@ -140,7 +142,7 @@ class Budget:
         """Parse an option value such as `lost=0,p99=2s`. Raises BadBudget."""
         limits: dict[str, str] = {}
         for part in text.split(","):
-            name, equals, value = (each.strip() for each in part.partition("="))
+            name, equals, value = (piece.strip() for piece in part.partition("="))
             if not equals:
                 raise BadBudget(f"expected KEY=LIMIT[,KEY=LIMIT...] such as lost=0,p99=2s, not {part.strip()!r}")
             if _key(name) in limits:
@@ -160,17 +162,25 @@ class Budget:
         The `covered` keys have no implied limit, because another key counts the same failures.
         """
         audited = audited or {}
-        exceeded = {key: limit for key, limit in _IMPLIED.items() if audited.get(key, 0) > limit and key not in covered}
-        limits = {**self.limits, **exceeded, **self.limits} if self.limits else {}
         return [
             Verdict(key, limit, audited.get(key, _metric(key).read(ledger)), _metric(key).missing)
-            for key, limit in limits.items()
+            for key, limit in self._limits_for(audited, covered).items()
         ]
 
     def allows(self, audited: Mapping[str, float], covered: Container[str]) -> bool:
         """Whether the metrics of some audits are within their limits, as `judge` will find them."""
-        limits = {key: limit for key, limit in _IMPLIED.items() if key not in covered} | dict(self.limits)
-        return not self.limits or all(value <= limits.get(key, value) for key, value in audited.items())
+        limits = self._limits_for(audited, covered)
+        return all(audited[key] <= limit for key, limit in limits.items() if key in audited)
+
+    def _limits_for(self, audited: Mapping[str, float], covered: Container[str]) -> dict[str, float]:
+        """Return the budget's own limits, followed by the implied ones that these metrics exceed."""
+        if not self.limits:
+            return {}
+        limits = dict(self.limits)
+        for key, limit in _IMPLIED.items():
+            if key not in covered and audited.get(key, 0) > limit:
+                limits.setdefault(key, limit)
+        return limits
 
     def __str__(self) -> str:
         return ", ".join(f"{key}={format_figure(limit, _metric(key).unit)}" for key, limit in self.limits.items())

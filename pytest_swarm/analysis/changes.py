@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from pytest_swarm.analysis.differences import FACTOR, Code, Difference, ResponseBaseline, difference
+from pytest_swarm.analysis.differences import FACTOR, Difference, DifferenceCode, ResponseBaseline, difference
 from pytest_swarm.analysis.json_values import changed_values
 from pytest_swarm.analysis.kinds import MISSING_ASSET, NOT_JUDGED
 from pytest_swarm.analysis.rejections import with_rejections
@@ -50,7 +50,7 @@ class Change:
     @property
     def is_deploy_evidence(self) -> bool:
         """Whether the difference indicates a deploy. JSON values and latency also change without one."""
-        return self.difference.code not in (Code.VALUE, Code.HASHED_VALUE, Code.SLOWER)
+        return self.difference.code not in (DifferenceCode.VALUE, DifferenceCode.HASHED_VALUE, DifferenceCode.SLOWER)
 
     def __str__(self) -> str:
         path = f"{self.path} (and {self.others} more)" if self.others else self.path
@@ -66,7 +66,7 @@ class Reclassified(NamedTuple):
     is_loss: bool
 
 
-class _Endpoint:
+class _EndpointResponses:
     """The responses of one endpoint since the change, in the order of their requests, and how each one differs."""
 
     def __init__(self, before: Records, status_only: bool) -> None:
@@ -102,14 +102,14 @@ class _Endpoint:
             yield Reclassified(self.after[-1], new, True)
         elif self._is_significant(new, positions):
             self._confirmed[new] = len(positions)
-            yield from (Reclassified(self.after[each], new, True) for each in positions)
+            yield from (Reclassified(self.after[position], new, True) for position in positions)
 
     def _pop(self) -> Iterator[Reclassified]:
         if (new := self._differences.pop()) and new.error:
             positions = self._suspects[new]
             if self._confirmed.get(new) == len(positions):
                 del self._confirmed[new]
-                yield from (Reclassified(self.after[each], new, False) for each in positions)
+                yield from (Reclassified(self.after[position], new, False) for position in positions)
             elif new in self._confirmed:
                 yield Reclassified(self.after[-1], new, False)
             positions.pop()
@@ -117,19 +117,20 @@ class _Endpoint:
 
     def _is_significant(self, new: Difference, positions: Sequence[int]) -> bool:
         # Only a request that sent cookies can have one replaced.
-        comparable = self._baseline.with_cookies if new.code is Code.COOKIE else self._baseline.count
+        comparable = self._baseline.with_cookies if new.code is DifferenceCode.COOKIE else self._baseline.count
         count = len(positions)
         return count >= _MIN_COUNT and is_significant(count, positions[-1] - positions[0] + 1, comparable)
 
     def _changed_values(self) -> Mapping[Hashable, Difference]:
         """Return the differences in JSON values, by document. Equal documents are compared only once."""
-        examples = {_document(each): each for each in self.after if each.values}
+        examples = {_document(record): record for record in self.after if record.values}
         found = changed_values(self.before, list(examples.values()))
-        return {key: found[each.request_id] for key, each in examples.items() if each.request_id in found}
+        return {key: found[example.request_id] for key, example in examples.items() if example.request_id in found}
 
     def changes(self, ended: float) -> Iterator[Change]:
         """Yield the significant differences that are not losses. `ended` is the end of the last operation."""
-        after, by_value = self.after, self._changed_values()
+        after = self.after
+        by_value = self._changed_values()
         found: dict[Difference, array[int]] = defaultdict(lambda: array("L"))
         for position, new in enumerate(self._differences):
             if new is None and by_value:
@@ -139,35 +140,39 @@ class _Endpoint:
         settled = bisect.bisect_left(after, min(ended, after[-1].scheduled), key=_scheduled)
         final = [after[at] for at in range(settled, len(after)) if self._differences[at] not in self._confirmed]
         affected: dict[Difference, Records] = {
-            new: [after[each] for each in positions]
+            new: [after[position] for position in positions]
             for new, positions in found.items()
             if self._is_significant(new, positions)
         }
-        affected[Difference(Code.SLOWER)] = _if_slower(self.before, final)
+        affected[Difference(DifferenceCode.SLOWER)] = _if_slower(self.before, final)
         for new, records in affected.items():
-            if good := [each for each in records if each.request_class == ANSWERED]:
-                late = sum(each.scheduled >= after[settled].scheduled for each in good)
+            if good := [record for record in records if record.request_class == ANSWERED]:
+                late = sum(record.scheduled >= after[settled].scheduled for record in good)
                 yield Change(common_path(good), new, len(good), good[0].scheduled, 0 < len(final) == late)
 
 
-class Comparison:
+class ResponseComparison:
     """Compares responses with those that ended before a change `began`. They may be added all at once, or in parts."""
 
     def __init__(self, records: Records, began: float, status_only: bool = False) -> None:
         self._began = began
-        self._endpoints = {key: _Endpoint(before, status_only) for key, before in baselines_of(records, began).items()}
+        self._endpoints = {
+            key: _EndpointResponses(before, status_only) for key, before in baselines_of(records, began).items()
+        }
 
     def add(self, records: Records) -> Iterator[Reclassified]:
         """Add responses, and yield how that reclassifies them and earlier ones, in order. Must be consumed."""
-        for key, responses in _by_endpoint(each for each in records if each.finished >= self._began).items():
+        for key, responses in _by_endpoint(record for record in records if record.finished >= self._began).items():
             if key in self._endpoints:
                 yield from self._endpoints[key].add(responses)
 
     def changes(self, ended: float) -> tuple[Change, ...]:
         changes: dict[Difference, list[Change]] = defaultdict(list)
-        for change in (each for one in self._endpoints.values() if one.after for each in one.changes(ended)):
-            changes[change.difference].append(change)
-        return tuple(sorted(map(_merge_paths, changes.values()), key=lambda each: each.first))
+        for endpoint in self._endpoints.values():
+            if endpoint.after:
+                for change in endpoint.changes(ended):
+                    changes[change.difference].append(change)
+        return tuple(sorted(map(_merge_paths, changes.values()), key=lambda change: change.first))
 
 
 def compare(
@@ -175,11 +180,11 @@ def compare(
 ) -> tuple[Records, tuple[Change, ...]]:
     """Return the records with new sign-outs, error pages and browser rejections as losses, and the other changes."""
     records = records if status_only else with_rejections(records, began)
-    comparison = Comparison(records, began, status_only)
+    comparison = ResponseComparison(records, began, status_only)
     # Added all at once, no response ceases to be a loss.
-    lost = {id(each.record): each.difference for each in comparison.add(records)}
+    lost = {id(found.record): found.difference for found in comparison.add(records)}
     if lost:
-        records = [_as_loss(each, lost[id(each)]) if id(each) in lost else each for each in records]
+        records = [_as_loss(record, lost[id(record)]) if id(record) in lost else record for record in records]
     return records, comparison.changes(ended)
 
 
@@ -188,7 +193,7 @@ def endpoint_of(record: ClientRecord) -> Endpoint:
 
 
 def baselines_of(records: Records, began: float) -> Mapping[Endpoint, Records]:
-    return _by_endpoint(each for each in records if each.finished < began and each.request_class == ANSWERED)
+    return _by_endpoint(record for record in records if record.finished < began and record.request_class == ANSWERED)
 
 
 def _by_endpoint(records: Iterable[ClientRecord]) -> Mapping[Endpoint, Records]:
@@ -205,10 +210,11 @@ def _document(record: ClientRecord) -> Hashable:
 
 def _if_slower(before: Records, final: Records) -> Records:
     """Return the final successful responses if their median latency rose enough for users to notice."""
-    good = [each for each in final if each.request_class == ANSWERED]
-    if min(len(before), len(good)) < _MIN_LATENCY_SAMPLES or not all(each.timed for each in (*before, *good)):
+    good = [record for record in final if record.request_class == ANSWERED]
+    if min(len(before), len(good)) < _MIN_LATENCY_SAMPLES or not all(record.timed for record in (*before, *good)):
         return ()
-    old, new = (statistics.median(each.seconds for each in sample) for sample in (before, good))
+    old = statistics.median(record.seconds for record in before)
+    new = statistics.median(record.seconds for record in good)
     return good if new > max(FACTOR * old, old + _NOTICEABLE_SECONDS) else ()
 
 
@@ -218,31 +224,36 @@ def _as_loss(record: ClientRecord, new: Difference) -> ClientRecord:
 
 def common_path(records: Records) -> str:
     """Return the path of requests to one endpoint, with ids masked if they differ."""
-    return records[0].path if len({each.path for each in records}) == 1 else path_without_ids(records[0].path)
+    return records[0].path if len({record.path for record in records}) == 1 else path_without_ids(records[0].path)
 
 
 def _merge_paths(changes: Sequence[Change]) -> Change:
-    first = min(changes, key=lambda each: each.first)
-    count, is_lasting = sum(each.count for each in changes), all(each.is_lasting for each in changes)
+    first = min(changes, key=lambda change: change.first)
+    count = sum(change.count for change in changes)
+    is_lasting = all(change.is_lasting for change in changes)
     return dataclasses.replace(first, count=count, is_lasting=is_lasting, others=len(changes) - 1)
 
 
 def without_broken_links(records: Records, began: float) -> tuple[Records, list[str]]:
     """Drop the requests for assets that were already missing before the change, and return notes that list them."""
-    broken = dict.fromkeys(each.path for each in records if each.finished < began and each.error in MISSING_ASSET)
+    broken = dict.fromkeys(
+        record.path for record in records if record.finished < began and record.error in MISSING_ASSET
+    )
     # A page with many assets is not checked completely before the change begins.
     unavailable = {
-        each.path: each.status
-        for each in records
-        if each.is_baseline and each.path not in broken and (each.error in MISSING_ASSET or _is_client_error(each))
+        record.path: record.status
+        for record in records
+        if record.is_baseline
+        and record.path not in broken
+        and (record.error in MISSING_ASSET or _is_client_error(record))
     }
     if not (broken or unavailable):
         return records, []
     counted = [
-        each
-        for each in records
-        if not (each.error in MISSING_ASSET and each.path in broken)
-        and not (each.request_class == HTTP_ERROR and unavailable.get(each.path, 0) == each.status)
+        record
+        for record in records
+        if not (record.error in MISSING_ASSET and record.path in broken)
+        and not (record.request_class == HTTP_ERROR and unavailable.get(record.path, 0) == record.status)
     ]
     notes = [("already missing before the change", broken), ("unavailable since the first request", unavailable)]
     return counted, [f"{label}, and not counted: {format_paths(list(paths))}" for label, paths in notes if paths]

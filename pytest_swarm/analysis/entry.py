@@ -105,7 +105,8 @@ class Entry(msgspec.Struct, frozen=True, gc=False):
     @property
     def route(self) -> str:
         """The target of the request and, if known, its connection."""
-        record, target = self.record, f"to {self.record.target}"
+        record = self.record
+        target = f"to {self.record.target}"
         if record.reused is None:
             return target
         if record.connection is None:
@@ -130,4 +131,4 @@ class Entry(msgspec.Struct, frozen=True, gc=False):
 
 
 def _tasks(sources: Sequence[ServerEvent | TaskPlace]) -> str:
-    return " and ".join(f"task {each.task} at node {each.node}" for each in sources)
+    return " and ".join(f"task {source.task} at node {source.node}" for source in sources)

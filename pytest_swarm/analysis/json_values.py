@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from pytest_swarm.analysis.differences import Code, Difference, quote_keys
+from pytest_swarm.analysis.differences import Difference, DifferenceCode, quote_keys
 from swarm_loadgen.record import ANSWERED, ClientRecord
 
 _LITERAL = "="  # marks an item of `ClientRecord.values` that is a value, not a hash
@@ -19,7 +19,7 @@ Document = tuple[tuple[str, ...], str]
 
 def changed_values(before: Sequence[ClientRecord], after: Sequence[ClientRecord]) -> Mapping[str, Difference]:
     """Return the differences of the responses after the change, by request id."""
-    baseline = [set(_items(each)) for each in set(_documents(before).values())]
+    baseline = [set(_items(document)) for document in set(_documents(before).values())]
     constants = {key: value for key, value in (set.intersection(*baseline) if baseline else ()) if value}
     if not constants:
         return {}
@@ -29,9 +29,10 @@ def changed_values(before: Sequence[ClientRecord], after: Sequence[ClientRecord]
         for document in set(later.values())
     }
     hashes = defaultdict(set)
-    for key, value in (item for values in changed.values() for item in values.items()):
-        if not value.startswith(_LITERAL):
-            hashes[key].add(value)
+    for changed_values in changed.values():
+        for key, value in changed_values.items():
+            if not value.startswith(_LITERAL):
+                hashes[key].add(value)
     # A deploy changes a value once. A hashed value that keeps changing is a slow clock or counter, and is ignored.
     ticking = {key for key, values in hashes.items() if len(values) > 1}
     differences = {
@@ -43,11 +44,11 @@ def changed_values(before: Sequence[ClientRecord], after: Sequence[ClientRecord]
 
 
 def _documents(records: Iterable[ClientRecord]) -> Mapping[str, Document]:
-    good = (each for each in records if each.request_class == ANSWERED)
+    good = (record for record in records if record.request_class == ANSWERED)
     return {
-        each.request_id: (each.shape.keys, each.values)
-        for each in good
-        if each.values and each.shape and each.shape.keys
+        record.request_id: (record.shape.keys, record.values)
+        for record in good
+        if record.values and record.shape and record.shape.keys
     }
 
 
@@ -59,7 +60,7 @@ def _items(document: Document) -> Iterator[tuple[str, str]]:
 def _difference(keys: Sequence[str], values: Mapping[str, str], constants: Mapping[str, str]) -> Difference:
     shown = next((key for key in keys if values[key].startswith(_LITERAL)), None)
     if shown is None:
-        return Difference(Code.HASHED_VALUE, (quote_keys(keys),))
+        return Difference(DifferenceCode.HASHED_VALUE, (quote_keys(keys),))
     before = f" instead of {constants[shown][1:]}" if constants[shown].startswith(_LITERAL) else ""
     others = f", and another value in {quote_keys([key for key in keys if key != shown])}" if len(keys) > 1 else ""
-    return Difference(Code.VALUE, (values[shown][1:] + before, shown, others))
+    return Difference(DifferenceCode.VALUE, (values[shown][1:] + before, shown, others))

@@ -43,8 +43,8 @@ def _by_event(events: Sequence[ServerEvent]) -> tuple[tuple[ServerEvent, ...], t
     if len(events) == 2 and events[0].event == RECEIVED and events[1].event == FINISHED:
         return (events[0],), (events[1],)
     # A log line may be read twice, live and again at the end: equal events count once.
-    log = sorted(dict.fromkeys(events), key=lambda each: (each.time, each.task))
-    return tuple(each for each in log if each.event == RECEIVED), tuple(each for each in log if each.event == FINISHED)
+    log = sorted(dict.fromkeys(events), key=lambda event: (event.time, event.task))
+    return tuple(line for line in log if line.event == RECEIVED), tuple(line for line in log if line.event == FINISHED)
 
 
 def _events_by_record(records: Sequence[ClientRecord], log: Sequence[ServerEvent]) -> Iterator[Sequence[ServerEvent]]:
@@ -54,7 +54,8 @@ def _events_by_record(records: Sequence[ClientRecord], log: Sequence[ServerEvent
         if end < len(log):
             request_id = record.request_id
             while end < len(log) and log[end].request_id <= request_id:
-                start += log[end].request_id < request_id
+                if log[end].request_id < request_id:
+                    start += 1
                 end += 1
         yield log[start:end]
         start = end

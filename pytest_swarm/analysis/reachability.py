@@ -15,7 +15,7 @@ GATEWAY_STATUSES = (502, 503, 504)
 
 
 @dataclasses.dataclass(frozen=True)
-class Arrivals:
+class PacketCount:
     """The packets that arrived at a service's tasks while this many requests were sent."""
 
     requests: int
@@ -30,13 +30,13 @@ class Arrivals:
 
 
 @dataclasses.dataclass(frozen=True)
-class Route:
+class ServiceRoute:
     """How requests reach the updated service."""
 
     service: str
     proxy: str = ""
     """The service in front of it, which may respond without forwarding."""
-    arrivals: Arrivals | None = None
+    arrivals: PacketCount | None = None
     """None if packets could not be counted."""
     has_stale_upstreams: bool | None = False
     """Whether the proxy still sent requests to stopped tasks at the end; None if unknown."""
@@ -49,11 +49,12 @@ class Route:
     """Whether requests were lost because a caller sent them to a stopped task, so that the new ones got none."""
 
 
-def route_findings(ledger: Ledger, operations: Iterable[Operation], route: Route) -> Iterator[RunFinding]:
+def route_findings(ledger: Ledger, operations: Iterable[Operation], route: ServiceRoute) -> Iterator[RunFinding]:
     """Yield the reasons why the losses of a run, or their absence, may not be those of the update."""
-    service, reached = route.service, is_reached(ledger, route)
-    updates = [each for each in operations if each.name == "update"]
-    if updates and not any(each.replacements or each.images for each in updates):
+    service = route.service
+    reached = is_reached(ledger, route)
+    updates = [operation for operation in operations if operation.name == "update"]
+    if updates and not any(update.replacements or update.images for update in updates):
         yield Code.NO_TASK_REPLACED()
     if reached is False and route.arrivals is not None and not route.arrivals.listens:
         if not route.reads_back:
@@ -79,13 +80,13 @@ def saw_change(ledger: Ledger, operations: Iterable[Operation], task_changes: It
     """Whether anything changed after the warm-up. Tasks and versions also show a change that another client made."""
     return (
         # Scaling counts only by its task changes, because the service may already have had that many replicas.
-        any(not each.name.startswith("scale ") for each in operations)
+        any(not operation.name.startswith("scale ") for operation in operations)
         or any(time > ledger.untouched_until for time in task_changes)
         or len(ledger.versions) > 1
     )
 
 
-def is_reached(ledger: Ledger, route: Route) -> bool | None:
+def is_reached(ledger: Ledger, route: ServiceRoute) -> bool | None:
     """Whether requests reached the service, by its log, its responses or its packet counts; None if unknown."""
     has_gateway_errors = any(entry.record.status in GATEWAY_STATUSES for entry in ledger.losses)
     if not route.proxy or ledger.is_logged or len(ledger.versions) > 1 or has_gateway_errors or route.has_stale_address:

@@ -31,7 +31,8 @@ _MIN_PER_ENDPOINT = 20  # endpoints with fewer responses are pooled: a Locust fi
 _MAX_SAMPLES = 3000  # more add no certainty, so a longer run is subsampled
 _MARGIN = 3.0  # the lead in log-likelihood that a hypothesis needs over every other
 _BACKGROUND_RATE = 0.01  # the failure rate of a task that a hypothesis considers healthy
-_MIN_RATE, _MAX_RATE = 0.05, 0.99
+_MIN_RATE = 0.05
+_MAX_RATE = 0.99
 _IN_FLIGHT_SECONDS = 1.0  # how far from a migration a request may start and still be affected by its locks
 _WARM_UP_SECONDS = (1.0, 2.0, 4.0, 8.0, 16.0, 32.0)
 _OVERLOAD_STATUSES = (429, 503, 504)
@@ -56,7 +57,7 @@ class VersionChange(NamedTuple):
         return self.migrations[0] if self.migrations else self.operation
 
 
-class _Sample(NamedTuple):
+class _Response(NamedTuple):
     moment: float
     has_failed: bool
     candidates: Sequence[TaskLifetime]
@@ -81,13 +82,15 @@ def skew_causes(ledger: Ledger, tasks: Sequence[TaskLifetime], facts: ServiceFac
         signed_out = Cause.SESSION_GONE if facts.has_session else Cause.UNEXPLAINED
     by_error = {SIGNED_OUT: signed_out, **dict.fromkeys(MISSING_ASSET, Cause.FILE_UNKNOWN)}
     causes = {
-        each.record.request_id: by_error[each.record.error] for each in ledger.losses if each.record.error in by_error
+        entry.record.request_id: by_error[entry.record.error]
+        for entry in ledger.losses
+        if entry.record.error in by_error
     }
     for change in version_changes(ledger, tasks):
         for entries in _by_endpoint(ledger, change, facts):
-            lost = [each for each in entries if each.is_lost and each.record.scheduled >= change.first.started]
+            lost = [entry for entry in entries if entry.is_lost and entry.record.scheduled >= change.first.started]
             if len(lost) >= _MIN_FAILURES and (cause := _most_likely_cause(entries, change)):
-                causes |= {each.record.request_id: cause for each in lost}
+                causes |= {entry.record.request_id: cause for entry in lost}
     return causes
 
 
@@ -97,9 +100,14 @@ def is_migration(operation: Operation) -> bool:
 
 def version_changes(ledger: Ledger, tasks: Sequence[TaskLifetime]) -> Iterator[VersionChange]:
     """Yield each image change that started new tasks or followed a migration, in order."""
-    distinct = {each for phase in ledger.phases for each in phase.operations if each.images or is_migration(each)}
+    distinct = {
+        operation
+        for phase in ledger.phases
+        for operation in phase.operations
+        if operation.images or is_migration(operation)
+    }
     steps: list[list[Operation]] = []
-    for operation in sorted(distinct, key=lambda each: each.started):
+    for operation in sorted(distinct, key=lambda operation: operation.started):
         if steps and is_migration(steps[-1][-1]):
             steps[-1].append(operation)
         else:
@@ -107,7 +115,9 @@ def version_changes(ledger: Ledger, tasks: Sequence[TaskLifetime]) -> Iterator[V
     seen: set[str] = set()
     since = -math.inf
     for step, following in itertools.zip_longest(steps, steps[1:]):
-        operation, began, until = step[-1], step[0].started, following[0].started if following else math.inf
+        operation = step[-1]
+        began = step[0].started
+        until = following[0].started if following else math.inf
         migrations = tuple(filter(is_migration, step))
         old = [task for task in tasks if task.since < operation.started and began < task.finished]
         new = [task for task in tasks if operation.started <= task.since < until and operation.images]
@@ -119,9 +129,10 @@ def version_changes(ledger: Ledger, tasks: Sequence[TaskLifetime]) -> Iterator[V
 
 
 def describe_first_failure(entries: Iterable[Entry], changes: Sequence[VersionChange]) -> str:
-    entry = min(entries, key=lambda each: each.record.scheduled)
-    record, shape = entry.record, entry.record.shape
-    change = next((each for each in reversed(changes) if each.first.started <= record.finished), None)
+    entry = min(entries, key=lambda failure: failure.record.scheduled)
+    record = entry.record
+    shape = entry.record.shape
+    change = next((change for change in reversed(changes) if change.first.started <= record.finished), None)
     if record.status is None or change is None:
         return ""
     images = change.operation.images
@@ -152,15 +163,16 @@ def _by_endpoint(ledger: Ledger, change: VersionChange, facts: ServiceFacts) -> 
 
 def _most_likely_cause(entries: Sequence[Entry], change: VersionChange) -> Cause | None:
     """Return None if warm-up or shutdown explains the failures equally well."""
-    tasks, step = [*change.old, *change.new], math.ceil(len(entries) / _MAX_SAMPLES)
+    tasks = [*change.old, *change.new]
+    step = math.ceil(len(entries) / _MAX_SAMPLES)
     samples = [
-        _Sample(entry.record.scheduled, entry.is_lost, _candidates(entry, tasks), entry.record.finished)
+        _Response(entry.record.scheduled, entry.is_lost, _candidates(entry, tasks), entry.record.finished)
         for entry in entries[::step]
     ]
-    failures = [each.moment for each in samples if each.has_failed]
+    failures = [sample.moment for sample in samples if sample.has_failed]
     if not failures:
         return None
-    last = max(each.moment for each in samples)
+    last = max(sample.moment for sample in samples)
     if cause := _caused_by_migration(samples, change):
         return cause
     if not change.new:
@@ -168,7 +180,8 @@ def _most_likely_cause(entries: Sequence[Entry], change: VersionChange) -> Cause
     fits: dict[Cause | None, float] = defaultdict(lambda: -math.inf)
     for hypothesis in _hypotheses(change, min(failures), max(failures), last):
         fits[hypothesis.cause] = max(fits[hypothesis.cause], _log_likelihood(samples, hypothesis))
-    own_fit, lifecycle_fit = fits.pop(Cause.OWN_FAILURE), fits.pop(None)
+    own_fit = fits.pop(Cause.OWN_FAILURE)
+    lifecycle_fit = fits.pop(None)
     (cause, fit), (runner_up, runner_up_fit), *_ = sorted(fits.items(), key=lambda item: -item[1])
     is_close = fit < runner_up_fit + _MARGIN
     if is_close and {cause, runner_up} <= _WHILE_BOTH_RAN:
@@ -186,40 +199,42 @@ def _most_likely_cause(entries: Sequence[Entry], change: VersionChange) -> Cause
     return Cause.OVERLOADED if cause is Cause.VERSIONS_CLASH and _looks_overloaded(entries) else cause
 
 
-def _caused_by_migration(samples: Sequence[_Sample], change: VersionChange) -> Cause | None:
+def _caused_by_migration(samples: Sequence[_Response], change: VersionChange) -> Cause | None:
     """Explain failures that began between the start of a migration and the first replacement of a task.
 
     Returns None if they began later, or if the hypotheses about the new version have to decide.
     """
     if not change.migrations:
         return None
-    began, ended = change.migrations[0].started, change.migrations[-1].finished
+    began = change.migrations[0].started
+    ended = change.migrations[-1].finished
     starts = [task.started - task.near for task in change.new]
     replacing = min([*starts, *(task.left_service - task.near for task in change.old)])
-    alone = [each for each in samples if began - _IN_FLIGHT_SECONDS <= each.moment < replacing]
-    if not any(each.has_failed for each in alone):
+    alone = [sample for sample in samples if began - _IN_FLIGHT_SECONDS <= sample.moment < replacing]
+    if not any(sample.has_failed for sample in alone):
         return None
-    before = [each for each in samples if each.moment < began - _IN_FLIGHT_SECONDS]
-    migrated = [each for each in alone if each.moment >= ended]
+    before = [sample for sample in samples if sample.moment < began - _IN_FLIGHT_SECONDS]
+    migrated = [sample for sample in alone if sample.moment >= ended]
     if _failure_rate(before) > _failure_rate(alone) / 4:
         return Cause.OWN_FAILURE
-    if migrated and not any(each.has_failed and each.moment >= ended + _IN_FLIGHT_SECONDS for each in samples):
+    if migrated and not any(sample.has_failed and sample.moment >= ended + _IN_FLIGHT_SECONDS for sample in samples):
         return Cause.DURING_MIGRATION
-    if change.new and not any(each.has_failed for each in migrated) and len(migrated) >= _MIN_FAILURES:
+    if change.new and not any(sample.has_failed for sample in migrated) and len(migrated) >= _MIN_FAILURES:
         return None
     old_ended = max(task.finished + task.near for task in change.old)
-    only_new = [each for each in samples if each.moment > old_ended]
+    only_new = [sample for sample in samples if sample.moment > old_ended]
     is_new_broken = _failure_rate(only_new) > _failure_rate(migrated or alone) / 2
     return Cause.BOTH_VERSIONS_BROKEN if is_new_broken else Cause.OLD_VERSION_MIGRATED
 
 
-def _failure_rate(samples: Sequence[_Sample]) -> float:
-    return sum(each.has_failed for each in samples) / max(len(samples), 1)
+def _failure_rate(samples: Sequence[_Response]) -> float:
+    return sum(sample.has_failed for sample in samples) / max(len(samples), 1)
 
 
 def _hypotheses(change: VersionChange, first_failure: float, last_failure: float, last: float) -> Iterator[_Hypothesis]:
     """`last` is the time of the last response."""
-    old, new = {task.task for task in change.old}, {task.task for task in change.new}
+    old = {task.task for task in change.old}
+    new = {task.task for task in change.new}
     began = max(first_failure, min(task.since - task.near for task in change.new))
     old_ended = max(task.finished + task.near for task in change.old)
     ended = min(last_failure, old_ended)
@@ -227,8 +242,10 @@ def _hypotheses(change: VersionChange, first_failure: float, last_failure: float
         old_fails = new_fails_early = Cause.VERSIONS_CLASH
         new_fails = both_fail = Cause.NO_WAY_BACK
     else:
-        old_fails, new_fails_early = Cause.OLD_VERSION_BROKEN, Cause.NEW_VERSION_TOO_EARLY
-        new_fails, both_fail = Cause.NEW_VERSION_BROKEN, Cause.BOTH_VERSIONS_BROKEN
+        old_fails = Cause.OLD_VERSION_BROKEN
+        new_fails_early = Cause.NEW_VERSION_TOO_EARLY
+        new_fails = Cause.NEW_VERSION_BROKEN
+        both_fail = Cause.BOTH_VERSIONS_BROKEN
     yield _Hypothesis(old_fails, lambda task, moment: task.task in old and moment >= began)
     # If both versions ran until the end, as in a paused update, failures cannot be tied to their overlap.
     if old_ended < last:
@@ -263,15 +280,17 @@ def _warm_up(task_ids: Collection[str], seconds: float, since: float) -> _Hypoth
     return _Hypothesis(None, lambda task, moment: task.task in task_ids and since <= moment <= task.started + seconds)
 
 
-def _log_likelihood(samples: Sequence[_Sample], hypothesis: _Hypothesis) -> float:
+def _log_likelihood(samples: Sequence[_Response], hypothesis: _Hypothesis) -> float:
     shares = [_failing_share(sample, hypothesis) for sample in samples]
-    observed_rate = sum(each.has_failed for each in samples) / max(sum(shares), 1.0)
+    observed_rate = sum(sample.has_failed for sample in samples) / max(sum(shares), 1.0)
     rate = hypothesis.rate or min(max(observed_rate, _MIN_RATE), _MAX_RATE)
     chances = (rate * share + _BACKGROUND_RATE * (1 - share) for share in shares)
-    return sum(math.log(p if each.has_failed else 1 - p) for each, p in zip(samples, chances, strict=True))
+    return sum(
+        math.log(chance if sample.has_failed else 1 - chance) for sample, chance in zip(samples, chances, strict=True)
+    )
 
 
-def _failing_share(sample: _Sample, hypothesis: _Hypothesis) -> float:
+def _failing_share(sample: _Response, hypothesis: _Hypothesis) -> float:
     """Return the share of the sample's candidate tasks that the hypothesis expects to fail."""
     moment = sample.ended if hypothesis.applies_at_end else sample.moment
     return sum(hypothesis.fails(task, moment) for task in sample.candidates) / len(sample.candidates)
@@ -279,7 +298,7 @@ def _failing_share(sample: _Sample, hypothesis: _Hypothesis) -> float:
 
 def _candidates(entry: Entry, tasks: Sequence[TaskLifetime]) -> Sequence[TaskLifetime]:
     return (
-        _first_recipient(entry, tasks) or [each for each in tasks if each.may_serve_at(entry.record.scheduled)] or tasks
+        _first_recipient(entry, tasks) or [task for task in tasks if task.may_serve_at(entry.record.scheduled)] or tasks
     )
 
 
@@ -289,8 +308,8 @@ def _first_recipient(entry: Entry, tasks: Sequence[TaskLifetime]) -> Sequence[Ta
 
 
 def _looks_overloaded(entries: Sequence[Entry]) -> bool:
-    failed = [each.record for each in entries if each.is_lost]
-    usual_latency = statistics.median([each.record.seconds for each in entries if not each.is_lost] or [0.0])
+    failed = [entry.record for entry in entries if entry.is_lost]
+    usual_latency = statistics.median([entry.record.seconds for entry in entries if not entry.is_lost] or [0.0])
     is_reported = 2 * sum(map(_reports_overload, failed)) > len(failed)
     return is_reported or statistics.median(record.seconds for record in failed) > 3 * usual_latency + 0.5
 

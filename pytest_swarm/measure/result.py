@@ -6,8 +6,6 @@ import dataclasses
 from collections.abc import Sequence
 from pathlib import Path
 
-from msgspec import structs
-
 from pytest_swarm.analysis import loss_groups
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release import VersionNames
@@ -50,6 +48,8 @@ class MeasureConfig:
     """Whether the shutdown check follows, which then judges the key `abandoned`."""
     explainers: Sequence[Explainer] = ()
     """What the optional checks contribute to the verdict."""
+    expect_change: bool = False
+    """Whether a run on a service that meets a budget is unproven if nothing changed."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -105,7 +105,7 @@ class Result:
 
     @property
     def broken(self) -> list[Verdict]:
-        return [each for each in self.verdicts if not each.is_kept]
+        return [limit for limit in self.verdicts if not limit.is_kept]
 
     @property
     def explainers(self) -> list[Explainer]:
@@ -113,7 +113,7 @@ class Result:
 
     def messages(self, *severities: str) -> list[str]:
         """Return the messages of the findings with these severities."""
-        return [str(each) for each in self.findings if each.severity in severities]
+        return [str(finding) for finding in self.findings if finding.severity in severities]
 
     def verdict(self, dialect: Dialect = KEYWORDS) -> str:
         """Return one line with what the run proves, or why it proves nothing."""
@@ -123,41 +123,37 @@ class Result:
 
     def explain(self, dialect: Dialect = KEYWORDS) -> str:
         """Return the verdict, each problem with its evidence and fix, the counts, and the first lost requests."""
-        (conclusion, problems), ledger = verdict_of(self, dialect), self.ledger
-        doubts = [each for each in self.findings if each.severity in (Severity.INVALID, Severity.UNPROVEN)]
+        conclusion, problems = verdict_of(self, dialect)
+        ledger = self.ledger
+        doubts = [finding for finding in self.findings if finding.severity in (Severity.INVALID, Severity.UNPROVEN)]
         # The first line has the doubts.
-        shown = [each for each in problems if each.fix or each.code not in {one.code for one in doubts}]
-        examples = [each for group in loss_groups.group_losses(ledger.losses) for each in group.examples]
+        shown = [problem for problem in problems if problem.fix or problem.code not in {doubt.code for doubt in doubts}]
+        examples = [example for group in loss_groups.group_losses(ledger.losses) for example in group.examples]
         details = [conclusion.subject, ledger.sum_line(), str(self.control), *examples[:_EXAMPLES]]
         return explanation(verdict(ledger, doubts).render(dialect), conclusion, shown, filter(None, details))
 
 
 def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome) -> Result:
     """Check an observation against the guards and the budget."""
-    ledger, expected = observed.ledger, observed.expected
-    findings = [*violations(ledger, expected), *blind_spots(ledger, expected)] if expected else []
-    findings += observed.findings
-    findings += [Code.BROKEN_ASSETS(assets=each) for each in ledger.broken_links]
-    findings += [Code.NOT_CHECKED(limit=each) for each in ledger.caveats]
-    denials = list(not_judged(ledger))
-    findings += [each for each in denials if each.severity is Severity.CAVEAT]
+    ledger = observed.ledger
+    expected = observed.expected
     audits = observed.audits.merged(change.audits)
-    if config.names and audits.release:
-        audits = structs.replace(audits, release=structs.replace(audits.release, names=config.names))
-        change = dataclasses.replace(change, failure=config.names.apply(change.failure))
-    findings += [each for audit in audits.present().values() for each in audit.findings()]
-    if audits.release is not None:
-        findings = [audits.release.explaining(each) for each in findings]
-    verdicts = tuple(config.budget.judge(ledger, audits.metrics(), audits.skew.covered() if audits.skew else ()))
+    if config.names:
+        audits = audits.with_names(config.names)
+        change = dataclasses.replace(change, failure=audits.named(change.failure))
+    verdicts = tuple(config.budget.judge(ledger, audits.metrics(), audits.covered()))
     if config.tests_shutdown:
         verdicts = tuple(limit for limit in verdicts if limit.key != ABANDONED_KEY)
-    minor = [each for each in findings if each.severity not in (Severity.INVALID, Severity.UNPROVEN)]
+    denials = list(not_judged(ledger))
+    findings = audits.findings(_findings_of_load(observed, denials))
+    minor = [finding for finding in findings if finding.severity not in (Severity.INVALID, Severity.UNPROVEN)]
     if change.cut_short:
         # Other reasons, such as a phase without requests, are only consequences of the early end.
         findings = [Code.CUT_SHORT(reason=change.cut_short), *minor]
-    elif findings == minor and all(each.is_kept for each in verdicts):
-        doubts = [each for each in denials if each not in minor]
-        doubts += [] if change.failure else audits.doubts()  # a failed step ends the run early
+    elif findings == minor and all(limit.is_kept for limit in verdicts):
+        doubts = [denial for denial in denials if denial not in minor]
+        if not change.failure:  # a failed step ends the run early
+            doubts += audits.doubts()
         findings += doubts[:1] or observed.findings_if_passing
     return Result(
         config=config,
@@ -174,3 +170,16 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
         address=observed.address,
         audits=audits,
     )
+
+
+def _findings_of_load(observed: Observation, denials: Sequence[RunFinding]) -> list[RunFinding]:
+    ledger = observed.ledger
+    findings: list[RunFinding] = []
+    if observed.expected:
+        findings += violations(ledger, observed.expected)
+        findings += blind_spots(ledger, observed.expected)
+    findings += observed.findings
+    findings += [Code.BROKEN_ASSETS(assets=assets) for assets in ledger.broken_links]
+    findings += [Code.NOT_CHECKED(limit=caveat) for caveat in ledger.caveats]
+    findings += [denial for denial in denials if denial.severity is Severity.CAVEAT]
+    return findings

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 from collections.abc import Callable
 
 from pytest_swarm.analysis.load_settings.routes import distinct_routes
@@ -66,18 +67,18 @@ class Series:
         body = None if workload.body is None else read_body(workload.body)
         sent = request_values(workload.headers, body, workload.path)
         in_read = request_values({}, None, workload.read_back or "")
-        in_routes = routes.secret_values([each.as_route(workload.request) for each in distinct_routes(workload.routes)])
+        in_routes = routes.secret_values(
+            [route.as_route(workload.request) for route in distinct_routes(workload.routes)]
+        )
         self.swarm.confidential.update(sent, in_routes, in_read, secret_values(workload.env.items()))
         if workload.locustfile is not None:
             # A custom locustfile runs in a fresh Locust process, as it would anywhere else.
             self._stop_prepared()
         # The previous load's process would take CPU time from this one.
         self._close_targets()
-        config = self._configure(f"load{len(self._targets) + 1}")
+        config = dataclasses.replace(self._configure(f"load{len(self._targets) + 1}"), expect_change=expect_change)
         prepared = None if self._targets else self._prepared
-        target = ServiceTarget(
-            self.swarm, service, config.name, through, prepared, expect_change=expect_change, schemas=self._schemas
-        )
+        target = ServiceTarget(self.swarm, service, config.name, through, prepared, schemas=self._schemas)
         self._targets.append(target)
         return Measurement(target, workload, config)
 
@@ -97,7 +98,8 @@ class Series:
             target.close()
 
     def _stop_prepared(self) -> None:
-        prepared, self._prepared = self._prepared, None
+        prepared = self._prepared
+        self._prepared = None
         if prepared is not None:
             prepared.stop()
 

@@ -20,7 +20,7 @@ from pytest_swarm.analysis.ledger import Ledger, balance
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation, images_in_service, split_into_phases, with_first_served
 from pytest_swarm.analysis.proxies import recognise, version_of
-from pytest_swarm.analysis.reachability import Route, route_findings, saw_change
+from pytest_swarm.analysis.reachability import ServiceRoute, route_findings, saw_change
 from pytest_swarm.analysis.stalls import migration_stalls
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
 from pytest_swarm.cluster.conditions import is_updating, was_updating_at
@@ -66,10 +66,7 @@ def cooldown_after(operations: Sequence[Operation], task_changes: Sequence[float
 
 
 class ServiceTarget:
-    """A service that receives requests directly, or `through` a proxy. `prepared` is a pre-started launcher.
-
-    With `expect_change`, a run that meets a budget is unproven if nothing changed.
-    """
+    """A service that receives requests directly, or `through` a proxy. `prepared` is a pre-started launcher."""
 
     def __init__(
         self,
@@ -79,7 +76,6 @@ class ServiceTarget:
         through: Service | None,
         prepared: Launcher | None = None,
         *,
-        expect_change: bool = False,
         schemas: SchemaSource | None = None,
     ) -> None:
         self.swarm = swarm
@@ -89,7 +85,6 @@ class ServiceTarget:
         self.run_id = f"{name}-{secrets.token_hex(6)}"
         self._name = name
         self._prepared = prepared
-        self._expect_change = expect_change
         self._schemas = schemas
         self._is_proxied = self.entrance is not service
         self._began = self._warmed_up = 0.0
@@ -102,13 +97,17 @@ class ServiceTarget:
     @property
     def operations(self) -> list[Operation]:
         """The operations and faults during the load, including faults that began earlier."""
-        return [each for each in self.swarm.operations[: self._operations_end] if each.finished > self._began]
+        return [
+            operation for operation in self.swarm.operations[: self._operations_end] if operation.finished > self._began
+        ]
 
     def start(self, workload: LoadSettings, config: MeasureConfig) -> None:
         __tracebackhide__ = True
-        swarm, service, progress = self.swarm, self.service, self.swarm.progress
-        self._workload, self._results = workload, config.results
-        self._needs_change = self._expect_change and bool(config.budget.limits)
+        swarm = self.swarm
+        service = self.service
+        self._workload = workload
+        self._results = config.results
+        self._needs_change = config.expect_change and bool(config.budget.limits)
         self._new_generator(config, self.run_id)
         spec = service.inspect()["Spec"]
         self.policy = update_policy(spec)
@@ -120,7 +119,8 @@ class ServiceTarget:
         # Behind a proxy, the client's connections end at the proxy.
         ports = [] if self._is_proxied else service.published_ports
         self._connections = ConnectionFollower(swarm, service, workload.port or ports[0]) if ports else None
-        self._began, self._earlier_orchestration = clock.now(), orchestration_of(swarm)
+        self._began = clock.now()
+        self._earlier_orchestration = orchestration_of(swarm)
         try:
             with self._timed("warm-up"):
                 self._generator.prepare()
@@ -137,7 +137,7 @@ class ServiceTarget:
             self._discard(error)
             raise
         self._warmed_up = clock.now()
-        progress.clear()
+        swarm.progress.clear()
         self._status.start()
         self._during_change.enter_context(self._timed("change"))
 
@@ -176,7 +176,8 @@ class ServiceTarget:
             self._discard(error)
 
     def close(self) -> None:
-        stopping, self._stopping = self._stopping, None
+        stopping = self._stopping
+        self._stopping = None
         if stopping is not None:
             stopping.result()
 
@@ -198,12 +199,18 @@ class ServiceTarget:
 
     def _changes_of_all_tasks(self) -> list[float]:
         """A test may change any of its services, such as the database behind the measured one."""
-        return [each.time for service in (self.service, *self.swarm.services) for each in service.transitions]
+        return [
+            transition.time for service in (self.service, *self.swarm.services) for transition in service.transitions
+        ]
 
     def _new_generator(self, config: MeasureConfig, run_id: str) -> None:
-        swarm, name, settings, files = self.swarm, self._name, self._workload, files_of(self.swarm, self._name)
+        swarm = self.swarm
+        name = self._name
+        settings = self._workload
+        files = files_of(swarm, name)
         targets = NodeTargets(swarm, self.entrance, settings.targets, settings.port)
-        prepared, self._prepared = self._prepared, None
+        prepared = self._prepared
+        self._prepared = None
         launcher = prepared or launcher_for(swarm, name, files, config.results, user_folder(settings))
         self._generator = LoadGenerator(
             targets, launcher, files, settings, run_id, config.results, is_prepared=prepared is not None
@@ -217,11 +224,14 @@ class ServiceTarget:
 
     def _avoid_overload(self, config: MeasureConfig) -> None:
         """Restart the load at lower rates until the service sustains it, if that is allowed. Raises Overloaded."""
-        first, restarts = None, 0
+        first = None
+        restarts = 0
         while overload := self._generator.overload():
             if self._workload.on_overload == "stop" or not overload.can_lower or restarts == _MAX_RESTARTS:
                 raise Overloaded(overload.message)
-            first, restarts, rate = first or overload, restarts + 1, overload.sustainable
+            first = first or overload
+            restarts += 1
+            rate = overload.sustainable
             self.swarm.progress(f"the load overloads the application: lowering its rate to {rate:g} per second")
             self._lowered = [Code.RATE_LOWERED(first=first.rate, rate=rate, symptom=first.symptom)]
             # The requests so far are discarded: their losses say nothing about the change.
@@ -247,18 +257,22 @@ class ServiceTarget:
         self._during_change.close()
         self._operations_end = len(self.swarm.operations)
 
-    def _cool_down(self) -> tuple[LoadOutput, Route]:
+    def _cool_down(self) -> tuple[LoadOutput, ServiceRoute]:
         """Let the load end. Behind a proxy, check meanwhile where the proxy sends the requests."""
-        swarm, service, is_local = self.swarm, self.service, has_local_network(self.swarm)
+        swarm = self.swarm
+        service = self.service
+        is_local = has_local_network(swarm)
         name = self._facts.name if is_local else service.deployment.name
         if not self._is_proxied:
-            task_changes = [each.time for each in service.transitions]
-            return self._generator.finish(cooldown_after(swarm.operations, task_changes, clock.now())), Route(name)
+            task_changes = [transition.time for transition in service.transitions]
+            return self._generator.finish(cooldown_after(swarm.operations, task_changes, clock.now())), ServiceRoute(
+                name
+            )
         arrivals = ArrivalCounter(swarm, service)
         arrivals.start()
         is_stale = wait_for_stale_upstreams(swarm, service, self._generator)
         output = self._generator.finish()
-        return output, Route(
+        return output, ServiceRoute(
             name,
             self.entrance.name,
             arrivals.finish(output.records),
@@ -315,21 +329,23 @@ class ServiceTarget:
         self._stopping = threads.submit(self._generator.stop)
         observers = threads.submit(self._observers.close)
         threads.shutdown(wait=False)
-        events = self._logs.finish([each.request_id for each in output.records if each.request_class == ANSWERED])
+        events = self._logs.finish([record.request_id for record in output.records if record.request_class == ANSWERED])
         observers.result()
         return events
 
     def _observe(
-        self, output: LoadOutput, events: Sequence[ServerEvent], route: Route, replay: ReplayAudit | None
+        self, output: LoadOutput, events: Sequence[ServerEvent], route: ServiceRoute, replay: ReplayAudit | None
     ) -> Observation:
-        records, operations, workload = output.records, self.operations, self._workload
-        started = min((each.scheduled for each in records), default=clock.now())
-        finished = max((each.finished for each in records), default=started)
+        records = output.records
+        operations = self.operations
+        workload = self._workload
+        started = min((record.scheduled for record in records), default=clock.now())
+        finished = max((record.finished for record in records), default=started)
         phases = split_into_phases(started, finished, with_first_served(operations, first_served(events)))
         led_to = self._connections.tasks_of(records) if self._connections is not None else {}
         ledger = balance(records, events, phases, output.requested, led_to, workload.rules)
         # The wait for the first response is latency, not downtime, unless a fault was already active.
-        untouched_until = min([self._warmed_up, *(each.started for each in operations)])
+        untouched_until = min([self._warmed_up, *(operation.started for operation in operations)])
         ledger = dataclasses.replace(ledger, untouched_until=untouched_until)
         ledger, early_cuts = add_disconnects(ledger, self._held, 0.0, finished)
         causes = self._causes(ledger, route, replay)
@@ -337,7 +353,8 @@ class ServiceTarget:
             route = dataclasses.replace(route, has_stale_address=True)
         findings = [*route_findings(ledger, operations, route), *self._lowered, *early_cuts]
         if ledger.lost == ledger.sent > 0:
-            reason = diagnose([each.record for each in ledger.entries], has_locustfile=workload.locustfile is not None)
+            failures = [entry.record for entry in ledger.entries]
+            reason = diagnose(failures, has_locustfile=workload.locustfile is not None)
             findings.insert(0, Code.ALL_FAILED(reason=reason))
         expected = Expectations(
             minimum_sent=workload.minimum_sent,
@@ -348,7 +365,8 @@ class ServiceTarget:
             is_open_ended=workload.is_open_ended,
         )
         deployment = self.service.deployment
-        engine, version = self.swarm.engine.name, self.swarm.docker_version
+        engine = self.swarm.engine.name
+        version = self.swarm.docker_version
         title = engine_named(engine).title_on(version)
         info = ServiceInfo(engine, deployment.image, deployment.replicas, self.policy, version, title)
         audits = self.stack.audits(ledger, self._warmed_up, operations, self._logs)
@@ -356,18 +374,20 @@ class ServiceTarget:
         audits = audits.merged(Audits(orchestration=orchestration_of(self.swarm).since(self._earlier_orchestration)))
         return Observation(workload, ledger, operations, expected, findings, causes=causes, service=info, audits=audits)
 
-    def _causes(self, ledger: Ledger, route: Route, replay: ReplayAudit | None) -> tuple[Finding, ...]:
+    def _causes(self, ledger: Ledger, route: ServiceRoute, replay: ReplayAudit | None) -> tuple[Finding, ...]:
         if not ledger.lost:
             return ()
-        facts, records = self._facts, [entry.record for entry in ledger.entries]
+        facts = self._facts
+        records = [entry.record for entry in ledger.entries]
         if self._is_proxied:
-            servers = list(dict.fromkeys(each.server for each in records if each.server))
+            servers = list(dict.fromkeys(record.server for record in records if record.server))
             image = self.entrance.deployment.image
-            proxy, version = recognise(image, servers[:_MAX_SERVER_HEADERS]), version_of(image)
+            proxy = recognise(image, servers[:_MAX_SERVER_HEADERS])
+            version = version_of(image)
             facts = dataclasses.replace(
                 facts, proxy=proxy, proxy_version=version, has_stale_upstreams=bool(route.has_stale_upstreams)
             )
-        has_cookies = any(each.shape and each.shape.had_cookies for each in records)
+        has_cookies = any(record.shape and record.shape.had_cookies for record in records)
         has_session = has_cookies or "authorization" in map(str.lower, self._workload.headers)
         facts = dataclasses.replace(facts, has_session=has_session, stops=self._stopped_tasks.facts())
         # A known proxy has its own rules and advice.

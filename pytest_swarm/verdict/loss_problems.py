@@ -15,7 +15,7 @@ from pytest_swarm.analysis.kinds import MISSING_ASSET, format_times
 from pytest_swarm.analysis.loss_groups import group_losses, groups_with_entries
 from pytest_swarm.analysis.phases import ROLLBACK, describe_moment, is_named
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
-from pytest_swarm.verdict.drafts import Draft, Logged, Rank, Route
+from pytest_swarm.verdict.drafts import Draft, FailedRoute, LoggedLine, Rank
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
 from pytest_swarm.verdict.wording import Versions, capitalized, listed
@@ -60,32 +60,40 @@ def draft_of_cause(cause: Cause) -> Draft:
 def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:
     """Return a draft for each cause. Version skew gets one for each route, because its cause may be known by route."""
     # The losses of an unproven run have causes that a real update would not have, unless only a migration is missing.
-    doubts = [each.kind for each in run.findings if each.severity is Severity.UNPROVEN]
+    doubts = [finding.kind for finding in run.findings if finding.severity is Severity.UNPROVEN]
     is_diagnosed = run.change.failure or all(isinstance(kind, ReleaseCode) for kind in doubts)
-    drafts = [each for finding in (run.causes if is_diagnosed else ()) for each in _of_finding(finding)]
+    causes = run.causes if is_diagnosed else ()
+    drafts = [draft for finding in causes for draft in _of_finding(finding)]
     _add_first_warm_up(drafts, run)
-    explained = {id(entry) for each in drafts for entry in each.losses}
-    rest = [each for each in run.ledger.losses if id(each) not in explained]
+    explained = {id(entry) for draft in drafts for entry in draft.losses}
+    rest = [entry for entry in run.ledger.losses if id(entry) not in explained]
     drafts += _by_appearance(rest, is_watched=run.service is None)
-    rolled_back = min((each.started for each in run.operations if is_named(each, ROLLBACK)), default=float("inf"))
+    rolled_back = min(
+        (operation.started for operation in run.operations if is_named(operation, ROLLBACK)), default=float("inf")
+    )
     for draft in drafts:
         # A rollback ends the failures of the new version, though not at once.
-        steps = {each.record.finished >= rolled_back and draft.age != "new" for each in draft.losses}
-        draft.steps = {Step.ROLLBACK if is_rollback else Step.ROLLOUT for is_rollback in steps}
+        for entry in draft.losses:
+            is_of_rollback = entry.record.finished >= rolled_back and draft.age != "new"
+            draft.steps.add(Step.ROLLBACK if is_of_rollback else Step.ROLLOUT)
     _add_exceptions(drafts, run, versions)
     return drafts
 
 
 def _of_finding(finding: Finding) -> Iterator[Draft]:
-    by_route: dict[Route | None, list[Entry]] = defaultdict(list)
-    for each in finding.losses:
-        by_route[_route(each) if finding.cause in VERSION_SKEW_CAUSES else None].append(each)
+    by_route: dict[FailedRoute | None, list[Entry]] = defaultdict(list)
+    for entry in finding.losses:
+        by_route[_route(entry) if finding.cause in VERSION_SKEW_CAUSES else None].append(entry)
     for route, entries in by_route.items():
         draft = draft_of_cause(finding.cause)
-        draft.fix, draft.config, draft.losses = finding.advice, finding.config, entries
-        draft.routes = {route} if route else set()
-        # Only this sentence names the version.
-        draft.add("first", finding.first.partition(", ")[2].removesuffix(".") if not route else "")
+        draft.fix = finding.advice
+        draft.config = finding.config
+        draft.losses = entries
+        if route:
+            draft.routes = {route}
+        else:
+            # Only this sentence names the version.
+            draft.add("first", finding.first.partition(", ")[2].removesuffix("."))
         yield draft
 
 
@@ -99,21 +107,25 @@ def _add_first_warm_up(drafts: Sequence[Draft], run: Measured) -> None:
             return
 
 
-def _route(entry: Entry) -> Route:
+def _route(entry: Entry) -> FailedRoute:
     return entry.record.method, path_without_ids(entry.record.path), entry.record.status or 0
 
 
 def _by_appearance(losses: Sequence[Entry], *, is_watched: bool) -> Iterator[Draft]:
     """Without a cluster, only the client's side of a loss is known."""
-    groups: dict[tuple[_Text, Route | None], list[Entry]] = defaultdict(list)
+    groups: dict[tuple[_Text, FailedRoute | None], list[Entry]] = defaultdict(list)
     for entry in losses:
-        text = _BEFORE if entry.was_lost_before else _appearance(entry) if is_watched else _NOT_DIAGNOSED
+        text = _appearance(entry, is_watched=is_watched)
         groups[text, _route(entry) if text is _ERRORS else None].append(entry)
     for (text, route), entries in groups.items():
         yield Draft(Rank.RELEASE if route else Rank.LOSSES, *text, losses=entries, routes={route} if route else set())
 
 
-def _appearance(entry: Entry) -> _Text:
+def _appearance(entry: Entry, *, is_watched: bool) -> _Text:
+    if entry.was_lost_before:
+        return _BEFORE
+    if not is_watched:
+        return _NOT_DIAGNOSED
     if entry.record.error in MISSING_ASSET:
         return _MISSING_ASSET
     if entry.record.error == SIGNED_OUT:
@@ -127,25 +139,27 @@ def _add_exceptions(drafts: Sequence[Draft], run: Measured, versions: Versions) 
         return
     owners = {id(entry): draft for draft in drafts for entry in draft.losses}
     for group, entries in groups_with_entries(filter(may_have_exception, run.ledger.losses)):
-        for each in (each for each in exceptions if each.requests == group.what):
-            age = versions.age(each.version)
+        for exception in exceptions:
+            if exception.requests != group.what:
+                continue
+            age = versions.age(exception.version)
             own = list(dict.fromkeys(owners[id(entry)] for entry in entries))
             for draft in [draft for draft in own if draft.age in (age, "")] or own[:1]:
-                draft.logged.append(Logged(age or each.version, each.line))
+                draft.logged.append(LoggedLine(age or exception.version, exception.line))
 
 
 def describe_losses(draft: Draft, run: Measured) -> None:
     """Add what was lost, and when. Times count from the start of the change."""
-    began = min((each.started for each in run.operations), default=run.ledger.began)
+    began = min((operation.started for operation in run.operations), default=run.ledger.began)
     # There may be many missing assets, and the verdict lists them anyway.
-    assets = [each for each in draft.losses if each.record.error == MISSING_OLD_ASSET]
-    groups = group_losses(each for each in draft.losses if each.record.error != MISSING_OLD_ASSET)
-    rest = sum(each.count for each in groups[_GROUPS_SHOWN:])
-    draft.add("lost", *(each.line(began) for each in groups[:_GROUPS_SHOWN]), f"{rest} more" if rest else "")
+    assets = [entry for entry in draft.losses if entry.record.error == MISSING_OLD_ASSET]
+    groups = group_losses(entry for entry in draft.losses if entry.record.error != MISSING_OLD_ASSET)
+    rest = sum(group.count for group in groups[_GROUPS_SHOWN:])
+    draft.add("lost", *(group.line(began) for group in groups[:_GROUPS_SHOWN]), f"{rest} more" if rest else "")
     draft.add("lost", f"{assets[0].how}, {format_times(len(assets))}" if assets else "")
     draft.add("version", _stopped_version(draft, run) or _affected_version(draft, len(assets)))
-    if run.service is not None and any(not each.is_fault for each in run.operations):
-        times = Counter(describe_moment(each.record.finished, run.operations) for each in draft.losses)
+    if run.service is not None and any(not operation.is_fault for operation in run.operations):
+        times = Counter(describe_moment(entry.record.finished, run.operations) for entry in draft.losses)
         draft.add("when", ", ".join(f"{count} {when}" if len(times) > 1 else when for when, count in times.items()))
 
 

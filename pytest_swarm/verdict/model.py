@@ -31,7 +31,7 @@ class Step(enum.StrEnum):
     ROLLBACK = "rollback"
 
 
-class _Part(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class _VerdictPart(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     pass
 
 
@@ -42,7 +42,7 @@ class Evidence(Struct, frozen=True, forbid_unknown_fields=True):
     text: str
 
 
-class Problem(_Part, frozen=True, kw_only=True):
+class Problem(_VerdictPart, frozen=True, kw_only=True):
     """The lost requests, failed routes and tests, exceptions, crashes and schema changes that have one cause."""
 
     code: Annotated[str, Meta(description="A stable identifier, such as `migration` or `stopped-in-flight`.")]
@@ -57,16 +57,19 @@ class Problem(_Part, frozen=True, kw_only=True):
 
     @property
     def heading(self) -> str:
-        return f"{self.title} ({self.lost} request{'s' * (self.lost > 1)} lost)" if self.lost else self.title
+        if not self.lost:
+            return self.title
+        noun = "requests" if self.lost > 1 else "request"
+        return f"{self.title} ({self.lost} {noun} lost)"
 
     def first_and_other_evidence(self) -> tuple[list[Evidence], list[Evidence]]:
         """Split off the first evidence of each label."""
-        labels = [each.label for each in self.evidence]
-        first = [each for index, each in enumerate(self.evidence) if labels.index(each.label) == index]
-        return first, [each for each in self.evidence if each not in first]
+        labels = [evidence.label for evidence in self.evidence]
+        first = [evidence for index, evidence in enumerate(self.evidence) if labels.index(evidence.label) == index]
+        return first, [evidence for evidence in self.evidence if evidence not in first]
 
 
-class Conclusion(_Part, frozen=True, kw_only=True):
+class Conclusion(_VerdictPart, frozen=True, kw_only=True):
     """The parts of the verdict around its problems."""
 
     result: Word

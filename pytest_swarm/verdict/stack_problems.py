@@ -10,7 +10,7 @@ from pytest_swarm.analysis.audits.services import VERBS, ServiceFailure, Service
 from pytest_swarm.analysis.exceptions import relevant_line
 from pytest_swarm.analysis.phases import MIGRATION, ROLLBACK, is_named
 from pytest_swarm.analysis.skew_causes import SkewCause
-from pytest_swarm.verdict.drafts import Draft, Logged, Rank
+from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
@@ -22,7 +22,8 @@ _CRASH_FIXES = {
     "": "Read the service's saved log: the release may overload it, or send it what it cannot handle.",
 }
 _AFTER_A_FAILED_STEP = {
-    each.code for each in (Cause.ONE_REPLICA, Cause.ALL_REPLICAS, Cause.NO_TASK_LEFT, Cause.NOT_LISTENING, Cause.PROXY)
+    cause.code
+    for cause in (Cause.ONE_REPLICA, Cause.ALL_REPLICAS, Cause.NO_TASK_LEFT, Cause.NOT_LISTENING, Cause.PROXY)
 }
 _OF_A_CRASH = {Cause.OWN_FAILURE.code, Cause.UNEXPLAINED.code}
 
@@ -36,12 +37,15 @@ class ServicesExplainer(Explainer):
 
 
 def crash_drafts(run: Measured, versions: Versions) -> Iterator[Draft]:
-    for failure in run.audits.services.failures if run.audits.services else ():
+    if run.audits.services is None:
+        return
+    for failure in run.audits.services.failures:
         age = versions.age(failure.version)
         what = f"The {age} version of {failure.service}" if age else f"The service {failure.service}"
         draft = Draft(Rank.RELEASE, "service-failed", f"{what} {VERBS[failure.how]}", _CRASH_FIXES[age], age=age)
         draft.add("service", _describe(failure, age))
-        draft.logged += [Logged(f"{age} {failure.service}".strip(), failure.line)] if failure.line else []
+        if failure.line:
+            draft.logged.append(LoggedLine(f"{age} {failure.service}".strip(), failure.line))
         draft.steps = {Step.ROLLBACK if failure.when.endswith(ROLLBACK) and age != "new" else Step.ROLLOUT}
         draft.keys = {"services_failed"}
         yield draft
@@ -52,7 +56,7 @@ def restart_drafts(run: Measured) -> Iterator[Draft]:
     if restart and restart.failure:
         cause = SkewCause.RESTART
         draft = Draft(Rank.RELEASE, "restart", capitalized(cause.message), sentence(cause.fix), age="old")
-        draft.logged.append(Logged(f"old {restart.service}", restart.failure))
+        draft.logged.append(LoggedLine(f"old {restart.service}", restart.failure))
         draft.add("fails", f"{restart.service} exits as soon as a container of old is restarted")
         draft.steps = {Step.ROLLBACK}
         draft.keys = {"services_failed"}
@@ -68,50 +72,56 @@ def _describe(failure: ServiceFailure, age: str) -> str:
 
 def with_failed_step(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
     """Add the step that failed. A version that cannot run is its cause, and the downtime since then its effect."""
-    culprit = next((each for each in drafts if "services_failed" in each.keys), None)
-    effects, began = set(_OF_A_CRASH), 0.0
+    culprit = next((draft for draft in drafts if "services_failed" in draft.keys), None)
+    effects = set(_OF_A_CRASH)
+    began = 0.0
     if run.change.failure:
         failed = _failed_step(run)
-        unable = (each for each in drafts if each.code == "restart" or "services_failed" in each.keys)
+        unable = (draft for draft in drafts if draft.code == "restart" or "services_failed" in draft.keys)
         culprit = next(
-            (each for each in unable if failed.code != "migration-failed" and failed.steps <= each.steps), None
+            (draft for draft in unable if failed.code != "migration-failed" and failed.steps <= draft.steps), None
         )
         if culprit:
             culprit.add("step", f"the {'rollback' if Step.ROLLBACK in failed.steps else 'update'} failed")
             culprit.has_failed_step = True
         else:
-            drafts, culprit = [*drafts, failed], failed
+            drafts = [*drafts, failed]
+            culprit = failed
         effects |= _AFTER_A_FAILED_STEP
-        began = min((each.started for each in run.operations if each.has_failed), default=0.0)
+        began = min((operation.started for operation in run.operations if operation.has_failed), default=0.0)
     if culprit is None:
         return list(drafts)
     caused = [
-        each for each in drafts if each.code in effects and all(one.record.finished >= began for one in each.losses)
+        draft
+        for draft in drafts
+        if draft.code in effects and all(entry.record.finished >= began for entry in draft.losses)
     ]
-    for each in caused:
-        culprit.absorb(each)
-    return [each for each in drafts if each not in caused]
+    for effect in caused:
+        culprit.absorb(effect)
+    return [draft for draft in drafts if draft not in caused]
 
 
 def _failed_step(run: Measured) -> Draft:
     migrations = run.audits.release.migrations if run.audits.release else ()
-    migration = next((each for each in migrations if each.failure), None)
-    is_rollback = any(is_named(each, ROLLBACK) for each in run.operations)
-    if migration or any(each.has_failed and is_named(each, MIGRATION) for each in run.operations):
+    migration = next((migration for migration in migrations if migration.failure), None)
+    is_rollback = any(is_named(operation, ROLLBACK) for operation in run.operations)
+    if migration or any(operation.has_failed and is_named(operation, MIGRATION) for operation in run.operations):
         fix = "Make the migration succeed on the data that the old version has written."
         draft = Draft(Rank.STEP, "migration-failed", "The migration failed, so no service was updated", fix)
     else:
-        name, age = (ROLLBACK, "old") if is_rollback else ("update", "new")
+        name = ROLLBACK if is_rollback else "update"
+        age = "old" if is_rollback else "new"
         fix = f"Make the {age} version start and pass its healthcheck: the saved log has its output."
         draft = Draft(Rank.STEP, f"{name}-incomplete", f"The {name} failed", fix)
     draft.steps = {Step.ROLLBACK if is_rollback else Step.ROLLOUT}
     if migration:
         draft.add("service", f"new {migration.service}: {migration.failure}, after {migration.seconds:.1f} s")
-        line = relevant_line(migration.log) or "".join(migration.log[-1:])
-        draft.logged += [Logged(f"new {migration.service}", line)] if line else []
+        if line := relevant_line(migration.log) or "".join(migration.log[-1:]):
+            draft.logged.append(LoggedLine(f"new {migration.service}", line))
     else:
-        lines = [each.strip() for each in run.change.failure.splitlines()]
+        lines = [line.strip() for line in run.change.failure.splitlines()]
         draft.add("error", *lines)
         # The error ends with the service's log, and the terminal has room only for its first lines.
-        draft.logged += [Logged("", line)] if (line := relevant_line(lines[1:])) else []
+        if line := relevant_line(lines[1:]):
+            draft.logged.append(LoggedLine("", line))
     return draft

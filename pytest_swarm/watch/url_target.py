@@ -110,13 +110,12 @@ class UrlTarget:
     def broken_now(self) -> list[Verdict]:
         """Return the limits that are exceeded whatever happens next. Requests after `counted_until` count, too."""
         if self._monitor is None:
-            self._monitor, self._monitored = (
-                undo.BudgetMonitor(self._config.budget, self._began, self.workload.rules),
-                0,
-            )
-        new, deploy = self.generator.reader.records(self._monitored), self.deploy
+            self._monitor = undo.BudgetMonitor(self._config.budget, self._began, self.workload.rules)
+            self._monitored = 0
+        new = self.generator.reader.records(self._monitored)
+        deploy = self.deploy
         self._monitored += len(new)
-        self._monitor.add([each for each in new if each.scheduled >= self._since])
+        self._monitor.add([record for record in new if record.scheduled >= self._since])
         remaining = self._rate * max(deploy.finished + self.options.after - time.time(), 0.0)
         return self._monitor.broken(deploy, self.generator.measured_until(), int(remaining))
 
@@ -162,7 +161,8 @@ class UrlTarget:
         self.workload = dataclasses.replace(workload, rate=self._rate)
         host = HostTarget(destination.host, destination.port)
         clients = UrlClients(str(self._rate_file), KEEP_ALIVE_EVERY)
-        launcher, run_id = ProcessLauncher(files / "load", results, None), f"watch-{secrets.token_hex(6)}"
+        launcher = ProcessLauncher(files / "load", results, None)
+        run_id = f"watch-{secrets.token_hex(6)}"
         self.generator = LoadGenerator(
             host, launcher, files / "load", self.workload, run_id, results, url_clients=clients
         )
@@ -209,7 +209,8 @@ class UrlTarget:
 
     def _select_rate(self) -> None:
         """Try the rate that the first latencies allow, and lower it if the service does not sustain it."""
-        slow, tried_since = self._pages(), time.time()
+        slow = self._pages()
+        tried_since = time.time()
         self._set_rate(rate_selection.rate_for(slow))
         time.sleep(_MEASURE_SECONDS)
         if self._rate <= rate_selection.FIRST_RATE:
@@ -254,18 +255,18 @@ class UrlTarget:
 
     def _pages(self, since: float = 0.0) -> list[ClientRecord]:
         return main_requests(
-            [each for each in self.generator.reader.records() if each.scheduled >= since], self.workload
+            [record for record in self.generator.reader.records() if record.scheduled >= since], self.workload
         )
 
     def _observe(
         self, output: LoadOutput, replaced: Sequence[Replacement] = (), undone: Operation | None = None
     ) -> Observation:
-        records = [each for each in output.records if self._since <= each.scheduled < self.counted_until]
+        records = [record for record in output.records if self._since <= record.scheduled < self.counted_until]
         deploy = dataclasses.replace(self.deploy, replacements=tuple(replaced))
-        operations = [until_next_request(each, records) for each in (deploy, undone) if each]
+        operations = [until_next_request(operation, records) for operation in (deploy, undone) if operation]
         began = deploy.started
-        started = min((each.scheduled for each in records), default=began)
-        ended = max((each.finished for each in records), default=operations[0].finished)
+        started = min((record.scheduled for record in records), default=began)
+        ended = max((record.finished for record in records), default=operations[0].finished)
         requested = output.requested - (len(output.records) - len(records))
         phases = split_into_phases(started, ended, operations)
         ledger = balance(records, [], phases, requested, rules=self.workload.rules, strict_versions=False)

@@ -44,7 +44,8 @@ def url_workload(request: Mapping[str, Any], options: WatchOptions) -> LoadSetti
     highest = MAX_RATE * (workload.workers + workload.remote_workers)
     if options.rate is not None and not MIN_RATE <= options.rate <= highest:
         template = "{name.rate} is {rate:g}: expected {low} to {high} requests per second"
-        template += ", or more {name.workers}" if options.rate > highest else ""
+        if options.rate > highest:
+            template += ", or more {name.workers}"
         raise BadLoad(Message(template, rate=options.rate, low=MIN_RATE, high=highest))
     assert workload.destination is not None
     try:
@@ -61,14 +62,14 @@ def fixed_rate(workload: LoadSettings, options: WatchOptions) -> float | None:
     if workload.until is not None or workload.body_seconds:
         return rate_selection.STREAM_RATE
     # Writes are sent no more often than necessary.
-    methods = {each.method for each in workload.routes} or {workload.method}
+    methods = {route.method for route in workload.routes} or {workload.method}
     return None if methods <= set(SAFE_METHODS) and not workload.read_back else rate_selection.FIRST_RATE
 
 
 def main_requests(records: Sequence[ClientRecord], workload: LoadSettings) -> list[ClientRecord]:
     """Return the requests for all routes, or for the URL itself without its assets."""
     path = workload.shown_path
-    return [each for each in records if workload.routes or each.path == path]
+    return [record for record in records if workload.routes or record.path == path]
 
 
 def address_of(workload: LoadSettings) -> str:

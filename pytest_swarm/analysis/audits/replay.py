@@ -66,12 +66,12 @@ class ReplayCode(FindingKind):
     RECORDING_LIMITED = Severity.NOTE, "{limit}"
 
 
-class _Part(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class _OfRoute(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     method: str
     route: Annotated[str, Meta(description="The path and the selectors in its query, with * in place of ids.")]
 
 
-class RouteResult(_Part, frozen=True, kw_only=True):
+class RouteResult(_OfRoute, frozen=True, kw_only=True):
     """One row of the matrix."""
 
     cells: Annotated[dict[Combination, Outcome], Meta(description="The outcome in each combination that was run.")]
@@ -85,7 +85,7 @@ class RouteResult(_Part, frozen=True, kw_only=True):
         return Outcome.FAILED in self.cells.values()
 
 
-class RouteFailure(_Part, frozen=True, kw_only=True):
+class RouteFailure(_OfRoute, frozen=True, kw_only=True):
     """The first failed request of a route in one combination."""
 
     combination: Combination
@@ -100,7 +100,7 @@ class RouteFailure(_Part, frozen=True, kw_only=True):
         return ", ".join(filter(None, [f"{self.method} {self.route}", what, self.exception and f"`{self.exception}`"]))
 
 
-class ExcludedRoute(_Part, frozen=True, kw_only=True):
+class ExcludedRoute(_OfRoute, frozen=True, kw_only=True):
     """A recorded route that does not repeat on the old version alone."""
 
     reason: str
@@ -169,32 +169,34 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
         return {"routes_failed": failed, "assets_missing": len(self.missing_assets)}
 
     def findings(self) -> Sequence[RunFinding]:
-        found = [ReplayCode[each.code](**each.params) for each in self.notices]
+        found = [ReplayCode[notice.code](**notice.params) for notice in self.notices]
         # A failed route is evidence, however little else was covered.
         has_failed = self.failures or self.restart_failure
-        return [each for each in found if not (has_failed and each.severity is Severity.UNPROVEN)]
+        return [finding for finding in found if not (has_failed and finding.severity is Severity.UNPROVEN)]
 
     def doubts(self) -> list[RunFinding]:
         """Return why a run that would pass is unproven."""
-        return [Code.ROUTE_NOT_JUDGED(route=f"{each.method} {each.route}") for each in self.routes if each.is_unproven]
+        return [
+            Code.ROUTE_NOT_JUDGED(route=f"{route.method} {route.route}") for route in self.routes if route.is_unproven
+        ]
 
     def failing_rows(self) -> list[RouteFailure]:
         """Return the first failure of each route."""
         first: dict[tuple[str, str], RouteFailure] = {}
-        for each in self.failures:
-            first.setdefault((each.method, each.route), each)
+        for failure in self.failures:
+            first.setdefault((failure.method, failure.route), failure)
         return list(first.values())
 
     def causes(self) -> dict[tuple[str, str, int | None], Cause]:
         """Return the cause of the load's losses by method, route and status, which are too few to show it."""
         failing: dict[tuple[str, str, int | None], set[Combination]] = {}
-        for each in self.failures:
-            failing.setdefault((each.method, each.route, each.status), set()).add(each.combination)
+        for failure in self.failures:
+            failing.setdefault((failure.method, failure.route, failure.status), set()).add(failure.combination)
         return {key: _cause_of(combinations, self.combinations) for key, combinations in failing.items()}
 
     def by_severity(self) -> list[RouteResult]:
         """Return the routes, the failed and the changed ones first."""
-        return sorted(self.routes, key=lambda each: (not each.has_failed, not each.change))
+        return sorted(self.routes, key=lambda route: (not route.has_failed, not route.change))
 
     def where(self, failure: RouteFailure) -> str:
         return failure.combination.describe(self.old, self.new)

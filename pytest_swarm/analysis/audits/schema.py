@@ -81,7 +81,8 @@ class TableUse(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unk
         if self.statements is None:
             return _USES[self.read, self.written].format(self.reason)
         verb = "only read" if self.read and not self.written else "used"
-        used = f"{self.statements or 'no'} statement{'s' * (self.statements > 1)} of the old tests {verb} it"
+        noun = "statements" if self.statements > 1 else "statement"
+        used = f"{self.statements or 'no'} {noun} of the old tests {verb} it"
         return f"{used}, but {self.reason}" if self.reason else used
 
     def despite_failures(self) -> TableUse:
@@ -125,7 +126,9 @@ class VanishedRows(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     after: int
 
     def __str__(self) -> str:
-        before = f"{'at least ' * (self.before >= MAX_ROWS)}{self.before} row{'s' * (self.before > 1)}"
+        before = f"{self.before} rows" if self.before > 1 else f"{self.before} row"
+        if self.before >= MAX_ROWS:
+            before = f"at least {before}"
         return f"{self.table} went from {before} to {self.after}"
 
 
@@ -169,7 +172,7 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
     def metrics(self) -> Mapping[str, float]:
         metrics: dict[str, float] = {"schema_changes": len(self.changes)} if self.compared else {}
         if self.locks is not None:
-            metrics[LOCK_KEY] = max((each.seconds for each in self.blocked), default=0.0)
+            metrics[LOCK_KEY] = max((route.seconds for route in self.blocked), default=0.0)
         return metrics
 
     def findings(self) -> Sequence[RunFinding]:
@@ -181,7 +184,7 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
 
     def row_findings(self) -> list[RunFinding]:
         """Return one warning for all vanished rows, the emptiest table first."""
-        tables = [str(each) for each in sorted(self.vanished_rows, key=lambda each: each.after / each.before)]
+        tables = [str(rows) for rows in sorted(self.vanished_rows, key=lambda rows: rows.after / rows.before)]
         if rest := tables[_TABLES_SHOWN:]:
             tables[_TABLES_SHOWN:] = [f"and {len(rest)} more"]
         return [SchemaFinding.ROWS_VANISHED(tables=", ".join(tables))] if tables else []
@@ -195,8 +198,8 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
             if seconds >= _MIN_BLOCKED_SECONDS
         ]
         longest: dict[str, BlockedRoute] = {}
-        for each in sorted(found, key=lambda each: -each.seconds):
-            longest.setdefault(each.route, each)
+        for blocked in sorted(found, key=lambda blocked: -blocked.seconds):
+            longest.setdefault(blocked.route, blocked)
         return structs.replace(self, blocked=tuple(longest.values()))
 
     def explaining(self, lines: Iterable[str]) -> SchemaAudit:
@@ -204,28 +207,29 @@ class SchemaAudit(Audit, frozen=True, kw_only=True):
         by_line = {line: changes_named_in(self.changes, line) for line in lines}
         named = {change for changes in by_line.values() for change in changes}
         is_table_unknown = any(UPSERT_ERROR in line for line in by_line)
-        failing = {(each.service, each.database, each.table) for each in named}
+        failing = {(change.service, change.database, change.table) for change in named}
         changes = []
-        for each in self.changes:
-            has_failed = is_table_unknown or (each.service, each.database, each.table) in failing
-            use = each.use.despite_failures() if each.use and has_failed else each.use
-            changes.append(structs.replace(each, is_in_exception=each.is_in_exception or each in named, use=use))
-        return structs.replace(self, changes=tuple(sorted(changes, key=lambda each: not each.is_in_exception)))
+        for change in self.changes:
+            has_failed = is_table_unknown or (change.service, change.database, change.table) in failing
+            use = change.use.despite_failures() if change.use and has_failed else change.use
+            changes.append(structs.replace(change, is_in_exception=change.is_in_exception or change in named, use=use))
+        return structs.replace(self, changes=tuple(sorted(changes, key=lambda change: not change.is_in_exception)))
 
 
 def changes_named_in(changes: Iterable[SchemaChange], line: str) -> tuple[SchemaChange, ...]:
     """Return the changes whose table, column or constraint an exception names. Only the closest matches count."""
-    scored = [(_closeness(each, line), each) for each in changes]
+    scored = [(_closeness(change, line), change) for change in changes]
     best = max((score for score, _ in scored), default=0)
-    return tuple(each for score, each in scored if score == best > 0)
+    return tuple(change for score, change in scored if score == best > 0)
 
 
 def _closeness(change: SchemaChange, line: str) -> int:
     has_table = _names(line, change.table.rpartition(".")[2])
     if _names(line, change.constraint) or _names(line, change.column):
-        return 2 + has_table
+        return 3 if has_table else 2
     # An error about another column of the same table has another reason.
-    return int(has_table and (change.kind.startswith("table") or not _MENTIONS_COLUMN.search(line)))
+    is_about_table = change.kind.startswith("table") or not _MENTIONS_COLUMN.search(line)
+    return 1 if has_table and is_about_table else 0
 
 
 def _names(line: str, name: str) -> bool:

@@ -54,7 +54,8 @@ def read_url(url: object) -> Url:
     error = unexpected("url", redact_url(prefix + url).removeprefix(prefix), _EXAMPLE)
     try:
         parts = urllib.parse.urlsplit(prefix + url)
-        port, host = parts.port, parts.hostname or ""
+        port = parts.port
+        host = parts.hostname or ""
         host = host if host.isascii() else host.encode("idna").decode("ascii")
     except ValueError:
         raise error from None
@@ -66,7 +67,12 @@ def read_url(url: object) -> Url:
     if has_whitespace or parts.scheme not in DEFAULT_PORTS or not _HOST.fullmatch(host) or port == 0:
         raise error
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
-    return Url(parts.scheme, host, port, "".join(each if each.isascii() else urllib.parse.quote(each) for each in path))
+    return Url(
+        parts.scheme,
+        host,
+        port,
+        "".join(character if character.isascii() else urllib.parse.quote(character) for character in path),
+    )
 
 
 def read_connect_to(value: object) -> tuple[str, ...]:

@@ -58,7 +58,8 @@ class ConnectionFollower:
     def stop(self) -> None:
         """Stop recording. Idempotent."""
         self._subscription.close()
-        recorders, self._recorders = self._recorders, []
+        recorders = self._recorders
+        self._recorders = []
         if recorders:
             time.sleep(_EVENT_DELAY_SECONDS)
             with ThreadPoolExecutor(len(recorders)) as pool:
@@ -108,7 +109,9 @@ class ConnectionFollower:
 
 def task_addresses(task: Mapping[str, Any]) -> frozenset[str]:
     attachments = task.get("NetworksAttachments") or ()
-    return frozenset(each.partition("/")[0] for one in attachments for each in one.get("Addresses") or ())
+    return frozenset(
+        address.partition("/")[0] for attachment in attachments for address in attachment.get("Addresses") or ()
+    )
 
 
 def _run(node: Node, script: str) -> str:
