@@ -107,7 +107,7 @@ def _boot_nodes(plan: BootPlan, link: Link, network: Network, progress: Progress
         preparations = [pool.submit(prepare, node) for node in nodes]
         if not plan.is_bare:
             form_swarm(nodes, preparations, plan.managers, pool, progress)
-        joined = ready = prepared = max(each.result() for each in preparations)
+        joined = ready = prepared = max(preparation.result() for preparation in preparations)
         if not plan.is_bare:
             joined = time.monotonic()
             wait_until_ready(nodes[0], len(nodes), plan.managers)

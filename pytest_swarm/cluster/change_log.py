@@ -76,7 +76,7 @@ def _with_setting(spec: Spec, name: str, original: Spec) -> Spec:
     key, config = _POLICY_KEYS[name], original.get("UpdateConfig")
     # A service without a policy is updated one task at a time.
     values = {"Parallelism": 1} if config is None else config
-    merged = {each: value for each, value in (spec.get("UpdateConfig") or {}).items() if each != key}
+    merged = {setting: value for setting, value in (spec.get("UpdateConfig") or {}).items() if setting != key}
     result = {**spec, "UpdateConfig": {**merged, key: values[key]} if key in values else merged}
     if update_policy(result) != update_policy(original):
         return result

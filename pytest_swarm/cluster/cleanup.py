@@ -125,12 +125,16 @@ def find_run_resources(client: docker.DockerClient) -> list[RunResources]:
     """Return every run that has resources on the engine or folders on this machine."""
     filters = {"label": LABEL}
     containers, networks = client.api.containers(all=True, filters=filters), client.api.networks(filters=filters)
-    labels = [each["Labels"] for each in (*containers, *networks, *_volumes(client, filters))]
-    folders = [(Owner.parse(each[LABEL]), Path(each[DIRECTORY_LABEL])) for each in labels if DIRECTORY_LABEL in each]
+    labels = [resource["Labels"] for resource in (*containers, *networks, *_volumes(client, filters))]
+    folders = [
+        (Owner.parse(labelled[LABEL]), Path(labelled[DIRECTORY_LABEL]))
+        for labelled in labels
+        if DIRECTORY_LABEL in labelled
+    ]
     folders += owned_folders()
     used = {owner for owner, folder in folders if is_in_use(folder)}
     persistent = {owner for owner, folder in folders if owner not in used and is_persistent(folder)}
-    owners = {Owner.parse(each[LABEL]) for each in labels} | {owner for owner, _ in folders}
+    owners = {Owner.parse(labelled[LABEL]) for labelled in labels} | {owner for owner, _ in folders}
     runs = [
         RunResources(owner, owner_state(owner), owner in used, owner in persistent)
         for owner in owners

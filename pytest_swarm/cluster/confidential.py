@@ -40,7 +40,7 @@ def values_in_file(content: bytes) -> Iterator[str]:
     """Yield the parts of a secret's file that a program may print: its lines, and the values of its settings."""
     yield from request_values({}, content, "")
     for line in content.decode(errors="replace").splitlines():
-        yield from (line, *_URL_PASSWORD.findall(line), *(each.strip("\"', ") for each in _SETTING.findall(line)))
+        yield from (line, *_URL_PASSWORD.findall(line), *(setting.strip("\"', ") for setting in _SETTING.findall(line)))
 
 
 def values_in_dotenv(text: str) -> Iterator[str]:
@@ -72,7 +72,7 @@ def secrets_in_spec(spec: Mapping[str, Any]) -> list[str]:
     for _ in range(_NESTED_SHELLS):
         inner = [word for argument in inner for word in _words(argument)]
         argv = [*argv, "", *inner]
-    pairs = [each.partition("=")[::2] for each in (*(container.get("Env") or ()), *argv)]
+    pairs = [word.partition("=")[::2] for word in (*(container.get("Env") or ()), *argv)]
     pairs += [("", argument) for argument in argv]
     pairs += [(option, value) for option, value in itertools.pairwise(argv) if option.startswith("--")]
     return list(secret_values(pairs))
@@ -88,7 +88,9 @@ class OutputFilter:
     def __init__(self, spec: Mapping[str, Any], supplied: Collection[str]) -> None:
         # The verdict names the service and its image anyway.
         public = f"{spec.get('Name', '')} {_container_of(spec).get('Image', '')}"
-        self.mask_known = Mask.of(each for each in (*secrets_in_spec(spec), *supplied) if each not in public).clean
+        self.mask_known = Mask.of(
+            secret for secret in (*secrets_in_spec(spec), *supplied) if secret not in public
+        ).clean
 
     def __call__(self, text: str) -> str:
         """Remove known values and anything that looks like a secret: an existing swarm's secrets are unknown."""

@@ -104,9 +104,9 @@ def _clear_swarm(api: Any, original_labels: Mapping[str, Labels]) -> None:
 
     def resources() -> Removals:
         return [
-            *((api.remove_network, each["Id"]) for each in api.networks(filters=filters)),
-            *((api.remove_secret, each["ID"]) for each in api.secrets(filters=filters)),
-            *((api.remove_config, each["ID"]) for each in api.configs(filters=filters)),
+            *((api.remove_network, network["Id"]) for network in api.networks(filters=filters)),
+            *((api.remove_secret, secret["ID"]) for secret in api.secrets(filters=filters)),
+            *((api.remove_config, config["ID"]) for config in api.configs(filters=filters)),
         ]
 
     def restore_labels(node_id: str, originals: Labels) -> None:
@@ -116,8 +116,8 @@ def _clear_swarm(api: Any, original_labels: Mapping[str, Labels]) -> None:
         api.update_node(node_id, node["Version"]["Index"], {**node["Spec"], "Labels": labels})
 
     remove_all("networks, secrets and configs", resources)
-    for each in original_labels.items():
-        submit(functools.partial(restore_labels, *each), what="change of a node's labels", timeout=REMOVAL_SECONDS)
+    for original in original_labels.items():
+        submit(functools.partial(restore_labels, *original), what="change of a node's labels", timeout=REMOVAL_SECONDS)
 
 
 def _clear_node(node: Node, remaining_services: set[str]) -> None:
@@ -128,11 +128,15 @@ def _clear_node(node: Node, remaining_services: set[str]) -> None:
         # No client needs a graceful shutdown here, and the swarm would take seconds to remove them.
         remove = functools.partial(api.remove_container, force=True, v=True)
         found = api.containers(all=True, filters={"label": SERVICE_ID_LABEL})
-        return [(remove, each["Id"]) for each in found if each["Labels"][SERVICE_ID_LABEL] not in remaining_services]
+        return [
+            (remove, container["Id"])
+            for container in found
+            if container["Labels"][SERVICE_ID_LABEL] not in remaining_services
+        ]
 
     def volumes() -> Removals:
         found = api.volumes(filters={"label": SERVICE_LABEL})["Volumes"] or ()
-        return [(api.remove_volume, each["Name"]) for each in found]
+        return [(api.remove_volume, volume["Name"]) for volume in found]
 
     remove_all(f"containers on {node.name}", containers)
     remove_all(f"volumes on {node.name}", volumes)

@@ -104,9 +104,9 @@ def replacements(transitions: Sequence[Transition], started: float, finished: fl
 
     A change is seen up to a poll late, when its requests are already lost, so it counts from the previous poll.
     """
-    old_tasks = {each.task for each in transitions if each.time < started}
-    within = [each for each in transitions if started <= each.time <= finished]
-    began = {each.slot: max(started, each.time - each.unseen_seconds) for each in reversed(within)}
-    ended = {each.slot: each.time for each in within}
-    new_tasks = {each.slot: each.task for each in within if each.task not in old_tasks}
+    old_tasks = {change.task for change in transitions if change.time < started}
+    within = [change for change in transitions if started <= change.time <= finished]
+    began = {change.slot: max(started, change.time - change.unseen_seconds) for change in reversed(within)}
+    ended = {change.slot: change.time for change in within}
+    new_tasks = {change.slot: change.task for change in within if change.task not in old_tasks}
     return tuple(Replacement(f"slot {slot}", began[slot], ended[slot], new_tasks[slot]) for slot in sorted(new_tasks))

@@ -63,7 +63,7 @@ def with_command(spec: Spec, command: Sequence[str], node_id: str) -> Spec:
 def temporary_spec(spec: Mapping[str, Any], suffix: str) -> Spec:
     """Return a copy that runs once. It has no ports, aliases or labels through which requests could reach it."""
     template = with_container(spec, Labels={}, Healthcheck={"Test": ["NONE"]})["TaskTemplate"]
-    networks = [{"Target": each["Target"]} for each in template.get("Networks") or spec.get("Networks") or ()]
+    networks = [{"Target": network["Target"]} for network in template.get("Networks") or spec.get("Networks") or ()]
     return {
         "Name": f"{spec['Name'][:_MAX_NAME_PREFIX]}-once-{suffix}",
         "Labels": {SERVICE_LABEL: _OWNER},

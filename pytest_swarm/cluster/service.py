@@ -362,7 +362,7 @@ def removal_steps(services: Iterable[Service]) -> list[Callable[[], None]]:
     at its message broker.
     """
     services = list(services)
-    return [*(each.request_removal for each in services), *(each.wait_removed for each in services)]
+    return [*(service.request_removal for service in services), *(service.wait_removed for service in services)]
 
 
 @contextlib.contextmanager

@@ -32,7 +32,7 @@ def copy_spec(spec: Spec, suffix: str, node_id: str, labels: Mapping[str, str], 
             "Resources": {"Limits": (template.get("Resources") or {}).get("Limits") or {}},
             "RestartPolicy": {"Condition": "none"},
             "Placement": {"Constraints": [f"node.id=={node_id}"]},
-            "Networks": [{"Target": each["Target"]} for each in networks],
+            "Networks": [{"Target": network["Target"]} for network in networks],
         },
         "Mode": {"Replicated": {"Replicas": 1}},
         "EndpointSpec": {
@@ -47,4 +47,4 @@ def copy_spec(spec: Spec, suffix: str, node_id: str, labels: Mapping[str, str], 
 
 def has_writable_volume(spec: Spec) -> bool:
     mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts") or ()
-    return any(each.get("Type") != "tmpfs" and not each.get("ReadOnly") for each in mounts)
+    return any(mount.get("Type") != "tmpfs" and not mount.get("ReadOnly") for mount in mounts)

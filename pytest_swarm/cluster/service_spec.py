@@ -187,7 +187,7 @@ def reverted(spec: Mapping[str, Any], before: Mapping[str, Any], changed: Mappin
 def _reverted(now: Any, before: Any, changed: Any, name: str) -> Any:
     if before == changed or now == before:
         return now
-    if all(isinstance(each, Mapping) for each in (now, before, changed)):
+    if all(isinstance(version, Mapping) for version in (now, before, changed)):
         result = dict(now)
         for key in {**before, **changed}:
             value = _reverted(now.get(key), before.get(key), changed.get(key), key)

@@ -115,7 +115,7 @@ class Swarm(abc.ABC):
         try:
             found = self.api.inspect_service(name)
         except NotFound:
-            names = ", ".join(sorted(each["Spec"]["Name"] for each in self.api.services())) or "none"
+            names = ", ".join(sorted(service["Spec"]["Name"] for service in self.api.services())) or "none"
             raise NoSuchService(f"there is no service {short_repr(name)}; there are: {names}") from None
         service = self._service_type(self, found["ID"], deployment_of(found["Spec"]))
         self._services.append(service)
@@ -173,7 +173,7 @@ class Swarm(abc.ABC):
         started = clock.now()
         client.api.kill(task["Status"]["ContainerStatus"]["ContainerID"])
         service.wait_converged(superseded=[task["ID"]], timeout=timeout, ends=AT_REST)
-        successors = [each["ID"] for each in service.tasks() if is_running(each) and slot_of(each) == slot_of(task)]
+        successors = [other["ID"] for other in service.tasks() if is_running(other) and slot_of(other) == slot_of(task)]
         replaced = Replacement(f"slot {task.get('Slot', 0)}", started, clock.now(), successors[0] if successors else "")
         operation = Operation(f"task of {service.name} killed", started, replaced.finished, (replaced,), is_fault=True)
         self.operations.append(operation)

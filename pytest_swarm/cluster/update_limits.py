@@ -34,13 +34,13 @@ def longest_drain(transitions: Iterable[Transition], since: float, now: float) -
     """Return the longest time, from `since` on, that a task kept running after it was scheduled to stop."""
     draining: dict[str, float] = {}
     longest = 0.0
-    for each in transitions:
-        if each.time < since:
+    for transition in transitions:
+        if transition.time < since:
             continue
-        if each.state == "running" and each.desired != "running":
-            draining.setdefault(each.task, each.time)
-        elif each.task in draining:
-            longest = max(longest, each.time - draining.pop(each.task))
+        if transition.state == "running" and transition.desired != "running":
+            draining.setdefault(transition.task, transition.time)
+        elif transition.task in draining:
+            longest = max(longest, transition.time - draining.pop(transition.task))
     return max([longest, *(now - time for time in draining.values())])
 
 

@@ -31,7 +31,7 @@ def choose_address(found: Sequence[str], current: str) -> str:
 
 def with_fallback(found: Sequence[str], address: str) -> list[str]:
     """Return the address, followed by the first one of the other IP version, if any."""
-    return [address, *[each for each in found if (":" in each) != (":" in address)][:1]]
+    return [address, *[other for other in found if (":" in other) != (":" in address)][:1]]
 
 
 def unused_proxy(scheme: str, host: str) -> str:
@@ -73,7 +73,7 @@ class HostTarget:
     def _refresh(self, directory: Path) -> None:
         while not self._stopped.wait(_RESOLVE_SECONDS):
             found = self._resolve()
-            kept = [each for each in self._addresses if each in found]
+            kept = [address for address in self._addresses if address in found]
             addresses = with_fallback([*kept, *found], choose_address(found, self.address))
             if found and addresses != self._addresses and not self._stopped.is_set():
                 self.address, self._addresses = addresses[0], addresses

@@ -149,7 +149,7 @@ class ContainerLauncher:
             return
         self._has_stopped = True
         # A container that is still starting would be left behind.
-        wait([each for each in (self._control_start, self._locust_start) if each is not None])
+        wait([start for start in (self._control_start, self._locust_start) if start is not None])
         control = self._threads.submit(self._control.stop)
         with contextlib.ExitStack() as steps:
             steps.callback(control.result)
@@ -234,7 +234,7 @@ class ProcessLauncher:
         if timeout and self._locust is not None:
             with contextlib.suppress(subprocess.TimeoutExpired):
                 self._locust.wait(timeout)
-        processes = [each for each in (self._locust, self._control) if each is not None]
+        processes = [process for process in (self._locust, self._control) if process is not None]
         for process in processes:
             process.terminate()
         for process in processes:

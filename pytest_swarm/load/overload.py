@@ -72,19 +72,19 @@ def assess(
     rate, samples = settings.rate, _samples(records, settings)
     if rate is None or not samples:
         return Capacity.SUFFICIENT
-    usual = median(each.alone for each in samples)
+    usual = median(sample.alone for sample in samples)
     length = max(_PERIOD_SECONDS, _PERIOD_REQUESTS / rate, 1.5 * usual)
-    periods = [[each for each in samples if age <= (now - each.finished) / length < age + 1] for age in (2, 1, 0)]
+    periods = [[sample for sample in samples if age <= (now - sample.finished) / length < age + 1] for age in (2, 1, 0)]
     latest = samples[-max(_PERIOD_REQUESTS, round(rate / 2)) :]
     if _delay(latest, _JITTER) <= _NOISE_SECONDS and not _fails(periods[-1]):
         # Only a request that was sent after the first response has met as many others as later ones will.
         has_peaked = samples[-1].finished - samples[-1].seconds >= samples[0].finished
         return Capacity.SUFFICIENT if has_peaked or usual <= _NOISE_SECONDS else undecided
     if all(periods) and now - samples[0].finished >= 2.5 * length:
-        delays = [_delay(each) for each in periods]
+        delays = [_delay(period) for period in periods]
         is_slow = min(delays) > _OVERLOAD_SECONDS and _delay(latest) >= _RECOVERY * max(delays)
         if is_slow or all(map(_fails, periods)):
-            return _overload(rate, [each for period in periods for each in period], now)
+            return _overload(rate, [sample for period in periods for sample in period], now)
         if not _fails(periods[-1]) and delays[-1] <= min(delays[0] + _NOISE_SECONDS, _OVERLOAD_SECONDS):
             return Capacity.SUFFICIENT
     if must_decide and _delay(latest) > _OVERLOAD_SECONDS:
@@ -94,18 +94,20 @@ def assess(
 
 def _samples(records: Sequence[ClientRecord], settings: LoadSettings) -> list[_Sample]:
     """Return the requests that say something about the application's capacity, in the order in which they ended."""
-    alone: dict[Endpoint, float] = {(each.method, each.name): each.seconds for each in settings.routes if each.seconds}
+    alone: dict[Endpoint, float] = {
+        (route.method, route.name): route.seconds for route in settings.routes if route.seconds
+    }
     served = set()
-    for each in records:
-        if each.request_class == ANSWERED:
-            served.add(route := (each.method, each.path))
-            alone[route] = min(alone.get(route, math.inf), each.seconds - each.lateness)
-    counts = Counter((each.method, each.path) for each in records)
+    for record in records:
+        if record.request_class == ANSWERED:
+            served.add(route := (record.method, record.path))
+            alone[route] = min(alone.get(route, math.inf), record.seconds - record.lateness)
+    counts = Counter((record.method, record.path) for record in records)
     samples = (
-        _Sample(each.finished, each.seconds - each.lateness, alone[route], each.request_class != ANSWERED)
-        for each in records
-        if (route := (each.method, each.path)) in served or (route in alone and counts[route] < _BROKEN_AFTER)
-        if _may_depend_on_rate(each)
+        _Sample(record.finished, record.seconds - record.lateness, alone[route], record.request_class != ANSWERED)
+        for record in records
+        if (route := (record.method, record.path)) in served or (route in alone and counts[route] < _BROKEN_AFTER)
+        if _may_depend_on_rate(record)
     )
     return sorted(samples)
 
@@ -118,20 +120,20 @@ def _may_depend_on_rate(record: ClientRecord) -> bool:
 
 
 def _delay(samples: Sequence[_Sample], slowdown: float = _SLOWDOWN) -> float:
-    return median(each.seconds - slowdown * each.alone for each in samples)
+    return median(sample.seconds - slowdown * sample.alone for sample in samples)
 
 
 def _fails(samples: Sequence[_Sample]) -> bool:
-    return sum(each.has_failed for each in samples) >= max(2, _FAILURE_SHARE * len(samples))
+    return sum(sample.has_failed for sample in samples) >= max(2, _FAILURE_SHARE * len(samples))
 
 
 def _overload(rate: float, samples: Sequence[_Sample], now: float) -> Overload:
-    failed = sum(each.has_failed for each in samples)
+    failed = sum(sample.has_failed for sample in samples)
     throughput = min((len(samples) - failed) / max(now - samples[0].finished, _PERIOD_SECONDS), rate)
     if _fails(samples):
         symptom = f"{failed} of {len(samples)} requests failed that succeed alone"
     else:
         latest = samples[-_PERIOD_REQUESTS:]
-        seconds, alone = median(each.seconds for each in latest), median(each.alone for each in latest)
+        seconds, alone = median(sample.seconds for sample in latest), median(sample.alone for sample in latest)
         symptom = f"latency rose from {alone:.2f} s to {seconds:.1f} s"
     return Overload(rate, symptom, max(math.floor(_HEADROOM * throughput), LOWEST_RATE))

@@ -78,8 +78,13 @@ def probe(
     deadline = time.monotonic() + seconds
     with ThreadPoolExecutor(_THREADS_MAX) as pool:
         while True:
-            found = list(pool.map(lambda each: (each[0], scheme_of(each[1], each[0], path, host)), endpoints))
-            results = {port: _least_ready([one for each, one in found if each == port], retry_on) for port in ports}
+            found = list(
+                pool.map(lambda endpoint: (endpoint[0], scheme_of(endpoint[1], endpoint[0], path, host)), endpoints)
+            )
+            results = {
+                port: _least_ready([result for probed_port, result in found if probed_port == port], retry_on)
+                for port in ports
+            }
             is_ready = any(scheme and status not in retry_on for scheme, status in results.values())
             if is_ready or time.monotonic() >= deadline:
                 return results

@@ -21,9 +21,9 @@ _NO_SHAPE = msgspec.Raw(b"null")
 _Line = msgspec.defstruct(
     "_Line",
     [
-        (each.name, Any) if each.default is dataclasses.MISSING else (each.name, Any, each.default)
-        for each in dataclasses.fields(ClientRecord)
-        if each.name != "shape"
+        (field.name, Any) if field.default is dataclasses.MISSING else (field.name, Any, field.default)
+        for field in dataclasses.fields(ClientRecord)
+        if field.name != "shape"
     ]
     + [("shape", msgspec.Raw, _NO_SHAPE)],
 )
@@ -90,9 +90,9 @@ class RecordReader:
                     self._bytes_read += len(line)
         finally:
             if new := self._records[known:]:
-                last = max(each.finished for each in new)
-                self._latest = max(self._latest, *(each.end for each in new if each.finished == last))
-                self._counts.update(each.request_class for each in new)
+                last = max(record.finished for record in new)
+                self._latest = max(self._latest, *(record.end for record in new if record.finished == last))
+                self._counts.update(record.request_class for record in new)
 
 
 def _parse(line: bytes, counts_from_sending: bool) -> ClientRecord:

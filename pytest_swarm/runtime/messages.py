@@ -49,7 +49,9 @@ class Message:
 
     def render(self, dialect: Dialect = KEYWORDS) -> str:
         """Return the text as one front end shows it."""
-        params = {key: each.render(dialect) if isinstance(each, Message) else each for key, each in self.params.items()}
+        params = {
+            key: value.render(dialect) if isinstance(value, Message) else value for key, value in self.params.items()
+        }
         names = _Field(lambda setting, _: dialect.name(setting))
         return self.template.format_map({**params, "name": names, "use": _Field(dialect.use)})
 

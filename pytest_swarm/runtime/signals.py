@@ -20,7 +20,7 @@ _TERMINATING = (signal.SIGTERM, signal.SIGHUP)
 def sigterm_as_interrupt() -> AbstractContextManager[None]:
     """Make SIGTERM and SIGHUP raise KeyboardInterrupt, so that a cancelled job or a closed terminal cleans up."""
     # A handler that other code has installed stays in place.
-    return _handling([each for each in _TERMINATING if signal.getsignal(each) is signal.SIG_DFL], _interrupt)
+    return _handling([number for number in _TERMINATING if signal.getsignal(number) is signal.SIG_DFL], _interrupt)
 
 
 @contextmanager

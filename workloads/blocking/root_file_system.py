@@ -62,7 +62,9 @@ def shared_libraries(executable: Path) -> list[Path]:
 
 def with_libraries(executables: dict[str, Path]) -> Contents:
     """Return the image entries for these executables, keyed by their path in the image, and for their libraries."""
-    libraries = {str(each).lstrip("/"): each for source in executables.values() for each in shared_libraries(source)}
+    libraries = {
+        str(library).lstrip("/"): library for source in executables.values() for library in shared_libraries(source)
+    }
     return {name: (source.read_bytes(), 0o755) for name, source in (executables | libraries).items()}
 
 

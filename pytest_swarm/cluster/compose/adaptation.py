@@ -86,7 +86,7 @@ def proxy_caveats(services: Mapping[str, Any]) -> list[str]:
     """Warn about a Traefik that uses the Docker provider: only the swarm provider discovers services."""
     notes = []
     for service, body in services.items():
-        arguments = [each for key in ("entrypoint", "command", "environment") for each in body.get(key) or ()]
+        arguments = [argument for key in ("entrypoint", "command", "environment") for argument in body.get(key) or ()]
         settings = " ".join(arguments).lower().replace("_", ".")
         if "traefik" in body["image"] and "providers.docker" in settings and "swarm" not in settings:
             notes.append(
@@ -135,9 +135,9 @@ def _sharing_groups(services: Mapping[str, Any], folders: Collection[str]) -> li
                 if not volume.get("read_only"):
                     writable.add(source)
     groups: list[tuple[set[str], list[str]]] = []
-    for source in [each for each in users if each in writable]:
+    for source in [volume for volume in users if volume in writable]:
         members, sources = users[source], [source]
-        for group in [each for each in groups if each[0] & members]:
+        for group in [candidate for candidate in groups if candidate[0] & members]:
             groups.remove(group)
             members, sources = members | group[0], group[1] + sources
         groups.append((members, sources))
@@ -169,7 +169,10 @@ def adapt_placement(
     unreserved = []
     # Engine labels must be set before the engine starts; node labels can be set at any time.
     constraints = {
-        service: [_ENGINE_LABEL.sub("node.labels.", one) for one in lookup(body, "deploy.placement.constraints") or ()]
+        service: [
+            _ENGINE_LABEL.sub("node.labels.", constraint)
+            for constraint in lookup(body, "deploy.placement.constraints") or ()
+        ]
         for service, body in services.items()
     }
     named_by = {
@@ -190,6 +193,8 @@ def adapt_placement(
             body.setdefault("deploy", {}).setdefault("placement", {})["constraints"] = required
         if (lookup(body, "deploy.resources.reservations") or {}).pop("generic_resources", None):
             unreserved.append(service)
-    notes = note("nodes of this cluster stand in for {}", [one for one in machines if one not in machine_of.values()])
+    notes = note(
+        "nodes of this cluster stand in for {}", [machine for machine in machines if machine not in machine_of.values()]
+    )
     notes += note("nodes have no generic resources, so none are reserved for {}", unreserved)
     return tuple(labels), tuple(machines.values()), notes

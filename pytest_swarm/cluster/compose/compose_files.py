@@ -75,13 +75,13 @@ def find_file(path: Path) -> Path:
         return Path(os.path.abspath(path))
     folder = path.parent
     try:
-        files = [each for each in folder.iterdir() if each.is_file()] if folder.is_dir() else []
+        files = [entry for entry in folder.iterdir() if entry.is_file()] if folder.is_dir() else []
     except OSError as error:
         raise BadStack(f"cannot read {folder}: {error.strerror}") from None
-    matches = [each for each in files if each.name.lower() == path.name.lower()]
+    matches = [file for file in files if file.name.lower() == path.name.lower()]
     if len(matches) == 1:
         return Path(os.path.abspath(matches[0]))
-    available = ", ".join(sorted(each.name for each in files if each.suffix.lower() in (".yml", ".yaml")))
+    available = ", ".join(sorted(file.name for file in files if file.suffix.lower() in (".yml", ".yaml")))
     raise BadStack(f"there is no file {path}: {folder.resolve()} has {available or 'no .yml file'}")
 
 
@@ -170,7 +170,7 @@ def _masking(compose: _Compose, files: Sequence[Path]) -> Iterator[None]:
         paths, hidden = " ".join(map(str, files)), _secrets_in_shell(referenced)
         with contextlib.suppress(BadStack):  # `.env` itself may be unreadable
             hidden += compose.dotenv_values({}, referenced).values()
-        mask = Mask.of(" ".join(each.split()) for each in hidden if each not in paths)
+        mask = Mask.of(" ".join(secret.split()) for secret in hidden if secret not in paths)
         raise BadStack(printable(mask(str(error)))) from None
 
 
@@ -239,7 +239,7 @@ class _Compose:
 
     def _select(self) -> list[str]:
         """Prepare the Compose file that stands for a selection among the files, and return the options for it."""
-        file = next((each for each in self._files if each.name == SELECTION_FILE), None)
+        file = next((path for path in self._files if path.name == SELECTION_FILE), None)
         if file is None:
             return []
         selection, earlier = (
@@ -250,7 +250,7 @@ class _Compose:
         self._command += [f"--env-file={path}" for path in env_files]
 
         def services(*profiles: str) -> dict[str, Body]:
-            options = [f"--profile={each}" for each in profiles]
+            options = [f"--profile={profile}" for profile in profiles]
             return self._run(earlier, *options, *_CONFIG, "--no-env-resolution")[0].get("services") or {}
 
         self.unselected = active = services(*selection.profiles)
@@ -261,8 +261,8 @@ class _Compose:
 
     def _run(self, files: Sequence[Path | str], *arguments: str, stdin: str = "") -> tuple[Body, str]:
         """Return the model that Compose prints, and its standard error."""
-        files, stdin = ["-" if Path(each).name == SELECTION_FILE else each for each in files], stdin or self._override
-        command = [*self._command, *(each for file in files for each in ("--file", str(file))), *arguments]
+        files, stdin = ["-" if Path(file).name == SELECTION_FILE else file for file in files], stdin or self._override
+        command = [*self._command, *(word for file in files for word in ("--file", str(file))), *arguments]
         variables = self._view.environment() if self._view else None
         try:
             result = subprocess.run(
@@ -293,13 +293,13 @@ def _read_text(file: Path) -> str:
 
 def _character_error(files: Sequence[Path], problem: str) -> str:
     """Find a character that breaks the YAML, because Compose names neither the file nor the character."""
-    line = _ERROR_LINE.search(problem)
+    reported = _ERROR_LINE.search(problem)
     for file in files:
         lines = ["", *_read_text(file).splitlines(), ""]
-        for number, each in enumerate(lines):
-            if "\N{REPLACEMENT CHARACTER}" in each:
+        for number, line in enumerate(lines):
+            if "\N{REPLACEMENT CHARACTER}" in line:
                 return f"{file}, line {number} is not valid UTF-8: save the file as UTF-8"
-        number = int(line[1]) if line else len(lines)
+        number = int(reported[1]) if reported else len(lines)
         if number >= len(lines):
             continue
         if lines[number].lstrip(" ").startswith("\t"):

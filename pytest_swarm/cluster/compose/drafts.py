@@ -27,7 +27,7 @@ def from_draft(draft: Spec, draft_name: str, name: str, body: Body, old: Spec | 
     spec["Mode"] = _mode(body)
     spec["EndpointSpec"] = {
         **(spec.get("EndpointSpec") or {}),
-        "Ports": [_port(each) for each in body.get("ports") or ()],
+        "Ports": [_port(port) for port in body.get("ports") or ()],
     }
     template = spec["TaskTemplate"]
     for network in template.get("Networks") or ():
@@ -62,13 +62,13 @@ def _port(port: Body) -> Spec:
 
 
 def _pins(spec: Spec) -> list[str]:
-    return [each for each in constraints_of(spec) if VOLUME_PIN in each]
+    return [constraint for constraint in constraints_of(spec) if VOLUME_PIN in constraint]
 
 
 def _comparable(spec: Spec) -> object:
     """Return what the user's file decides. Pins to a volume's node are ours, and depend on the other services."""
     template = spec["TaskTemplate"]
-    own = [each for each in constraints_of(spec) if VOLUME_PIN not in each]
+    own = [constraint for constraint in constraints_of(spec) if VOLUME_PIN not in constraint]
     template = {**template, "Placement": {**(template.get("Placement") or {}), "Constraints": own}}
     endpoint = lookup(spec, "EndpointSpec.Mode") or "vip", ports_of(spec)
     return without_empty({**spec, "TaskTemplate": template, "EndpointSpec": None}), list(spec["Mode"]), endpoint

@@ -43,7 +43,7 @@ def missing_env_file(file: Path) -> str:
         for name in (f"{file.name}.{word}", f"*env*{word}*", f"{word}.env")
     ]
     example = next(
-        filter(None, (" or ".join(sorted(each.name for each in file.parent.glob(one))) for one in names)), ""
+        filter(None, (" or ".join(sorted(match.name for match in file.parent.glob(pattern))) for pattern in names)), ""
     )
     shown = os.path.relpath(file) if file.is_relative_to(Path.cwd()) else file
     return f"the env file {shown} is missing: create it{f' from {example}' if example else ''}, also in CI"
@@ -57,5 +57,5 @@ def _line_quoted_in(detail: str, file: Path) -> int:
         return 0
     values = [" ".join(line.split("=", 1)[-1].split()).strip("\"'") for line in lines]
     end = detail.rstrip("\"'")
-    quoted = [each for each in values if len(each) >= _MIN_VALUE_LENGTH and end.endswith((f'"{each}', f"'{each}"))]
+    quoted = [value for value in values if len(value) >= _MIN_VALUE_LENGTH and end.endswith((f'"{value}', f"'{value}"))]
     return values.index(max(quoted, key=len)) + 1 if quoted else 0

@@ -19,7 +19,7 @@ def readable_values(model: Body) -> Iterator[str]:
     for source, target in dict.fromkeys(_sources(model)):
         for file in source.glob("*.env*"):
             yield from values_of(file) if _NAME.fullmatch(file.name) else ()
-        if any(_NAME.fullmatch(each.name) for each in (source, Path(target))):
+        if any(_NAME.fullmatch(path.name) for path in (source, Path(target))):
             yield from values_of(source)
 
 
@@ -31,10 +31,12 @@ def values_of(file: Path) -> Iterator[str]:
 
 def _sources(model: Body) -> Iterator[tuple[Path, str]]:
     for body in (model.get("services") or {}).values():
-        binds = (each for each in body.get("volumes") or () if each.get("type") == "bind" and each.get("source"))
-        yield from ((Path(each["source"]), each.get("target", "")) for each in binds)
+        binds = (
+            volume for volume in body.get("volumes") or () if volume.get("type") == "bind" and volume.get("source")
+        )
+        yield from ((Path(bind["source"]), bind.get("target", "")) for bind in binds)
         if context := (body.get("build") or {}).get("context"):
             yield Path(context), ""
-        for each in body.get("configs") or ():
-            if file := ((model.get("configs") or {}).get(each["source"]) or {}).get("file"):
-                yield Path(file), each.get("target", "")
+        for config in body.get("configs") or ():
+            if file := ((model.get("configs") or {}).get(config["source"]) or {}).get("file"):
+                yield Path(file), config.get("target", "")

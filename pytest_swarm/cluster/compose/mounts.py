@@ -72,10 +72,10 @@ def find_mount(source: str, target: str = "") -> Mount:
     text = str(path)
     if text.startswith("/dev/") and path.parts[2] not in _NODE_DEVICES:
         return Mount(path, Origin.NO_DEVICE)
-    suffixes = {PurePosixPath(each).suffix.lower() for each in (source, target)}
+    suffixes = {PurePosixPath(path).suffix.lower() for path in (source, target)}
     looks_like_file = bool(suffixes & _FILE_SUFFIXES)
     # Traefik stores its certificates in acme.json.
-    is_data_file = bool(suffixes & DATA_SUFFIXES) or any(each.endswith("/acme.json") for each in (source, target))
+    is_data_file = bool(suffixes & DATA_SUFFIXES) or any(path.endswith("/acme.json") for path in (source, target))
     if text in _NODE_FOLDERS | _NODE_FILES or any(map(path.is_relative_to, _NODE_TREES)):
         return Mount(path, Origin.NODE, is_file=text in _NODE_FILES or looks_like_file or is_data_file)
     try:
@@ -108,7 +108,7 @@ def _are_equal(first: Path, second: Path) -> bool:
     if not first.is_dir():
         return filecmp.cmp(first, second, shallow=False)
     names = set(os.listdir(first))
-    return names == set(os.listdir(second)) and all(_are_equal(first / each, second / each) for each in names)
+    return names == set(os.listdir(second)) and all(_are_equal(first / name, second / name) for name in names)
 
 
 def payload_problem(path: Path) -> str:

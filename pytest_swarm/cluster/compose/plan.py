@@ -87,7 +87,7 @@ def plan_stack(
         build = body.pop("build", None)
         if "image" not in body and build is None:
             raise BadStack(f"service {service} has neither an image nor a build")
-        names = [f"{each}{mark}{owner_of(service)}" for each in projects for mark in "-_"]
+        names = [f"{project}{mark}{owner_of(service)}" for project in projects for mark in "-_"]
         image = body.get("image") or names[0]
         tag = name_in_nodes(image, {**(previous.images if previous else {}), **images})
         known = None if build is None else build_of(build)
@@ -103,7 +103,7 @@ def plan_stack(
     notes = [*merged.notes, *kept, *notes, *adaptation.adapt_tasks(services), *adaptation.proxy_caveats(services)]
     notes += _publish_on_hosts(services) if publish_mode == "host" else []
     networks, network_notes = adaptation.adapt_networks(configuration)
-    folders = {str(each.path) for each in mounts if each.is_data}
+    folders = {str(mount.path) for mount in mounts if mount.is_data}
     machine_of, volume_notes = adaptation.colocate_services(configuration, folders, updated)
     node_labels, machines, placement_notes = adaptation.adapt_placement(services, machine_of)
     payloads, missing_payloads = _payloads(configuration, given or {})
@@ -112,13 +112,13 @@ def plan_stack(
         configuration,
         images,
         builds,
-        tuple(each.path for each in mounts if each.origin is Origin.COPY),
+        tuple(mount.path for mount in mounts if mount.origin is Origin.COPY),
         payloads,
         networks,
         node_labels,
         (*notes, *network_notes, *volume_notes, *placement_notes),
         other_names,
-        tuple(each for each in mounts if each.origin in (Origin.NODE, Origin.EMPTY_FOLDER, Origin.EMPTY_FILE)),
+        tuple(mount for mount in mounts if mount.origin in (Origin.NODE, Origin.EMPTY_FOLDER, Origin.EMPTY_FILE)),
         tuple(dict.fromkeys([*missing, *missing_payloads])),
         merged.hint,
         machines,
@@ -215,7 +215,7 @@ def _keep_mounts(configuration: Mapping[str, Any], folder: Path, previous: Stack
 
     On a server, both versions are deployed from one folder, so their relative paths are the same.
     """
-    mounted = {*previous.mounts, *(each.path for each in previous.empty)}
+    mounted = {*previous.mounts, *(mount.path for mount in previous.empty)}
     kept, changed = set[str](), set[str]()
     for _, _, entry, key in _bind_mounts(configuration):
         new, relative = Path(entry[key]), os.path.relpath(entry[key], folder)
@@ -237,12 +237,12 @@ def _mounts(configuration: Mapping[str, Any]) -> tuple[list[Mount], list[str], l
         if mount.origin is Origin.MISSING:
             missing.append(f"{what}: {mount.problem}")
         elif mount.origin is Origin.NO_DEVICE:
-            body["volumes"] = [each for each in body["volumes"] if each.get("source") != source]
+            body["volumes"] = [volume for volume in body["volumes"] if volume.get("source") != source]
             notes.append(f"{what}: nodes have no {source}, so it is not mounted")
         mounts.setdefault(mount.path, mount)
     if missing:
         missing[-1] += " (a second compose file can mount another one for the test)"
-    created = [str(each.path) for each in mounts.values() if each.origin in (Origin.EMPTY_FOLDER, Origin.EMPTY_FILE)]
+    created = [str(mount.path) for mount in mounts.values() if mount.origin in (Origin.EMPTY_FOLDER, Origin.EMPTY_FILE)]
     notes += note("not on this machine, so created empty on the nodes: {}", created)
     return list(mounts.values()), notes, missing
 

@@ -101,7 +101,7 @@ def provide(cluster: StackCluster, plan: StackPlan, homes: Mapping[str, str] | N
         archive = _archive(plan.mounts)
         with ThreadPoolExecutor(len(cluster.nodes)) as pool:
             list(pool.map(lambda node: _provide_mounts(node, archive, plan), cluster.nodes))
-    existing = {each["Name"] for each in cluster.api.networks()} if plan.networks else ()
+    existing = {network["Name"] for network in cluster.api.networks()} if plan.networks else ()
     for network in plan.networks:
         if network not in existing:  # a reused cluster may already have it
             cluster.api.create_network(network, driver="overlay", attachable=True, labels=STACK_LABELS)
@@ -117,8 +117,8 @@ def _secret_values(plan: StackPlan) -> Iterator[str]:
 
 
 def _provide_mounts(node: Node, archive: bytes, plan: StackPlan) -> None:
-    folders = sorted(str(each.path) for each in plan.empty if not each.is_file)
-    files = [str(each.path) for each in plan.empty if each.is_file]
+    folders = sorted(str(mount.path) for mount in plan.empty if not mount.is_file)
+    files = [str(mount.path) for mount in plan.empty if mount.is_file]
     record_paths(node, [*map(str, plan.mounts), *folders, *files])
     node.container.put_archive("/", archive)
     node.run_command(["sh", "-c", _CREATE_PATHS, "sh", *folders, "--", *files])
@@ -170,8 +170,8 @@ def _escaped(value: Any) -> Any:
     if isinstance(value, str):
         return value.replace("$", "$$")
     if isinstance(value, list):
-        return [_escaped(each) for each in value]
-    return {key: _escaped(each) for key, each in value.items()} if isinstance(value, dict) else value
+        return [_escaped(item) for item in value]
+    return {key: _escaped(item) for key, item in value.items()} if isinstance(value, dict) else value
 
 
 def _archive(files: Sequence[Path]) -> bytes:
@@ -198,7 +198,7 @@ def _label_nodes(cluster: StackCluster, plan: StackPlan, homes: Mapping[str, str
     managers = sum(node["Spec"]["Role"] == "manager" for node in nodes)
     previous, specs = {}, []
     for index, node in enumerate(nodes):
-        added = {name: each[index % len(each)] for name, each in values.items()}
+        added = {name: choices[index % len(choices)] for name, choices in values.items()}
         if index < managers:
             added |= {name: "true" for name in plan.machines[index::managers] if name not in homes}
         added |= {name: "true" for name in plan.machines if homes.get(name) == node["ID"]}

@@ -32,14 +32,20 @@ def override_for(selection: Selection, services: Mapping[str, Body], active: Col
     available = services.keys() - set(selection.without)
     chosen = [name for name in selection.services or active if name in available]
     for name in chosen:
-        needed = (each for each, is_required in _dependencies(services[name]).items() if is_required or each in active)
+        needed = (
+            dependency
+            for dependency, is_required in _dependencies(services[name]).items()
+            if is_required or dependency in active
+        )
         chosen.extend(sorted(available.intersection(needed).difference(chosen)))
     builders = {services[name].get("image"): name for name in (*active, *chosen) if services[name].get("build")}
 
     def settings(name: str, body: Body) -> Body:
         # A migration or a test runner may yet be enabled, with its dependencies.
         kept = chosen if name in chosen else available
-        depends_on = {each: how for each, how in (body.get("depends_on") or {}).items() if each in kept}
+        depends_on = {
+            dependency: how for dependency, how in (body.get("depends_on") or {}).items() if dependency in kept
+        }
         if name in selection.without:
             return {"profiles": [LEFT_OUT]}
         if name not in chosen:
@@ -53,12 +59,13 @@ def override_for(selection: Selection, services: Mapping[str, Body], active: Col
     for name, body in services.items():
         lines.append(f"  {json.dumps(name)}:")
         lines += [
-            f"    {key}: !override {json.dumps(each, ensure_ascii=False)}" for key, each in settings(name, body).items()
+            f"    {key}: !override {json.dumps(value, ensure_ascii=False)}"
+            for key, value in settings(name, body).items()
         ]
     return "\n".join(lines).replace("$", "$$") if services else "services: {}"
 
 
 def _dependencies(body: Body) -> dict[str, bool]:
     """Return whether each is required."""
-    linked = {each.partition(":")[0]: True for each in body.get("links") or ()}
+    linked = {link.partition(":")[0]: True for link in body.get("links") or ()}
     return linked | {name: how.get("required", True) for name, how in (body.get("depends_on") or {}).items()}

@@ -111,17 +111,17 @@ def translate(model: Mapping[str, Any], variables: Mapping[str, str]) -> tuple[B
 def awaited_services(model: Mapping[str, Any]) -> frozenset[str]:
     """Return the services whose completion another service waits for."""
     bodies = (model.get("services") or {}).values()
-    dependencies = [each for body in bodies for each in (body.get("depends_on") or {}).items()]
+    dependencies = [dependency for body in bodies for dependency in (body.get("depends_on") or {}).items()]
     return frozenset(name for name, how in dependencies if how["condition"] == COMPLETED)
 
 
 def _require_definitions(model: Mapping[str, Any], services: Mapping[str, Body]) -> None:
     for name, body in services.items():
         used = {
-            "configs": [each["source"] for each in body.get("configs") or ()],
-            "networks": [each for each in body.get("networks") or () if each != "default"],
-            "secrets": [each["source"] for each in body.get("secrets") or ()],
-            "volumes": [each.get("source") for each in body.get("volumes") or () if each["type"] == "volume"],
+            "configs": [config["source"] for config in body.get("configs") or ()],
+            "networks": [network for network in body.get("networks") or () if network != "default"],
+            "secrets": [secret["source"] for secret in body.get("secrets") or ()],
+            "volumes": [volume.get("source") for volume in body.get("volumes") or () if volume["type"] == "volume"],
         }
         for section, sources in used.items():
             for source in filter(None, sources):
@@ -131,7 +131,7 @@ def _require_definitions(model: Mapping[str, Any], services: Mapping[str, Body])
 
 def _service(name: str, declared: Body, is_job: bool, ignored: _Ignored) -> Body:
     """Translate one service. `is_job` means that another service waits for it to complete."""
-    if any(each["condition"] != STARTED for each in (declared.get("depends_on") or {}).values()):
+    if any(dependency["condition"] != STARTED for dependency in (declared.get("depends_on") or {}).values()):
         ignored.add("depends_on", name, "the first deploy follows the conditions of {}, which a swarm ignores")
     handled = word_set("scale links container_name") | {key for key, _, _ in _LIMITS}
     body = ignored.keep(declared, _SERVICE_KEYS | handled, name)
@@ -140,15 +140,15 @@ def _service(name: str, declared: Body, is_job: bool, ignored: _Ignored) -> Body
         body.pop(key, None)
     for key, keys in _ENTRY_KEYS.items():
         if key in body:
-            body[key] = [ignored.keep(each, keys, name, f"{key}.") for each in body[key]]
+            body[key] = [ignored.keep(entry, keys, name, f"{key}.") for entry in body[key]]
     if "ports" in body:
         body["ports"] = _ports(body["ports"])
     for volume in body.get("volumes") or ():
         if "size" in (volume.get("tmpfs") or {}):
             volume["tmpfs"]["size"] = int(volume["tmpfs"]["size"])
-    for each in [*(body.get("secrets") or ()), *(body.get("configs") or ())]:
-        if "mode" in each:
-            each["mode"] = int(str(each["mode"]), 8)
+    for file in [*(body.get("secrets") or ()), *(body.get("configs") or ())]:
+        if "mode" in file:
+            file["mode"] = int(str(file["mode"]), 8)
     if "networks" in body:
         body["networks"] = {
             network: ignored.keep(how or {}, ("aliases", "ipv4_address", "ipv6_address"), name, "networks.")
@@ -157,7 +157,7 @@ def _service(name: str, declared: Body, is_job: bool, ignored: _Ignored) -> Body
     if "environment" in body:
         body["environment"] = {key: value for key, value in body["environment"].items() if value is not None}
     if "extra_hosts" in body:
-        body["extra_hosts"] = [each.replace("=", ":", 1) for each in body["extra_hosts"]]
+        body["extra_hosts"] = [host.replace("=", ":", 1) for host in body["extra_hosts"]]
     if (body.get("healthcheck") or {}).get("disable"):
         body["healthcheck"] = {"disable": True}
     return body
@@ -225,5 +225,5 @@ def _add_aliases(declared: Mapping[str, Body], services: Mapping[str, Body]) -> 
 def _ipam(declared: Mapping[str, Any], network: str, ignored: _Ignored) -> Body:
     ipam = ignored.keep(declared, ("driver", "config"), network, "ipam.")
     if "config" in ipam:
-        ipam["config"] = [ignored.keep(each, ("subnet",), network, "ipam.") for each in ipam["config"]]
+        ipam["config"] = [ignored.keep(pool, ("subnet",), network, "ipam.") for pool in ipam["config"]]
     return ipam

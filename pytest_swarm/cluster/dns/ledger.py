@@ -161,7 +161,7 @@ def _evaluate_watcher(
     samples: Sequence[Sample], lives: Mapping[str, Sequence[Life]], serving: Sequence[Serving], span: Span
 ) -> DnsLedger:
     """Evaluate one watcher's samples, which must be in chronological order."""
-    stale = [each for sample in samples for each in _stale(sample, lives)]
+    stale = [answer for sample in samples for answer in _stale(sample, lives)]
     wrong = [fault for sample in samples for fault in _wrong(sample, lives)]
     usable = [sample for sample in samples if sample.is_useful]
     incomplete = list(_incomplete(usable, lives, serving))
@@ -189,7 +189,7 @@ def _sum(by_watcher: Mapping[str, DnsLedger]) -> DnsLedger:
     return DnsLedger(
         **{name: sum(getattr(ledger, name) for ledger in ledgers) for name in added},
         longest_gap=max((ledger.longest_gap for ledger in ledgers), default=0.0),
-        last_change=max((each.last_change for each in ledgers if each.last_change is not None), default=None),
+        last_change=max((ledger.last_change for ledger in ledgers if ledger.last_change is not None), default=None),
         shortest_warning=min(lead_times, default=None),
         faults=_in_order([fault for ledger in ledgers for fault in ledger.faults]),
         by_watcher=by_watcher,
@@ -236,9 +236,9 @@ def _incomplete(
                 if address not in sample.addresses:
                     yield BadAnswer(sample, address, f"is missing, but {life.owner} was returned before and after")
     for last in usable[-1:]:
-        for each in serving:
-            if each.since + PROPAGATION_SECONDS <= last.asked and each.address not in last.addresses:
-                yield BadAnswer(last, each.address, f"is missing at the end, but {each.owner} is running")
+        for expected in serving:
+            if expected.since + PROPAGATION_SECONDS <= last.asked and expected.address not in last.addresses:
+                yield BadAnswer(last, expected.address, f"is missing at the end, but {expected.owner} is running")
 
 
 def _gaps(samples: Sequence[Sample], span: Span) -> Iterator[float]:
@@ -267,7 +267,7 @@ def _lead_times(samples: Sequence[Sample], lives: Mapping[str, Sequence[Life]]) 
     for address, known in lives.items():
         returned = [sample.answered for sample in samples if address in sample.addresses]
         for life in known:
-            reassigned = min((each.started for each in known if each.started > life.started), default=math.inf)
+            reassigned = min((other.started for other in known if other.started > life.started), default=math.inf)
             moments = [moment for moment in returned if life.started <= moment < reassigned]
             if moments and life.stopped is not None:
                 yield life.stopped - moments[-1]

@@ -101,7 +101,7 @@ class DnsWatch:
             name=self.name,
             queries=ledger.samples,
             changes=ledger.changes,
-            ttl_seconds=max((each.ttl for each in self.samples), default=0),
+            ttl_seconds=max((sample.ttl for sample in self.samples), default=0),
             wrong=ledger.wrong_answers,
             stale=ledger.stale_answers,
             incomplete=ledger.incomplete_answers,
@@ -156,7 +156,7 @@ class DnsWatch:
         if self._local_name not in self._names(attrs):
             return []
         virtual = attrs["Endpoint"].get("VirtualIPs") or []
-        return [(each["NetworkID"], each["Addr"].partition("/")[0]) for each in virtual]
+        return [(virtual_ip["NetworkID"], virtual_ip["Addr"].partition("/")[0]) for virtual_ip in virtual]
 
     def _names(self, attrs: Any) -> set[str]:
         """Return the service's name and its aliases on all networks."""
@@ -179,7 +179,7 @@ class DnsWatch:
 
 def is_within(network: Any, address: str) -> bool:
     """Whether an address is in a subnet of the network, as returned by `inspect_network`."""
-    subnets = (each["Subnet"] for each in (network["IPAM"].get("Config") or ()))
+    subnets = (pool["Subnet"] for pool in (network["IPAM"].get("Config") or ()))
     return any(ipaddress.ip_address(address) in ipaddress.ip_network(subnet) for subnet in subnets)
 
 

@@ -178,14 +178,14 @@ class Faults:
 
         def apply() -> None:
             # A stopped node gets its rules when it is back. A node whose engine is down can get them now.
-            stopped = {each for fault in self.active if fault.kind in STOPPED for each in fault.nodes}
+            stopped = {name for fault in self.active if fault.kind in STOPPED for name in fault.nodes}
             with ThreadPoolExecutor(len(nodes)) as pool:
                 list(pool.map(self._apply_cuts, [node for node in nodes if node not in stopped]))
 
         return self.begin(Kind.NETWORK, name, nodes, apply, apply, limit, cuts)
 
     def _apply_cuts(self, node: Node) -> None:
-        addresses = {each.name: each.address for each in self.cluster.nodes}
+        addresses = {node.name: node.address for node in self.cluster.nodes}
         with self._network[node.name]:
             cuts = [cut for fault in self.active if not fault.is_ending for cut in fault.cuts]
             node.run_command(["nft", rule_set(node.name, cuts, addresses)])

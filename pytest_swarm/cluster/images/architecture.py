@@ -25,7 +25,11 @@ def require_architecture(images: Mapping[str, Found], host: docker.DockerClient,
         return
     native = str(host.version()["Arch"])
     required = {name: _architecture_of(image) or native for name, image in images.items()}
-    foreign = {name: each for name, each in required.items() if each not in (native, _ALSO_RUNS.get(native))}
+    foreign = {
+        name: architecture
+        for name, architecture in required.items()
+        if architecture not in (native, _ALSO_RUNS.get(native))
+    }
     emulators = _emulators(host, node_image) if foreign else []
     for name, architecture in foreign.items():
         if f"qemu-{_QEMU_NAMES.get(architecture, architecture)}" not in emulators and "rosetta" not in emulators:

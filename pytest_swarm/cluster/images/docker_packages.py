@@ -38,7 +38,7 @@ def download_docker(version: str, folder: Path, extra: Sequence[str] = ()) -> No
 
 
 def unavailable(version: str, cause: str) -> DownloadError:
-    others = " or ".join(each for each in DOCKER_VERSIONS if each != version)
+    others = " or ".join(other for other in DOCKER_VERSIONS if other != version)
     return DownloadError(
         f"Docker {version} cannot be downloaded from Debian {SUITES[version]} ({cause}): choose version {others}"
     )

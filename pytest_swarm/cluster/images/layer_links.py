@@ -42,8 +42,8 @@ def write_archive(root: Path, seen_at: str, archive: Path, image_ids: Sequence[s
 def chain_ids(diff_ids: Sequence[str]) -> Iterator[str]:
     """Yield the chain IDs under which an engine stores an image's layers. Each depends on all layers below it."""
     chain = ""
-    for each in diff_ids:
-        chain = f"sha256:{hashlib.sha256(f'{chain} {each}'.encode()).hexdigest()}" if chain else each
+    for diff_id in diff_ids:
+        chain = f"sha256:{hashlib.sha256(f'{chain} {diff_id}'.encode()).hexdigest()}" if chain else diff_id
         yield chain.removeprefix("sha256:")
 
 

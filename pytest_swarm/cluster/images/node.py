@@ -286,7 +286,7 @@ def node_requirements() -> list[str]:
         declared = [Requirement(line) for line in project["optional-dependencies"]["node"]]
     else:
         recorded = map(Requirement, importlib.metadata.requires(DISTRIBUTION) or [])
-        declared = [each for each in recorded if str(each.marker) == 'extra == "node"']
+        declared = [requirement for requirement in recorded if str(requirement.marker) == 'extra == "node"']
     return sorted(f"{requirement.name}{requirement.specifier}" for requirement in declared)
 
 

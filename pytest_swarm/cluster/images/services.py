@@ -89,10 +89,10 @@ def save_images(
     if missing:
         progress(f"saving {len(missing)} image{'s' * (len(missing) > 1)} for the nodes")
     if len(missing) > 1 and keeps_ids(host):
-        _save(stream_images(host, missing), [archives[each].path for each in missing], cache)
+        _save(stream_images(host, missing), [archives[image].path for image in missing], cache)
     else:
-        for each in missing:
-            _save(host.api.get_image(each), [archives[each].path], cache)
+        for image in missing:
+            _save(host.api.get_image(image), [archives[image].path], cache)
     for archive in archives.values():
         os.utime(archive.path)
     _remove_old(cache, {archive.path for archive in archives.values()})

@@ -51,7 +51,7 @@ class LogArchive:
     def add(self, logs: Iterable[RawLog]) -> None:
         """A log replaces the earlier one of its source, unless its read failed before it got as far."""
         with self._lock:
-            for log in (each for each in logs if each.source.path not in self._final):
+            for log in (log for log in logs if log.source.path not in self._final):
                 known = self._logs.get(log.source.path, log)
                 is_behind = log.error and len(log.lines) < len(known.lines)
                 self._logs[log.source.path] = dataclasses.replace(known, error=log.error) if is_behind else log

@@ -70,7 +70,7 @@ def log_files(
             notes[service].append(f"[incomplete: {label} could not be read: {filters[service](log.error)}]\n")
         lines[service] += [(timestamp, f"{timestamp} {label} | {text}\n") for timestamp, text in reversed(kept)]
     return {
-        service: "".join([*notes[service], *(line for _, line in sorted(lines[service], key=lambda each: each[0]))])
+        service: "".join([*notes[service], *(line for _, line in sorted(lines[service], key=lambda timed: timed[0]))])
         for service in specs
     }
 

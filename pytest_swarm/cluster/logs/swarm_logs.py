@@ -49,8 +49,8 @@ def keep_logs(swarm: Swarm, find_services: Callable[[], Iterable[Logged]]) -> No
             down = {swarm.node_ids().get(node.name) for node in swarm.nodes if node.is_down}
             sources = []
             for service in find_services():
-                tasks = [each for each in swarm.api.tasks(filters={"service": service.id}) if _has_started(each)]
-                tasks.sort(key=lambda each: str(each["CreatedAt"]), reverse=True)
+                tasks = [task for task in swarm.api.tasks(filters={"service": service.id}) if _has_started(task)]
+                tasks.sort(key=lambda task: str(task["CreatedAt"]), reverse=True)
                 for number, task in enumerate(tasks):
                     source = source_of(task, service.spec, service.role)
                     if task["NodeID"] in down:  # the request would hang

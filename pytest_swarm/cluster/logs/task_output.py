@@ -63,4 +63,4 @@ def _parse(lines: Iterable[str]) -> list[LogLine]:
             with contextlib.suppress(ValueError):
                 text = line[found.end() :].rstrip("\r")  # a service with `tty: true` ends its lines with CRLF
                 parsed.append(LogLine(parse_timestamp(found[0].strip()), text))
-    return sorted(parsed, key=lambda each: each.time)
+    return sorted(parsed, key=lambda line: line.time)

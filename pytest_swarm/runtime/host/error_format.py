@@ -38,7 +38,7 @@ def format_error(error: BaseException, *, for_test: bool = False, dialect: Diale
     With `for_test`, an image error names its `swarm_images` key. `dialect` spells the settings in the message.
     """
     if isinstance(error, BaseExceptionGroup):
-        messages = [format_error(each, for_test=for_test, dialect=dialect) for each in error.exceptions]
+        messages = [format_error(inner, for_test=for_test, dialect=dialect) for inner in error.exceptions]
         return "; ".join(dict.fromkeys(messages)) if all(messages) else ""
     if not isinstance(error, _expected()):
         return ""
@@ -52,7 +52,7 @@ def format_error(error: BaseException, *, for_test: bool = False, dialect: Diale
 def advice_for(error: BaseException) -> str:
     """Return advice for an error that the local environment caused, or "" for any other error."""
     if isinstance(error, BaseExceptionGroup):
-        advice = [advice_for(each) for each in error.exceptions]
+        advice = [advice_for(inner) for inner in error.exceptions]
         return advice[0] if all(advice) else ""
     if not isinstance(error, _expected()) or _is_from_other_server(error):
         return ""
@@ -86,7 +86,7 @@ def _describe(error: BaseException, *, for_test: bool, dialect: Dialect = KEYWOR
         return one_line(error)
     if isinstance(error, RequestException | HTTPError):
         *_, cause = causes_of(error)
-        if any(isinstance(each, TimeoutError) for each in causes_of(error)):
+        if any(isinstance(cause, TimeoutError) for cause in causes_of(error)):
             return "the Docker Engine did not respond before the timeout"
         return f"the connection to the Docker Engine broke: {one_line(cause)}"
     if isinstance(error, OSError) and error.strerror:

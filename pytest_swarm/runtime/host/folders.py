@@ -88,7 +88,7 @@ def owned_folders() -> Iterator[tuple[Owner, Path]]:
 
 def remove_folders(owner: Owner) -> list[Path]:
     """Remove the owner's folders and return their paths. Raises OSError."""
-    folders = sorted(folder for each, folder in owned_folders() if each == owner)
+    folders = sorted(folder for folder_owner, folder in owned_folders() if folder_owner == owner)
     for folder in folders:
         with contextlib.suppress(FileNotFoundError):
             shutil.rmtree(folder)  # another process may be removing it too

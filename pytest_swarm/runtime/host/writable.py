@@ -12,7 +12,7 @@ from pathlib import Path
 def write_problem(folder: Path) -> str | None:
     """Return why the folder cannot be created or written to, or None. Call this before slow work that writes there."""
     absolute = folder.absolute()
-    nearest = next((each for each in (absolute, *absolute.parents) if os.path.lexists(each)), absolute)
+    nearest = next((candidate for candidate in (absolute, *absolute.parents) if os.path.lexists(candidate)), absolute)
     if not os.path.isdir(nearest):
         return f"{nearest} is not a folder"
     if not os.access(nearest, os.W_OK | os.X_OK):

@@ -64,18 +64,18 @@ class AssetLoader:
         try:
             self._visits += 1
             page = self._assets_of(response)
-            paths = {each.path for each in page.assets}
+            paths = {asset.path for asset in page.assets}
             if self._open_tab is None:
                 self._open_tab, self._unchecked = page.assets, set(paths)
             if page.mixed_content:
                 # Browsers block mixed content. The page's record is already written, so request it again for the loss.
                 self._get(response.path, self._check_page)
             self._load(page.assets, MISSING_ASSET, page)
-            old = [each for each in self._open_tab if each.path not in paths]
+            old = [asset for asset in self._open_tab if asset.path not in paths]
             if time.monotonic() >= self._next_open_tab:
                 self._load(old, MISSING_OLD_ASSET, page)
                 self._next_open_tab = time.monotonic() + _OPEN_TAB_PAUSE_SECONDS
-            self._last_visit = {each.path: self._last_visit.get(each.path, 0) for each in (*page.assets, *old)}
+            self._last_visit = {asset.path: self._last_visit.get(asset.path, 0) for asset in (*page.assets, *old)}
         finally:
             if self._visits == 1:
                 self._first_visit.unlink(missing_ok=True)
@@ -93,7 +93,7 @@ class AssetLoader:
 
     def _load(self, assets: Sequence[Asset], missing_error: str, page: PageAssets) -> None:
         if len(assets) > _PER_VISIT:
-            waiting = sorted(assets[_IN_EVERY_VISIT:], key=lambda each: self._last_visit.get(each.path, 0))
+            waiting = sorted(assets[_IN_EVERY_VISIT:], key=lambda asset: self._last_visit.get(asset.path, 0))
             assets = [*assets[:_IN_EVERY_VISIT], *waiting[: _PER_VISIT - _IN_EVERY_VISIT]]
         for asset in assets:
             self._last_visit[asset.path] = self._visits

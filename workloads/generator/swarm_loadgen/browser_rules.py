@@ -66,7 +66,7 @@ def redirect_rejection(
     url: str, method: str, status: int, headers: Message, cookie: str, *, use: str | None = None
 ) -> str:
     """Check a redirect. `cookie` is the request's Cookie header; `use` is None for a page."""
-    locations = {each.strip() for each in headers.get_all("Location", [])} if status in _REDIRECTS else set()
+    locations = {location.strip() for location in headers.get_all("Location", [])} if status in _REDIRECTS else set()
     if len(locations) > 1:
         return "redirects to several locations"
     if not any(locations):
@@ -82,7 +82,7 @@ def redirect_rejection(
     is_repeated = method in ("GET", "HEAD") or status in _METHOD_PRESERVING_REDIRECTS
     # With a new cookie, the next request differs and may get another response.
     sent = parse_cookies(cookie)
-    has_new_cookie = any(each.partition("=")[0].strip() not in sent for each in headers.get_all("Set-Cookie", []))
+    has_new_cookie = any(cookie.partition("=")[0].strip() not in sent for cookie in headers.get_all("Set-Cookie", []))
     return "redirects to itself" if is_repeated and not has_new_cookie and _is_same_resource(url, target) else ""
 
 
@@ -109,8 +109,8 @@ def cors_rejection(url: str, method: str, sent: Mapping[str, str], status: int, 
 
 
 def media_type_rejection(use: str, headers: Message, *, is_quirks_mode: bool) -> str:
-    types = [each.partition(";")[0].strip() for each in _split_list(_header(headers, "Content-Type").lower())]
-    media_type = next((each for each in reversed(types) if "/" in each and each != "*/*"), "")
+    types = [value.partition(";")[0].strip() for value in _split_list(_header(headers, "Content-Type").lower())]
+    media_type = next((candidate for candidate in reversed(types) if "/" in candidate and candidate != "*/*"), "")
     is_strict = _split_list(_header(headers, "X-Content-Type-Options").lower())[:1] == ["nosniff"]
     if use == STYLE and media_type != "text/css" and (is_strict or (media_type and not is_quirks_mode)):
         return "is a stylesheet, but its media type is not text/css"
@@ -152,8 +152,8 @@ def _is_same_resource(url: str, other: str) -> bool:
 
 
 def _header(headers: Message, name: str) -> str:
-    return ", ".join(each.strip() for each in headers.get_all(name, []))
+    return ", ".join(value.strip() for value in headers.get_all(name, []))
 
 
 def _split_list(header: str) -> list[str]:
-    return [each.strip() for each in header.split(",") if each.strip()]
+    return [item.strip() for item in header.split(",") if item.strip()]

@@ -31,7 +31,7 @@ def charset_of(content_type: str, content: bytes) -> str:
     if media_type and "html" not in media_type and "xml" not in media_type:
         return "utf-8"
     start = content[:_PRESCAN_BYTES].decode("latin-1")
-    metas = (each.attributes for each in tags_of(start if "charset" in start.lower() else "") if each.name == "meta")
+    metas = (tag.attributes for tag in tags_of(start if "charset" in start.lower() else "") if tag.name == "meta")
     codec = next(filter(None, map(_codec_of_meta, metas)), "") or _declared_codec(_XML, start)
     # A declaration that was readable as ASCII cannot be in UTF-16.
     return codec if codec and not codec.startswith("utf") else "utf-8"

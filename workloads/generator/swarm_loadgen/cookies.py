@@ -33,7 +33,9 @@ class CookieJar:
     def header(self, path: str, configured: str) -> str:
         """Return the Cookie header for a request. `configured` is the user's header, which starts the session."""
         initial = [
-            each.strip() for each in configured.split(";") if each.partition("=")[0].strip() not in self._superseded
+            cookie.strip()
+            for cookie in configured.split(";")
+            if cookie.partition("=")[0].strip() not in self._superseded
         ]
         return "; ".join(filter(None, [*initial, self._header_from(self._jar, path)]))
 

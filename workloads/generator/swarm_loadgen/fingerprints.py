@@ -67,4 +67,4 @@ def _is_stable(word: str) -> bool:
     """Whether a word changes only with the version: true of versions and asset names, not of numbers or tokens."""
     if word[0].isdigit():
         return word.count(".") > 1
-    return len(word) < _TOKEN_LENGTH or word.isalpha() or any(each.search(word) for each in (_ASSET, _VERSION))
+    return len(word) < _TOKEN_LENGTH or word.isalpha() or any(pattern.search(word) for pattern in (_ASSET, _VERSION))

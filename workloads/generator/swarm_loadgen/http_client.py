@@ -281,7 +281,7 @@ def connection_names(owner: str) -> Iterator[str]:
 
 def _header_name(headers: Mapping[str, str], name: str) -> str:
     """Return the name of a header with the capitalisation that it has in `headers`."""
-    return next((each for each in headers if each.lower() == name.lower()), name)
+    return next((header for header in headers if header.lower() == name.lower()), name)
 
 
 def _throttle(body: bytes, seconds: float) -> Iterator[bytes]:

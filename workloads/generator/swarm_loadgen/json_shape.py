@@ -106,7 +106,7 @@ def _reported_failure(top_level: dict[str, Any]) -> str:
 
 def _type_of(members: Sequence[Any]) -> str:
     # An empty list may stand for an empty object.
-    types = {_TYPES.get(type(each)) for each in members if each or each == 0} - {None}
+    types = {_TYPES.get(type(member)) for member in members if member or member == 0} - {None}
     return str(types.pop()) if len(types) == 1 else "-"
 
 
@@ -124,7 +124,7 @@ def _value_of(path: str, members: Sequence[Any]) -> str:
         return ""
     if len(members) == 1 and first is None:
         return "=null"
-    scalars = [item for each in members for item in (each[:_MAX_ITEMS] if isinstance(each, list) else [each])]
+    scalars = [item for member in members for item in (member[:_MAX_ITEMS] if isinstance(member, list) else [member])]
     if not all(map(_is_scalar, scalars)) or any(map(_is_volatile, scalars)):
         return ""
     # Sorted, because an unordered database query may return its rows in another order after a restart.
@@ -165,8 +165,8 @@ def _members(value: Any, prefix: str, depth: int, mask: Mask) -> Iterator[tuple[
             yield path, member
             yield from _members(member, path, depth - 1, mask)
     elif isinstance(value, list):
-        for each in value[:_MAX_ITEMS]:
-            yield from _members(each, f"{prefix}[]", depth, mask)
+        for item in value[:_MAX_ITEMS]:
+            yield from _members(item, f"{prefix}[]", depth, mask)
 
 
 def _is_table(value: dict[str, Any]) -> bool:

@@ -83,7 +83,7 @@ def _shape_of(response: object, mask: Mask, *, is_good: bool) -> Shape | None:
     """Return the shape of a response whose body has been read. A streamed body is left to the user's file."""
     headers = getattr(response, "headers", None)
     bodies = (getattr(response, name, None) for name in _BODY_ATTRIBUTES)
-    body = next((each for each in bodies if isinstance(each, bytes)), None)
+    body = next((candidate for candidate in bodies if isinstance(candidate, bytes)), None)
     if not isinstance(headers, Mapping) or body is None:
         return None
     # The clients follow redirects, and the last redirect has the final location.
@@ -133,6 +133,6 @@ def _is_from_socket(error: OSError) -> bool:
 def _causes(error: BaseException, depth: int = 8) -> Iterator[BaseException]:
     """Yield an error and the errors that it wraps, the outermost first."""
     yield error
-    for each in (*(getattr(error, name, None) for name in _CAUSE_ATTRIBUTES), *error.args):
-        if isinstance(each, BaseException) and depth:
-            yield from _causes(each, depth - 1)
+    for cause in (*(getattr(error, name, None) for name in _CAUSE_ATTRIBUTES), *error.args):
+        if isinstance(cause, BaseException) and depth:
+            yield from _causes(cause, depth - 1)

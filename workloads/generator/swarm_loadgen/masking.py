@@ -92,8 +92,8 @@ def is_secret_name(name: str) -> bool:
 def redact_text(text: str) -> str:
     """Mask what looks like a password, a token or personal data, and remove credentials and queries from URLs."""
     text = redact_urls(text)
-    assigned = (_ASSIGNED_VALUE.match(text, each.end()) for each in _ASSIGNMENT.finditer(text) if _is_secret(each))
-    text = _ADDRESS.sub("*", _replace_spans(text, (each.span() for each in assigned if each), "*"))
+    assigned = (_ASSIGNED_VALUE.match(text, match.end()) for match in _ASSIGNMENT.finditer(text) if _is_secret(match))
+    text = _ADDRESS.sub("*", _replace_spans(text, (value.span() for value in assigned if value), "*"))
     return without_tokens(_LONG_NUMBER.sub(lambda found: found[1] or "*", text))
 
 
@@ -114,9 +114,11 @@ class Mask:
     @classmethod
     def of(cls, values: Iterable[str], *, limit: int = _MAX_VALUES, marker_prefix: str = "") -> Mask:
         """Return a mask for these values, including their URL, JSON and HTML encodings."""
-        stripped = (each.strip() for each in values)
-        known = dict.fromkeys(each for each in stripped if len(each) >= _MIN_LENGTH and each.lower() not in _CONSTANTS)
-        encodings = {encoding for each in itertools.islice(known, limit) for encoding in _encodings(each)}
+        stripped = (value.strip() for value in values)
+        known = dict.fromkeys(
+            value for value in stripped if len(value) >= _MIN_LENGTH and value.lower() not in _CONSTANTS
+        )
+        encodings = {encoding for value in itertools.islice(known, limit) for encoding in _encodings(value)}
         return cls(tuple(sorted(encodings)), marker_prefix)
 
     @classmethod
@@ -144,7 +146,7 @@ class Mask:
     @functools.cached_property
     def spanning(self) -> Mask:
         """The mask of the values that may span tags or lines."""
-        return Mask(tuple(each for each in self.values if "<" in each or "\n" in each))
+        return Mask(tuple(value for value in self.values if "<" in value or "\n" in value))
 
     def _candidates(self, text: str) -> Iterable[str]:
         """Return the values that may occur in the text."""
@@ -237,7 +239,7 @@ def _is_coincidence(text: str, start: int, end: int, value: str) -> bool:
     if _DIRECTORY.fullmatch(value):
         return after.isalnum()
     nearby = _TIMESTAMP.finditer(text, max(0, start - _MAX_TIMESTAMP_LENGTH), end + _MAX_TIMESTAMP_LENGTH)
-    return any(each.start() <= start and end <= each.end() and each[0] != value for each in nearby)
+    return any(match.start() <= start and end <= match.end() and match[0] != value for match in nearby)
 
 
 def _replace_spans(text: str, spans: Iterable[tuple[int, int]], replacement: str) -> str:

@@ -32,12 +32,12 @@ _URL_ATTRIBUTES = ("href", "action", "url")  # suffixes, as in `formaction` and 
 
 def title_of(page: str) -> str:
     """Return the title, with its character references."""
-    return next((each.text for each in _verbatim_tags(page) if each.name == "title"), "")
+    return next((tag.text for tag in _verbatim_tags(page) if tag.name == "title"), "")
 
 
 def text_of(page: str) -> str:
     """Return the text, with its character references and a line break for each tag."""
-    return "\n".join(each.text for each in _verbatim_tags(page) if each.name not in ("script", "style"))
+    return "\n".join(tag.text for tag in _verbatim_tags(page) if tag.name not in ("script", "style"))
 
 
 def _verbatim_tags(page: str) -> Iterator[Tag]:
@@ -47,7 +47,7 @@ def _verbatim_tags(page: str) -> Iterator[Tag]:
 
 def has_password_field(page: str) -> bool:
     tags = tags_of(page) if "password" in page.lower() else ()
-    return any(each.name == "input" and each.attributes.get("type", "").lower() == "password" for each in tags)
+    return any(tag.name == "input" and tag.attributes.get("type", "").lower() == "password" for tag in tags)
 
 
 def error_in_page(page: bytes) -> str:
@@ -73,7 +73,7 @@ def session_controls(page: bytes) -> tuple[bool, bool]:
             found.add(label[1] in ("in", "on"))
         for name, url in tag.attributes.items() if tag.name in ("a", "form", "button") else ():
             if name.endswith(_URL_ATTRIBUTES) and ("log" in url or "sign" in url):
-                found.update(each in ("in", "on") for each in _SESSION_VERB.findall(url.partition("?")[0]))
+                found.update(verb in ("in", "on") for verb in _SESSION_VERB.findall(url.partition("?")[0]))
     return True in found, False in found
 
 

@@ -39,7 +39,9 @@ _ERROR_WORD = re.compile(
     r"|forbidden|unauthori[sz]ed|bad request|too many requests)\b",
     re.IGNORECASE,
 )
-_REASONS = "|".join(rf"{each}\W+{each.phrase}|{each.phrase}\W+{each}\W?" for each in HTTPStatus if each >= 400)
+_REASONS = "|".join(
+    rf"{status}\W+{status.phrase}|{status.phrase}\W+{status}\W?" for status in HTTPStatus if status >= 400
+)
 """Everyday phrases, such as "Gone" or "Payment required", count only beside their number."""
 _NOTICE = re.compile(
     rf"(?:(?:http|error|status)\b\W*)*(?:{_REASONS}|[45]\d\d(?:\W+error)?|(?:[45]\d\d\W+)?(?:(?:page )?not found"
@@ -81,9 +83,9 @@ def classify_location(location: str) -> set[str]:
 
 def classify_title(title: str) -> set[str]:
     """Return ERROR_TITLE if a word suggests an error, and NOTICE_TITLE if the title says nothing else."""
-    parts = [each.strip(" .!") for each in _TITLE_SEPARATOR.split(title)]
+    parts = [part.strip(" .!") for part in _TITLE_SEPARATOR.split(title)]
     # Next to the site's name, a single word such as "Maintenance" may name a section.
-    is_notice = any(map(_NOTICE.fullmatch, [title.strip(" .!"), *(each for each in parts if " " in each)]))
+    is_notice = any(map(_NOTICE.fullmatch, [title.strip(" .!"), *(part for part in parts if " " in part)]))
     return {ERROR_TITLE, NOTICE_TITLE} if is_notice else {ERROR_TITLE} if _ERROR_WORD.search(title) else set()
 
 

@@ -93,7 +93,7 @@ class ReadBackRun:
         self._greenlets.kill()
         if self._example is not None:
             self._read_at_end(self._example)
-        self._save(files.WRITES_FILE, [each.record for each in self._writes])
+        self._save(files.WRITES_FILE, [write.record for write in self._writes])
 
     def _run_trial(self) -> None:
         """Report whether reads can tell a stored write from a missing one, and start the readers."""
@@ -155,30 +155,30 @@ class ReadBackRun:
     def _read_at_end(self, example: _Write) -> None:
         timeout = self._settings.timeout
         limit = time.monotonic() + files.final_read_seconds(timeout, len(self._writes))
-        readable = [each for each in self._writes if each.path is not None]
-        self._wait_for([each for each in readable if each.record.is_acknowledged], limit)
-        self._read_all([each for each in readable if not each.record.is_acknowledged], limit + timeout)
+        readable = [write for write in self._writes if write.path is not None]
+        self._wait_for([write for write in readable if write.record.is_acknowledged], limit)
+        self._read_all([write for write in readable if not write.record.is_acknowledged], limit + timeout)
         if self._control(example)[1]:
-            for each in readable:
-                each.record.copies, each.record.failure = None, "even a write that was never made appears stored"
+            for write in readable:
+                write.record.copies, write.record.failure = None, "even a write that was never made appears stored"
 
     def _wait_for(self, missing: Sequence[_Write], limit: float) -> None:
         """Read until all are found, or none has appeared for the timeout: a backlog of jobs is not a loss."""
         timeout = self._settings.timeout
         quiet_until = time.monotonic() + timeout
         for attempt in itertools.count():
-            started, unseen = time.monotonic(), [each for each in missing if not each.record.was_seen]
+            started, unseen = time.monotonic(), [write for write in missing if not write.record.was_seen]
             # Absence counts only if the last read confirms it.
             self._read_all(missing, limit)
-            missing = [each for each in missing if not each.record.copies]
-            if any(each.record.was_seen for each in unseen):
+            missing = [write for write in missing if not write.record.copies]
+            if any(write.record.was_seen for write in unseen):
                 quiet_until = time.monotonic() + timeout
             if not missing or started >= quiet_until:
                 return
             if time.monotonic() > limit:
-                for each in missing:
-                    each.record.copies = None
-                    each.record.failure = each.record.failure or "writes were still appearing at the time limit"
+                for write in missing:
+                    write.record.copies = None
+                    write.record.failure = write.record.failure or "writes were still appearing at the time limit"
                 return
             pause = min(_FIRST_PAUSE_SECONDS * (attempt + 1), quiet_until - time.monotonic())
             gevent.sleep(max(pause, 0.0))
@@ -204,7 +204,7 @@ class ReadBackRun:
         path = self._results / name
         partial = path.with_suffix(".partial")
         try:
-            partial.write_text("".join(f"{json.dumps(vars(each))}\n" for each in records), encoding="utf-8")
+            partial.write_text("".join(f"{json.dumps(vars(record))}\n" for record in records), encoding="utf-8")
             partial.rename(path)
         except OSError as error:
             abort(f"cannot write {path}: {error.strerror or error}")

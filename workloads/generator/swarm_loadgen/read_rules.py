@@ -20,7 +20,7 @@ _URL_CHARACTERS = "/?&=%:@!$'()*+,;~"
 def read_path(template: str, marker: str, write_path: str, location: str, body: str) -> str | None:
     """Return the path at which a write is read; None if its response lacks a value for the template."""
     values = {name: location if name == "location" else _json_field(body, name) for name in FIELD.findall(template)}
-    if not all(0 < len(each) <= _MAX_VALUE_LENGTH for each in values.values()):
+    if not all(0 < len(value) <= _MAX_VALUE_LENGTH for value in values.values()):
         return None
 
     def fill(field: re.Match[str]) -> str:
@@ -78,8 +78,8 @@ def _count(text: str, marker: str) -> int:
 
 def _items_with(value: Any, marker: str) -> int:
     if isinstance(value, dict):
-        return max((_items_with(each, marker) for each in value.values()), default=0)
-    return sum(marker in json.dumps(each) for each in value) if isinstance(value, list) else 0
+        return max((_items_with(member, marker) for member in value.values()), default=0)
+    return sum(marker in json.dumps(item) for item in value) if isinstance(value, list) else 0
 
 
 def _json_field(body: str, name: str) -> str:

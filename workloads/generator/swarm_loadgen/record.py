@@ -196,7 +196,7 @@ class Shape:
         """Build a shape from the result of `to_json`. Equal shapes share one instance, to save memory."""
         known = {name: value for name, value in fields.items() if name in cls.__dataclass_fields__}
         return _interned_shape(
-            tuple((name, tuple(each) if isinstance(each, list) else each) for name, each in known.items())
+            tuple((name, tuple(value) if isinstance(value, list) else value) for name, value in known.items())
         )
 
 

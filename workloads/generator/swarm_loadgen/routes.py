@@ -18,7 +18,7 @@ class Routes:
     """The requests of a load: its single route, or its many routes in turn."""
 
     def __init__(self, config: Config, share: Share = WHOLE) -> None:
-        routes = [_with_filler(each) for each in config.routes or [config.route]]
+        routes = [_with_filler(route) for route in config.routes or [config.route]]
         # Each route is sent once at the start, so that all have a response before the change.
         cycle = itertools.cycle([routes[index] for index in config.order or [0]])
         self._turns = share.select(itertools.chain(routes, cycle))
@@ -49,7 +49,7 @@ def secret_values(routes: Sequence[Route]) -> Iterator[str]:
     """Yield what must not be recorded. Headers come first, so that no number of large bodies can displace them."""
     for route in routes:
         yield from request_values(route.request.headers, None, "")
-        yield from (each for each in request_values({}, None, route.path) if each not in route.public)
+        yield from (value for value in request_values({}, None, route.path) if value not in route.public)
         if route.name:
             hidden = set(route.path.partition("?")[0].split("/")) - {*re.split("[/? ]", route.name), PLACEHOLDER}
             yield from (*hidden, *map(urllib.parse.unquote, hidden))

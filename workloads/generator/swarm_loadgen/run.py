@@ -189,8 +189,8 @@ class Run:
             self._records.write(self._unsent(number, Moment.now(), reason))
         self.role.wait_for_workers()
         self._records.close()
-        for each in self._background:
-            each.stop()
+        for greenlet in self._background:
+            greenlet.stop()
         # The plugin continues from here, without waiting for Locust's reports.
         counts = {"started": budget.started, "finished": budget.finished}
         self.role.report(self.results, {"requested": budget.total, "in_flight": budget.in_flight, **counts})

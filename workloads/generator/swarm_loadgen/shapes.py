@@ -111,7 +111,7 @@ def _describe_json(body: Body, content: Content, is_good: bool, mask: Mask) -> D
     try:
         document = json.loads(body.text(content.data))
         shape, values = json_shape(document, mask)
-        if not is_good or shape.failure or any(each.lower() in patterns.ERROR_MEMBERS for each in shape.keys or ()):
+        if not is_good or shape.failure or any(key.lower() in patterns.ERROR_MEMBERS for key in shape.keys or ()):
             message = error_message(document)
             signs = tuple(sorted(patterns.classify_message(message[:_MAX_MESSAGE_LENGTH])))
             shape = dataclasses.replace(
@@ -142,7 +142,9 @@ def _page_shape(body: Body, content: Content, mask: Mask) -> Shape:
         is_cut_off=content.is_whole and is_cut_off(lower),
         signed_in=offers_sign_out,
         signed_out=offers_sign_in,
-        elements=tuple(each.strip() for each in _ELEMENTS if lower.find(f"<{each}".encode(), 0, _PAGE_SCAN_BYTES) >= 0),
+        elements=tuple(
+            element.strip() for element in _ELEMENTS if lower.find(f"<{element}".encode(), 0, _PAGE_SCAN_BYTES) >= 0
+        ),
         masked_signs=tuple(sorted(hidden)),
     )
 

@@ -23,11 +23,11 @@ def open_socket(host: str, port: int, record: ClientRecord, timeout: float, sour
     Browsers and curl do the same. Further addresses are other servers, so trying them would be a hidden retry.
     """
     names = host.split(OR_ADDRESS)
-    first, *others = [each for name in names for each in socket.getaddrinfo(name, port, type=socket.SOCK_STREAM)]
+    first, *others = [found for name in names for found in socket.getaddrinfo(name, port, type=socket.SOCK_STREAM)]
     try:
         return _connect(first, record, timeout, source_port)
     except OSError as error:
-        other = next((each for each in others if each[0] != first[0]), None)
+        other = next((candidate for candidate in others if candidate[0] != first[0]), None)
         if other is None or error.errno not in _FALLBACK_ERRNOS:
             raise
         try:

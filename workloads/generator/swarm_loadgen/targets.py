@@ -22,7 +22,7 @@ class Targets:
     """The targets in a file, HOST:PORT[,HOST:PORT...]. Reading them may raise OSError or ValueError."""
 
     def __init__(self, file: Path, share: Share = WHOLE) -> None:
-        self.current = _reloading(file, lambda text: [parse_target(each) for each in text.split(",")])
+        self.current = _reloading(file, lambda text: [parse_target(target) for target in text.split(",")])
         self._turns = share.turns()
 
     def next(self) -> Target:

@@ -76,7 +76,7 @@ class Merger:
 
 
 def _overlaps(first: Sequence[Interval], second: Sequence[Interval]) -> list[Interval]:
-    pairs = ((max(one[0], other[0]), min(one[1], other[1])) for one in first for other in second)
+    pairs = ((max(span[0], other[0]), min(span[1], other[1])) for span in first for other in second)
     return [(start, end) for start, end in pairs if start < end]
 
 

@@ -76,7 +76,7 @@ class Recorder:
         self._records.close()
         if self._control is not None:
             self._control.stop()
-        kinds = sorted({_client_kind(each) for each in self._environment.user_classes})
+        kinds = sorted({_client_kind(user_class) for user_class in self._environment.user_classes})
         summary = {"requested": self._finished, "in_flight": self._in_flight, "clients": kinds}
         self._role.report(Path(locustfiles.CONFIG.results), summary)
 
