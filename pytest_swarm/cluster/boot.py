@@ -212,7 +212,8 @@ def form_swarm(
 
     def join(index: int, role: str) -> None:
         started[index].result()
-        node, remotes = nodes[index], [f"{first.address}:{_MANAGEMENT_PORT}"]
+        node = nodes[index]
+        remotes = [f"{first.address}:{_MANAGEMENT_PORT}"]
         node.client.api.join_swarm(remotes, tokens[role], listen_addr=listen, advertise_addr=node.address)
 
     # Each new manager changes the quorum, so managers join one at a time. Workers join in parallel.

@@ -47,7 +47,8 @@ class ChangeLog:
 
     def restore(self, current: Spec, names: Collection[str]) -> Restoration:
         """Restore the named settings to their original values, unless another client has changed them since."""
-        spec, conflicts = current, []
+        spec = current
+        conflicts = []
         for name, original in self._originals.items():
             value = _settings(current)[name]
             if name not in names or value == _settings(original)[name]:
@@ -73,7 +74,8 @@ def _settings(spec: Mapping[str, Any]) -> dict[str, str]:
 def _with_setting(spec: Spec, name: str, original: Spec) -> Spec:
     if name == IMAGE:
         return with_image(spec, pinned_image_of(original))
-    key, config = _POLICY_KEYS[name], original.get("UpdateConfig")
+    key = _POLICY_KEYS[name]
+    config = original.get("UpdateConfig")
     # A service without a policy is updated one task at a time.
     values = {"Parallelism": 1} if config is None else config
     merged = {setting: value for setting, value in (spec.get("UpdateConfig") or {}).items() if setting != key}

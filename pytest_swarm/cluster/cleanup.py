@@ -106,7 +106,8 @@ class RunResources:
 
     def reason_to_keep(self, *, is_named: bool, standing: bool) -> str:
         """Return why the resources must be kept, or "". `is_named`: the user named the run; `standing`: used --all."""
-        run, process = self.owner.run, f"process {self.owner.process_id}"
+        run = self.owner.run
+        process = f"process {self.owner.process_id}"
         if self.life is OwnerState.ALIVE:
             return f"{process} uses it"
         if self.is_in_use:
@@ -124,7 +125,8 @@ class RunResources:
 def find_run_resources(client: docker.DockerClient) -> list[RunResources]:
     """Return every run that has resources on the engine or folders on this machine."""
     filters = {"label": LABEL}
-    containers, networks = client.api.containers(all=True, filters=filters), client.api.networks(filters=filters)
+    containers = client.api.containers(all=True, filters=filters)
+    networks = client.api.networks(filters=filters)
     labels = [resource["Labels"] for resource in (*containers, *networks, *_volumes(client, filters))]
     folders = [
         (Owner.parse(labelled[LABEL]), Path(labelled[DIRECTORY_LABEL]))
@@ -180,7 +182,8 @@ def main(arguments: list[str] | None = None) -> int:
     """Run `pytest-swarm-cleanup` and return its exit status."""
     parser = argparse.ArgumentParser(prog="pytest-swarm-cleanup", description=DESCRIPTION)
     add_arguments(parser)
-    options, silent = parser.parse_args(arguments), Progress(None)
+    options = parser.parse_args(arguments)
+    silent = Progress(None)
     return run_command(lambda: prune_command(options, silent), silent, "pytest-swarm-cleanup: ")
 
 

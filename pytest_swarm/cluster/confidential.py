@@ -57,7 +57,8 @@ def _words(argument: str) -> list[str]:
     if len(argument.split()) < _MIN_WORDS:
         return []
     lexer = shlex.shlex(argument, posix=True, punctuation_chars=True)
-    lexer.whitespace_split, lexer.commenters = True, ""
+    lexer.whitespace_split = True
+    lexer.commenters = ""
     try:
         return list(lexer)
     except ValueError:  # an unbalanced quote

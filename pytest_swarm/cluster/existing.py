@@ -193,7 +193,10 @@ class ExistingSwarm(Swarm):
 
     def reset(self, *, keep: object = ()) -> None:
         """Restore node availability and any update policy left by a hold. Failures are raised as an ExceptionGroup."""
-        nodes = [functools.partial(self._restore_node, *original) for original in self._original_availability.items()]
+        nodes = [
+            functools.partial(self._restore_node, node, availability)
+            for node, availability in self._original_availability.items()
+        ]
         holds = [cast(ExistingService, service).end_hold for service in self._services]
         try_all(f"{self.name} is not fully restored", [*holds, *nodes])
 

@@ -13,7 +13,8 @@ def version_names(old: str, new: str) -> tuple[str, ...]:
 
     A digest is shown only where the tags do not distinguish the versions.
     """
-    (old_name, _, old_digest), (new_name, _, new_digest) = old.partition("@"), new.partition("@")
+    old_name, _, old_digest = old.partition("@")
+    new_name, _, new_digest = new.partition("@")
     if old_name != new_name:
         return tag_or_digest(old), tag_or_digest(new)
     return (old, new) if old_digest and new_digest and old_digest != new_digest else ()

@@ -116,8 +116,9 @@ def _clear_swarm(api: Any, original_labels: Mapping[str, Labels]) -> None:
         api.update_node(node_id, node["Version"]["Index"], {**node["Spec"], "Labels": labels})
 
     remove_all("networks, secrets and configs", resources)
-    for original in original_labels.items():
-        submit(functools.partial(restore_labels, *original), what="change of a node's labels", timeout=REMOVAL_SECONDS)
+    for node_id, originals in original_labels.items():
+        restore = functools.partial(restore_labels, node_id, originals)
+        submit(restore, what="change of a node's labels", timeout=REMOVAL_SECONDS)
 
 
 def _clear_node(node: Node, remaining_services: set[str]) -> None:

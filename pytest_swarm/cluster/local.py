@@ -115,7 +115,8 @@ class Cluster(Swarm, FaultMethods):
         Only polling detects a failover. The remaining managers never report a leader that they cannot reach.
         """
         self.wait_for_leader(timeout)
-        seconds, record = clock.now() - fault.started, self._orchestration
+        seconds = clock.now() - fault.started
+        record = self._orchestration
         self._orchestration = structs.replace(record, failover_seconds=(*record.failover_seconds, seconds))
         return seconds
 

@@ -139,7 +139,8 @@ def start_node(plan: NodePlan) -> Node:
     """Start a node's container without waiting for its engine."""
     from pytest_swarm.cluster.images.node import node_run_options
 
-    cluster, network = plan.cluster, plan.network.name
+    cluster = plan.cluster
+    network = plan.network.name
     socket = cluster.directory / plan.name / SOCKET_NAME
     plan.link.serve_node(plan.name, socket)
     options: dict[str, Any] = node_run_options(cluster.host)

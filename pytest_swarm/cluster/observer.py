@@ -87,7 +87,8 @@ class TaskObserver:
             states = (str(task["Status"]["State"]), str(task["DesiredState"]))
             last = self._latest.get(task["ID"])
             if last is None or (last.state, last.desired) != states:
-                slot, node = int(task.get("Slot") or 0), task.get("NodeID") or ""
+                slot = int(task.get("Slot") or 0)
+                node = task.get("NodeID") or ""
                 self._add(Transition(now, task["ID"], slot, node, *states, unseen_seconds=unseen))
         listed = {task["ID"] for task in tasks}
         for last in tuple(self._latest.values()):

@@ -88,7 +88,8 @@ def run_once(swarm: Swarm, spec: Spec, timeout: float) -> Exit:
 
 
 def _attempt(swarm: Swarm, spec: Spec, timeout: float) -> Exit:
-    temporary, redact = temporary_spec(spec, secrets.token_hex(3)), OutputFilter(spec, swarm.confidential)
+    temporary = temporary_spec(spec, secrets.token_hex(3))
+    redact = OutputFilter(spec, swarm.confidential)
     name = temporary["Name"]
     try:
         try:

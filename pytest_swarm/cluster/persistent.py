@@ -54,8 +54,10 @@ class ClusterSpec:
         return BootPlan(host, owner, directory, self.image, engine, names, self.managers, self.labels, **options)
 
     def differences(self, other: ClusterSpec) -> list[str]:
-        ours, theirs = dataclasses.asdict(self), dataclasses.asdict(other)
-        ours["Docker"], theirs["Docker"] = ours.pop("docker_version"), theirs.pop("docker_version")
+        ours = dataclasses.asdict(self)
+        theirs = dataclasses.asdict(other)
+        ours["Docker"] = ours.pop("docker_version")
+        theirs["Docker"] = theirs.pop("docker_version")
         if self.docker_version != other.docker_version:
             del ours["image"]  # it differs as a consequence
         return [f"{field} {theirs[field]} instead of {ours[field]}" for field in ours if theirs[field] != ours[field]]

@@ -336,7 +336,8 @@ class Service:
 
     def _with_diagnostics(self, reason: str) -> str:
         """Replace the node IDs in a failure message with names, and append the healthcheck output and the log."""
-        health, log = "", []
+        health = ""
+        log = []
         redact = OutputFilter({}, self.cluster.confidential)
         with contextlib.suppress(*engine_errors()):  # the reason is useful without diagnostics
             redact = OutputFilter(self.inspect()["Spec"], self.cluster.confidential)

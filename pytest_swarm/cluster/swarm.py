@@ -123,7 +123,8 @@ class Swarm(abc.ABC):
 
     def create_service(self, spec: Mapping[str, Any]) -> str:
         """Create a service from a specification in the Engine API's format, and return its ID without waiting."""
-        auth, what = self._registry_auth(spec), f"creation of {spec['Name']}"
+        auth = self._registry_auth(spec)
+        what = f"creation of {spec['Name']}"
         return submit(lambda: create_from_spec(self.api, spec, auth), what=what, timeout=CONVERGE_SECONDS)
 
     def forget(self, service: object) -> None:

@@ -71,7 +71,8 @@ _PACKED = (
 _SHARED = tuple(name for name in _FIELDS if name not in (*_CompactRecord.__struct_fields__, *_PACKED))
 _Shared: Any = collections.namedtuple("_Shared", _SHARED)  # type: ignore[misc]
 _get_all, _get_packed, _get_shared = (operator.attrgetter(*names) for names in (_FIELDS, _PACKED, _SHARED))
-_encode, _decode = msgspec.msgpack.Encoder().encode_into, msgspec.msgpack.Decoder().decode
+_encode = msgspec.msgpack.Encoder().encode_into
+_decode = msgspec.msgpack.Decoder().decode
 
 
 def compact(source: ClientRecord) -> ClientRecord:

@@ -20,7 +20,9 @@ from swarm_loadgen.record import (
     ClientRecord,
 )
 
-_STARTUP_SECONDS, _REJECTED_SECONDS = 10.0, 3.0  # the two results of `warm_up_timeout`
+# The two results of `warm_up_timeout`.
+_STARTUP_SECONDS = 10.0
+_REJECTED_SECONDS = 3.0
 _PERMANENT_ERRORS = (ONLY_HTTP2, HEADERS_TOO_LARGE)
 _ADVICE_BY_STATUS = {
     400: "{use.headers} and {use.body}, or {use.scheme:'https'} if the service uses TLS",
@@ -89,7 +91,8 @@ def _diagnose_one(record: ClientRecord, has_locustfile: bool) -> Message:
 
 
 def _templates(record: ClientRecord, has_locustfile: bool) -> tuple[str, str]:
-    status, error = record.status, record.error or ""
+    status = record.status
+    error = record.error or ""
     if status is None:
         if error in _BY_ERROR:
             return _BY_ERROR[error]

@@ -168,7 +168,8 @@ class LoadGenerator:
             return self._lost_workers() or f"the load generator reached its time limit of {self._settings.deadline:g} s"
         if failure := self._early_exit():
             return str(failure)
-        latest, now = self.measured_until(), time.monotonic()
+        latest = self.measured_until()
+        now = time.monotonic()
         if latest != self._last_record[0]:
             self._last_record = (latest, now)
         silent = now - self._last_record[1]
@@ -249,7 +250,9 @@ class LoadGenerator:
             shutil.rmtree(self._files, ignore_errors=True)
 
     def _config(self, control: str) -> Config:
-        settings, launcher, targets = self._settings, self._launcher, self._targets
+        settings = self._settings
+        launcher = self._launcher
+        targets = self._targets
         run = (self._run_id, control, launcher.files, launcher.results)
         if settings.locustfile is None:
             return build_config(settings, builtin_workload(settings, self._url_clients), *run)

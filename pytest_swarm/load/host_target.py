@@ -76,7 +76,8 @@ class HostTarget:
             kept = [address for address in self._addresses if address in found]
             addresses = with_fallback([*kept, *found], choose_address(found, self.address))
             if found and addresses != self._addresses and not self._stopped.is_set():
-                self.address, self._addresses = addresses[0], addresses
+                self.address = addresses[0]
+                self._addresses = addresses
                 self._write(directory)
 
     def _write(self, directory: Path) -> None:

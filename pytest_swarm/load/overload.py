@@ -25,10 +25,12 @@ DECISION_SECONDS = 45.0
 _SLOWDOWN = 2.0
 """A request's delay is the part of its latency beyond this multiple of its route's latency without load."""
 _JITTER = 1.25  # a smaller multiple, within which the load is accepted without a closer look
-_NOISE_SECONDS, _OVERLOAD_SECONDS = 0.1, 1.0
+_NOISE_SECONDS = 0.1
+_OVERLOAD_SECONDS = 1.0
 _FAILURE_SHARE = 0.1
 _BROKEN_AFTER = 3  # a route that fails this often and never succeeds is broken at any rate
-_PERIOD_SECONDS, _PERIOD_REQUESTS = 2.0, 5
+_PERIOD_SECONDS = 2.0
+_PERIOD_REQUESTS = 5
 _RECOVERY = 0.8  # a delay that falls below this share of its peak is a backlog that drains
 _HEADROOM = 0.5  # the update takes tasks away, and the replay adds requests
 
@@ -69,7 +71,8 @@ def assess(
 ) -> Overload | Capacity:
     """Judge the requests that have ended by `now`. With `must_decide`, the result is never UNKNOWN."""
     undecided = Capacity.SUFFICIENT if must_decide else Capacity.UNKNOWN
-    rate, samples = settings.rate, _samples(records, settings)
+    rate = settings.rate
+    samples = _samples(records, settings)
     if rate is None or not samples:
         return Capacity.SUFFICIENT
     usual = median(sample.alone for sample in samples)
@@ -134,6 +137,7 @@ def _overload(rate: float, samples: Sequence[_Sample], now: float) -> Overload:
         symptom = f"{failed} of {len(samples)} requests failed that succeed alone"
     else:
         latest = samples[-_PERIOD_REQUESTS:]
-        seconds, alone = median(sample.seconds for sample in latest), median(sample.alone for sample in latest)
+        seconds = median(sample.seconds for sample in latest)
+        alone = median(sample.alone for sample in latest)
         symptom = f"latency rose from {alone:.2f} s to {seconds:.1f} s"
     return Overload(rate, symptom, max(math.floor(_HEADROOM * throughput), LOWEST_RATE))

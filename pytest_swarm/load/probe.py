@@ -74,17 +74,19 @@ def probe(
     addresses: list[str], ports: list[int], path: str, seconds: float, host: str = "", retry_on: Sequence[int] = ()
 ) -> dict[int, Result]:
     """Probe for up to `seconds`, until one port serves HTTP and returns no `retry_on` status at any address."""
+
+    def probe(endpoint: tuple[int, str]) -> Result:
+        port, address = endpoint
+        return scheme_of(address, port, path, host)
+
     endpoints = list(itertools.product(ports, addresses))
     deadline = time.monotonic() + seconds
     with ThreadPoolExecutor(_THREADS_MAX) as pool:
         while True:
-            found = list(
-                pool.map(lambda endpoint: (endpoint[0], scheme_of(endpoint[1], endpoint[0], path, host)), endpoints)
-            )
-            results = {
-                port: _least_ready([result for probed_port, result in found if probed_port == port], retry_on)
-                for port in ports
-            }
+            found: dict[int, list[Result]] = {port: [] for port in ports}
+            for (port, _), result in zip(endpoints, pool.map(probe, endpoints), strict=True):
+                found[port].append(result)
+            results = {port: _least_ready(found[port], retry_on) for port in ports}
             is_ready = any(scheme and status not in retry_on for scheme, status in results.values())
             if is_ready or time.monotonic() >= deadline:
                 return results

@@ -66,6 +66,5 @@ def following(clock: EngineClock) -> Iterator[None]:
 
 def now() -> float:
     """Return the seconds since the epoch."""
-    for clock in _followed[-1:]:
-        return clock.now()
-    return time.time()
+    latest = _followed[-1:]  # a copy, because another thread may close its link
+    return latest[0].now() if latest else time.time()

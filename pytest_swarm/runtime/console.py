@@ -47,7 +47,9 @@ class Console:
 
     def stop_being_quiet(self) -> None:
         """Write the notes that were held back."""
-        held, self._held, self.is_quiet = self._held, [], False
+        held = self._held
+        self._held = []
+        self.is_quiet = False
         for line in held:
             self.alert(line)
 

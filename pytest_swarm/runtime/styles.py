@@ -26,7 +26,8 @@ class Styled(NamedTuple):
     length: int = 0
 
     def coloured(self) -> str:
-        head, rest = self.text[: self.length], self.text[self.length :]
+        head = self.text[: self.length]
+        rest = self.text[self.length :]
         return f"\x1b[{self.style}m{head}\x1b[0m{rest}" if head and self.style else self.text
 
 

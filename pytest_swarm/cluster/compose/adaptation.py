@@ -23,7 +23,9 @@ _MACHINE = re.compile(r"\s*node\.(?:hostname|id|ip)\s*==\s*(.+?)\s*")
 
 def adapt_networks(configuration: Mapping[str, Any]) -> tuple[tuple[str, ...], list[str]]:
     """Return the external networks that must be created, and notes."""
-    external, changed, detached = [], [], []
+    external = []
+    changed = []
+    detached = []
     for key, network in list((configuration.get("networks") or {}).items()):
         if not network:
             continue
@@ -61,7 +63,8 @@ def adapt_volumes(configuration: Mapping[str, Any]) -> list[str]:
     """Replace remote volumes, and those that need a plugin, with empty local ones."""
     changed = []
     for key, volume in (configuration.get("volumes") or {}).items():
-        driver, kind = str(lookup(volume, "driver") or "local"), str(lookup(volume, "driver_opts.type") or "")
+        driver = str(lookup(volume, "driver") or "local")
+        kind = str(lookup(volume, "driver_opts.type") or "")
         if driver != "local" or kind not in _LOCAL_VOLUME_TYPES:
             changed.append(f"{key} ({kind if driver == 'local' else driver})")
             volume.pop("driver", None)
@@ -71,7 +74,8 @@ def adapt_volumes(configuration: Mapping[str, Any]) -> list[str]:
 
 def adapt_tasks(services: Mapping[str, Any]) -> list[str]:
     """Remove remote log drivers and ulimits, either of which would prevent a task from starting."""
-    changed, limited = [], []
+    changed = []
+    limited = []
     for service, body in services.items():
         if body.pop("ulimits", None):
             limited.append(service)
@@ -107,7 +111,8 @@ def colocate_services(
     """
     services = configuration["services"]
     machines: dict[str, str] = {}
-    pinned, spread = [], []
+    pinned = []
+    spread = []
     for members, sources in _sharing_groups(services, folders):
         names = [name for name in services if name in members]
         if len(names) == 1 and (names[0] not in updated or _replicas(services[names[0]]) > 1):
@@ -116,7 +121,9 @@ def colocate_services(
         names = [name for name in names if name not in spread]
         if len(names) > 1 or any(name in updated for name in names):
             machines |= dict.fromkeys(names, f"{VOLUME_PIN}{sources[0].strip('/')}")
-            pinned.append(f"{', '.join(names[:-1])}{' and ' * (len(names) > 1)}{names[-1]} ({', '.join(sources)})")
+            *others, last = names
+            listed = f"{', '.join(others)} and {last}" if others else last
+            pinned.append(f"{listed} ({', '.join(sources)})")
     notes = note("each swarm node has its own volumes, so these are pinned to one node: {}", pinned, "; ")
     return machines, notes + note("{} cannot stay on one node, and may miss data on another node", spread, " and ")
 
@@ -136,10 +143,12 @@ def _sharing_groups(services: Mapping[str, Any], folders: Collection[str]) -> li
                     writable.add(source)
     groups: list[tuple[set[str], list[str]]] = []
     for source in [volume for volume in users if volume in writable]:
-        members, sources = users[source], [source]
+        members = users[source]
+        sources = [source]
         for group in [candidate for candidate in groups if candidate[0] & members]:
             groups.remove(group)
-            members, sources = members | group[0], group[1] + sources
+            members = members | group[0]
+            sources = group[1] + sources
         groups.append((members, sources))
     return groups
 
@@ -180,7 +189,8 @@ def adapt_placement(
     }
     shared = {machine_of[service]: named for service, named in named_by.items() if named and service in machine_of}
     for service, body in services.items():
-        named, required = named_by[service], constraints[service]
+        named = named_by[service]
+        required = constraints[service]
         if not named and service in machine_of:
             named = shared.get(machine_of[service], [machine_of[service]])
         if named:

@@ -90,12 +90,14 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None], *, needs_dot
 
     An invalid `.env` is an error only with `needs_dotenv`, because `docker stack deploy` does not read it.
     """
-    compose, referenced = _Compose(compose_command(progress), files), _referenced(files)
+    compose = _Compose(compose_command(progress), files)
+    referenced = _referenced(files)
     from_shell = _secrets_in_shell(referenced)
     with _masking(compose, files):
         model, warnings = compose.read(needs_dotenv=needs_dotenv)
     whole = compose.read_all_profiles()
-    (model, hook_notes), (declared, _) = with_one_shots(model), with_one_shots(whole)
+    model, hook_notes = with_one_shots(model)
+    declared, _ = with_one_shots(whole)
     services = _services_and_jobs(whole) | (model.get("services") or {})
     inactive = [name for name in declared.get("services") or () if name not in (model.get("services") or ())]
     notes = compose.notes + note("skipped, because COMPOSE_PROFILES does not include their profiles: {}", inactive)
@@ -107,7 +109,8 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None], *, needs_dot
         # The variable's name may be part of a password, so it is not shown.
         notes.append("a value in .env or an env_file has a $, which docker compose expands: 'quote' it to keep it")
     unset = [name for name in unset if name in referenced]
-    hint = f"{', '.join(unset)} {'is' if len(unset) == 1 else 'are'} not set" if unset else ""
+    verb = "is" if len(unset) == 1 else "are"
+    hint = f"{', '.join(unset)} {verb} not set" if unset else ""
     hint = "; ".join(filter(None, [hint, model.get(HINT_KEY)]))
     configuration, ignored = translate(model, {**os.environ, **values})
     # A prebuilt image may contain the project's `.env` too.
@@ -120,7 +123,8 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None], *, needs_dot
     )
     depends_on = {name: body.get("depends_on") or {} for name, body in (model.get("services") or {}).items()}
     all_notes = tuple(filter(None, [*notes, hint, *hook_notes, *ignored]))
-    awaited, folder = awaited_services(model), files[0].parent
+    awaited = awaited_services(model)
+    folder = files[0].parent
     return Merged(
         configuration, str(model["name"]), all_notes, hint, confidential, depends_on, awaited, folder, model, services
     )
@@ -167,7 +171,8 @@ def _masking(compose: _Compose, files: Sequence[Path]) -> Iterator[None]:
     try:
         yield
     except BadStack as error:
-        paths, hidden = " ".join(map(str, files)), _secrets_in_shell(referenced)
+        paths = " ".join(map(str, files))
+        hidden = _secrets_in_shell(referenced)
         with contextlib.suppress(BadStack):  # `.env` itself may be unreadable
             hidden += compose.dotenv_values({}, referenced).values()
         mask = Mask.of(" ".join(secret.split()) for secret in hidden if secret not in paths)
@@ -242,10 +247,8 @@ class _Compose:
         file = next((path for path in self._files if path.name == SELECTION_FILE), None)
         if file is None:
             return []
-        selection, earlier = (
-            msgspec.json.decode(file.read_bytes(), type=Selection),
-            self._files[: self._files.index(file)],
-        )
+        selection = msgspec.json.decode(file.read_bytes(), type=Selection)
+        earlier = self._files[: self._files.index(file)]
         env_files = map(self._view.path_of, selection.env_files) if self._view else selection.env_files
         self._command += [f"--env-file={path}" for path in env_files]
 
@@ -261,7 +264,8 @@ class _Compose:
 
     def _run(self, files: Sequence[Path | str], *arguments: str, stdin: str = "") -> tuple[Body, str]:
         """Return the model that Compose prints, and its standard error."""
-        files, stdin = ["-" if Path(file).name == SELECTION_FILE else file for file in files], stdin or self._override
+        files = ["-" if Path(file).name == SELECTION_FILE else file for file in files]
+        stdin = stdin or self._override
         command = [*self._command, *(word for file in files for word in ("--file", str(file))), *arguments]
         variables = self._view.environment() if self._view else None
         try:

@@ -45,7 +45,8 @@ def from_draft(draft: Spec, draft_name: str, name: str, body: Body, old: Spec | 
 
 
 def _mode(body: Body) -> Spec:
-    mode, replicas = lookup(body, "deploy.mode"), lookup(body, "deploy.replicas")
+    mode = lookup(body, "deploy.mode")
+    replicas = lookup(body, "deploy.replicas")
     count = 1 if replicas is None else int(replicas)
     modes: dict[str, Spec] = {
         "global": {"Global": {}},

@@ -8,8 +8,9 @@ from pathlib import Path
 
 from msgspec import Struct
 
-VIEW_FILE, VIEW_KEY = "swarm-rollout-view.json", "x-swarm-rollout-view"
-"""A view travels as one more Compose file, with this one key."""
+# A view travels as one more Compose file, with this one key.
+VIEW_FILE = "swarm-rollout-view.json"
+VIEW_KEY = "x-swarm-rollout-view"
 
 
 class ExportView(Struct, frozen=True):
@@ -20,7 +21,8 @@ class ExportView(Struct, frozen=True):
 
     def path_of(self, path: str) -> str:
         """Return the export's counterpart of a path, if it has one."""
-        real, top = Path(os.path.realpath(path)), Path(self.working_tree)
+        real = Path(os.path.realpath(path))
+        top = Path(self.working_tree)
         if real.is_relative_to(top) and (own := Path(self.link, real.relative_to(top.parent))).exists():
             return str(own)
         return path

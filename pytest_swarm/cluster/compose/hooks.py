@@ -14,7 +14,9 @@ _WITH_IMAGE = word_set("build image user")
 
 def with_one_shots(model: Body) -> tuple[Body, list[str]]:
     """Return the model with a service for each `pre_start` step and for each job that a service awaits, and notes."""
-    jobs, awaited, steps = model.get("jobs") or {}, awaited_services(model), []
+    jobs = model.get("jobs") or {}
+    awaited = awaited_services(model)
+    steps = []
     services = {name: body for name, body in jobs.items() if name in awaited}
     for name, declared in (model.get("services") or {}).items():
         body = services[name] = dict(declared)

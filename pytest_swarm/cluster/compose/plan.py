@@ -82,7 +82,9 @@ def plan_stack(
     if not services:
         raise BadStack("; ".join(["the compose file has no services", *merged.notes]))
     images: dict[str, str] = {}
-    builds, other_names, projects = {}, {}, dict.fromkeys([merged.project or name, name])
+    builds = {}
+    other_names = {}
+    projects = dict.fromkeys([merged.project or name, name])
     for service, body in services.items():
         build = body.pop("build", None)
         if "image" not in body and build is None:
@@ -93,7 +95,8 @@ def plan_stack(
         known = None if build is None else build_of(build)
         if previous and known and previous.builds.get(tag, known) != known:
             tag = image = f"{tag}-new"  # one name, built from other sources
-        body["image"], images[tag] = tag, image
+        body["image"] = tag
+        images[tag] = image
         if image == names[0]:
             other_names[tag] = tuple(names[1:])
         if known is not None:
@@ -150,7 +153,8 @@ def tagged(image: str) -> str:
 
 def name_in_nodes(image: str, taken: Mapping[str, str]) -> str:
     """Return the tagged name, made unique if `taken` has that name for another digest of the same repository."""
-    name, digest = tagged(image), image.partition("@")[2]
+    name = tagged(image)
+    digest = image.partition("@")[2]
     if taken.get(name, image).partition("@")[2] == digest:
         return name
     return f"{name}-{digest.rpartition(':')[2][:12] or 'unpinned'}"
@@ -183,7 +187,8 @@ def _publish_on_hosts(services: Mapping[str, Any]) -> list[str]:
 
 def _payloads(configuration: Mapping[str, Any], given: Mapping[str, Path]) -> tuple[tuple[Path, ...], list[str]]:
     """Return the files of secrets and configs, and a message for each unavailable one."""
-    files, missing = [], []
+    files = []
+    missing = []
     for kind in ("secrets", "configs"):
         external = []
         for key, value in (configuration.get(kind) or {}).items():
@@ -216,9 +221,11 @@ def _keep_mounts(configuration: Mapping[str, Any], folder: Path, previous: Stack
     On a server, both versions are deployed from one folder, so their relative paths are the same.
     """
     mounted = {*previous.mounts, *(mount.path for mount in previous.empty)}
-    kept, changed = set[str](), set[str]()
+    kept = set[str]()
+    changed = set[str]()
     for _, _, entry, key in _bind_mounts(configuration):
-        new, relative = Path(entry[key]), os.path.relpath(entry[key], folder)
+        new = Path(entry[key])
+        relative = os.path.relpath(entry[key], folder)
         if new not in mounted and (old := Path(os.path.normpath(previous.folder / relative))) in mounted:
             is_kept = adds_nothing(new, old)
             entry[key] = str(old if is_kept else new)
@@ -229,7 +236,8 @@ def _keep_mounts(configuration: Mapping[str, Any], folder: Path, previous: Stack
 
 def _mounts(configuration: Mapping[str, Any]) -> tuple[list[Mount], list[str], list[str]]:
     """Return the bind mounts, notes, and a message for each unavailable mount."""
-    notes, missing = adaptation.adapt_volumes(configuration), []
+    notes = adaptation.adapt_volumes(configuration)
+    missing = []
     mounts: dict[Path, Mount] = {}
     for what, body, entry, key in _bind_mounts(configuration):
         source = str(entry[key])

@@ -73,7 +73,8 @@ class StackCluster(ClusterAccess, Protocol):
 def image_sources(host: docker.DockerClient, plan: StackPlan) -> dict[str, Source]:
     """Return each image's source: the local engine or a build. Raises BadStack listing everything that is missing."""
     sources: dict[str, Source] = {}
-    missing, problems = [], []
+    missing = []
+    problems = []
     for tag, image in plan.images.items():
         if found := next((name for name in (image, *plan.other_names.get(tag, ())) if has_image(host, name)), None):
             sources[tag] = found
@@ -196,7 +197,8 @@ def _label_nodes(cluster: StackCluster, plan: StackPlan, homes: Mapping[str, str
     # Only managers stand in for machines, because a service that is pinned to one may need a manager.
     nodes.sort(key=lambda node: node["Spec"]["Role"] != "manager")
     managers = sum(node["Spec"]["Role"] == "manager" for node in nodes)
-    previous, specs = {}, []
+    previous = {}
+    specs = []
     for index, node in enumerate(nodes):
         added = {name: choices[index % len(choices)] for name, choices in values.items()}
         if index < managers:

@@ -13,8 +13,9 @@ from msgspec import Struct
 from pytest_swarm.cluster.compose.translation import Body
 
 SELECTION_FILE = "swarm-rollout-selection.json"
-NOT_CHOSEN, LEFT_OUT = "swarm-rollout-not-chosen", "swarm-rollout-left-out"
-"""The profiles of the services that do not start."""
+# The profiles of the services that do not start.
+NOT_CHOSEN = "swarm-rollout-not-chosen"
+LEFT_OUT = "swarm-rollout-left-out"
 
 
 class Selection(Struct, frozen=True):

@@ -13,7 +13,8 @@ from pytest_swarm.runtime.errors import ExpectedError
 Body = dict[str, Any]
 Dependencies = Mapping[str, Mapping[str, Any]]
 """The `depends_on` of a service: the `condition` and `required` of each dependency."""
-STARTED, COMPLETED = "service_started", "service_completed_successfully"
+STARTED = "service_started"
+COMPLETED = "service_completed_successfully"
 
 
 def word_set(text: str) -> frozenset[str]:

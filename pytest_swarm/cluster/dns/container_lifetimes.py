@@ -72,7 +72,8 @@ class LifetimeRecorder:
         from docker.errors import NotFound
 
         for event in self._events(node):
-            container, moment = event["Actor"]["ID"], event["timeNano"] / 1e9
+            container = event["Actor"]["ID"]
+            moment = event["timeNano"] / 1e9
             with self._lock:
                 known = self._lifetimes.get(container, ())
             if event["Action"] == "die":

@@ -274,7 +274,8 @@ def _lead_times(samples: Sequence[Sample], lives: Mapping[str, Sequence[Life]]) 
 
 
 def _union_length(intervals: Sequence[tuple[float, float]]) -> float:
-    total, reached = 0.0, -math.inf
+    total = 0.0
+    reached = -math.inf
     for start, end in sorted(intervals):
         total += max(0.0, end - max(start, reached))
         reached = max(reached, end)

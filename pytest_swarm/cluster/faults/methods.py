@@ -52,7 +52,8 @@ class FaultMethods:
     def pause(self, node: NodeLike, *, limit: Duration = LIMIT_SECONDS) -> Fault:
         """Freeze all processes of a node. Its kernel still acknowledges and forwards packets."""
         target = self.faults.require_up(node)
-        inject, undo = functools.partial(freeze, target), functools.partial(self.faults.resume, target)
+        inject = functools.partial(freeze, target)
+        undo = functools.partial(self.faults.resume, target)
         return self.faults.begin(Kind.PAUSED, f"{target.name} paused", [target], inject, undo, limit)
 
     def resume(self, node: NodeLike) -> None:
@@ -104,7 +105,8 @@ class FaultMethods:
 
     def partition(self, a: Group, b: Group, *, one_way: bool = False, limit: Duration = LIMIT_SECONDS) -> Fault:
         """Drop all packets between two groups of nodes. With `one_way`, drop only those from `a` to `b`."""
-        left, right = self.faults.names(a), self.faults.names(b)
+        left = self.faults.names(a)
+        right = self.faults.names(b)
         cuts = partition_cuts(left, right, one_way=one_way)
         return self.faults.cut(f"partition {','.join(left)} {'->' if one_way else '|'} {','.join(right)}", cuts, limit)
 

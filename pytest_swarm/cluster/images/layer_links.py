@@ -17,7 +17,9 @@ import tarfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
-_IMAGES, _LAYERS, _FOLDERS = "image/overlay2/imagedb", "image/overlay2/layerdb/sha256", "overlay2"
+_IMAGES = "image/overlay2/imagedb"
+_LAYERS = "image/overlay2/layerdb/sha256"
+_FOLDERS = "overlay2"
 _FILES = ("link", "lower", "committed", "work")
 
 
@@ -29,7 +31,8 @@ def write_archive(root: Path, seen_at: str, archive: Path, image_ids: Sequence[s
         layers: dict[str, None] = {}
         for image_id in image_ids:
             digest = image_id.removeprefix("sha256:")
-            content, metadata = f"{_IMAGES}/content/sha256/{digest}", f"{_IMAGES}/metadata/sha256/{digest}"
+            content = f"{_IMAGES}/content/sha256/{digest}"
+            metadata = f"{_IMAGES}/metadata/sha256/{digest}"
             target.add(root / content, content)
             if (root / metadata).exists():
                 target.add(root / metadata, metadata)
@@ -55,7 +58,8 @@ def _add_layer(target: tarfile.TarFile, root: Path, seen_at: str, layer: str) ->
         if (root / folder / name).exists():
             target.add(root / folder / name, f"{folder}/{name}", recursive=False)
     link = tarfile.TarInfo(f"{folder}/diff")
-    link.type, link.linkname = tarfile.SYMTYPE, f"{seen_at}/{folder}/diff"
+    link.type = tarfile.SYMTYPE
+    link.linkname = f"{seen_at}/{folder}/diff"
     target.addfile(link)
     short = f"{_FOLDERS}/l/{(root / folder / 'link').read_text()}"
     target.add(root / short, short)

@@ -54,7 +54,8 @@ def _directives(lines: list[str]) -> Iterator[tuple[str, str]]:
 
 def _instructions(lines: list[str], escape: str) -> Iterator[tuple[int, str, str]]:
     """Yield each instruction's first line number, keyword and arguments, with continuation lines joined."""
-    first, text = 0, ""
+    first = 0
+    text = ""
     for number, line in enumerate(lines, 1):
         if not line.strip() or line.lstrip().startswith("#"):
             continue
@@ -62,6 +63,7 @@ def _instructions(lines: list[str], escape: str) -> Iterator[tuple[int, str, str
         text += line.rstrip().removesuffix(escape)
         if line.rstrip().endswith(escape) and number < len(lines):
             continue
-        keyword, rest, *_ = *text.split(maxsplit=1), "", ""
-        yield first, keyword.upper(), rest
-        first, text = 0, ""
+        keyword, *arguments = text.split(maxsplit=1) or [""]
+        yield first, keyword.upper(), "".join(arguments)
+        first = 0
+        text = ""

@@ -87,12 +87,13 @@ def save_images(
     archives = {image_id: _cached(cache, image_id) for image_id in in_engine}
     missing = [image_id for image_id, archive in archives.items() if not archive.path.exists()]
     if missing:
-        progress(f"saving {len(missing)} image{'s' * (len(missing) > 1)} for the nodes")
+        noun = "images" if len(missing) > 1 else "image"
+        progress(f"saving {len(missing)} {noun} for the nodes")
     if len(missing) > 1 and keeps_ids(host):
-        _save(stream_images(host, missing), [archives[image].path for image in missing], cache)
+        _save(stream_images(host, missing), [archives[image_id].path for image_id in missing], cache)
     else:
-        for image in missing:
-            _save(host.api.get_image(image), [archives[image].path], cache)
+        for image_id in missing:
+            _save(host.api.get_image(image_id), [archives[image_id].path], cache)
     for archive in archives.values():
         os.utime(archive.path)
     _remove_old(cache, {archive.path for archive in archives.values()})

@@ -111,7 +111,8 @@ def _unpack(
         index = _new_volume(cache, host)
         missing = {fingerprints[name]: image for name, image in images.items()}
     if missing:
-        progress(f"unpacking {len(missing)} image{'s' * (len(missing) > 1)} for the nodes")
+        noun = "images" if len(missing) > 1 else "image"
+        progress(f"unpacking {len(missing)} {noun} for the nodes")
         with _engine(host, node_image, index.volume) as engine:
             index.images |= _load(engine, missing, host, cache, progress)
     ids = {name: index.images[key] for name, key in fingerprints.items()}

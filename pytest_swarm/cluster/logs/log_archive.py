@@ -64,7 +64,9 @@ class LogArchive:
     def save(self, results: Path, confidential: Collection[str]) -> str:
         """Write `results/logs/SERVICE.log`. Returns why files are missing, or ""."""
         with self._lock:
-            logs, problems, self._problems = list(self._logs.values()), self._problems, []
+            logs = list(self._logs.values())
+            problems = self._problems
+            self._problems = []
         deadline = time.thread_time() + _MASK_SECONDS
         try:
             files = log_files(logs, set(confidential), lambda: time.thread_time() < deadline, self.named)
@@ -77,7 +79,9 @@ class LogArchive:
 
     def clear(self) -> None:
         with self._lock:
-            self._logs, self._final, self._problems = {}, set(), []
+            self._logs = {}
+            self._final = set()
+            self._problems = []
 
 
 def bounded_log(source: LogSource, lines: Sequence[str], *, is_cut: bool = False, error: str = "") -> RawLog:
@@ -92,7 +96,9 @@ def bounded_log(source: LogSource, lines: Sequence[str], *, is_cut: bool = False
 def _read(api: Any, source: LogSource, deadline: float) -> RawLog:
     if (seconds := deadline - time.monotonic()) <= 0:
         return RawLog(source, error=f"the other logs took the {READ_SECONDS:g} s that all have")
-    data, is_cut, error = bytearray(), False, ""
+    data = bytearray()
+    is_cut = False
+    error = ""
     errors: tuple[type[Exception], ...] = engine_errors()
     try:
         for chunk in LogReader(api, source.path, {"timestamps": 1, "tail": _MAX_LINES + 1}, seconds):

@@ -63,7 +63,8 @@ def log_files(
     notes: dict[str, list[str]] = {service: [] for service in specs}
     lines: dict[str, list[tuple[str, str]]] = {service: [] for service in specs}
     for log, kept in zip(logs, masked, strict=True):
-        service, label = log.source.service, named(log.source.label)
+        service = log.source.service
+        label = named(log.source.label)
         if log.is_cut or len(kept) < len(log.lines):
             notes[service].append(f"[cut: only the last {len(kept)} lines of {label} are saved]\n")
         if log.error:

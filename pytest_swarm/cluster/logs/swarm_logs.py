@@ -25,7 +25,8 @@ class Logged(NamedTuple):
 
 
 def source_of(task: ApiObject, spec: Mapping[str, Any], role: str = "") -> LogSource:
-    name, stack = spec["Name"], (spec.get("Labels") or {}).get(NAMESPACE_LABEL)
+    name = spec["Name"]
+    stack = (spec.get("Labels") or {}).get(NAMESPACE_LABEL)
     return LogSource(
         service=name.removeprefix(f"{stack}_") if stack else name,
         task=f"{name}.{task.get('Slot') or task['NodeID']}.{task['ID'][:12]}",

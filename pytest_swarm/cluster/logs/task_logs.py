@@ -34,8 +34,10 @@ class LogReader:
     """
 
     def __init__(self, api: Any, path: str, options: Mapping[str, int], seconds: float) -> None:
-        url, query = f"{api.base_url}/v{api.api_version}/{path}/logs", {"stdout": 1, "stderr": 1, **options}
-        self._path, self._seconds = path, math.inf if options.get("follow") else seconds
+        url = f"{api.base_url}/v{api.api_version}/{path}/logs"
+        query = {"stdout": 1, "stderr": 1, **options}
+        self._path = path
+        self._seconds = math.inf if options.get("follow") else seconds
         self._deadline = time.monotonic() + self._seconds
         self._reply = api.get(url, params=query, stream=True, timeout=min(seconds, api.timeout))
         api._raise_for_status(self._reply)
@@ -137,11 +139,13 @@ def _without_frames(chunks: Iterable[bytes]) -> Iterator[bytes]:
     data = b""
     for chunk in chunks:
         data += chunk
-        parts, at = [], 0
+        parts = []
+        at = 0
         while (header := _FRAME_HEADER.match(data, at)) and header.end() + int.from_bytes(header[1]) <= len(data):
             at = header.end() + int.from_bytes(header[1])
             parts.append(data[header.end() : at])
         data = data[at:]
         if not _FRAME_HEADER.match(data[:8].ljust(8, b"\0")):  # not even the start of a frame
-            parts, data = [*parts, data], b""
+            parts = [*parts, data]
+            data = b""
         yield b"".join(parts)

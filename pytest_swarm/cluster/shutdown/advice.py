@@ -48,9 +48,15 @@ class Definition:
         # A launcher that is a script runs as an argument of its interpreter.
         names = {launcher.program, *(PurePosixPath(word).stem for word in launcher.argv[:2])}
         if entrypoint and (PurePosixPath(entrypoint[0]).stem in names or not self.container_config.get("Cmd")):
-            field, instruction, key, keyword = "Command", "ENTRYPOINT", "entrypoint", "command"
+            field = "Command"
+            instruction = "ENTRYPOINT"
+            key = "entrypoint"
+            keyword = "command"
         else:
-            field, instruction, key, keyword = "Args", "CMD", "command", "args"
+            field = "Args"
+            instruction = "CMD"
+            key = "command"
+            keyword = "args"
         words = json.dumps(list(argv), ensure_ascii=False)
         if self.container_spec.get(field):
             return Fix(f"{key}: {words.replace('$', '$$')}", keyword=f"{keyword}={words}")

@@ -71,7 +71,8 @@ def connect_endpoint(endpoint: Endpoint) -> tuple[docker.DockerClient, dict[str,
 
     from pytest_swarm.runtime.host.transport import ClosingAdapter, SshAdapter, TlsAdapter
 
-    url, timeout = endpoint.url, API_TIMEOUT_SECONDS
+    url = endpoint.url
+    timeout = API_TIMEOUT_SECONDS
     is_ssh = url.startswith("ssh://")
     oldest = ".".join(map(str, OLDEST_API))
     try:

@@ -21,7 +21,9 @@ if TYPE_CHECKING:
 Command: TypeAlias = Callable[[argparse.Namespace, Progress], int]
 """Runs with the parsed arguments and returns the exit status."""
 
-USAGE, INTERRUPTED = 2, 130  # exit statuses; argparse also uses 2
+# Exit statuses.
+USAGE = 2  # as argparse
+INTERRUPTED = 130
 
 
 class CommandError(ExpectedError):

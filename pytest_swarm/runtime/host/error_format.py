@@ -9,8 +9,9 @@ from pytest_swarm.runtime.host.engine_client import causes_of
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.runtime.one_line import one_line
 
-_MAX_LENGTH, _HEAD_LENGTH = 500, 150
+_MAX_LENGTH = 500
 """A longer third-party message is shortened in the middle, because the cause is at its end."""
+_HEAD_LENGTH = 150
 
 # A pattern in the message, and the advice for it. The first match wins.
 _ADVICE = {

@@ -39,7 +39,8 @@ def rejection_of(client: docker.DockerClient, **host_config: Any) -> str:
     """
     from docker.errors import APIError
 
-    config, labels = client.api.create_host_config(**host_config), Owner.current().labels
+    config = client.api.create_host_config(**host_config)
+    labels = Owner.current().labels
     try:
         client.api.create_container("swarm-rollout-probe:none", ["-"], host_config=config, labels=labels)
     except APIError as error:

@@ -59,7 +59,8 @@ class Response:
 
 def assess_head(record: ClientRecord, headers: http.client.HTTPMessage, mask: Mask) -> None:
     """Record which server responded. Called before the body is read, which may still fail."""
-    version, task = headers.get("X-Version"), headers.get("X-Task")
+    version = headers.get("X-Version")
+    task = headers.get("X-Task")
     record.version = version and printable(mask(version))[:_MAX_NAME_LENGTH]
     record.task = task and printable(mask(task))[:_MAX_NAME_LENGTH]
     record.held_seconds = held_seconds(headers.get_all("Server-Timing", []))
@@ -78,14 +79,16 @@ def _indicates_cache_hit(name: str, value: str) -> bool:
 
 def assess(record: ClientRecord, response: Response, request: Request) -> None:
     """Record the class, the shape (see `Shape`) and the fingerprint of a response."""
-    body, headers = response.open_body(), response.headers
+    body = response.open_body()
+    headers = response.headers
     status, location = as_redirect(response.status, headers.get)
     _classify(record, response, body, request, is_expected=not request.expect.isdisjoint((status, response.status)))
     is_good = record.request_class == ANSWERED
     cookies = response.replaced_cookies
     found = describe(body, location, cookies, is_good=is_good, had_cookies=response.had_cookies, mask=request.mask)
     record.body_bytes = len(response.body)
-    record.shape, record.reading_limit = found.shape, found.reading_limit or None
+    record.shape = found.shape
+    record.reading_limit = found.reading_limit or None
     if is_good:
         record.values = found.values or None
         record.imprint = _FINGERPRINTS.sample(headers.items(), body.encoding, response.body)
@@ -96,16 +99,19 @@ def assess(record: ClientRecord, response: Response, request: Request) -> None:
 def _classify(record: ClientRecord, response: Response, body: Body, request: Request, *, is_expected: bool) -> None:
     status = response.status
     if not is_expected:
-        record.request_class, record.error = HTTP_ERROR, UNEXPECTED_STATUS
+        record.request_class = HTTP_ERROR
+        record.error = UNEXPECTED_STATUS
         location = safe_location(response.headers.get("Location", ""), request.mask)
         record.detail = f"status {status}" + (f" to {location}" if location else "")
     elif not _has_text(response, body, request.until, at_end=True):
         # This is valid HTTP: a server that shuts down may end its streams early.
-        record.request_class, record.error = TRUNCATED, WITHOUT_END
+        record.request_class = TRUNCATED
+        record.error = WITHOUT_END
         record.detail = f"status {status}, ended without {shorten(request.until, _MAX_TEXT_LENGTH)!r}"
         return
     elif not _has_text(response, body, request.contains, at_end=False):
-        record.request_class, record.error = HTTP_ERROR, WITHOUT_TEXT
+        record.request_class = HTTP_ERROR
+        record.error = WITHOUT_TEXT
         record.detail = f"status {status}, without {shorten(request.contains, _MAX_TEXT_LENGTH)!r}"
     else:
         record.request_class = ANSWERED
@@ -136,7 +142,9 @@ def _browser_rejection(record: ClientRecord, response: Response, request: Reques
     # Only the configured headers count: a cookie from the jar does not imply that the page sends credentials.
     sent = {name.lower(): value for name, value in request.headers.items()}
     url = f"{request.scheme}://{sent.get('host', record.target)}{response.path}"
-    method, status, headers = response.method, response.status, response.headers
+    method = response.method
+    status = response.status
+    headers = response.headers
     reason = redirect_rejection(url, method, status, headers, response.cookie)
     return reason or cors_rejection(url, method, sent, status, headers)
 

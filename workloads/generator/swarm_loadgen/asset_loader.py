@@ -66,7 +66,8 @@ class AssetLoader:
             page = self._assets_of(response)
             paths = {asset.path for asset in page.assets}
             if self._open_tab is None:
-                self._open_tab, self._unchecked = page.assets, set(paths)
+                self._open_tab = page.assets
+                self._unchecked = set(paths)
             if page.mixed_content:
                 # Browsers block mixed content. The page's record is already written, so request it again for the loss.
                 self._get(response.path, self._check_page)
@@ -113,11 +114,13 @@ class AssetLoader:
         described = f"{record.path.partition('?')[0]}, {_REFERRER[missing_error]}"
         response = self._client.response
         if record.status in _MISSING_STATUSES:
-            record.error, record.detail = missing_error, f"status {record.status} for {described}"
+            record.error = missing_error
+            record.detail = f"status {record.status} for {described}"
         elif record.request_class == ANSWERED and response is not None:
             if _is_page(response):
                 # Many servers return their front page for any unknown path.
-                record.request_class, record.error = HTTP_ERROR, missing_error
+                record.request_class = HTTP_ERROR
+                record.error = missing_error
                 record.detail = f"status {record.status} with a page instead of {described}"
             elif record.shape and record.shape.rejected != UNDECODABLE:
                 # This replaces the CORS check: an asset has the origin of its page.

@@ -35,8 +35,11 @@ def find_assets(page: str, address: str, policy: str = "", pause: Callable[[], o
 
     For `pause`, see `tags_of`.
     """
-    page_origin, base, mixed = origin_of(address), "", ""
-    is_quirks_mode, count = True, 0
+    page_origin = origin_of(address)
+    base = ""
+    mixed = ""
+    is_quirks_mode = True
+    count = 0
     blocks_http = address.startswith("https:") and _UPGRADE not in policy.lower()
     found: dict[str, Asset] = {}
     for tag in tags_of(page, pause):
@@ -73,15 +76,19 @@ def _reference(tag: str, attributes: Mapping[str, str]) -> tuple[str, str]:
     """Return the URL that a tag loads, and how the page uses it."""
     if tag == "script":
         kind = attributes.get("type", "").strip().lower()
+        if kind == "module":
+            return attributes.get("src", ""), MODULE
         is_classic = (not kind or is_javascript(kind)) and "nomodule" not in attributes
-        return attributes.get("src", ""), MODULE if kind == "module" else SCRIPT if is_classic else ""
+        return attributes.get("src", ""), SCRIPT if is_classic else ""
     if tag in ("img", "iframe"):
         return attributes.get("src", ""), FRAME if tag == "iframe" else ""
     relations = _LOADED_RELATIONS.intersection(attributes.get("rel", "").lower().split()) if tag == "link" else ()
     if not relations:
         return "", ""
+    if "stylesheet" in relations:
+        return attributes.get("href", ""), STYLE
     is_module = "modulepreload" in relations and attributes.get("as", "script") == "script"
-    return attributes.get("href", ""), STYLE if "stylesheet" in relations else MODULE if is_module else ""
+    return attributes.get("href", ""), MODULE if is_module else ""
 
 
 def _resolve(base: str, name: str) -> str:

@@ -28,7 +28,8 @@ class BodyBuffer:
         else:
             self._data += chunk
             if len(self._data) > MAX_BODY_BYTES:
-                self._data, self._suffix = self._data[:_PREFIX_BYTES], bytes(self._data[-_SUFFIX_BYTES:])
+                self._suffix = bytes(self._data[-_SUFFIX_BYTES:])
+                self._data = self._data[:_PREFIX_BYTES]
         self.size += len(chunk)
 
     @property

@@ -14,8 +14,11 @@ import urllib.parse
 from collections.abc import Mapping
 from email.message import Message
 
-SCRIPT, MODULE, STYLE, FRAME = "script", "module", "stylesheet", "frame"
-"""How a page uses an asset. Browsers are lenient about all other uses, such as images."""
+# How a page uses an asset. Browsers are lenient about all other uses, such as images.
+SCRIPT = "script"
+MODULE = "module"
+STYLE = "stylesheet"
+FRAME = "frame"
 
 _DEFAULT_PORTS = {"http": 80, "https": 443}
 _REDIRECTS = (301, 302, 303, 307, 308)
@@ -147,8 +150,9 @@ def _resolve(url: str, location: str) -> str | None:
 def _is_same_resource(url: str, other: str) -> bool:
     if origin_of(url) != origin_of(other):
         return False
-    one, two = urllib.parse.urlsplit(url), urllib.parse.urlsplit(other)
-    return (one.path or "/", one.query) == (two.path or "/", two.query)
+    first = urllib.parse.urlsplit(url)
+    second = urllib.parse.urlsplit(other)
+    return (first.path or "/", first.query) == (second.path or "/", second.query)
 
 
 def _header(headers: Message, name: str) -> str:

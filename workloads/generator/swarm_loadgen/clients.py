@@ -36,7 +36,8 @@ class ClientFactory:
     ) -> SingleShotClient:
         """Return a new client. With `for_assets`, it skips the page's `contains` and `until` checks."""
         number = next(self._numbers)
-        name, settings = f"u{number}", self._settings(number)
+        name = f"u{number}"
+        settings = self._settings(number)
         if for_assets or self._config.routes:
             settings = dataclasses.replace(settings, contains="", until="", reads_only_start=False)
         elif detect_streams and self._config.route.method == "GET" and not settings.until:

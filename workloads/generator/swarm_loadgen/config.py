@@ -19,8 +19,11 @@ METHODS_WITH_BODY = ("POST", "PUT", "PATCH")
 READABLE_ENCODINGS = ("gzip", "deflate", "br", "identity")
 HELD_CLIENTS = 10
 """The number of clients that hold a WebSocket or a stream open."""
-REQUESTS_FILE, CONTROL_FILE, SUMMARY_FILE = "requests.jsonl", "control.jsonl", "end.json"
-WEBSOCKETS_FILE, STREAMS_FILE = "websockets.jsonl", "streams.jsonl"
+REQUESTS_FILE = "requests.jsonl"
+CONTROL_FILE = "control.jsonl"
+SUMMARY_FILE = "end.json"
+WEBSOCKETS_FILE = "websockets.jsonl"
+STREAMS_FILE = "streams.jsonl"
 FIRST_VISIT_FILE = "first-visit"
 """Exists while the assets of the first page are being loaded."""
 OR_ADDRESS = "|"

@@ -121,7 +121,8 @@ class BodyCache(Generic[T]):
 
 def decompress(raw: bytes, encoding: str, max_bytes: int, *, is_complete: bool = True) -> Content:
     """Decompress up to `max_bytes`. As in browsers, a body with an unknown Content-Encoding stays unchanged."""
-    data, is_whole = raw, True
+    data = raw
+    is_whole = True
     for name in reversed(encoding.lower().split(",")[-_MAX_ENCODINGS:]):
         name = name.strip()
         if name == "zstd" and data:
@@ -134,7 +135,8 @@ def decompress(raw: bytes, encoding: str, max_bytes: int, *, is_complete: bool =
             return Content(data, is_corrupt=True)
         data, has_ended = result
         if len(data) > max_bytes:
-            data, is_whole = data[:max_bytes], False
+            data = data[:max_bytes]
+            is_whole = False
         elif is_whole and is_complete and not has_ended:
             return Content(data, is_corrupt=True)
     return Content(data, is_whole)

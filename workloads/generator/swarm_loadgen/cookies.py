@@ -12,7 +12,9 @@ from typing import Any
 
 from swarm_loadgen.browser_rules import parse_cookies
 
-_MAX_COOKIES, _MAX_COOKIE_BYTES = 180, 4096  # the limits of browsers
+# The limits of browsers.
+_MAX_COOKIES = 180
+_MAX_COOKIE_BYTES = 4096
 _LOOPBACK = re.compile(r"(?:(?:.*\.)?localhost|127\.[0-9.]+|\[::1\])(?::[0-9]+)?", re.IGNORECASE)
 _EXPIRY = re.compile(r";\s*(?:max-age|expires)\s*=[^;]*", re.IGNORECASE)
 _PATH = re.compile(r";\s*path\s*=\s*(/[^;\s]*)", re.IGNORECASE)

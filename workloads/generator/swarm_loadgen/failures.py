@@ -49,10 +49,12 @@ class HeadersTooLarge(http.client.HTTPException):
 def record_failure(record: ClientRecord, error: Exception, mask: Mask) -> None:
     if isinstance(error, OSError | http.client.HTTPException):
         record.request_class, detail = classify(error, record.stage)
-        record.error, record.detail = error_name(error), safe_detail(detail, mask)
+        record.error = error_name(error)
+        record.detail = safe_detail(detail, mask)
     elif record.stage in ("head", "body") and not isinstance(error, MemoryError):
         # A library failed to parse what the server sent.
-        record.request_class, record.error = HTTP_ERROR, type(error).__name__
+        record.request_class = HTTP_ERROR
+        record.error = type(error).__name__
         record.detail = safe_detail(f"{record.error} in stage {record.stage}: {error}", mask)
     else:
         record_generator_failure(record, error, mask)
@@ -60,7 +62,8 @@ def record_failure(record: ClientRecord, error: Exception, mask: Mask) -> None:
 
 def record_generator_failure(record: ClientRecord, error: Exception, mask: Mask) -> None:
     """Record an error in the load generator itself, which invalidates the run and does not count as a loss."""
-    record.request_class, record.error = UNSENT, type(error).__name__
+    record.request_class = UNSENT
+    record.error = type(error).__name__
     record.detail = safe_detail(f"the load generator failed with {record.error}: {error}", mask)
 
 

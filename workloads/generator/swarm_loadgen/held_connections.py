@@ -31,7 +31,11 @@ from swarm_loadgen.stalls import CLOCK, yield_to_greenlets
 from swarm_loadgen.targets import Targets
 from swarm_loadgen.websocket_reading import open_bounded
 
-_DROPPED, _RESET, _SILENT, _ENDED, _PROTOCOL_ERROR = "dropped", "reset", "silent", "ended", "not-websocket"
+_DROPPED = "dropped"
+_RESET = "reset"
+_SILENT = "silent"
+_ENDED = "ended"
+_PROTOCOL_ERROR = "not-websocket"
 _RECONNECT_SECONDS = 0.1
 _TCP_KEEPALIVE = {"TCP_KEEPIDLE": 1, "TCP_KEEPINTVL": 1, "TCP_KEEPCNT": 5}
 """A stream may be idle for a long time, so the kernel checks that the server is still there."""

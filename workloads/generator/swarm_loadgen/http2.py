@@ -41,12 +41,14 @@ class Http2Connection:
     """A client connection. `is_open` is true while new requests may use it."""
 
     def __init__(self, name: str, sock: socket.socket, target: str, scheme: str, authority: str) -> None:
-        self.name, self.target = name, target
+        self.name = name
+        self.target = target
         self.opened = time.monotonic()
         self.requests = 0
         self.local_port: int = sock.getsockname()[1]
         self.is_open = True
-        self.scheme, self.authority = scheme, authority
+        self.scheme = scheme
+        self.authority = authority
         self._socket = sock
         self._send_lock = RLock()
         self._exchanges: dict[int, Exchange] = {}
@@ -73,7 +75,8 @@ class Http2Connection:
                 raise NotProcessed("the server accepts no more streams")
             stream = self.h2.get_next_available_stream_id()
             self.h2.send_headers(stream, headers, end_stream=end_stream)
-            self._exchanges[stream], exchange.stream = exchange, stream
+            self._exchanges[stream] = exchange
+            exchange.stream = stream
             try:
                 self._flush()
             except (ConnectionError, ssl.SSLEOFError):
@@ -154,7 +157,8 @@ class Http2Connection:
             size = _FRAME_HEADER_BYTES + int.from_bytes(self._received[:3], "big")
             if len(self._received) < size:
                 break
-            frame, self._received = self._received[:size], self._received[size:]
+            frame = self._received[:size]
+            self._received = self._received[size:]
             if frame[3] != _GOAWAY:
                 frames += frame
                 continue
@@ -186,7 +190,9 @@ class Exchange:
         self.stream = 0
         self.target = connection.target
         self._error: Exception | None = None
-        self.name, self.opened, self.local_port = connection.name, connection.opened, connection.local_port
+        self.name = connection.name
+        self.opened = connection.opened
+        self.local_port = connection.local_port
         self.requests = connection.requests
         connection.requests += 1
         self.updated = Event()
@@ -227,7 +233,8 @@ class Exchange:
 
     def _send(self, data: bytes, *, end_stream: bool) -> None:
         """Send data as flow control allows. Stop early if the response is already complete."""
-        h2, sent = self._connection.h2, 0
+        h2 = self._connection.h2
+        sent = 0
         while sent < len(data) and not self.has_ended:
             if self._error is not None:
                 raise self._error

@@ -57,7 +57,8 @@ class Http2Client(SingleShotClient):
                 break
             time.sleep(delay)
             record = super().send(*args, headers=headers, **kwargs)
-            record.sent_again, record.lateness = True, first.lateness
+            record.sent_again = True
+            record.lateness = first.lateness
         if record.request_class == ANSWERED and self.response is not None:
             _check_grpc_status(record, self.response)
         return record
@@ -93,4 +94,6 @@ def _check_grpc_status(record: ClientRecord, response: Response) -> None:
     if is_grpc_call and (code := response.headers.get("grpc-status", "none")) != "0":
         # Any other text, and the header grpc-message, may contain a secret.
         code = code if _GRPC_CODE.fullmatch(code) else "invalid"
-        record.request_class, record.error, record.detail = HTTP_ERROR, f"{GRPC_STATUS}{code}", f"gRPC status {code}"
+        record.request_class = HTTP_ERROR
+        record.error = f"{GRPC_STATUS}{code}"
+        record.detail = f"gRPC status {code}"

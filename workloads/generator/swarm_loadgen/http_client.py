@@ -145,7 +145,8 @@ class SingleShotClient:
         except Exception as error:  # noqa: BLE001 - every request needs a record
             record_failure(record, error, self._settings.mask)
             self._drop((host, port))
-        record.finished, record.finished_monotonic = time.time(), time.monotonic()
+        record.finished = time.time()
+        record.finished_monotonic = time.monotonic()
         record.stalled = round(CLOCK.stalled(), 3) or None
         return record
 
@@ -164,7 +165,8 @@ class SingleShotClient:
             connection = self._open[host, port] = self._new_connection(host, port, record)
         record.reused = connection.requests > 0
         connection.requests += 1
-        record.connection, record.target = connection.name, connection.target
+        record.connection = connection.name
+        record.target = connection.target
         record.nth_on_connection = connection.requests
         record.connection_age = time.monotonic() - connection.opened
         record.local_port = connection.local_port

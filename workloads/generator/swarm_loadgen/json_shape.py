@@ -160,7 +160,12 @@ def _members(value: Any, prefix: str, depth: int, mask: Mask) -> Iterator[tuple[
             is_error = name.lower() in ERROR_MEMBERS
             if is_error and not member:
                 continue  # an empty error member reports that there was no error
-            shown = "*" if is_table or _is_data_name(name) else name if is_error else safe_name(name, mask)
+            if is_table or _is_data_name(name):
+                shown = "*"
+            elif is_error:
+                shown = name
+            else:
+                shown = safe_name(name, mask)
             path = f"{prefix}.{shown}" if prefix else shown
             yield path, member
             yield from _members(member, path, depth - 1, mask)

@@ -18,7 +18,8 @@ _ONLY_FOR_MASTER = ("--csv-full-history",)
 
 def locust_arguments(config: Config) -> list[str]:
     """Return the arguments of a load's only process, or of its master."""
-    load, workers = config.workload, config.workers
+    load = config.workload
+    workers = config.workers
     # The user's arguments come first, because the last occurrence of an option wins.
     arguments = [*_user_arguments(config), "-f", ",".join(_files(config))]
     if isinstance(load, UserLocustfile):

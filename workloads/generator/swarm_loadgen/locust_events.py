@@ -33,16 +33,21 @@ _STAGES = {REFUSED: "connect", TRUNCATED: "body", ANSWERED: "done", HTTP_ERROR: 
 
 def record_of_event(event: Mapping[str, Any], request_id: str, target: str, run_started: float) -> ClientRecord:
     """Build the record of an event. Locust accepts events that have only a request type and a name."""
-    now, milliseconds, started = time.time(), event.get("response_time"), event.get("start_time")
+    now = time.time()
+    milliseconds = event.get("response_time")
+    started = event.get("start_time")
     seconds = (milliseconds or 0) / 1000
     if not isinstance(started, int | float) or not run_started <= started <= now:
         started = now - seconds
     record = ClientRecord(request_id, target, started, 0.0, reused=None, timed=milliseconds is not None)
-    record.finished, record.finished_monotonic = started + seconds, seconds
+    record.finished = started + seconds
+    record.finished_monotonic = seconds
     name = str(event.get("name"))
-    record.method, record.path = str(event.get("request_type")), redact_url(name)
+    record.method = str(event.get("request_type"))
+    record.path = redact_url(name)
     record.body_bytes = event.get("response_length") or 0
-    response, reported = event.get("response"), event.get("exception")
+    response = event.get("response")
+    reported = event.get("exception")
     _record_head(record, response)
     # The user's file decides whether a response is good, but a request without any response is always lost.
     failure = _transport_error(response)
@@ -73,7 +78,8 @@ def _record_head(record: ClientRecord, response: object) -> None:
     record.status = (status or None) if isinstance(status, int) else None
     headers = getattr(response, "headers", None)
     if isinstance(headers, Mapping):
-        version, timing = headers.get("X-Version"), headers.get("Server-Timing")
+        version = headers.get("X-Version")
+        timing = headers.get("Server-Timing")
         record.version = None if version is None else printable(str(version))[:_MAX_VERSION_LENGTH]
         # FastHttpUser returns a repeated header as a list; HttpUser joins the values.
         record.held_seconds = held_seconds(map(str, timing if isinstance(timing, list) else [timing]))
@@ -108,7 +114,8 @@ def outcome_of(exception: object) -> tuple[str, str | None, str]:
         return ANSWERED, None, ""
     if not isinstance(exception, BaseException):
         return HTTP_ERROR, type(exception).__name__, str(exception)
-    name, text = type(exception).__name__, str(exception).strip()
+    name = type(exception).__name__
+    text = str(exception).strip()
     if not isinstance(exception, CatchResponseError):
         # Further lines may contain the whole response.
         text = text.partition("\n")[0]

@@ -55,7 +55,8 @@ class _Collector:
 
 def tags_of(page: str, pause: Callable[[], object] = lambda: None) -> Iterator[Tag]:
     """Parse a page lazily. `pause` is called after every few kilobytes, so that the caller can let other work run."""
-    collector, start = _Collector(), 0
+    collector = _Collector()
+    start = 0
     parser = etree.HTMLParser(target=collector, encoding="utf-8", huge_tree=True)
     while start < len(page):
         end = found if (found := page.find("<", start + _CHUNK_LENGTH)) > 0 else len(page)

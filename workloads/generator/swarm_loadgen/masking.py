@@ -233,7 +233,8 @@ def _echoes(text: str, value: str) -> Iterator[tuple[int, int]]:
 
 def _is_coincidence(text: str, start: int, end: int, value: str) -> bool:
     """Whether the span is only a part of a longer word, name, path or timestamp."""
-    before, after = text[max(0, start - 1) : start], text[end : end + 1]
+    before = text[max(0, start - 1) : start]
+    after = text[end : end + 1]
     if len(value) < _MIN_SUBSTRING_LENGTH and re.search(r"\w" if value.isalpha() else r"[^\W_]", before + after):
         return True
     if _DIRECTORY.fullmatch(value):
@@ -244,7 +245,8 @@ def _is_coincidence(text: str, start: int, end: int, value: str) -> bool:
 
 def _replace_spans(text: str, spans: Iterable[tuple[int, int]], replacement: str) -> str:
     """Replace the spans. Those that overlap are replaced as one."""
-    kept, position = [], 0
+    kept = []
+    position = 0
     for start, end in sorted(spans):
         if start >= position:
             kept.append(text[position:start])

@@ -66,7 +66,8 @@ def is_cut_off(page: bytes) -> bool:
 
 def session_controls(page: bytes) -> tuple[bool, bool]:
     """Return whether the page has a link, form or button to sign in, and whether it has one to sign out."""
-    text, found = page.decode("latin-1"), set()
+    text = page.decode("latin-1")
+    found = set()
     verbs = [at for word in (b"log", b"sign") for at in _find_all(page, word) if _SESSION_VERB.match(text, at)]
     for tag, following in itertools.pairwise(tags_of(text[: max(verbs) + _MAX_TAG_BYTES] if verbs else "")):
         if following.name in ("/a", "/button", "/span") and (label := _SESSION_VERB.fullmatch(tag.text.strip())):

@@ -10,8 +10,13 @@ import re
 from collections.abc import Callable
 from http import HTTPStatus
 
-LOGIN, ERROR_LOCATION, ERROR_TITLE, SESSION_COOKIE = "login", "error-place", "error-title", "session-cookie"
-NOTICE_TITLE, QUOTA, CREDENTIALS = "notice-title", "quota", "credentials"
+LOGIN = "login"
+ERROR_LOCATION = "error-place"
+ERROR_TITLE = "error-title"
+SESSION_COOKIE = "session-cookie"
+NOTICE_TITLE = "notice-title"
+QUOTA = "quota"
+CREDENTIALS = "credentials"
 
 ERROR_MEMBERS = frozenset({"error", "errors", "exception", "errormessage", "error_message"})
 """The lowercase names of JSON members that report an error, unless they are empty."""
@@ -86,7 +91,9 @@ def classify_title(title: str) -> set[str]:
     parts = [part.strip(" .!") for part in _TITLE_SEPARATOR.split(title)]
     # Next to the site's name, a single word such as "Maintenance" may name a section.
     is_notice = any(map(_NOTICE.fullmatch, [title.strip(" .!"), *(part for part in parts if " " in part)]))
-    return {ERROR_TITLE, NOTICE_TITLE} if is_notice else {ERROR_TITLE} if _ERROR_WORD.search(title) else set()
+    if is_notice:
+        return {ERROR_TITLE, NOTICE_TITLE}
+    return {ERROR_TITLE} if _ERROR_WORD.search(title) else set()
 
 
 def classify_message(message: str) -> set[str]:

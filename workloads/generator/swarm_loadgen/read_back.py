@@ -63,7 +63,8 @@ class ReadBackRun:
 
     def add(self, number: int, route: Route, record: ClientRecord, client: SingleShotClient) -> None:
         """Follow a write that `client` has just sent."""
-        marker, is_acknowledged = markers.marker(self._prefix, number), record.request_class == ANSWERED
+        marker = markers.marker(self._prefix, number)
+        is_acknowledged = record.request_class == ANSWERED
         is_in_doubt = record.stage in ("send", "head", "body") and not is_acknowledged
         self._reader.refusal = None if is_acknowledged else record.status
         response = client.response if is_acknowledged and self._has_server_ids else None
@@ -123,14 +124,16 @@ class ReadBackRun:
 
     def _control(self, like: _Write) -> tuple[Reading, bool]:
         """Read a write that was never made. Return the response, and whether it counts as stored."""
-        marker, unused_id = markers.marker(self._prefix, 0), markers.marker(self._prefix, -1)
+        marker = markers.marker(self._prefix, 0)
+        unused_id = markers.marker(self._prefix, -1)
         reading = self._reader.read(control_path(self._settings.path, like.path or "", marker, unused_id), like.headers)
         return reading, reading.is_conclusive and self._evidence.copies(reading.status, reading.text, marker) > 0
 
     def _read(self, write: _Write) -> tuple[Reading, int | None]:
         """Return the response, and how often the write is stored; None if the read failed."""
         assert write.path is not None
-        record, age = write.record, time.monotonic() - write.ended
+        record = write.record
+        age = time.monotonic() - write.ended
         reading = self._reader.read(write.path, write.headers)
         if not reading.is_conclusive:
             return reading, None
@@ -146,7 +149,8 @@ class ReadBackRun:
                 gevent.sleep(_POLL_SECONDS)
                 continue
             _, index = heapq.heappop(self._due)
-            write, started = self._writes[index], time.monotonic()
+            write = self._writes[index]
+            started = time.monotonic()
             deadline = write.ended + self._settings.timeout
             if not self._read(write)[1] and started < deadline:
                 pause = max(_FIRST_PAUSE_SECONDS, started - write.ended)
@@ -160,14 +164,16 @@ class ReadBackRun:
         self._read_all([write for write in readable if not write.record.is_acknowledged], limit + timeout)
         if self._control(example)[1]:
             for write in readable:
-                write.record.copies, write.record.failure = None, "even a write that was never made appears stored"
+                write.record.copies = None
+                write.record.failure = "even a write that was never made appears stored"
 
     def _wait_for(self, missing: Sequence[_Write], limit: float) -> None:
         """Read until all are found, or none has appeared for the timeout: a backlog of jobs is not a loss."""
         timeout = self._settings.timeout
         quiet_until = time.monotonic() + timeout
         for attempt in itertools.count():
-            started, unseen = time.monotonic(), [write for write in missing if not write.record.was_seen]
+            started = time.monotonic()
+            unseen = [write for write in missing if not write.record.was_seen]
             # Absence counts only if the last read confirms it.
             self._read_all(missing, limit)
             missing = [write for write in missing if not write.record.copies]
@@ -185,13 +191,15 @@ class ReadBackRun:
 
     def _read_all(self, writes: Sequence[_Write], limit: float) -> None:
         """Read each write once. Give up at the limit, or if no read has succeeded for the timeout."""
-        succeeded, failure = time.monotonic(), ""
+        succeeded = time.monotonic()
+        failure = ""
 
         def read(write: _Write) -> None:
             nonlocal succeeded, failure
             record = write.record
             if time.monotonic() > limit or (failure and time.monotonic() > succeeded + self._settings.timeout):
-                record.copies, record.failure = None, failure or "the time limit was reached"
+                record.copies = None
+                record.failure = failure or "the time limit was reached"
                 return
             reading, record.copies = self._read(write)
             failure = record.failure = "" if reading.is_conclusive else reading.detail

@@ -10,8 +10,12 @@ MAX_PAGE_BYTES = 8 * 1024 * 1024
 MAX_JSON_BYTES = 4 * 1024 * 1024
 MAX_ASSETS = 2000
 
-SAMPLED, TOO_LARGE, LARGE_PAGE, LARGE_JSON, MANY_ASSETS = "sampled", "decompressed", "page", "json", "assets"
-"""The values of `ClientRecord.reading_limit`."""
+# The values of `ClientRecord.reading_limit`.
+SAMPLED = "sampled"
+TOO_LARGE = "decompressed"
+LARGE_PAGE = "page"
+LARGE_JSON = "json"
+MANY_ASSETS = "assets"
 
 _NOTES = {
     TOO_LARGE: f"decompressed responses exceed the limit of {MAX_DECODED_BYTES >> 20} MiB: the rest was not checked",

@@ -145,7 +145,9 @@ class ClientRecord:
 
 TYPES = {"n": "a number", "s": "a string", "l": "a list", "o": "an object"}
 """Booleans are omitted, because some languages return false for a missing value."""
-OPENED, CUT, NOT_OPENED = "opened", "cut", "not-opened"
+OPENED = "opened"
+CUT = "cut"
+NOT_OPENED = "not-opened"
 
 
 @dataclasses.dataclass(frozen=True)

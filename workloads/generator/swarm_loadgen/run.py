@@ -46,7 +46,8 @@ class Run:
 
     def __init__(self, config: Config, environment: Environment, role: Role) -> None:
         gevent.spawn(CLOCK.tick_forever)
-        route, request = config.route, config.route.request
+        route = config.route
+        request = config.route.request
         self._config = config
         self._environment = environment
         self.role = role
@@ -100,7 +101,8 @@ class Run:
         record = self._attempt(client, number, route, due)
         if retry is not None and (other := retry(record)) is not None:
             record = self._attempt(other, number, route, due)
-            record.sent_again, client = True, other
+            record.sent_again = True
+            client = other
         if is_write and self._read_back is not None:
             self._read_back.add(number, route, record, client)
         if record.request_class == ANSWERED and record.stage == "done":
@@ -147,7 +149,8 @@ class Run:
 
     def _attempt(self, client: SingleShotClient, number: int, route: Route, due: Moment | None) -> ClientRecord:
         """Send one request and return its record, even after an exception: without one, the run would never end."""
-        began, request = due or Moment.now(), route.request
+        began = due or Moment.now()
+        request = route.request
         try:
             host, port = self._targets.next_of(client.usable_targets(self._targets.current()))
             client.prepare_for(request)
@@ -172,7 +175,8 @@ class Run:
 
     def _supervise(self) -> None:
         """Stop sending at the deadline or at the stop file, and end the run once the in-flight requests have ended."""
-        config, budget = self._config, self.budget
+        config = self._config
+        budget = self.budget
         deadline = time.monotonic() + config.deadline
         # A Locust user that crashed never finishes its request. The run ends anyway, and the summary shows it.
         hard_deadline = CLOCK.now() + config.deadline + self._request_timeout + _TIMEOUT_MARGIN

@@ -80,7 +80,8 @@ def describe(
 
 def _describe_body(body: Body, is_good: bool, mask: Mask) -> Description:
     media_type = body.content_type.partition(";")[0].strip().lower()
-    is_page, is_json = "html" in media_type, media_type.endswith("json")
+    is_page = "html" in media_type
+    is_json = media_type.endswith("json")
     # Other bodies are read only to verify that they can be decompressed.
     content = body.content() if is_page or is_json or body.encoding else body.start
     if is_page and len(content.data) > limits.MAX_PAGE_BYTES and not content.limit:

@@ -70,7 +70,8 @@ CLOCK = StallFreeClock()
 
 def call_ignoring_stalls(sock: socket.socket, operation: Callable[..., Result], *arguments: Any) -> Result:
     """Run a resumable socket operation, and extend its timeout by the stalls that occur meanwhile."""
-    timeout, started = sock.gettimeout(), CLOCK.now()
+    timeout = sock.gettimeout()
+    started = CLOCK.now()
     is_extended = False
     try:
         while True:

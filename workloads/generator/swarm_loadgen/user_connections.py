@@ -41,7 +41,8 @@ class UserConnections:
         """Add the connection of the request that the current greenlet has just finished."""
         used: _Connection | None = vars(self._greenlet).pop("used", None)
         if used is not None:
-            record.local_port, record.connected = used.local_port, used.opened
+            record.local_port = used.local_port
+            record.connected = used.opened
             # The connection may have been redirected to another node. A host name is kept.
             if (self._url.hostname or "").replace(".", "").isdecimal():
                 record.target = f"{self._url.scheme}://{used.peer}"

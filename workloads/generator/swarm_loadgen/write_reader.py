@@ -47,7 +47,8 @@ class WriteReader:
                 record = client.send(request_id, *self._targets.next(), path=path, headers=headers)
             if record.stage != "done" or client.response is None:
                 return Reading(0, "", record.request_class)
-            status, text = client.response.status, text_of(client.response)
+            status = client.response.status
+            text = text_of(client.response)
         except Exception as error:  # noqa: BLE001 - a failed read only leaves its write unknown
             return Reading(0, "", type(error).__name__)
         finally:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import dataclasses
 
-TRIAL_FILE, WRITES_FILE = "read-back.json", "writes.jsonl"
+TRIAL_FILE = "read-back.json"
+WRITES_FILE = "writes.jsonl"
 
 # Values of `Trial.problem`.
 NO_ADDRESS = "no-address"  # the response to a write lacks the Location header or the JSON field

@@ -80,7 +80,8 @@ class Client:
 
     def send(self) -> Exchange:
         """Send one request, and wait for its outcome. Raises OSError if no connection can be opened."""
-        route, connection = self._route, self._connection
+        route = self._route
+        connection = self._connection
         if not self.is_connected:
             connection.sock = _connect(route)
             self._last_sent = None
@@ -147,7 +148,8 @@ class Crowd:
         self.trapped: dict[Client, int] = {}
         """The clients whose connection stayed open although it only returned errors, with the status."""
         self.last_listening = -math.inf
-        self.last_read = {False: -math.inf, True: -math.inf}
+        self.last_read_on_new = -math.inf
+        self.last_read_on_reused = -math.inf
         """When the last request that the server read was sent, by whether its connection was reused."""
         # The clients start one after another, so that their requests are in different stages at the signal.
         self._threads = [
@@ -199,9 +201,10 @@ class Crowd:
     def _record(self, client: Client, exchange: Exchange) -> None:
         with self._lock:
             self.statuses.add(exchange.status)
-            if exchange.was_read:
-                is_reused = exchange.previous is not None
-                self.last_read[is_reused] = max(self.last_read[is_reused], exchange.sent)
+            if exchange.was_read and exchange.previous is None:
+                self.last_read_on_new = max(self.last_read_on_new, exchange.sent)
+            elif exchange.was_read:
+                self.last_read_on_reused = max(self.last_read_on_reused, exchange.sent)
             if not exchange.has_failed:
                 if exchange.sent < self.signalled < exchange.ended:
                     self.completed += 1

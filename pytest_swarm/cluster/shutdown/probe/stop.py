@@ -84,8 +84,8 @@ def stop_task(plan: Plan) -> dict[str, Any]:
         "rejected": crowd.rejected,
         "trapped": list(crowd.trapped.values()),
         "last_listening": max(0.0, crowd.last_listening - crowd.signalled),
-        "last_new": max(0.0, crowd.last_read[False] - crowd.signalled),
-        "last_reused": max(0.0, crowd.last_read[True] - crowd.signalled),
+        "last_new": max(0.0, crowd.last_read_on_new - crowd.signalled),
+        "last_reused": max(0.0, crowd.last_read_on_reused - crowd.signalled),
     }
 
 

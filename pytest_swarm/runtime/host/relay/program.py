@@ -22,7 +22,8 @@ from pytest_swarm.runtime.host.relay.mirror import Mirror
 from pytest_swarm.runtime.host.relay.multiplexer import CHUNK_BYTES, Multiplexer
 
 READY = b"ready\n"
-FILES, RESULTS = "files", "results"
+FILES = "files"
+RESULTS = "results"
 _END_SECONDS = 5.0
 
 

@@ -120,10 +120,13 @@ class Scheduler(User):
             run.record_unsent(number, due, f"not sent: {late:.3f} s behind schedule")
             return
         keep_alive = self._keep_alive_client(number)
-        # The most recently used client has the connection that is least likely to have been closed as idle.
-        client = keep_alive or (
-            self._idle.pop(0 if locustfiles.CONFIG.cookies else -1) if self._idle else run.clients.new()
-        )
+        if keep_alive:
+            client = keep_alive
+        elif self._idle:
+            # The most recently used client has the connection that is least likely to have been closed as idle.
+            client = self._idle.pop(0 if locustfiles.CONFIG.cookies else -1)
+        else:
+            client = run.clients.new()
         stalled = CLOCK.stalled()
         record = run.send(client, number, due, lambda record: keep_alive if _hit_idle_close(record, stalled) else None)
         self._has_success |= record.request_class == ANSWERED

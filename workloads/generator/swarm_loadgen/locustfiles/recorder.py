@@ -124,8 +124,11 @@ def _mask_reports(environment: Environment) -> None:
     # Listeners run in order, and Locust's own listener does not receive the response.
     current: dict[str, Any] = {}
     environment.events.request._handlers.insert(0, lambda **event: current.update(response=event.get("response")))
-    stats, runner = environment.stats, cast(Runner, environment.runner)
-    log_request, log_error, log_exception = stats.log_request, stats.log_error, runner.log_exception
+    stats = environment.stats
+    runner = cast(Runner, environment.runner)
+    log_request = stats.log_request
+    log_error = stats.log_error
+    log_exception = runner.log_exception
 
     def masked_request(method: str, name: str, response_time: int, content_length: int) -> None:
         log_request(method, redact_url(str(name)), response_time, content_length)
@@ -137,7 +140,9 @@ def _mask_reports(environment: Environment) -> None:
     def masked_exception(node_id: str, msg: str, formatted_tb: str) -> None:
         log_exception(node_id, redact_urls(msg), redact_urls(formatted_tb))
 
-    stats.log_request, stats.log_error, runner.log_exception = masked_request, masked_error, masked_exception  # type: ignore[method-assign]
+    stats.log_request = masked_request  # type: ignore[method-assign]
+    stats.log_error = masked_error  # type: ignore[method-assign]
+    runner.log_exception = masked_exception  # type: ignore[method-assign]
 
 
 @events.test_start.add_listener  # type: ignore[untyped-decorator]
