@@ -15,7 +15,7 @@ from typing import Any
 from pytest_swarm.analysis.exceptions import SEARCHED_LINES, excerpt
 from pytest_swarm.cluster.conditions import FAILED_STATES, ApiObject, describe_tasks, service_converged, state_of
 from pytest_swarm.cluster.confidential import OutputFilter
-from pytest_swarm.cluster.logs.swarm_logs import Logged, keep_log
+from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
 from pytest_swarm.cluster.logs.task_logs import last_lines
 from pytest_swarm.cluster.service_spec import Spec, with_container
 from pytest_swarm.cluster.submission import api_errors, submit
@@ -40,7 +40,7 @@ class NotRemoved(ExpectedError):
 
 
 @dataclasses.dataclass(frozen=True)
-class Exit:
+class TaskExit:
     """Why a task failed, and an excerpt of its log, with secrets masked. Both are empty if it succeeded."""
 
     failure: str = ""
@@ -78,7 +78,7 @@ def is_temporary(spec: Mapping[str, Any]) -> bool:
     return (spec.get("Labels") or {}).get(SERVICE_LABEL) == _OWNER
 
 
-def run_once(swarm: Swarm, spec: Spec, timeout: float) -> Exit:
+def run_once(swarm: Swarm, spec: Spec, timeout: float) -> TaskExit:
     """Run a copy of the service until its tasks exit, for at most `timeout` seconds, and remove it.
 
     An engine sometimes rejects a task for reasons of its own. Nothing has run then, so one more attempt is safe.
@@ -87,7 +87,7 @@ def run_once(swarm: Swarm, spec: Spec, timeout: float) -> Exit:
     return _attempt(swarm, spec, timeout) if ended.was_rejected else ended
 
 
-def _attempt(swarm: Swarm, spec: Spec, timeout: float) -> Exit:
+def _attempt(swarm: Swarm, spec: Spec, timeout: float) -> TaskExit:
     temporary = temporary_spec(spec, secrets.token_hex(3))
     redact = OutputFilter(spec, swarm.confidential)
     name = temporary["Name"]
@@ -95,13 +95,13 @@ def _attempt(swarm: Swarm, spec: Spec, timeout: float) -> Exit:
         try:
             service_id = _create(swarm, temporary)
         except api_errors(DeadlineExceeded) as error:
-            return Exit(redact(f"the swarm did not accept it: {one_line(error)}"))
+            return TaskExit(redact(f"the swarm did not accept it: {one_line(error)}"))
         failure = _wait_for_exit(swarm, service_id, timeout)
-        keep_log(swarm, Logged(service_id, spec, "migration"))
+        keep_log(swarm, LoggedService(service_id, spec, "migration"))
         if not failure:
-            return Exit()
+            return TaskExit()
         lines = excerpt(last_lines(swarm.api, service_id, SEARCHED_LINES), _LOG_LINES, redact)
-        return Exit(redact.mask_known(failure), tuple(lines), _was_rejected(swarm, service_id))
+        return TaskExit(redact.mask_known(failure), tuple(lines), _was_rejected(swarm, service_id))
     finally:
         # By name: an interrupted request may have created the service.
         remove_service(swarm, name)

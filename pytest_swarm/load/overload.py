@@ -59,7 +59,7 @@ class Capacity(enum.Enum):
     UNKNOWN = enum.auto()
 
 
-class _Sample(NamedTuple):
+class _TimedRequest(NamedTuple):
     finished: float
     seconds: float
     alone: float
@@ -95,7 +95,7 @@ def assess(
     return undecided
 
 
-def _samples(records: Sequence[ClientRecord], settings: LoadSettings) -> list[_Sample]:
+def _samples(records: Sequence[ClientRecord], settings: LoadSettings) -> list[_TimedRequest]:
     """Return the requests that say something about the application's capacity, in the order in which they ended."""
     alone: dict[Endpoint, float] = {
         (route.method, route.name): route.seconds for route in settings.routes if route.seconds
@@ -107,7 +107,7 @@ def _samples(records: Sequence[ClientRecord], settings: LoadSettings) -> list[_S
             alone[route] = min(alone.get(route, math.inf), record.seconds - record.lateness)
     counts = Counter((record.method, record.path) for record in records)
     samples = (
-        _Sample(record.finished, record.seconds - record.lateness, alone[route], record.request_class != ANSWERED)
+        _TimedRequest(record.finished, record.seconds - record.lateness, alone[route], record.request_class != ANSWERED)
         for record in records
         if (route := (record.method, record.path)) in served or (route in alone and counts[route] < _BROKEN_AFTER)
         if _may_depend_on_rate(record)
@@ -122,15 +122,15 @@ def _may_depend_on_rate(record: ClientRecord) -> bool:
     return record.request_class not in (REFUSED, UNSENT)
 
 
-def _delay(samples: Sequence[_Sample], slowdown: float = _SLOWDOWN) -> float:
+def _delay(samples: Sequence[_TimedRequest], slowdown: float = _SLOWDOWN) -> float:
     return median(sample.seconds - slowdown * sample.alone for sample in samples)
 
 
-def _fails(samples: Sequence[_Sample]) -> bool:
+def _fails(samples: Sequence[_TimedRequest]) -> bool:
     return sum(sample.has_failed for sample in samples) >= max(2, _FAILURE_SHARE * len(samples))
 
 
-def _overload(rate: float, samples: Sequence[_Sample], now: float) -> Overload:
+def _overload(rate: float, samples: Sequence[_TimedRequest], now: float) -> Overload:
     failed = sum(sample.has_failed for sample in samples)
     throughput = min((len(samples) - failed) / max(now - samples[0].finished, _PERIOD_SECONDS), rate)
     if _fails(samples):

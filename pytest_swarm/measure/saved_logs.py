@@ -8,7 +8,7 @@ from pathlib import Path
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
 from pytest_swarm.cluster.conditions import ApiObject
 from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER, LogArchive
-from pytest_swarm.cluster.logs.swarm_logs import Logged, keep_logs
+from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_logs
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm, log_archive_of
@@ -44,7 +44,7 @@ def notes_on_logs(results: Path, failures: Sequence[RunFinding]) -> list[str]:
     return [*([f"the logs of the services are in {folder}"] if folder.is_dir() else []), *map(str, failures)]
 
 
-def _with_stacks(ids: Collection[str], services: Sequence[ApiObject]) -> Iterator[Logged]:
+def _with_stacks(ids: Collection[str], services: Sequence[ApiObject]) -> Iterator[LoggedService]:
     """Yield the services with these IDs, the others of their stacks, and the private copies of all."""
 
     def label(service: ApiObject, name: str) -> str | None:
@@ -55,6 +55,6 @@ def _with_stacks(ids: Collection[str], services: Sequence[ApiObject]) -> Iterato
     specs = {each["Spec"]["Name"]: each["Spec"] for each in own}
     for each in services:
         if (original := label(each, COPY_LABEL)) in specs:
-            yield Logged(each["ID"], specs[original], "copy")
+            yield LoggedService(each["ID"], specs[original], "copy")
         elif each["Spec"]["Name"] in specs:
-            yield Logged(each["ID"], each["Spec"])
+            yield LoggedService(each["ID"], each["Spec"])

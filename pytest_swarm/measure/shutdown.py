@@ -12,8 +12,8 @@ from pytest_swarm.analysis.budget import ABANDONED_KEY, Verdict
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import Spec
-from pytest_swarm.cluster.shutdown.check import ShutdownCheck, Subject, check_errors
-from pytest_swarm.cluster.shutdown.traffic import Traffic, traffic_of_load
+from pytest_swarm.cluster.shutdown.check import CheckedVersion, ShutdownCheck, check_errors
+from pytest_swarm.cluster.shutdown.traffic import CandidateRequests, traffic_of_load
 from pytest_swarm.cluster.swarm import ON_EXISTING_SWARM, Swarm
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.result import Result
@@ -37,7 +37,7 @@ class ShutdownAfterLoads:
     """Whether the tasks may still be inspected, so that copies stand in for them unless the budget needs the check."""
     starts_copies: bool = False
     """Whether a version that no longer runs is started again even if the budget does not need it."""
-    _audits: list[tuple[Spec, Traffic, ShutdownAudit]] = dataclasses.field(default_factory=list)
+    _audits: list[tuple[Spec, CandidateRequests, ShutdownAudit]] = dataclasses.field(default_factory=list)
 
     def add_to(self, result: Result, measured: Service, entrance: Service) -> Result:
         """Return the result with the audit, and with the verdict on `abandoned` if its budget has that key."""
@@ -70,7 +70,7 @@ class ShutdownAfterLoads:
             result.ledger.percentile(100) or 0.0,
             is_measured=service is measured,
         )
-        subject = Subject(
+        subject = CheckedVersion(
             service,
             spec,
             may_stop_tasks=service not in self.lasting and (is_required or not self.spares_tasks),
@@ -85,7 +85,7 @@ class ShutdownAfterLoads:
             return structs.replace(audit, fault_of_old=of_old.fault)
         return audit
 
-    def _check(self, subject: Subject, traffic: Traffic) -> ShutdownAudit:
+    def _check(self, subject: CheckedVersion, traffic: CandidateRequests) -> ShutdownAudit:
         for earlier_spec, earlier_traffic, audit in self._audits:
             if earlier_spec == subject.spec and earlier_traffic.routes == traffic.routes:
                 return audit

@@ -20,7 +20,7 @@ _SILENT_SECONDS = 9.0
 
 
 @dataclasses.dataclass(frozen=True)
-class Step:
+class TimedStep:
     name: str
     seconds: float
 
@@ -35,12 +35,12 @@ class Durations:
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
         self._lock = threading.Lock()
-        self._steps: list[Step | None] = []
+        self._steps: list[TimedStep | None] = []
         self.running: dict[int, str] = {}
         """The names of the unfinished steps."""
 
     @property
-    def steps(self) -> tuple[Step, ...]:
+    def steps(self) -> tuple[TimedStep, ...]:
         """The finished steps, in the order in which they started."""
         return tuple(step for step in self._steps if step is not None)
 
@@ -56,7 +56,7 @@ class Durations:
             yield
         finally:
             del self.running[index]
-            self._steps[index] = Step(name, self._clock() - started)
+            self._steps[index] = TimedStep(name, self._clock() - started)
 
 
 class Progress:

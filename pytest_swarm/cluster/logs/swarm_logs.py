@@ -16,7 +16,7 @@ from pytest_swarm.runtime.one_line import one_line
 _MAX_TASKS = 50  # per service
 
 
-class Logged(NamedTuple):
+class LoggedService(NamedTuple):
     """A service in the swarm. For a migration or a copy, `spec` is that of the service that it was made from."""
 
     id: str
@@ -36,12 +36,12 @@ def source_of(task: ApiObject, spec: Mapping[str, Any], role: str = "") -> LogSo
     )
 
 
-def keep_log(swarm: Swarm, service: Logged) -> None:
+def keep_log(swarm: Swarm, service: LoggedService) -> None:
     """Call this before removing a service: its logs are deleted with it."""
     keep_logs(swarm, lambda: [service])
 
 
-def keep_logs(swarm: Swarm, find_services: Callable[[], Iterable[Logged]]) -> None:
+def keep_logs(swarm: Swarm, find_services: Callable[[], Iterable[LoggedService]]) -> None:
     """Read the logs of these services. A failure is recorded in the archive, and never raised."""
     archive = log_archive_of(swarm)
 

@@ -18,8 +18,8 @@ from pytest_swarm.analysis.advice import Advice
 from pytest_swarm.analysis.audits.shutdown import ShutdownFault
 from pytest_swarm.analysis.fixes import Fix, Form
 from pytest_swarm.analysis.service_facts import SHELLS
-from pytest_swarm.cluster.shutdown.diagnosis import WAITED_SECONDS, Cause, diagnose
-from pytest_swarm.cluster.shutdown.observation import Observation, Process
+from pytest_swarm.cluster.shutdown.diagnosis import WAITED_SECONDS, ShutdownCause, diagnose
+from pytest_swarm.cluster.shutdown.observation import ObservedProcess, ObservedStop
 
 _GRACEFUL_STEPS = (
     "close the listening socket, send `Connection: close` with each further response, and exit only when the in-flight "
@@ -31,7 +31,7 @@ _DOCKER_DELAY = "Docker signals a task 2 s after withdrawing it"
 
 
 @dataclasses.dataclass(frozen=True)
-class Definition:
+class ServiceDefinition:
     """How the user defined the service."""
 
     container_spec: Mapping[str, Any]
@@ -42,7 +42,7 @@ class Definition:
     form: Form
     engine: str
 
-    def command(self, launcher: Process, argv: Sequence[str]) -> Fix:
+    def command(self, launcher: ObservedProcess, argv: Sequence[str]) -> Fix:
         """Return the setting that starts `argv` in place of the launcher, where the launcher was set."""
         entrypoint = self.container_config.get("Entrypoint") or []
         # A launcher that is a script runs as an argument of its interpreter.
@@ -65,7 +65,7 @@ class Definition:
 
 
 def fault_of(
-    stop: Observation, direct: Observation | None, definition: Definition, redact: Callable[[str], str]
+    stop: ObservedStop, direct: ObservedStop | None, definition: ServiceDefinition, redact: Callable[[str], str]
 ) -> ShutdownFault:
     """Explain a stop that abandoned requests. `direct` is a stop in which the server itself got the signal."""
     diagnosis = diagnose(stop, direct, definition.grace)
@@ -96,57 +96,57 @@ def fault_of(
     )
 
 
-def _masked(stop: Observation, redact: Callable[[str], str]) -> Observation:
+def _masked(stop: ObservedStop, redact: Callable[[str], str]) -> ObservedStop:
     processes = [structs.replace(process, argv=tuple(map(redact, process.argv))) for process in stop.processes]
     return structs.replace(stop, processes=tuple(processes))
 
 
-def _seen(cause: Cause, stop: Observation, direct: Observation | None) -> str:
+def _seen(cause: ShutdownCause, stop: ObservedStop, direct: ObservedStop | None) -> str:
     seen = f"{stop.server.title} (PID {stop.server.pid}) {_behaviour(cause, stop)}"
     if direct is None:
         return seen
     return f"{seen}; with {direct.signal} sent straight to it, it abandoned {direct.abandoned or 'none'}"
 
 
-def _behaviour(cause: Cause, stop: Observation) -> str:
+def _behaviour(cause: ShutdownCause, stop: ObservedStop) -> str:
     match cause:
-        case Cause.SIGNAL_NOT_RECEIVED | Cause.SIGNAL_IGNORED:
+        case ShutdownCause.SIGNAL_NOT_RECEIVED | ShutdownCause.SIGNAL_IGNORED:
             return "accepted connections until SIGKILL"
-        case Cause.PARENT_EXITS_FIRST:
+        case ShutdownCause.PARENT_EXITS_FIRST:
             return "ended with PID 1, while it had in-flight requests"
-        case Cause.EXITS_AT_ONCE:
+        case ShutdownCause.EXITS_AT_ONCE:
             return f"closed the connections of requests that it had read, after {stop.first_loss:.2f} s"
-        case Cause.KEEP_ALIVE:
+        case ShutdownCause.KEEP_ALIVE:
             return f"stopped listening, but served open connections for {stop.last_reused:.0f} s"
-        case Cause.OWN_TIMEOUT:
+        case ShutdownCause.OWN_TIMEOUT:
             return f"waited {stop.first_loss:.1f} s for requests that take {stop.latency:.1f} s"
-        case Cause.GRACE_TOO_SHORT:
+        case ShutdownCause.GRACE_TOO_SHORT:
             return f"was finishing requests that take {stop.latency:.1f} s when it was killed"
-        case Cause.ERRORS if stop.errors:
+        case ShutdownCause.ERRORS if stop.errors:
             return f"returned status {stop.errors[0].status} for requests that it had read before the signal"
-        case Cause.ERRORS if stop.trapped:
+        case ShutdownCause.ERRORS if stop.trapped:
             return f"kept connections open, and returned status {stop.trapped[0]} for every request on them"
         case _:
             return "never finished the requests that it had read before the signal"
 
 
-def _cost(cause: Cause, stop: Observation, engine: str) -> str:
+def _cost(cause: ShutdownCause, stop: ObservedStop, engine: str) -> str:
     delay = f", and each stop takes {stop.exit_seconds:.0f} s" if stop.was_killed else ""
     if engine != "docker":
         return (
             "swarmd hides this, because it drains a task before signalling it. Only busy keep-alive clients, and "
             f"requests that outlast the drain timeout, are at risk{delay}. Docker's swarm mode does not drain."
         )
-    if cause in (Cause.OWN_TIMEOUT, Cause.GRACE_TOO_SHORT):
+    if cause in (ShutdownCause.OWN_TIMEOUT, ShutdownCause.GRACE_TOO_SHORT):
         lost = f"requests slower than {2 + stop.first_loss:.0f} s"
-    elif cause is Cause.KEEP_ALIVE or (stop.was_killed and not stop.errors) or stop.trapped:
+    elif cause is ShutdownCause.KEEP_ALIVE or (stop.was_killed and not stop.errors) or stop.trapped:
         lost = "the requests of busy keep-alive clients"
     else:
         lost = "requests slower than that, and those of busy keep-alive clients"
     return f"{_DOCKER_DELAY}, so an update can lose {lost}{delay}. swarmd's draining hides this."
 
 
-def _fix_launcher(launcher: Process, stop: Observation, signal: str, definition: Definition) -> Advice:
+def _fix_launcher(launcher: ObservedProcess, stop: ObservedStop, signal: str, definition: ServiceDefinition) -> Advice:
     """`signal` is the one that the server needs."""
     is_pipeline = launcher.program in SHELLS and _is_pipeline(launcher)
     if (stop.companions or stop.has_several_servers) and not is_pipeline:
@@ -165,16 +165,16 @@ def _fix_launcher(launcher: Process, stop: Observation, signal: str, definition:
     return text, [*settings, fixes.stop_signal(signal)]
 
 
-def _names_of(process: Process) -> set[str]:
+def _names_of(process: ObservedProcess) -> set[str]:
     """Return the names by which a script may have started the process."""
     return {process.program, *(PurePosixPath(word).name for word in process.argv[:2])}
 
 
-def _is_pipeline(shell: Process) -> bool:
+def _is_pipeline(shell: ObservedProcess) -> bool:
     return shell.argv[1:2] == ("-c",) and re.fullmatch(r"[^|;]+\|[^|&;]+", shell.argv[2]) is not None
 
 
-def _without_launcher(launcher: Process, server: Process, definition: Definition) -> Advice:
+def _without_launcher(launcher: ObservedProcess, server: ObservedProcess, definition: ServiceDefinition) -> Advice:
     """Return the fix that makes the server PID 1."""
     # A server that has overwritten its command line shows it as a single argument with spaces.
     argv = () if " " in server.argv[0] else server.argv
@@ -193,22 +193,22 @@ def _without_launcher(launcher: Process, server: Process, definition: Definition
     return (f"{text}:", [Fix(f"exec {shlex.join(argv)}")]) if argv else (f"{text}.", [])
 
 
-def _fix_in_server(cause: Cause, stop: Observation, definition: Definition) -> Advice:
+def _fix_in_server(cause: ShutdownCause, stop: ObservedStop, definition: ServiceDefinition) -> Advice:
     known = stop.server.known_server
     program = stop.server.title
-    if cause is Cause.GRACE_TOO_SHORT:
+    if cause is ShutdownCause.GRACE_TOO_SHORT:
         return "Raise the grace period above the slowest request:", [
             fixes.stop_grace_period(math.ceil(2 * stop.latency))
         ]
     if known is not None and known.signal != stop.signal:
         return f"{known.title} shuts down gracefully only on {known.signal}:", [fixes.stop_signal(known.signal)]
-    if cause is Cause.OWN_TIMEOUT:
+    if cause is ShutdownCause.OWN_TIMEOUT:
         return _fix_timeout(stop, definition.grace), []
-    if cause is Cause.KEEP_ALIVE:
+    if cause is ShutdownCause.KEEP_ALIVE:
         steps = "send `Connection: close` with each response, and close its idle connections"
         fix = f"After {stop.signal}, make {program} {steps}."
         return (f"{fix} A proxy can do that only in HTTP mode, not in TCP mode." if known else fix), []
-    if cause is Cause.ERRORS:
+    if cause is ShutdownCause.ERRORS:
         return _fix_errors(stop), []
     if not stop.server.handles_signal:
         return f"{program} has no handler for {stop.signal}. Add one: {_GRACEFUL_STEPS}.", []
@@ -219,7 +219,7 @@ def _fix_in_server(cause: Cause, stop: Observation, definition: Definition) -> A
     )
 
 
-def _fix_errors(stop: Observation) -> str:
+def _fix_errors(stop: ObservedStop) -> str:
     if stop.trapped and not stop.errors:
         return (
             f"After {stop.signal}, serve requests as usual until their connections are closed. Only a health route "
@@ -234,7 +234,7 @@ def _fix_errors(stop: Observation) -> str:
     return f"{fix} If the server has a shutdown timeout of about {stop.first_loss:.0f} s, raise it."
 
 
-def _fix_timeout(stop: Observation, grace: float) -> str:
+def _fix_timeout(stop: ObservedStop, grace: float) -> str:
     setting = f"the shutdown timeout of {stop.server.title} (about {stop.first_loss:.0f} s)"
     if stop.timeout_option:
         setting = f"`{stop.timeout_option}`"

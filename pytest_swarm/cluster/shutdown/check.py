@@ -17,10 +17,10 @@ from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_copy import copy_spec, has_writable_volume
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL, Spec, image_of, stop_grace_seconds
-from pytest_swarm.cluster.shutdown.advice import Definition, fault_of
-from pytest_swarm.cluster.shutdown.observation import Observation
+from pytest_swarm.cluster.shutdown.advice import ServiceDefinition, fault_of
+from pytest_swarm.cluster.shutdown.observation import ObservedStop
 from pytest_swarm.cluster.shutdown.task_stop import RunningTask, stop
-from pytest_swarm.cluster.shutdown.traffic import Traffic
+from pytest_swarm.cluster.shutdown.traffic import CandidateRequests
 from pytest_swarm.cluster.swarm import ShutdownNotTested, Swarm
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.host.engine_client import engine_errors
@@ -35,7 +35,7 @@ _COMMAND_WIDTH = 70
 
 
 @dataclasses.dataclass(frozen=True)
-class Subject:
+class CheckedVersion:
     """A version of a service, and which tasks the check may stop."""
 
     service: Service
@@ -52,7 +52,7 @@ class Subject:
 class ShutdownCheck:
     """One check of one version, on a local cluster."""
 
-    def __init__(self, swarm: Swarm, subject: Subject, traffic: Traffic) -> None:
+    def __init__(self, swarm: Swarm, subject: CheckedVersion, traffic: CandidateRequests) -> None:
         self._swarm = swarm
         self._subject = subject
         self._traffic = traffic
@@ -102,7 +102,7 @@ class ShutdownCheck:
             processes=tuple(_processes(first, redact)),
         )
 
-    def _output_filter(self, stop: Observation) -> OutputFilter:
+    def _output_filter(self, stop: ObservedStop) -> OutputFilter:
         """The image and its scripts may give a process secrets that the service's specification does not have."""
         containers: list[Spec] = [{"Args": list(process.argv)} for process in stop.processes]
         containers.append({"Env": self._container_config.get("Env")})
@@ -111,7 +111,7 @@ class ShutdownCheck:
             values.update(secrets_in_spec({"TaskTemplate": {"ContainerSpec": container}}))
         return OutputFilter(self._subject.spec, values)
 
-    def _stop_server(self, first: Observation) -> Observation | None:
+    def _stop_server(self, first: ObservedStop) -> ObservedStop | None:
         """Signal the server itself, to see whether it or its launcher is at fault."""
         if first.launcher is None:
             return None
@@ -120,7 +120,7 @@ class ShutdownCheck:
             return self._stop(known.signal if known else first.signal)
         return None
 
-    def _stop(self, server_signal: str = "") -> Observation:
+    def _stop(self, server_signal: str = "") -> ObservedStop:
         if (task := self._own_task()) is not None:
             observation = self._stop_task(task, server_signal)
             if observation.was_killed or not (observation.was_signalled_again and observation.abandoned):
@@ -134,7 +134,7 @@ class ShutdownCheck:
         with self._copy() as copy:
             return self._stop_task(copy, server_signal)
 
-    def _stop_task(self, task: RunningTask, server_signal: str) -> Observation:
+    def _stop_task(self, task: RunningTask, server_signal: str) -> ObservedStop:
         self._container_config = task.container["Config"]
         return stop(task, self._traffic, server_signal)
 
@@ -185,9 +185,9 @@ class ShutdownCheck:
                 return str(task["NodeID"])
         raise ShutdownNotTested("the service has no task")
 
-    def _definition(self) -> Definition:
+    def _definition(self) -> ServiceDefinition:
         spec = self._subject.spec
-        return Definition(
+        return ServiceDefinition(
             container_spec=spec["TaskTemplate"]["ContainerSpec"],
             container_config=self._container_config,
             grace=stop_grace_seconds(spec),
@@ -196,7 +196,7 @@ class ShutdownCheck:
         )
 
 
-def check_running_version(swarm: Swarm, service: Service, traffic: Traffic) -> ShutdownAudit:
+def check_running_version(swarm: Swarm, service: Service, traffic: CandidateRequests) -> ShutdownAudit:
     """Test the version that a service runs, and wait until its tasks are replaced. Raises ShutdownNotTested."""
     spec = service.inspect()["Spec"]
     running = next(filter(is_running, service.tasks()), None)
@@ -204,7 +204,9 @@ def check_running_version(swarm: Swarm, service: Service, traffic: Traffic) -> S
         raise ShutdownNotTested(f"the shutdown of {service.name} was not tested: it has no running task")
     restart = spec["TaskTemplate"].get("RestartPolicy") or {}
     is_replaced = restart.get("Condition", "any") == "any" and not restart.get("MaxAttempts")
-    check = ShutdownCheck(swarm, Subject(service, {**spec, "TaskTemplate": running["Spec"]}, is_replaced), traffic)
+    check = ShutdownCheck(
+        swarm, CheckedVersion(service, {**spec, "TaskTemplate": running["Spec"]}, is_replaced), traffic
+    )
     audit = check.run()
     if audit.not_tested:
         raise ShutdownNotTested(audit.headline)
@@ -217,11 +219,11 @@ def check_errors() -> tuple[type[Exception], ...]:
     return (ExpectedError, DeadlineExceeded, RuntimeError, LookupError, *engine_errors())
 
 
-def _is_confirmed(stops: list[Observation]) -> bool:
+def _is_confirmed(stops: list[ObservedStop]) -> bool:
     return sum(bool(observation.abandoned) for observation in stops) > 1
 
 
-def _summarize(observation: Observation) -> TaskStop:
+def _summarize(observation: ObservedStop) -> TaskStop:
     return TaskStop(
         signal=observation.signal,
         exit_seconds=observation.exit_seconds,
@@ -233,7 +235,7 @@ def _summarize(observation: Observation) -> TaskStop:
     )
 
 
-def _processes(observation: Observation, redact: OutputFilter) -> Iterator[TaskProcess]:
+def _processes(observation: ObservedStop, redact: OutputFilter) -> Iterator[TaskProcess]:
     for process in observation.processes:
         command = redact(" ".join(process.argv))
         shortened = textwrap.shorten(command, _COMMAND_WIDTH, placeholder=" ...") or process.program

@@ -5,13 +5,13 @@ from __future__ import annotations
 import dataclasses
 import enum
 
-from pytest_swarm.cluster.shutdown.observation import Observation
+from pytest_swarm.cluster.shutdown.observation import ObservedStop
 
 WAITED_SECONDS = 0.9
 """A server that cuts its requests later than this has waited for them."""
 
 
-class Cause(enum.Enum):
+class ShutdownCause(enum.Enum):
     """Each value is a title. Programs match on the names."""
 
     SIGNAL_NOT_RECEIVED = "the signal never reaches the server"
@@ -30,14 +30,14 @@ class Cause(enum.Enum):
 
 @dataclasses.dataclass(frozen=True)
 class Diagnosis:
-    cause: Cause
+    cause: ShutdownCause
     blames_launcher: bool = False
     """Whether the fix lies in the processes above the server."""
-    remaining: Cause | None = None
+    remaining: ShutdownCause | None = None
     """The server's own fault, which would remain after that fix."""
 
 
-def diagnose(stop: Observation, direct: Observation | None, grace: float) -> Diagnosis:
+def diagnose(stop: ObservedStop, direct: ObservedStop | None, grace: float) -> Diagnosis:
     """Explain a stop that abandoned requests. `direct` is one in which the server itself got the signal.
 
     What differs between the two stops is the fault of the processes above the server.
@@ -49,43 +49,43 @@ def diagnose(stop: Observation, direct: Observation | None, grace: float) -> Dia
     if direct is not None and direct.abandoned:
         remaining = _cause_in_server(direct, grace)
     elif not stop.server.handles_signal:
-        remaining = Cause.EXITS_AT_ONCE
+        remaining = ShutdownCause.EXITS_AT_ONCE
     # An immediate exit looks the same whether the server or its launcher begins it.
-    if remaining is own and own is not Cause.EXITS_AT_ONCE and stop.launcher.handles_signal:
+    if remaining is own and own is not ShutdownCause.EXITS_AT_ONCE and stop.launcher.handles_signal:
         return Diagnosis(own)
     needs_other_signal = direct is not None and direct.signal != stop.signal
-    if own is Cause.SIGNAL_IGNORED or (not stop.launcher.handles_signal and stop.was_killed):
-        cause = Cause.SIGNAL_NOT_RECEIVED
-    elif stop.was_killed or own is Cause.ERRORS or needs_other_signal or remaining is own:
+    if own is ShutdownCause.SIGNAL_IGNORED or (not stop.launcher.handles_signal and stop.was_killed):
+        cause = ShutdownCause.SIGNAL_NOT_RECEIVED
+    elif stop.was_killed or own is ShutdownCause.ERRORS or needs_other_signal or remaining is own:
         cause = own
     else:
-        cause = Cause.PARENT_EXITS_FIRST
+        cause = ShutdownCause.PARENT_EXITS_FIRST
     return Diagnosis(cause, blames_launcher=True, remaining=remaining)
 
 
-def _cause_in_server(stop: Observation, grace: float) -> Cause:
+def _cause_in_server(stop: ObservedStop, grace: float) -> ShutdownCause:
     if stop.errors and stop.first_loss >= WAITED_SECONDS and stop.timeout_option:
-        return Cause.OWN_TIMEOUT
+        return ShutdownCause.OWN_TIMEOUT
     errors = len(stop.errors) + len(stop.trapped)
     if errors and (stop.was_killed or errors >= len(stop.dropped)):
-        return Cause.ERRORS
+        return ShutdownCause.ERRORS
     was_sent_before = any(failure.sent <= 0 for failure in stop.dropped)
     if stop.was_killed:
         return _cause_of_kill(stop, grace, was_sent_before=was_sent_before)
     if stop.first_loss < WAITED_SECONDS:
-        return Cause.EXITS_AT_ONCE
+        return ShutdownCause.EXITS_AT_ONCE
     if was_sent_before:
-        return Cause.OWN_TIMEOUT
+        return ShutdownCause.OWN_TIMEOUT
     # It has served for a while, either because its clients kept it busy, or because it only delays its exit.
-    return Cause.KEEP_ALIVE if stop.has_stopped_listening else Cause.EXITS_AT_ONCE
+    return ShutdownCause.KEEP_ALIVE if stop.has_stopped_listening else ShutdownCause.EXITS_AT_ONCE
 
 
-def _cause_of_kill(stop: Observation, grace: float, *, was_sent_before: bool) -> Cause:
+def _cause_of_kill(stop: ObservedStop, grace: float, *, was_sent_before: bool) -> ShutdownCause:
     if not stop.server.handles_signal:
-        return Cause.SIGNAL_NOT_RECEIVED if stop.server is stop.processes[0] else Cause.SIGNAL_IGNORED
+        return ShutdownCause.SIGNAL_NOT_RECEIVED if stop.server is stop.processes[0] else ShutdownCause.SIGNAL_IGNORED
     if not stop.has_stopped_listening and (stop.launcher is not None or stop.is_near_exit(stop.last_new)):
-        return Cause.SIGNAL_IGNORED
+        return ShutdownCause.SIGNAL_IGNORED
     if not was_sent_before:
-        return Cause.KEEP_ALIVE
+        return ShutdownCause.KEEP_ALIVE
     # Requests that usually take a fraction of the grace period were not finishing: they hung.
-    return Cause.GRACE_TOO_SHORT if stop.latency > grace / 2 else Cause.ERRORS
+    return ShutdownCause.GRACE_TOO_SHORT if stop.latency > grace / 2 else ShutdownCause.ERRORS

@@ -15,7 +15,7 @@ _PLAIN_ARGUMENT = re.compile(r"[\w./][\w./-]{0,39}")
 _TIMEOUT_OPTION = re.compile(r"\S*(?:grace|shutdown|mercy|timeout)\S*?[= ](\d+(?:\.\d+)?)s?(?!\S)", re.IGNORECASE)
 
 
-class Process(Struct, frozen=True):
+class ObservedProcess(Struct, frozen=True):
     """A process of the task just before the signal. `pid` and `parent` are as the task sees them."""
 
     pid: int
@@ -41,7 +41,7 @@ class Process(Struct, frozen=True):
         return server_named(self.program)
 
 
-class Failure(Struct, frozen=True):
+class FailedRequest(Struct, frozen=True):
     """A request without a complete response, or with a status of 500 or more. Times are seconds since the signal."""
 
     sent: float
@@ -62,7 +62,7 @@ class Failure(Struct, frozen=True):
         return self.previous is not None and self.previous <= 0 < self.sent and not self.status
 
 
-class Observation(Struct, frozen=True, kw_only=True):
+class ObservedStop(Struct, frozen=True, kw_only=True):
     """One stop of one task. Times are seconds since the signal."""
 
     request: int
@@ -71,10 +71,10 @@ class Observation(Struct, frozen=True, kw_only=True):
     status: int
     latency: float
     signal: str
-    processes: tuple[Process, ...]
+    processes: tuple[ObservedProcess, ...]
     exit_seconds: float
     was_killed: bool
-    failures: tuple[Failure, ...] = ()
+    failures: tuple[FailedRequest, ...] = ()
     completed: int = 0
     """The requests that were sent before the signal, and got their response after it."""
     rejected: int = 0
@@ -92,7 +92,7 @@ class Observation(Struct, frozen=True, kw_only=True):
     """Whether the orchestrator also stopped the task, because its healthcheck failed during the stop."""
 
     @property
-    def dropped(self) -> list[Failure]:
+    def dropped(self) -> list[FailedRequest]:
         """The requests that the server had taken on, or that were cut by SIGKILL while it was still taking some."""
         was_serving = self.was_killed and self.is_near_exit(max(self.last_new, self.last_reused))
         cut = [failure for failure in self.failures if failure.ended > 0 and not failure.is_complete]
@@ -104,7 +104,7 @@ class Observation(Struct, frozen=True, kw_only=True):
         ]
 
     @property
-    def errors(self) -> list[Failure]:
+    def errors(self) -> list[FailedRequest]:
         """The error responses to requests that the server had read before the signal."""
         return [
             failure
@@ -137,18 +137,18 @@ class Observation(Struct, frozen=True, kw_only=True):
         return self.last_listening < self.exit_seconds - _SEPARATE_SECONDS
 
     @property
-    def server(self) -> Process:
+    def server(self) -> ObservedProcess:
         """The topmost process that has the listening socket."""
         return next((process for process in self.processes if process.listens), self.processes[0])
 
     @property
-    def launcher(self) -> Process | None:
+    def launcher(self) -> ObservedProcess | None:
         """The topmost process above the server, unless all of them are inits, which forward signals and wait."""
         above = [process for process in self._ancestors(self.server) if process.program not in INITS]
         return above[-1] if above else None
 
     @property
-    def companions(self) -> Sequence[Process]:
+    def companions(self) -> Sequence[ObservedProcess]:
         """The other programs that the server's ancestors run, such as PHP-FPM beside nginx."""
         ancestors = {process.pid for process in self._ancestors(self.server)}
         children = [process for process in self.processes if process.parent in ancestors]
@@ -158,7 +158,7 @@ class Observation(Struct, frozen=True, kw_only=True):
     def has_several_servers(self) -> bool:
         return sum(process.listens and process.parent == self.server.parent for process in self.processes) > 1
 
-    def _was_accepted(self, failure: Failure) -> bool:
+    def _was_accepted(self, failure: FailedRequest) -> bool:
         """Whether the server had taken on the request.
 
         A server that has closed its listener may also close its idle connections, and discard what has just arrived
@@ -169,7 +169,7 @@ class Observation(Struct, frozen=True, kw_only=True):
         is_still_served = failure.previous is not None and failure.previous > self.last_listening
         return failure.read < self.last_listening or is_still_served or self.was_killed
 
-    def _ancestors(self, process: Process) -> Iterator[Process]:
+    def _ancestors(self, process: ObservedProcess) -> Iterator[ObservedProcess]:
         by_pid = {other.pid: other for other in self.processes}
         while process.parent in by_pid:
             process = by_pid[process.parent]

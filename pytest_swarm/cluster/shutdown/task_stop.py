@@ -16,8 +16,8 @@ import msgspec
 
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service_spec import stop_grace_seconds
-from pytest_swarm.cluster.shutdown.observation import Observation
-from pytest_swarm.cluster.shutdown.traffic import Traffic
+from pytest_swarm.cluster.shutdown.observation import ObservedStop
+from pytest_swarm.cluster.shutdown.traffic import CandidateRequests
 from pytest_swarm.cluster.swarm import ShutdownNotTested
 from pytest_swarm.runtime.host.engine_client import engine_errors
 
@@ -57,7 +57,7 @@ class RunningTask:
         return str(self.container["Config"].get("StopSignal") or "SIGTERM")
 
 
-def stop(task: RunningTask, traffic: Traffic, server_signal: str = "") -> Observation:
+def stop(task: RunningTask, traffic: CandidateRequests, server_signal: str = "") -> ObservedStop:
     """Stop the task with its own signal, or send `server_signal` straight to its server. Raises ShutdownNotTested."""
     filters = {"container": task.container["Id"], "event": ["kill", "die"]}
     events = task.node.client.api.events(filters=filters, decode=True)
@@ -84,7 +84,7 @@ def _read_exit(events: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
     return seen
 
 
-def _plan(task: RunningTask, traffic: Traffic, server_signal: str) -> dict[str, Any]:
+def _plan(task: RunningTask, traffic: CandidateRequests, server_signal: str) -> dict[str, Any]:
     grace = min(task.grace, MAX_GRACE_SECONDS)
     requests = [
         {
@@ -112,7 +112,7 @@ def _plan(task: RunningTask, traffic: Traffic, server_signal: str) -> dict[str, 
     }
 
 
-def _run_probe(task: RunningTask, plan: Mapping[str, Any]) -> Observation:
+def _run_probe(task: RunningTask, plan: Mapping[str, Any]) -> ObservedStop:
     if not plan["pid"]:
         raise ShutdownNotTested("the task exited before it was stopped")
     command = ["nsenter", f"--net=/proc/{plan['pid']}/ns/net", "python3", "-ISc", _LOADER]
@@ -124,7 +124,7 @@ def _run_probe(task: RunningTask, plan: Mapping[str, Any]) -> Observation:
     result = json.loads(last_line)
     if "reason" in result:
         raise ShutdownNotTested(result["reason"])
-    return msgspec.convert(result["observation"], Observation)
+    return msgspec.convert(result["observation"], ObservedStop)
 
 
 @functools.cache

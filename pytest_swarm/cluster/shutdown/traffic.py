@@ -20,7 +20,7 @@ _TIMEOUT_MARGIN = 2.0
 
 
 @dataclasses.dataclass(frozen=True)
-class Traffic:
+class CandidateRequests:
     """The requests to try, in order. The first that the task serves is used."""
 
     routes: tuple[Route, ...]
@@ -33,7 +33,7 @@ class Traffic:
     """Whether a status below 500 will do if no request gets the expected one."""
 
 
-def traffic_of_keywords(keywords: Mapping[str, Any], publish: Mapping[int, int], address: str) -> Traffic:
+def traffic_of_keywords(keywords: Mapping[str, Any], publish: Mapping[int, int], address: str) -> CandidateRequests:
     """Return exactly the request of `Service.check_shutdown`. Raises BadLoad."""
     try:
         read_keywords("check_shutdown", keywords, dict.fromkeys(RequestOptions.__annotations__, Any))
@@ -46,12 +46,12 @@ def traffic_of_keywords(keywords: Mapping[str, Any], publish: Mapping[int, int],
     if len(request.body or b"") > _MAX_BODY_BYTES:
         raise BadLoad(f"body is larger than {_MAX_BODY_BYTES // 1024} KiB: test the shutdown with a smaller one")
     route = Route(settings.method, settings.path, _addressed(request, address), 0, 0.0)
-    return Traffic((route,), 1, _container_port(settings.port, publish), settings.read_timeout)
+    return CandidateRequests((route,), 1, _container_port(settings.port, publish), settings.read_timeout)
 
 
 def traffic_of_load(
     settings: LoadSettings, publish: Mapping[int, int] | None, address: str, slowest: float, *, is_measured: bool
-) -> Traffic:
+) -> CandidateRequests:
     """Return the load's request if it is a read, and `GET /` as the fallback: a write would change the data.
 
     `publish` is None if the load did not go straight to the service. `slowest` is the load's longest latency.
@@ -66,7 +66,7 @@ def traffic_of_load(
         for route in filter(None, (read, root))
         for scheme in schemes
     ]
-    return Traffic(
+    return CandidateRequests(
         tuple(routes),
         own=len(schemes) if read else 0,
         port=None if publish is None else _container_port(settings.port, publish),

@@ -17,7 +17,7 @@ from pytest_swarm.analysis.audits.release import (
 )
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.conditions import OperationFailed, has_run_once, is_live
-from pytest_swarm.cluster.logs.swarm_logs import Logged, keep_log
+from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
 from pytest_swarm.cluster.one_shot import run_once
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.service_options import lookup
@@ -126,7 +126,7 @@ class Release:
             roll_out(steps, 0.0, timeout)
             while self._created:
                 service = self.services.pop(name := self._created.pop())
-                keep_log(self.swarm, Logged(service.id, self.added[name]))
+                keep_log(self.swarm, LoggedService(service.id, self.added[name]))
                 service.remove(timeout=timeout)
         self._old_tasks = {}
         return operations[0]

@@ -9,7 +9,7 @@ import socket
 import threading
 import time
 
-from pytest_swarm.cluster.shutdown.probe.kernel import Address, Sockets
+from pytest_swarm.cluster.shutdown.probe.kernel import Address, SocketLookup
 
 _SAMPLES_UNTIL_READ = 2
 """A correct server may read a request and close its idle connection in one step. It never holds such a request."""
@@ -20,7 +20,7 @@ _MAX_FAILURES = 2000
 
 
 @dataclasses.dataclass(frozen=True)
-class Route:
+class ProbeRoute:
     """A request, and where it goes."""
 
     address: Address
@@ -34,7 +34,7 @@ class Route:
 
 
 @dataclasses.dataclass
-class Exchange:
+class ProbeExchange:
     """One request and its outcome. Times are those of the monotonic clock."""
 
     client: Address
@@ -61,7 +61,7 @@ class Exchange:
 class Client:
     """Sends requests one at a time. With `keeps_alive`, it reuses a connection until the server closes it."""
 
-    def __init__(self, route: Route, *, keeps_alive: bool) -> None:
+    def __init__(self, route: ProbeRoute, *, keeps_alive: bool) -> None:
         self._route = route
         self._headers = {**route.headers, "Connection": "keep-alive" if keeps_alive else "close"}
         self._keeps_alive = keeps_alive
@@ -69,7 +69,7 @@ class Client:
         self._last_sent: float | None = None
         self.rejected_since = math.inf
         """Since when every request on the current connection has got an error response."""
-        self.in_flight: Exchange | None = None
+        self.in_flight: ProbeExchange | None = None
 
     @property
     def is_connected(self) -> bool:
@@ -78,7 +78,7 @@ class Client:
     def close(self) -> None:
         self._connection.close()
 
-    def send(self) -> Exchange:
+    def send(self) -> ProbeExchange:
         """Send one request, and wait for its outcome. Raises OSError if no connection can be opened."""
         route = self._route
         connection = self._connection
@@ -86,7 +86,7 @@ class Client:
             connection.sock = _connect(route)
             self._last_sent = None
             self.rejected_since = math.inf
-        exchange = Exchange(connection.sock.getsockname(), self._last_sent, time.monotonic())
+        exchange = ProbeExchange(connection.sock.getsockname(), self._last_sent, time.monotonic())
         self._last_sent = exchange.sent
         try:
             connection.request(route.method, route.path, route.body, self._headers)
@@ -103,7 +103,7 @@ class Client:
         return exchange
 
 
-def _connect(route: Route) -> socket.socket:
+def _connect(route: ProbeRoute) -> socket.socket:
     connection = socket.create_connection(route.address, route.timeout)
     connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     if route.scheme == "http":
@@ -116,7 +116,7 @@ def _connect(route: Route) -> socket.socket:
     return context.wrap_socket(connection, server_hostname=route.tls_name or None)
 
 
-def _read(response: http.client.HTTPResponse, exchange: Exchange, deadline: float) -> None:
+def _read(response: http.client.HTTPResponse, exchange: ProbeExchange, deadline: float) -> None:
     exchange.status = response.status
     while response.read1(_CHUNK_BYTES):
         if time.monotonic() > deadline:
@@ -125,12 +125,12 @@ def _read(response: http.client.HTTPResponse, exchange: Exchange, deadline: floa
     exchange.is_complete = not response.length
 
 
-class Crowd:
+class BusyClients:
     """Clients that send requests without a pause, half of them on keep-alive connections."""
 
-    def __init__(self, route: Route, size: int, spacing: float) -> None:
+    def __init__(self, route: ProbeRoute, size: int, spacing: float) -> None:
         self._route = route
-        self._sockets = Sockets()
+        self._sockets = SocketLookup()
         self._listeners = self._sockets.count_listeners(route.address[1])
         self._clients = [Client(route, keeps_alive=number % 2 == 0) for number in range(size)]
         self._has_ended = threading.Event()
@@ -138,7 +138,7 @@ class Crowd:
         self.may_connect = True
         self.signalled = math.inf
         """When the server got its signal."""
-        self.failures: list[Exchange] = []
+        self.failures: list[ProbeExchange] = []
         """Without the error responses to requests that were sent after the signal."""
         self.statuses: set[int] = set()
         self.completed = 0
@@ -198,7 +198,7 @@ class Crowd:
                 self._has_ended.wait(_RETRY_SECONDS)
         client.close()
 
-    def _record(self, client: Client, exchange: Exchange) -> None:
+    def _record(self, client: Client, exchange: ProbeExchange) -> None:
         with self._lock:
             self.statuses.add(exchange.status)
             if exchange.was_read and exchange.previous is None:

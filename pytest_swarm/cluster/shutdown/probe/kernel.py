@@ -41,7 +41,7 @@ class Listener:
 
 
 @dataclasses.dataclass(frozen=True)
-class Process:
+class TaskProcess:
     """A process of a task. `pid` and `parent` are as the task sees them, and `node_pid` as the node does."""
 
     pid: int
@@ -53,7 +53,7 @@ class Process:
     handles_signal: bool
 
 
-class Sockets:
+class SocketLookup:
     """Looks up sockets of this network namespace. That takes microseconds, and /proc/net/tcp milliseconds."""
 
     def __init__(self) -> None:
@@ -129,11 +129,11 @@ def _parse_address(text: str) -> Address:
     return (socket.inet_ntoa(packed[-4:]) if is_ipv4 else "", int(port, 16))
 
 
-def processes_of(root: int, port: int, signal_number: int) -> list[Process]:
+def processes_of(root: int, port: int, signal_number: int) -> list[TaskProcess]:
     """Return a process and its descendants, parents first. A healthcheck's processes are not among them."""
     sockets = {f"socket:[{listener.inode}]" for listener in listeners_of(root, port)}
     statuses = dict(_statuses())
-    processes: list[Process] = []
+    processes: list[TaskProcess] = []
     pending = collections.deque([(root, 0)])
     while pending and len(processes) < _MAX_PROCESSES:
         node_pid, parent = pending.popleft()
@@ -145,7 +145,7 @@ def processes_of(root: int, port: int, signal_number: int) -> list[Process]:
     return _with_masters(processes)
 
 
-def _with_masters(processes: list[Process]) -> list[Process]:
+def _with_masters(processes: list[TaskProcess]) -> list[TaskProcess]:
     by_pid = {process.pid: process for process in processes}
     for pid in reversed(by_pid):
         worker = by_pid[pid]
@@ -164,11 +164,11 @@ def _statuses() -> Iterator[tuple[int, dict[str, str]]]:
                 yield int(name), status
 
 
-def _describe(node_pid: int, parent: int, status: dict[str, str], sockets: set[str], signal_number: int) -> Process:
+def _describe(node_pid: int, parent: int, status: dict[str, str], sockets: set[str], signal_number: int) -> TaskProcess:
     command = Path(f"/proc/{node_pid}/cmdline").read_text("utf-8", "replace")
     # A process that reads the signal with sigwait or signalfd blocks it instead of catching it.
     handled = int(status["SigCgt"], 16) | int(status["SigBlk"], 16)
-    return Process(
+    return TaskProcess(
         pid=int(status["NSpid"].split()[-1]),
         parent=parent,
         node_pid=node_pid,

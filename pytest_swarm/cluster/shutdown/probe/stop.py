@@ -15,8 +15,8 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
-from pytest_swarm.cluster.shutdown.probe.clients import Client, Crowd, Exchange, Route
-from pytest_swarm.cluster.shutdown.probe.kernel import Address, Process, listeners_of, processes_of
+from pytest_swarm.cluster.shutdown.probe.clients import BusyClients, Client, ProbeExchange, ProbeRoute
+from pytest_swarm.cluster.shutdown.probe.kernel import Address, TaskProcess, listeners_of, processes_of
 
 Plan = dict[str, Any]
 """See `_plan` in `cluster/shutdown/task_stop.py`."""
@@ -45,12 +45,12 @@ class _Choice:
     """The request of the plan that the task serves, and its response."""
 
     number: int
-    route: Route
-    response: Exchange
+    route: ProbeRoute
+    response: ProbeExchange
 
 
 def stop_task(plan: Plan) -> dict[str, Any]:
-    """Return the fields of `shutdown.observation.Observation`. Raises NotTested."""
+    """Return the fields of `shutdown.observation.ObservedStop`. Raises NotTested."""
     choice = _wait_until_serving(plan)
     latency = _lowest_latency(choice)
     stop_signal = _signal_number(plan["signal"])
@@ -59,17 +59,17 @@ def stop_task(plan: Plan) -> dict[str, Any]:
         task = cleanup.enter_context(_process(plan["pid"]))
         servers = _servers(processes) if plan["signals_server"] else []
         receivers = [cleanup.enter_context(_process(pid)) for pid in servers] or [task]
-        crowd = _steady_crowd(choice, latency, plan["grace"])
-        crowd.signalled = time.monotonic()
+        clients = _steady_clients(choice, latency, plan["grace"])
+        clients.signalled = time.monotonic()
         for receiver in receivers:
             signal.pidfd_send_signal(receiver, stop_signal)
-        was_killed = not all(_wait_for_exit(receiver, crowd, plan["grace"]) for receiver in receivers)
-        exit_seconds = time.monotonic() - crowd.signalled
+        was_killed = not all(_wait_for_exit(receiver, clients, plan["grace"]) for receiver in receivers)
+        exit_seconds = time.monotonic() - clients.signalled
         with contextlib.suppress(ProcessLookupError):
             signal.pidfd_send_signal(task, signal.SIGKILL)
         # Clients of a fast route would otherwise end before SIGKILL has taken effect.
         select.select([task], [], [], _EXIT_SECONDS)
-        crowd.finish(_EXIT_SECONDS)
+        clients.finish(_EXIT_SECONDS)
     return {
         "request": choice.number,
         "port": choice.route.address[1],
@@ -79,23 +79,23 @@ def stop_task(plan: Plan) -> dict[str, Any]:
         "processes": [dataclasses.asdict(process) for process in processes],
         "exit_seconds": exit_seconds,
         "was_killed": was_killed,
-        "failures": [_failure(exchange, crowd.signalled) for exchange in crowd.failures],
-        "completed": crowd.completed,
-        "rejected": crowd.rejected,
-        "trapped": list(crowd.trapped.values()),
-        "last_listening": max(0.0, crowd.last_listening - crowd.signalled),
-        "last_new": max(0.0, crowd.last_read_on_new - crowd.signalled),
-        "last_reused": max(0.0, crowd.last_read_on_reused - crowd.signalled),
+        "failures": [_failure(exchange, clients.signalled) for exchange in clients.failures],
+        "completed": clients.completed,
+        "rejected": clients.rejected,
+        "trapped": list(clients.trapped.values()),
+        "last_listening": max(0.0, clients.last_listening - clients.signalled),
+        "last_new": max(0.0, clients.last_read_on_new - clients.signalled),
+        "last_reused": max(0.0, clients.last_read_on_reused - clients.signalled),
     }
 
 
-def _servers(processes: list[Process]) -> list[int]:
+def _servers(processes: list[TaskProcess]) -> list[int]:
     """Return the listening processes that are not the workers of another."""
     listening = {process.pid for process in processes if process.listens}
     return [process.node_pid for process in processes if process.listens and process.parent not in listening]
 
 
-def _failure(exchange: Exchange, signalled: float) -> dict[str, Any]:
+def _failure(exchange: ProbeExchange, signalled: float) -> dict[str, Any]:
     was_seen = exchange.was_read and exchange.read_since < math.inf
     return {
         "sent": exchange.sent - signalled,
@@ -141,7 +141,7 @@ def _try_requests(plan: Plan, address: Address) -> Iterator[_Choice]:
     for number, request in enumerate(plan["requests"]):
         body = None if request["body"] is None else base64.b64decode(request["body"])
         fields = {name: request[name] for name in ("scheme", "method", "path", "headers", "tls_name")}
-        route = Route(address, body=body, timeout=plan["timeout"], **fields)
+        route = ProbeRoute(address, body=body, timeout=plan["timeout"], **fields)
         try:
             response = Client(route, keeps_alive=False).send()
         except OSError:
@@ -172,37 +172,37 @@ def _lowest_latency(choice: _Choice) -> float:
     return latency
 
 
-def _steady_crowd(choice: _Choice, latency: float, grace: float) -> Crowd:
+def _steady_clients(choice: _Choice, latency: float, grace: float) -> BusyClients:
     """Return clients whose requests all succeed so far, at a moment when the server has read some of them."""
     # Even a server that handles one request at a time must be able to finish them well within its grace period.
     size = max(_MIN_CLIENTS, min(_MAX_CLIENTS, int(grace / 4 / latency)))
     route = dataclasses.replace(choice.route, timeout=choice.route.timeout + grace)
     while True:
-        crowd = Crowd(route, size, min(latency / size, _MAX_SPACING_SECONDS))
+        clients = BusyClients(route, size, min(latency / size, _MAX_SPACING_SECONDS))
         began = time.monotonic()
         while time.monotonic() < began + 3 * _WARM_UP_SECONDS:
             time.sleep(_SAMPLE_SECONDS)
-            if crowd.sample() and time.monotonic() > began + _WARM_UP_SECONDS:
+            if clients.sample() and time.monotonic() > began + _WARM_UP_SECONDS:
                 break
-        failures = [exchange for exchange in crowd.failures if exchange.was_read]
+        failures = [exchange for exchange in clients.failures if exchange.was_read]
         # A rate limiter responds at once, so the signal would meet no real request.
-        statuses = [status for status in tuple(crowd.statuses) if status >= 400 and status != choice.response.status]
+        statuses = [status for status in tuple(clients.statuses) if status >= 400 and status != choice.response.status]
         if not (failures or statuses):
-            return crowd
-        crowd.finish(route.timeout)
+            return clients
+        clients.finish(route.timeout)
         if size == _MIN_CLIENTS:
             outcome = f"status {statuses[0]}" if statuses else "no complete response"
             raise NotTested(f"requests without a pause fail even before the signal ({outcome})")
         size = max(_MIN_CLIENTS, size // 2)
 
 
-def _wait_for_exit(process: int, crowd: Crowd, grace: float) -> bool:
+def _wait_for_exit(process: int, clients: BusyClients, grace: float) -> bool:
     """Sample the requests until the process exits or its grace period ends, and return whether it has exited."""
-    while (elapsed := time.monotonic() - crowd.signalled) < grace:
-        crowd.may_connect = not _CONNECT_SECONDS < elapsed < grace - _CONNECT_SECONDS
+    while (elapsed := time.monotonic() - clients.signalled) < grace:
+        clients.may_connect = not _CONNECT_SECONDS < elapsed < grace - _CONNECT_SECONDS
         if select.select([process], [], [], _SAMPLE_SECONDS)[0]:
             return True
-        crowd.sample()
+        clients.sample()
     return False
 
 

@@ -19,7 +19,7 @@ from pytest_swarm.cluster.conditions import is_live, is_running
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.leftovers import STACK_LABELS
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.logs.swarm_logs import Logged, keep_log
+from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
 from pytest_swarm.cluster.logs.task_output import read_lines
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import Service
@@ -185,7 +185,7 @@ class SwarmCopy:
         """Remove the services. One that remains has the stack's label, and is removed with the stack."""
         while self.ids:
             name, service_id = self.ids.popitem()
-            keep_log(self._path.cluster, Logged(service_id, self._specs[name], "copy"))
+            keep_log(self._path.cluster, LoggedService(service_id, self._specs[name], "copy"))
             with contextlib.suppress(*api_errors()):
                 self._path.cluster.api.remove_service(service_id)
 

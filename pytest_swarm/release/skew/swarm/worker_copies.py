@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.cluster.leftovers import STACK_LABELS
-from pytest_swarm.cluster.logs.swarm_logs import Logged, keep_log
+from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
 from pytest_swarm.cluster.service_copy import copy_spec
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
@@ -37,6 +37,6 @@ def new_workers(swarm: Swarm, changes: Mapping[str, ServiceChange]) -> Iterator[
         yield ids
     finally:
         for name, service_id in ids.items():
-            keep_log(swarm, Logged(service_id, changes[name].new_spec, "copy"))
+            keep_log(swarm, LoggedService(service_id, changes[name].new_spec, "copy"))
             with contextlib.suppress(*api_errors(DeadlineExceeded)):  # one that remains is removed with the stack
                 swarm.service(service_id).remove()

@@ -9,7 +9,7 @@ import pytest
 from docker.errors import APIError
 
 from pytest_swarm.cluster.logs import task_logs
-from pytest_swarm.cluster.one_shot import Exit, run_once
+from pytest_swarm.cluster.one_shot import TaskExit, run_once
 from tests.unit.pytest_swarm.memory_swarm import MemorySwarm
 
 
@@ -24,7 +24,7 @@ def test_a_lost_reply_to_the_creation_does_not_end_the_migration() -> None:
 
         swarm.api.post = post
 
-        assert run_once(swarm, swarm.add("web").inspect()["Spec"], 5) == Exit()
+        assert run_once(swarm, swarm.add("web").inspect()["Spec"], 5) == TaskExit()
         assert list(swarm.api.by_name) == ["web"]
 
 

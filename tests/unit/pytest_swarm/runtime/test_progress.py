@@ -8,7 +8,7 @@ import time
 
 import pytest
 
-from pytest_swarm.runtime.progress import Durations, Progress, Step
+from pytest_swarm.runtime.progress import Durations, Progress, TimedStep
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 
@@ -19,7 +19,7 @@ def test_concurrent_steps_are_listed_in_start_order() -> None:
     with pytest.raises(KeyError), durations.of("boot"), durations.of("images"):
         raise KeyError
 
-    assert durations.steps == (Step("boot", 3.0), Step("images", 1.0))
+    assert durations.steps == (TimedStep("boot", 3.0), TimedStep("images", 1.0))
     assert str(durations.steps[0]) == "3.00s boot"
 
 

@@ -2,22 +2,22 @@
 
 from __future__ import annotations
 
-from pytest_swarm.cluster.shutdown.observation import Failure, Observation, Process
+from pytest_swarm.cluster.shutdown.observation import FailedRequest, ObservedProcess, ObservedStop
 
 NODE = "node server.js"
 
 
-def tree(*commands: str | tuple[str, ...], handles: bool = True) -> tuple[Process, ...]:
+def tree(*commands: str | tuple[str, ...], handles: bool = True) -> tuple[ObservedProcess, ...]:
     """A chain of processes from PID 1 down to the server. Shells handle no signal."""
     processes = []
     for number, command in enumerate(commands, 1):
         argv = tuple(command.split()) if isinstance(command, str) else command
         is_server = number == len(commands)
-        processes.append(Process(number, number - 1, argv, is_server, handles and not argv[0].endswith("sh")))
+        processes.append(ObservedProcess(number, number - 1, argv, is_server, handles and not argv[0].endswith("sh")))
     return tuple(processes)
 
 
-def clean(processes: tuple[Process, ...] = tree(NODE), **fields: object) -> Observation:
+def clean(processes: tuple[ObservedProcess, ...] = tree(NODE), **fields: object) -> ObservedStop:
     usual = {
         "request": 0,
         "port": 80,
@@ -27,17 +27,17 @@ def clean(processes: tuple[Process, ...] = tree(NODE), **fields: object) -> Obse
         "exit_seconds": 0.1,
         "was_killed": False,
     }
-    return Observation(processes=processes, **(usual | fields))
+    return ObservedStop(processes=processes, **(usual | fields))
 
 
-def cut(processes: tuple[Process, ...] = tree(NODE), after: float = 0.01, **fields: object) -> Observation:
+def cut(processes: tuple[ObservedProcess, ...] = tree(NODE), after: float = 0.01, **fields: object) -> ObservedStop:
     """The task exits by itself, with a request that it had read before the signal."""
-    failure = Failure(-0.01, -0.005, after, 0, False)
+    failure = FailedRequest(-0.01, -0.005, after, 0, False)
     return clean(processes, **({"exit_seconds": after, "failures": (failure,)} | fields))
 
 
-def serving_until_killed(processes: tuple[Process, ...] = tree(NODE), *, listens: bool = True) -> Observation:
+def serving_until_killed(processes: tuple[ObservedProcess, ...] = tree(NODE), *, listens: bool = True) -> ObservedStop:
     last = 9.99 if listens else 0.0
-    unread = Failure(9.99, None, 10.01, 0, False)
+    unread = FailedRequest(9.99, None, 10.01, 0, False)
     times = {"exit_seconds": 10.0, "last_listening": last, "last_new": last, "last_reused": 9.99}
     return clean(processes, was_killed=True, failures=(unread,), **times)

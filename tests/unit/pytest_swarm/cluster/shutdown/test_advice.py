@@ -9,16 +9,16 @@ from msgspec import structs
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownFault
 from pytest_swarm.analysis.fixes import Form
-from pytest_swarm.cluster.shutdown.advice import Definition, fault_of
-from pytest_swarm.cluster.shutdown.observation import Failure, Observation, Process
+from pytest_swarm.cluster.shutdown.advice import ServiceDefinition, fault_of
+from pytest_swarm.cluster.shutdown.observation import FailedRequest, ObservedProcess, ObservedStop
 from tests.unit.pytest_swarm.cluster.shutdown.observations import NODE, clean, cut, serving_until_killed, tree
 
 SHELL_FORM = ("/bin/sh", "-c", "./migrate && node server.js --port $PORT")
 
 
 def fault(
-    stop: Observation,
-    direct: Observation | None = None,
+    stop: ObservedStop,
+    direct: ObservedStop | None = None,
     *,
     spec: dict | None = None,
     config: dict | None = None,
@@ -26,7 +26,7 @@ def fault(
     engine: str = "docker",
 ) -> ShutdownFault:
     config = {"Cmd": list(stop.processes[0].argv)} if config is None else config
-    definition = Definition(spec or {}, config, 10.0, Form.COMPOSE if is_in_stack else Form.DEPLOY, engine)
+    definition = ServiceDefinition(spec or {}, config, 10.0, Form.COMPOSE if is_in_stack else Form.DEPLOY, engine)
     found = fault_of(stop, direct, definition, lambda text: text.replace("hunter2", "***"))
     return structs.replace(found, config=re.sub(r"# in .*\n", "", found.config))
 
@@ -81,7 +81,7 @@ def test_a_launcher_that_forwards_the_signal_is_not_blamed() -> None:
 
 
 def test_a_server_with_companions_keeps_its_launcher() -> None:
-    processes = (*tree("supervisord -n", ("nginx: master process",)), Process(9, 1, ("php-fpm",), False, True))
+    processes = (*tree("supervisord -n", ("nginx: master process",)), ObservedProcess(9, 1, ("php-fpm",), False, True))
 
     found = fault(cut(processes), clean(processes, signal="SIGQUIT"))
 
@@ -117,7 +117,7 @@ def test_a_longer_grace_period_is_advised_only_for_a_task_that_was_finishing(lat
 
 def test_errors_explain_a_stop_that_also_ends_in_sigkill() -> None:
     stop = serving_until_killed(listens=False)
-    failures = (*stop.failures, *stop.failures, Failure(-0.01, -0.005, 0.01, 503, True))
+    failures = (*stop.failures, *stop.failures, FailedRequest(-0.01, -0.005, 0.01, 503, True))
 
     assert fault(clean(was_killed=True, exit_seconds=10.0, last_reused=9.99, failures=failures)).code == "errors"
 
@@ -128,7 +128,7 @@ def test_the_cost_depends_on_the_orchestrator() -> None:
 
 
 def test_a_killed_task_that_had_stopped_serving_abandons_only_what_it_had_read() -> None:
-    in_backlog = Failure(9.5, None, 10.01, 0, False)
+    in_backlog = FailedRequest(9.5, None, 10.01, 0, False)
 
     assert clean(was_killed=True, exit_seconds=10.0, failures=(in_backlog,)).abandoned == 0
 
@@ -144,20 +144,23 @@ def test_a_killed_task_that_had_stopped_serving_abandons_only_what_it_had_read()
     ],
 )
 def test_a_server_may_discard_what_arrives_as_it_closes(read: float, previous: float | None, abandoned: int) -> None:
-    failure = Failure(read - 0.001, read, 1.0, 0, False, previous)
+    failure = FailedRequest(read - 0.001, read, 1.0, 0, False, previous)
 
     assert clean(exit_seconds=1.0, last_listening=0.003, failures=(failure,)).abandoned == abandoned
 
 
 def test_an_error_response_at_the_servers_own_timeout_is_that_timeout() -> None:
     processes = tree("uvicorn app --timeout-graceful-shutdown 2")
-    stop = clean(processes, latency=4.0, failures=(Failure(-0.2, -0.19, 2.2, 500, True),))
+    stop = clean(processes, latency=4.0, failures=(FailedRequest(-0.2, -0.19, 2.2, 500, True),))
 
     assert fault(stop).code == "own-timeout"
 
 
 def test_a_pipeline_is_replaced_by_its_server() -> None:
-    processes = (*tree(("/bin/sh", "-c", "node server.js 2>&1 | tee log"), NODE), Process(3, 1, ("tee",), False, False))
+    processes = (
+        *tree(("/bin/sh", "-c", "node server.js 2>&1 | tee log"), NODE),
+        ObservedProcess(3, 1, ("tee",), False, False),
+    )
 
     assert fault(serving_until_killed(processes), clean(processes)).config == 'CMD ["node", "server.js"]'
 

@@ -10,7 +10,7 @@ import pytest
 
 from pytest_swarm import ShutdownAudit, ShutdownNotTested
 from pytest_swarm.cluster.shutdown import check
-from pytest_swarm.cluster.shutdown.observation import Observation
+from pytest_swarm.cluster.shutdown.observation import ObservedStop
 from pytest_swarm.cluster.shutdown.traffic import traffic_of_keywords
 from tests.unit.pytest_swarm.cluster.shutdown.observations import NODE, clean, cut, tree
 from tests.unit.pytest_swarm.memory_swarm import MemorySwarm
@@ -22,7 +22,7 @@ Check = Callable[..., tuple[ShutdownAudit, list[str]]]
 def checked(monkeypatch: pytest.MonkeyPatch) -> Iterator[Check]:
     """Run a check whose stops have these outcomes. Return its result, and which kind of task each stop used."""
 
-    def run(*outcomes: Observation | Exception, replicas: int = 3, **rights: bool) -> tuple[ShutdownAudit, list[str]]:
+    def run(*outcomes: ObservedStop | Exception, replicas: int = 3, **rights: bool) -> tuple[ShutdownAudit, list[str]]:
         used: list[str] = []
         config = {"Env": ["DB_PASSWORD=of$the-image"]}
         exited: set[str] = set()
@@ -31,7 +31,7 @@ def checked(monkeypatch: pytest.MonkeyPatch) -> Iterator[Check]:
             state = {"Running": task["ID"] not in exited}
             return check.RunningTask(node, {"State": state, "Config": config, "Task": task}, 10.0, start_seconds)
 
-        def stop(task: check.RunningTask, traffic: object, server_signal: str) -> Observation:
+        def stop(task: check.RunningTask, traffic: object, server_signal: str) -> ObservedStop:
             exited.add(task.container["Task"]["ID"])
             used.append(
                 ("own" if task.container["Task"]["ServiceID"] == "web" else "copy")
@@ -45,7 +45,7 @@ def checked(monkeypatch: pytest.MonkeyPatch) -> Iterator[Check]:
         monkeypatch.setattr(check, "stop", stop)
         monkeypatch.setattr(swarm, "node_of", lambda task: SimpleNamespace(is_down=False))
         web = swarm.add("web", replicas=replicas)
-        subject = check.Subject(web, web.inspect()["Spec"], **rights)
+        subject = check.CheckedVersion(web, web.inspect()["Spec"], **rights)
         audit = check.ShutdownCheck(swarm, subject, traffic_of_keywords({"path": "/a?key=1"}, {}, "n1")).run()
         assert list(swarm.api.by_name) == ["web"]
         return audit, used

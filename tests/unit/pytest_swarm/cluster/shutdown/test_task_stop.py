@@ -15,13 +15,13 @@ from unittest import mock
 import pytest
 
 from pytest_swarm import ShutdownNotTested
-from pytest_swarm.cluster.shutdown.diagnosis import Cause, diagnose
-from pytest_swarm.cluster.shutdown.observation import Observation
+from pytest_swarm.cluster.shutdown.diagnosis import ShutdownCause, diagnose
+from pytest_swarm.cluster.shutdown.observation import ObservedStop
 from pytest_swarm.cluster.shutdown.task_stop import RunningTask, stop
 from pytest_swarm.cluster.shutdown.traffic import traffic_of_keywords
 
 SERVER = str(Path(__file__).with_name("stopping_server.py"))
-Stop = Callable[..., Observation]
+Stop = Callable[..., ObservedStop]
 
 
 def run_here(command: list[str], environment: dict[str, str]) -> tuple[int, bytes]:
@@ -42,7 +42,7 @@ def stopped() -> Iterator[Stop]:
             shell: str = "",
             server_signal: str = "",
             path: str = "/",
-        ) -> Observation:
+        ) -> ObservedStop:
             command = [sys.executable, "-S", SERVER, way, str(latency)]
             if shell:
                 command = ["sh", "-c", shell, "sh", *command]
@@ -86,16 +86,18 @@ def test_closing_a_keep_alive_connection_as_a_request_arrives_is_not_abandoning_
 @pytest.mark.parametrize(
     ("way", "latency", "grace", "cause"),
     [
-        ("at-once", 0.1, 30.0, Cause.EXITS_AT_ONCE),
-        ("errors", 0.1, 30.0, Cause.ERRORS),
-        ("traps", 0.05, 2.0, Cause.ERRORS),
-        ("ignores", 0.05, 1.0, Cause.SIGNAL_IGNORED),
-        ("keep-alive", 0.0, 2.0, Cause.KEEP_ALIVE),
-        ("graceful", 1.5, 0.9, Cause.GRACE_TOO_SHORT),
-        ("own-timeout", 3.0, 30.0, Cause.OWN_TIMEOUT),
+        ("at-once", 0.1, 30.0, ShutdownCause.EXITS_AT_ONCE),
+        ("errors", 0.1, 30.0, ShutdownCause.ERRORS),
+        ("traps", 0.05, 2.0, ShutdownCause.ERRORS),
+        ("ignores", 0.05, 1.0, ShutdownCause.SIGNAL_IGNORED),
+        ("keep-alive", 0.0, 2.0, ShutdownCause.KEEP_ALIVE),
+        ("graceful", 1.5, 0.9, ShutdownCause.GRACE_TOO_SHORT),
+        ("own-timeout", 3.0, 30.0, ShutdownCause.OWN_TIMEOUT),
     ],
 )
-def test_each_fault_is_found_and_named(stopped: Stop, way: str, latency: float, grace: float, cause: Cause) -> None:
+def test_each_fault_is_found_and_named(
+    stopped: Stop, way: str, latency: float, grace: float, cause: ShutdownCause
+) -> None:
     seen = stopped(way, latency, grace)
 
     assert seen.abandoned > 0

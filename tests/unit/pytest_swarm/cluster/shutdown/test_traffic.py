@@ -9,14 +9,14 @@ import pytest
 from pytest_swarm import BadLoad
 from pytest_swarm.analysis.load_settings.routes import RouteSettings
 from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_settings
-from pytest_swarm.cluster.shutdown.traffic import Traffic, traffic_of_keywords, traffic_of_load
+from pytest_swarm.cluster.shutdown.traffic import CandidateRequests, traffic_of_keywords, traffic_of_load
 
 
-def of_load(settings: LoadSettings, publish: dict[int, int] | None, *, is_measured: bool = True) -> Traffic:
+def of_load(settings: LoadSettings, publish: dict[int, int] | None, *, is_measured: bool = True) -> CandidateRequests:
     return traffic_of_load(settings, publish, "n1:80", 0.5, is_measured=is_measured)
 
 
-def requests_of(traffic: Traffic) -> list[str]:
+def requests_of(traffic: CandidateRequests) -> list[str]:
     return [f"{route.request.scheme} {route.method} {route.path}" for route in traffic.routes]
 
 
