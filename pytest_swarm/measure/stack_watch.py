@@ -19,7 +19,7 @@ from pytest_swarm.cluster.conditions import ApiObject, state_of
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.logs.log_archive import bounded_log
 from pytest_swarm.cluster.logs.swarm_logs import source_of
-from pytest_swarm.cluster.logs.task_output import read_task_log
+from pytest_swarm.cluster.logs.task_logs import read_task_log
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm, log_archive_of

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.analysis.audits.statements import FailedStatement
-from pytest_swarm.cluster.logs.task_output import read_lines
+from pytest_swarm.cluster.logs.task_logs import read_lines
 from pytest_swarm.release.database.comparison import breaking_changes
 from pytest_swarm.release.database.servers import Server, log_in, server_processes
 from pytest_swarm.release.database.sql import capture, replay

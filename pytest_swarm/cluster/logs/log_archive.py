@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from pytest_swarm.cluster.logs.log_files import LogSource, RawLog, log_files
-from pytest_swarm.cluster.logs.statement_lines import without_statements
-from pytest_swarm.cluster.logs.task_logs import TIMESTAMP, LogReader
+from pytest_swarm.cluster.logs.log_lines import TIMESTAMP, split_lines, without_statements
+from pytest_swarm.cluster.logs.task_logs import LogReader
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded
@@ -51,7 +51,9 @@ class LogArchive:
     def add(self, logs: Iterable[RawLog]) -> None:
         """A log replaces the earlier one of its source, unless its read failed before it got as far."""
         with self._lock:
-            for log in (log for log in logs if log.source.path not in self._final):
+            for log in logs:
+                if log.source.path in self._final:
+                    continue
                 known = self._logs.get(log.source.path, log)
                 is_behind = log.error and len(log.lines) < len(known.lines)
                 self._logs[log.source.path] = dataclasses.replace(known, error=log.error) if is_behind else log
@@ -110,9 +112,12 @@ def _read(api: Any, source: LogSource, deadline: float) -> RawLog:
         error = f"it did not end within {READ_SECONDS:g} s"
     except errors as raised:
         error = one_line(raised)
-    lines = [line.rstrip("\r") for line in data.decode(errors="replace").split("\n")]
+    lines = split_lines(data.decode(errors="replace"))
     # Half of a line may have half of a secret, which no mask recognises.
-    lines = lines[is_cut : -1 if error else None]
+    if is_cut:
+        lines = lines[1:]
+    if error:
+        lines = lines[:-1]
     # A manager reports an unreachable node in a line without a timestamp.
     error = error or next((line for line in lines if line and not TIMESTAMP.match(line)), "")
     return bounded_log(source, without_statements(list(filter(TIMESTAMP.match, lines))), is_cut=is_cut, error=error)

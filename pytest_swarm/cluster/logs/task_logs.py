@@ -10,18 +10,19 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
+from pytest_swarm.analysis.audits.quotes import LogLine
 from pytest_swarm.cluster.access import SwarmNode
 from pytest_swarm.cluster.conditions import FAILED_STATES, ApiObject, state_of
+from pytest_swarm.cluster.logs.log_lines import parse_lines, split_lines, without_statements
 from pytest_swarm.runtime.host.engine_client import SERVICE_LABEL, engine_errors
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 
-TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z ")
-"""What the option `timestamps` puts before each line."""
 # The API prefixes each line with the IDs of the node, the service and the task.
 _DETAILS = re.compile(r"\S*com\.docker\.swarm\.task\.id=(\w+)\S* ?")
 _MAX_OUTPUT_CHARACTERS = 300
 _MAX_LOG_BYTES = 4 * 1024 * 1024
 _LAST_LINES_SECONDS = 10.0
+_TASK_LOG_SECONDS = 3.0
 _MAX_BLANK_LINES = 100
 _FRAME_HEADER = re.compile(rb"[\0-\3]\0\0\0(....)", re.DOTALL)
 
@@ -77,6 +78,16 @@ def read_log(api: Any, path: str, options: Mapping[str, int], seconds: float) ->
             if len(data) > _MAX_LOG_BYTES:
                 break
     return data.decode(errors="replace")
+
+
+def read_lines(api: Any, path: str, count: int, seconds: float, since: float = 0.0) -> list[LogLine]:
+    """Return the last lines of each task in a log, through a manager: as many as arrive in time."""
+    text = read_log(api, path, {"timestamps": 1, "tail": count, "since": int(since)}, seconds)
+    return parse_lines(without_statements(split_lines(text)))
+
+
+def read_task_log(api: Any, task_id: str, lines: int) -> list[LogLine]:
+    return read_lines(api, f"tasks/{task_id}", lines, _TASK_LOG_SECONDS)
 
 
 def last_lines(api: Any, service_id: str, count: int) -> list[str]:
@@ -146,6 +157,6 @@ def _without_frames(chunks: Iterable[bytes]) -> Iterator[bytes]:
             parts.append(data[header.end() : at])
         data = data[at:]
         if not _FRAME_HEADER.match(data[:8].ljust(8, b"\0")):  # not even the start of a frame
-            parts = [*parts, data]
+            parts.append(data)
             data = b""
         yield b"".join(parts)

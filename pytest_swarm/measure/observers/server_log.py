@@ -18,8 +18,8 @@ from typing import Any, NamedTuple
 
 from pytest_swarm.analysis.audits.quotes import LogLine
 from pytest_swarm.analysis.entry import FINISHED, RECEIVED, ServerEvent
+from pytest_swarm.cluster.logs.log_lines import LogTail, split_lines, without_timestamp
 from pytest_swarm.cluster.logs.task_logs import LogReader
-from pytest_swarm.cluster.logs.task_output import LogTail, without_timestamp
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.runtime.host.engine_client import SERVICE_LABEL, TASK_LABEL, TRANSFER_TIMEOUT_SECONDS, engine_errors
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
@@ -266,7 +266,7 @@ class LogCollector:
     def _add(self, output: bytes, container: _Container, tail: LogTail) -> None:
         """Record the events, and add the other lines to `tail`, which belongs to one read of the log from its start."""
         events, others = [], []
-        for line in output.decode(errors="replace").split("\n"):
+        for line in split_lines(output.decode(errors="replace")):
             text = without_timestamp(line)
             if '"event"' in text and (event := parse_line(text, container.task, container.node.name)):
                 events.append(event)

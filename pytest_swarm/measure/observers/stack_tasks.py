@@ -20,8 +20,7 @@ from pytest_swarm.cluster.conditions import ApiObject, is_running, may_exit, sta
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.image_names import tag_or_digest
 from pytest_swarm.cluster.logs.swarm_logs import source_of
-from pytest_swarm.cluster.logs.task_logs import healthcheck_output
-from pytest_swarm.cluster.logs.task_output import read_task_log
+from pytest_swarm.cluster.logs.task_logs import healthcheck_output, read_task_log
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm, log_archive_of
 from pytest_swarm.cluster.task_failures import changed_at

@@ -6,7 +6,7 @@ import contextlib
 import threading
 from collections.abc import Callable, Iterable, Mapping
 
-from pytest_swarm.cluster.logs.statement_lines import PREFIX
+from pytest_swarm.cluster.logs.log_lines import PREFIX
 from pytest_swarm.release.database import catalog
 from pytest_swarm.release.database.container_access import Unreadable, read_errors
 from pytest_swarm.release.database.logins import POSTGRES

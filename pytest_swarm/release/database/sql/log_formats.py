@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from pytest_swarm.cluster.logs.statement_lines import MARK
+from pytest_swarm.cluster.logs.log_lines import MARK
 
 END = "swarm-rollout: end of the statements"
 """A log without this text is incomplete."""

@@ -15,7 +15,7 @@ from pytest_swarm.analysis.exceptions import relevant_line
 from pytest_swarm.cluster.conditions import OperationFailed, parse_timestamp
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.logs.log_files import LogSource
-from pytest_swarm.cluster.logs.task_output import read_lines
+from pytest_swarm.cluster.logs.task_logs import read_lines
 from pytest_swarm.release.database.container_access import Container, read_errors
 from pytest_swarm.release.skew.compose.engine import Engine
 from pytest_swarm.release.skew.compose.files import File

@@ -11,7 +11,7 @@ from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.logs.task_output import read_lines
+from pytest_swarm.cluster.logs.task_logs import read_lines
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_copy import has_writable_volume
 from pytest_swarm.cluster.service_spec import Spec, image_of, update_policy

@@ -20,7 +20,7 @@ from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.leftovers import STACK_LABELS
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
-from pytest_swarm.cluster.logs.task_output import read_lines
+from pytest_swarm.cluster.logs.task_logs import read_lines
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_copy import copy_spec, has_writable_volume

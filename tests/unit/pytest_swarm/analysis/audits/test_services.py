@@ -15,7 +15,7 @@ from pytest_swarm.analysis.audits.services import ServicesAudit
 from pytest_swarm.analysis.audits.task_failures import FailedTask, judge_failures
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
-from pytest_swarm.cluster.logs.task_output import LogTail
+from pytest_swarm.cluster.logs.log_lines import LogTail, split_lines
 from pytest_swarm.verdict.problems import problems_of
 from tests.unit.pytest_swarm.books import record
 from tests.unit.pytest_swarm.verdicts import audited, evidence
@@ -101,7 +101,7 @@ def test_a_late_line_is_found_but_background_noise_is_not_quoted() -> None:
 
 
 def test_the_log_of_a_terminal_has_no_carriage_returns() -> None:
-    (tail := LogTail()).extend(["2026-12-28T23:26:28.340139496Z Unknown command\r"])
+    (tail := LogTail()).extend(split_lines("2026-12-28T23:26:28.340139496Z Unknown command\r\n"))
 
     assert [each.text for each in tail.lines()] == ["Unknown command"]
 

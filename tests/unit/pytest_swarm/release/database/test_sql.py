@@ -18,7 +18,7 @@ from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import split_into_phases
-from pytest_swarm.cluster.logs.statement_lines import without_statements
+from pytest_swarm.cluster.logs.log_lines import without_statements
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, evaluate
 from pytest_swarm.release.database.comparison import Column, Table
 from pytest_swarm.release.database.sql.fullest import until_fullest
