@@ -3,19 +3,23 @@
 from __future__ import annotations
 
 import contextlib
-import functools
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
-from pytest_swarm.cluster.leftovers import STACK_LABELS, Removals, record_stack, remove_all, remove_paths
+from pytest_swarm.cluster.leftovers import (
+    STACK_LABELS,
+    record_stack,
+    remove_paths,
+    remove_swarm_resources,
+    remove_volumes,
+)
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service_options import lookup
 from pytest_swarm.runtime.host.ownership import LABEL
 
 _TEST_LABEL = f"{LABEL}.test"
-_OF_TESTS = {"label": _TEST_LABEL}
 
 
 class CreatedResources:
@@ -51,30 +55,15 @@ class CreatedResources:
         used = {name for template in templates for name in _used_by(template)}
         has_binds = any(mount["Type"] == "bind" for template in templates for mount in _mounts(template))
 
-        def of_swarm() -> Removals:
-            found: Removals = [
-                *((api.remove_network, network["Id"]) for network in api.networks(filters=_OF_TESTS)),
-                *((api.remove_secret, secret["ID"]) for secret in api.secrets(filters=_OF_TESTS)),
-                *((api.remove_config, config["ID"]) for config in api.configs(filters=_OF_TESTS)),
-            ]
-            return [(remove, identifier) for remove, identifier in found if identifier not in used]
+        def clear(node: Node) -> None:
+            remove_volumes(node, _TEST_LABEL, used)
+            if not has_binds:
+                remove_paths(node)
 
-        remove_all("networks, secrets and configs", of_swarm)
+        remove_swarm_resources(api, _TEST_LABEL, used)
         with ThreadPoolExecutor(len(nodes)) as pool:
-            list(pool.map(functools.partial(_clear_node, used, has_binds=has_binds), nodes))
+            list(pool.map(clear, nodes))
         self._may_exist = bool(used)
-
-
-def _clear_node(used: set[str], node: Node, *, has_binds: bool) -> None:
-    api = node.client.api
-
-    def volumes() -> Removals:
-        found = api.volumes(filters=_OF_TESTS)["Volumes"] or ()
-        return [(api.remove_volume, volume["Name"]) for volume in found if volume["Name"] not in used]
-
-    remove_all(f"volumes on {node.name}", volumes)
-    if not has_binds:
-        remove_paths(node)
 
 
 def _used_by(template: Mapping[str, Any]) -> Iterator[str]:

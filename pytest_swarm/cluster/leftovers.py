@@ -9,7 +9,7 @@ from __future__ import annotations
 import copy
 import functools
 import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -100,14 +100,6 @@ def remove_stacks(api: Any, nodes: Sequence[Node], directory: Path) -> None:
 
 def _clear_swarm(api: Any, original_labels: Mapping[str, Labels]) -> None:
     """Remove the swarm-wide resources and restore the node labels."""
-    filters = {"label": SERVICE_LABEL}
-
-    def resources() -> Removals:
-        return [
-            *((api.remove_network, network["Id"]) for network in api.networks(filters=filters)),
-            *((api.remove_secret, secret["ID"]) for secret in api.secrets(filters=filters)),
-            *((api.remove_config, config["ID"]) for config in api.configs(filters=filters)),
-        ]
 
     def restore_labels(node_id: str, originals: Labels) -> None:
         node = api.inspect_node(node_id)
@@ -115,7 +107,7 @@ def _clear_swarm(api: Any, original_labels: Mapping[str, Labels]) -> None:
         labels = {name: value for name, value in merged.items() if value is not None}
         api.update_node(node_id, node["Version"]["Index"], {**node["Spec"], "Labels": labels})
 
-    remove_all("networks, secrets and configs", resources)
+    remove_swarm_resources(api, SERVICE_LABEL)
     for node_id, originals in original_labels.items():
         restore = functools.partial(restore_labels, node_id, originals)
         submit(restore, what="change of a node's labels", timeout=REMOVAL_SECONDS)
@@ -135,13 +127,35 @@ def _clear_node(node: Node, remaining_services: set[str]) -> None:
             if container["Labels"][SERVICE_ID_LABEL] not in remaining_services
         ]
 
-    def volumes() -> Removals:
-        found = api.volumes(filters={"label": SERVICE_LABEL})["Volumes"] or ()
-        return [(api.remove_volume, volume["Name"]) for volume in found]
-
     remove_all(f"containers on {node.name}", containers)
-    remove_all(f"volumes on {node.name}", volumes)
+    remove_volumes(node, SERVICE_LABEL)
     remove_paths(node)
+
+
+def remove_swarm_resources(api: Any, label: str, kept_ids: Collection[str] = ()) -> None:
+    """Remove the networks, secrets and configs that have the label."""
+    filters = {"label": label}
+
+    def resources() -> Removals:
+        found: Removals = [
+            *((api.remove_network, network["Id"]) for network in api.networks(filters=filters)),
+            *((api.remove_secret, secret["ID"]) for secret in api.secrets(filters=filters)),
+            *((api.remove_config, config["ID"]) for config in api.configs(filters=filters)),
+        ]
+        return [(remove, identifier) for remove, identifier in found if identifier not in kept_ids]
+
+    remove_all("networks, secrets and configs", resources)
+
+
+def remove_volumes(node: Node, label: str, kept_names: Collection[str] = ()) -> None:
+    """Remove a node's volumes that have the label."""
+    api = node.client.api
+
+    def volumes() -> Removals:
+        found = api.volumes(filters={"label": label})["Volumes"] or ()
+        return [(api.remove_volume, volume["Name"]) for volume in found if volume["Name"] not in kept_names]
+
+    remove_all(f"volumes on {node.name}", volumes)
 
 
 def remove_paths(node: Node) -> None:
