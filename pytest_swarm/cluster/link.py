@@ -6,6 +6,7 @@ All of it goes through one relay. That is a container of its own, because faults
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import secrets
 import socket
 import threading
@@ -30,7 +31,17 @@ BROKEN = "the connection to the Docker Engine broke"
 _NODES_MOUNT = "/run/nodes"
 _HEARTBEAT_SECONDS = 1.0
 _SILENCE_SECONDS = 30.0
+_STALL_SECONDS = 3.0
+"""A longer time between two responses to the heartbeat is a stall, and not just a busy machine."""
 _FIRST_READINGS = 3
+
+
+@dataclasses.dataclass(frozen=True)
+class LinkStall:
+    """A period on the engine's clock in which the link stayed open, but no heartbeat got a response."""
+
+    began: float
+    ended: float
 
 
 def volume_mount(owner: Owner, what: str, target: str) -> Any:
@@ -54,13 +65,14 @@ class Link:
     """Connects to the cluster of `owner`, whose nodes need not exist yet. Raises as `Relay` does. The caller closes it.
 
     `interruptions` lists the breaks of the connection and the jumps of the clock. If the link `reconnects`, a break
-    costs only the connections that were open.
+    costs only the connections that were open. `stalls` only delay what the link carries, so they spoil few runs.
     """
 
     def __init__(
         self, host: docker.DockerClient, image: str, owner: Owner, nodes: Sequence[str], *, reconnects: bool = True
     ) -> None:
         self.interruptions: list[str] = []
+        self.stalls: list[LinkStall] = []
         self.clock = EngineClock()
         self._host = host
         self._image = image
@@ -77,6 +89,7 @@ class Link:
             self._listeners = resources.enter_context(contextlib.closing(Listeners(self._carry)))
             for _ in range(_FIRST_READINGS):
                 self._read_clock()
+            self._last_response = time.monotonic()
             resources.enter_context(following(self.clock))
             self._monitor.start()
             self._resources = resources.pop_all()
@@ -97,7 +110,7 @@ class Link:
         return self._relay.read(("routes",))
 
     def check(self) -> bool:
-        """Read the engine's clock, and record any interruption. Return whether the connection works."""
+        """Read the engine's clock, and record any interruption or stall. Return whether the connection works."""
         with self._checking:
             if self._is_broken:
                 return False
@@ -110,6 +123,7 @@ class Link:
                 return False
             if jump:
                 self.interruptions.append(f"the engine's clock jumped by {jump:+.1f} s, or this machine was suspended")
+            self._record_response()
             return True
 
     def wait(self) -> None:
@@ -142,6 +156,14 @@ class Link:
         sent = time.monotonic()
         reading = float(self._relay.read(("time",), _SILENCE_SECONDS))
         return self.clock.correct(sent, reading, time.monotonic())
+
+    def _record_response(self) -> None:
+        received = time.monotonic()
+        silence = received - self._last_response
+        self._last_response = received
+        if silence > _STALL_SECONDS:
+            now = self.clock.now()
+            self.stalls.append(LinkStall(now - silence, now))
 
     def _watch(self) -> None:
         while not self._is_closing.wait(_HEARTBEAT_SECONDS):

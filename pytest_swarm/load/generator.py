@@ -20,7 +20,7 @@ from pytest_swarm.load.first_responses import diagnose, has_success, warm_up_tim
 from pytest_swarm.load.generator_config import END_FILE, STOP_FILE, build_config, builtin_workload, user_workload
 from pytest_swarm.load.launcher import CONFIG_FILE, Launcher
 from pytest_swarm.load.locust_output import exit_reason, user_errors
-from pytest_swarm.load.node_targets import NodeTargets
+from pytest_swarm.load.node_targets import NodeTargets, stale_targets_reason
 from pytest_swarm.load.overload import DECISION_SECONDS, Capacity, Overload, assess
 from pytest_swarm.load.record_reader import RecordReader
 from pytest_swarm.runtime.errors import ExpectedError, SwarmError
@@ -114,6 +114,7 @@ class LoadGenerator:
         self._results = results
         self._is_prepared = is_prepared
         self._url_clients = url_clients
+        self._follows_tasks = isinstance(targets, NodeTargets) and targets.follows_tasks
         self._has_user_file = settings.locustfile is not None
         self._failing_since: float | None = None
         self._is_finished = False
@@ -177,8 +178,10 @@ class LoadGenerator:
         return (self._full_disk() or f"the load generator recorded nothing for {silent:.0f} s") if is_stuck else ""
 
     def interruption(self) -> InvalidRun | None:
-        """Return the error if the connection to the engine has broken, or its clock has jumped, since `start`."""
+        """Return the error if the link to the engine broke, its clock jumped, or a stall may have caused losses."""
         reason = self._launcher.interruption(is_final=True)
+        if not reason and self._follows_tasks:
+            reason = stale_targets_reason(self.reader.records(), self._launcher.stalls())
         return InvalidRun(f"the run is invalid: {reason}; run it again") if reason else None
 
     def measured_until(self) -> Instant:
@@ -252,13 +255,12 @@ class LoadGenerator:
     def _config(self, control: str) -> Config:
         settings = self._settings
         launcher = self._launcher
-        targets = self._targets
         run = (self._run_id, control, launcher.files, launcher.results)
         if settings.locustfile is None:
             return build_config(settings, builtin_workload(settings, self._url_clients), *run)
         path = f"{launcher.user}/{settings.locustfile.name}"
-        follows = isinstance(targets, NodeTargets) and targets.follows_tasks
-        return build_config(settings, user_workload(settings, path, targets.current[0], follows_tasks=follows), *run)
+        workload = user_workload(settings, path, self._targets.current[0], follows_tasks=self._follows_tasks)
+        return build_config(settings, workload, *run)
 
     def _warmed_up(self) -> Done[Exception | None] | NotYet:
         """Return Done(None) after the first responses, or Done(error) if no request will succeed."""

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeGuard
 
 from pytest_swarm.cluster.images.locust import LOCUST_MOUNT
-from pytest_swarm.cluster.link import BROKEN, LOADS_MOUNT, loads_mount
+from pytest_swarm.cluster.link import BROKEN, LOADS_MOUNT, LinkStall, loads_mount
 from pytest_swarm.load.container_files import GENERATOR, archive_of
 from pytest_swarm.runtime.host.engine_client import API_TIMEOUT_SECONDS, engine_errors
 from pytest_swarm.runtime.host.relay.mirror import Mirror
@@ -126,6 +126,10 @@ class ContainerLauncher:
             return BROKEN
         return f"the load's files could not be copied: {one_line(failure)}"
 
+    def stalls(self) -> Sequence[LinkStall]:
+        """Return the periods in which changes of the input files did not reach the generator."""
+        return tuple(self._cluster._link.stalls)
+
     def is_running(self) -> bool:
         """Whether Locust is running and can be observed. Once it has exited, all its results are here."""
         if self.interruption():
@@ -220,6 +224,9 @@ class ProcessLauncher:
 
     def interruption(self, *, is_final: bool = False) -> str:
         return ""
+
+    def stalls(self) -> Sequence[LinkStall]:
+        return ()
 
     def is_running(self) -> bool:
         return self._locust is not None and self._locust.poll() is None

@@ -18,14 +18,18 @@ from pytest_swarm.analysis.load_settings.keywords import TARGET_CHOICES, Targets
 from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings
 from pytest_swarm.analysis.load_settings.url import Destination
 from pytest_swarm.cluster.conditions import is_running
+from pytest_swarm.cluster.link import LinkStall
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.values import unexpected
+from swarm_loadgen.record import LOST_CLASSES, ClientRecord
 
 FILE_NAME = "targets"
 """The file of HOST:PORT targets. It is written atomically, because the load generator reads it at any time."""
+_CATCH_UP_SECONDS = 1.0
+"""How long after a stall the targets may still be stale: the tasks are polled, and the file is copied."""
 
 
 class NodeTargets:
@@ -82,6 +86,22 @@ class NodeTargets:
             if self._path is not None and targets != self.current:
                 write_atomically(self._path, ",".join(targets))
                 self.current = targets
+
+
+def stale_targets_reason(records: Sequence[ClientRecord], stalls: Sequence[LinkStall]) -> str:
+    """Return why the losses of a load that follows the tasks prove nothing, or "".
+
+    During a stall the update goes on, but the load keeps sending to the nodes that its tasks have left.
+    """
+    for stall in stalls:
+        for record in records:
+            sent = record.scheduled + record.lateness
+            if record.request_class in LOST_CLASSES and stall.began <= sent <= stall.ended + _CATCH_UP_SECONDS:
+                return (
+                    "requests failed while the connection to the Docker Engine stalled for "
+                    f"{stall.ended - stall.began:.0f} s, so the load could not follow the tasks"
+                )
+    return ""
 
 
 def require_nodes(cluster: Swarm, names: Sequence[str]) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import signal
 import socket
 import struct
 import subprocess
@@ -34,6 +35,16 @@ class Container:
         """Break the connection, as a network does."""
         with contextlib.suppress(OSError):
             self._engine.shutdown(socket.SHUT_RDWR)
+
+    @contextlib.contextmanager
+    def stalled(self) -> Iterator[None]:
+        """Carry nothing, but keep the connection open."""
+        assert self._process is not None
+        self._process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self._process.send_signal(signal.SIGCONT)
 
     def remove(self, **_: object) -> None:
         self.disconnect()
