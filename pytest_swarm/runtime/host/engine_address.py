@@ -1,4 +1,4 @@
-"""Finds an engine as the Docker CLI does.
+"""Finds an engine as the Docker CLI does, or else as testcontainers does.
 
 A context has its TLS settings; with a URL they come from DOCKER_TLS_VERIFY and DOCKER_CERT_PATH.
 """
@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 _SOCKET = Path("/var/run/docker.sock")
 _UNIX = "unix://"
 _DEFAULT = "default"
+_TESTCONTAINERS_SETTING = "tc.host in ~/.testcontainers.properties"
 
 
 class NoSuchContext(ExpectedError):
@@ -41,10 +42,11 @@ class Context:
 
 @dataclasses.dataclass(frozen=True)
 class EngineAddress:
-    """An engine's API URL, and the Docker context that points to it, if any."""
+    """An engine's API URL, and the Docker context that points to it, if any. Otherwise the user corrects `setting`."""
 
     url: str
     context: str = ""
+    setting: str = "DOCKER_HOST"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -66,7 +68,7 @@ def engine_address(environment: Mapping[str, str] = os.environ) -> EngineAddress
     """Find the engine that hosts the clusters: DOCKER_HOST, DOCKER_CONTEXT, the current context, the default sockets.
 
     Skips a cluster node, as exported by `cluster env`, and a remote current context if there is a local engine.
-    Raises NoSuchContext.
+    If none of these leads to an engine, testcontainers' `tc.host` applies. Raises NoSuchContext.
     """
     host = environment.get("DOCKER_HOST", "")
     if host and not is_node(host):
@@ -75,7 +77,9 @@ def engine_address(environment: Mapping[str, str] = os.environ) -> EngineAddress
     socket = _default_socket(environment)
     local = EngineAddress(f"{_UNIX}{socket}")
     if context == _DEFAULT:
-        return local
+        if environment.get("DOCKER_CONTEXT") or socket.exists():
+            return local
+        return _testcontainers_address() or local
     url = read_context(context, environment).url
     # The current context is often left from a deploy.
     if not url.startswith(_UNIX) and not environment.get("DOCKER_CONTEXT") and socket.exists():
@@ -142,6 +146,19 @@ def current_context(environment: Mapping[str, str]) -> str:
         return str(settings.get("currentContext") or _DEFAULT)
     except (OSError, ValueError, AttributeError):
         return _DEFAULT
+
+
+def _testcontainers_address() -> EngineAddress | None:
+    """Return the engine that the user has configured for testcontainers, if any."""
+    try:
+        # The import loads docker-py and reads the user's settings, so it is left until they matter.
+        from testcontainers.core.config import testcontainers_config
+    except (OSError, ValueError):  # the settings are unreadable or invalid
+        return None
+    url = testcontainers_config.tc_properties_get_tc_host()
+    if not url or is_node(url):
+        return None
+    return EngineAddress(url, setting=_TESTCONTAINERS_SETTING)
 
 
 def _default_socket(environment: Mapping[str, str]) -> Path:

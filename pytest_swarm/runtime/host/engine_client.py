@@ -201,12 +201,14 @@ def _explain(address: EngineAddress, error: DockerUnavailable) -> str:
     url = address.url
     problem = f"cannot connect to the Docker Engine at {url}"
     if url.startswith("ssh://") or not (is_missing or is_refused or _is_denied(causes)):
-        setting = f"the Docker context {address.context}" if address.context else "DOCKER_HOST"
+        setting = f"the Docker context {address.context}" if address.context else address.setting
         return f"{error}; check {setting}, and that the engine is running"
     if _is_denied(causes):
         return f"permission denied for the Docker Engine at {url}: join the docker group and log in again, or use root"
     if address.context:
         return f"{problem} (Docker context {address.context}): start it, or choose another one with docker context use"
+    if address.setting != "DOCKER_HOST":
+        return f"{problem}: start it, or correct {address.setting}"
     if sys.platform != "linux":
         return f"{problem}: start one, such as Docker Desktop or Colima, or correct DOCKER_HOST"
     if is_missing:

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import hashlib
 import json
+import os
+import subprocess
+import sys
 import tempfile
 from pathlib import Path
 
 import pytest
+from testcontainers.core.config import testcontainers_config
 
 from pytest_swarm.runtime.host import engine_address as module
 from pytest_swarm.runtime.host.engine_address import EngineAddress, engine_address, engine_environment
@@ -24,6 +28,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     for variable in ("DOCKER_HOST", "DOCKER_CONTEXT", "DOCKER_CONFIG"):
         monkeypatch.delenv(variable, raising=False)
     monkeypatch.setenv("HOME", str(tmp_path))
+    monkeypatch.setattr(testcontainers_config, "tc_properties", {})
     monkeypatch.setenv("XDG_RUNTIME_DIR", str(tmp_path / "run"))
     for name, url in (("colima", f"unix://{tmp_path}/colima.sock"), ("staging", "ssh://me@127.0.0.1:1")):
         meta = tmp_path / ".docker/contexts/meta" / hashlib.sha256(name.encode()).hexdigest() / "meta.json"
@@ -103,6 +108,52 @@ def test_a_context_without_an_engine_is_named(home: Path) -> None:
         f"cannot connect to the Docker Engine at unix://{home}/colima.sock (Docker context colima): start it, or "
         "choose another one with docker context use"
     )
+
+
+def test_the_engine_of_testcontainers_is_the_last_choice(home: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    configured = f"unix://{home}/tc.sock"
+    default = f"unix://{home}/docker.sock"
+    testcontainers_config.tc_properties["tc.host"] = configured
+    monkeypatch.setattr(module, "_SOCKET", home / "docker.sock")
+    assert engine_address().context == "colima"
+
+    use(home, "")
+    assert engine_environment()["DOCKER_HOST"] == configured
+    assert refusal().endswith("start it, or correct tc.host in ~/.testcontainers.properties")
+    with engine_at(home / "tc.sock") as engine:
+        connect_host().close()
+        assert engine.requests
+
+    assert engine_address({**os.environ, "DOCKER_CONTEXT": "default"}).url == default
+    assert engine_address({**os.environ, "DOCKER_HOST": "tcp://127.0.0.1:1"}).url == "tcp://127.0.0.1:1"
+    (home / "docker.sock").touch()
+    assert engine_address().url == default
+
+
+@pytest.mark.parametrize(
+    ("content", "has_socket", "expected"),
+    [
+        (b"tc.host = tcp://127.0.0.1:1\n", False, "tcp://127.0.0.1:1 True"),
+        (b"tc.host = tcp://127.0.0.1:1\n", True, "unix://HOME/docker.sock False"),
+        (f"tc.host={NODE}\n".encode(), False, "unix://HOME/docker.sock True"),
+        (b"\xff\xfe", False, "unix://HOME/docker.sock False"),
+    ],
+    ids=["used", "not imported beside an engine", "a node", "unreadable"],
+)
+def test_testcontainers_reads_its_own_file(home: Path, content: bytes, has_socket: bool, expected: str) -> None:
+    use(home, "")
+    (home / ".testcontainers.properties").write_bytes(content)
+    if has_socket:
+        (home / "docker.sock").touch()
+    program = (
+        "import pathlib, sys; from pytest_swarm.runtime.host import engine_address as module\n"
+        "module._SOCKET = pathlib.Path.home() / 'docker.sock'\n"
+        "print(module.engine_address().url, 'testcontainers.core.config' in sys.modules)"
+    )
+
+    output = subprocess.check_output([sys.executable, "-X", "utf8", "-c", program], text=True, timeout=60)
+
+    assert output.strip().replace(str(home), "HOME") == expected
 
 
 def test_a_context_that_is_gone_is_named(home: Path) -> None:
