@@ -107,7 +107,7 @@ def _boot_nodes(plan: BootPlan, link: Link, network: Network, progress: Progress
         preparations = [pool.submit(prepare, node) for node in nodes]
         if not plan.is_bare:
             form_swarm(nodes, preparations, plan.managers, pool, progress)
-        joined = ready = prepared = max(each.result() for each in preparations)
+        joined = ready = prepared = max(preparation.result() for preparation in preparations)
         if not plan.is_bare:
             joined = time.monotonic()
             wait_until_ready(nodes[0], len(nodes), plan.managers)
@@ -212,7 +212,8 @@ def form_swarm(
 
     def join(index: int, role: str) -> None:
         started[index].result()
-        node, remotes = nodes[index], [f"{first.address}:{_MANAGEMENT_PORT}"]
+        node = nodes[index]
+        remotes = [f"{first.address}:{_MANAGEMENT_PORT}"]
         node.client.api.join_swarm(remotes, tokens[role], listen_addr=listen, advertise_addr=node.address)
 
     # Each new manager changes the quorum, so managers join one at a time. Workers join in parallel.

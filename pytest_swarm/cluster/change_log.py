@@ -47,7 +47,8 @@ class ChangeLog:
 
     def restore(self, current: Spec, names: Collection[str]) -> Restoration:
         """Restore the named settings to their original values, unless another client has changed them since."""
-        spec, conflicts = current, []
+        spec = current
+        conflicts = []
         for name, original in self._originals.items():
             value = _settings(current)[name]
             if name not in names or value == _settings(original)[name]:
@@ -73,10 +74,11 @@ def _settings(spec: Mapping[str, Any]) -> dict[str, str]:
 def _with_setting(spec: Spec, name: str, original: Spec) -> Spec:
     if name == IMAGE:
         return with_image(spec, pinned_image_of(original))
-    key, config = _POLICY_KEYS[name], original.get("UpdateConfig")
+    key = _POLICY_KEYS[name]
+    config = original.get("UpdateConfig")
     # A service without a policy is updated one task at a time.
     values = {"Parallelism": 1} if config is None else config
-    merged = {each: value for each, value in (spec.get("UpdateConfig") or {}).items() if each != key}
+    merged = {setting: value for setting, value in (spec.get("UpdateConfig") or {}).items() if setting != key}
     result = {**spec, "UpdateConfig": {**merged, key: values[key]} if key in values else merged}
     if update_policy(result) != update_policy(original):
         return result

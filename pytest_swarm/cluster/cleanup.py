@@ -106,7 +106,8 @@ class RunResources:
 
     def reason_to_keep(self, *, is_named: bool, standing: bool) -> str:
         """Return why the resources must be kept, or "". `is_named`: the user named the run; `standing`: used --all."""
-        run, process = self.owner.run, f"process {self.owner.process_id}"
+        run = self.owner.run
+        process = f"process {self.owner.process_id}"
         if self.life is OwnerState.ALIVE:
             return f"{process} uses it"
         if self.is_in_use:
@@ -124,13 +125,18 @@ class RunResources:
 def find_run_resources(client: docker.DockerClient) -> list[RunResources]:
     """Return every run that has resources on the engine or folders on this machine."""
     filters = {"label": LABEL}
-    containers, networks = client.api.containers(all=True, filters=filters), client.api.networks(filters=filters)
-    labels = [each["Labels"] for each in (*containers, *networks, *_volumes(client, filters))]
-    folders = [(Owner.parse(each[LABEL]), Path(each[DIRECTORY_LABEL])) for each in labels if DIRECTORY_LABEL in each]
+    containers = client.api.containers(all=True, filters=filters)
+    networks = client.api.networks(filters=filters)
+    labels = [resource["Labels"] for resource in (*containers, *networks, *_volumes(client, filters))]
+    folders = [
+        (Owner.parse(labelled[LABEL]), Path(labelled[DIRECTORY_LABEL]))
+        for labelled in labels
+        if DIRECTORY_LABEL in labelled
+    ]
     folders += owned_folders()
     used = {owner for owner, folder in folders if is_in_use(folder)}
     persistent = {owner for owner, folder in folders if owner not in used and is_persistent(folder)}
-    owners = {Owner.parse(each[LABEL]) for each in labels} | {owner for owner, _ in folders}
+    owners = {Owner.parse(labelled[LABEL]) for labelled in labels} | {owner for owner, _ in folders}
     runs = [
         RunResources(owner, owner_state(owner), owner in used, owner in persistent)
         for owner in owners
@@ -176,7 +182,8 @@ def main(arguments: list[str] | None = None) -> int:
     """Run `pytest-swarm-cleanup` and return its exit status."""
     parser = argparse.ArgumentParser(prog="pytest-swarm-cleanup", description=DESCRIPTION)
     add_arguments(parser)
-    options, silent = parser.parse_args(arguments), Progress(None)
+    options = parser.parse_args(arguments)
+    silent = Progress(None)
     return run_command(lambda: prune_command(options, silent), silent, "pytest-swarm-cleanup: ")
 
 

@@ -87,7 +87,8 @@ class TaskObserver:
             states = (str(task["Status"]["State"]), str(task["DesiredState"]))
             last = self._latest.get(task["ID"])
             if last is None or (last.state, last.desired) != states:
-                slot, node = int(task.get("Slot") or 0), task.get("NodeID") or ""
+                slot = int(task.get("Slot") or 0)
+                node = task.get("NodeID") or ""
                 self._add(Transition(now, task["ID"], slot, node, *states, unseen_seconds=unseen))
         listed = {task["ID"] for task in tasks}
         for last in tuple(self._latest.values()):
@@ -104,9 +105,9 @@ def replacements(transitions: Sequence[Transition], started: float, finished: fl
 
     A change is seen up to a poll late, when its requests are already lost, so it counts from the previous poll.
     """
-    old_tasks = {each.task for each in transitions if each.time < started}
-    within = [each for each in transitions if started <= each.time <= finished]
-    began = {each.slot: max(started, each.time - each.unseen_seconds) for each in reversed(within)}
-    ended = {each.slot: each.time for each in within}
-    new_tasks = {each.slot: each.task for each in within if each.task not in old_tasks}
+    old_tasks = {change.task for change in transitions if change.time < started}
+    within = [change for change in transitions if started <= change.time <= finished]
+    began = {change.slot: max(started, change.time - change.unseen_seconds) for change in reversed(within)}
+    ended = {change.slot: change.time for change in within}
+    new_tasks = {change.slot: change.task for change in within if change.task not in old_tasks}
     return tuple(Replacement(f"slot {slot}", began[slot], ended[slot], new_tasks[slot]) for slot in sorted(new_tasks))

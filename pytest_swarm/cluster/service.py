@@ -336,7 +336,8 @@ class Service:
 
     def _with_diagnostics(self, reason: str) -> str:
         """Replace the node IDs in a failure message with names, and append the healthcheck output and the log."""
-        health, log = "", []
+        health = ""
+        log = []
         redact = OutputFilter({}, self.cluster.confidential)
         with contextlib.suppress(*engine_errors()):  # the reason is useful without diagnostics
             redact = OutputFilter(self.inspect()["Spec"], self.cluster.confidential)
@@ -362,7 +363,7 @@ def removal_steps(services: Iterable[Service]) -> list[Callable[[], None]]:
     at its message broker.
     """
     services = list(services)
-    return [*(each.request_removal for each in services), *(each.wait_removed for each in services)]
+    return [*(service.request_removal for service in services), *(service.wait_removed for service in services)]
 
 
 @contextlib.contextmanager

@@ -21,7 +21,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeGuard
 
 from pytest_swarm.cluster.images.locust import LOCUST_MOUNT
-from pytest_swarm.cluster.link import BROKEN, LOADS_MOUNT, loads_mount
+from pytest_swarm.cluster.link import BROKEN, LOADS_MOUNT, LinkStall, loads_mount
 from pytest_swarm.load.container_files import GENERATOR, archive_of
 from pytest_swarm.runtime.host.engine_client import API_TIMEOUT_SECONDS, engine_errors
 from pytest_swarm.runtime.host.relay.mirror import Mirror
@@ -126,6 +126,10 @@ class ContainerLauncher:
             return BROKEN
         return f"the load's files could not be copied: {one_line(failure)}"
 
+    def stalls(self) -> Sequence[LinkStall]:
+        """Return the periods in which changes of the input files did not reach the generator."""
+        return tuple(self._cluster._link.stalls)
+
     def is_running(self) -> bool:
         """Whether Locust is running and can be observed. Once it has exited, all its results are here."""
         if self.interruption():
@@ -149,7 +153,7 @@ class ContainerLauncher:
             return
         self._has_stopped = True
         # A container that is still starting would be left behind.
-        wait([each for each in (self._control_start, self._locust_start) if each is not None])
+        wait([start for start in (self._control_start, self._locust_start) if start is not None])
         control = self._threads.submit(self._control.stop)
         with contextlib.ExitStack() as steps:
             steps.callback(control.result)
@@ -221,6 +225,9 @@ class ProcessLauncher:
     def interruption(self, *, is_final: bool = False) -> str:
         return ""
 
+    def stalls(self) -> Sequence[LinkStall]:
+        return ()
+
     def is_running(self) -> bool:
         return self._locust is not None and self._locust.poll() is None
 
@@ -234,7 +241,7 @@ class ProcessLauncher:
         if timeout and self._locust is not None:
             with contextlib.suppress(subprocess.TimeoutExpired):
                 self._locust.wait(timeout)
-        processes = [each for each in (self._locust, self._control) if each is not None]
+        processes = [process for process in (self._locust, self._control) if process is not None]
         for process in processes:
             process.terminate()
         for process in processes:

@@ -23,7 +23,9 @@ _MACHINE = re.compile(r"\s*node\.(?:hostname|id|ip)\s*==\s*(.+?)\s*")
 
 def adapt_networks(configuration: Mapping[str, Any]) -> tuple[tuple[str, ...], list[str]]:
     """Return the external networks that must be created, and notes."""
-    external, changed, detached = [], [], []
+    external = []
+    changed = []
+    detached = []
     for key, network in list((configuration.get("networks") or {}).items()):
         if not network:
             continue
@@ -61,7 +63,8 @@ def adapt_volumes(configuration: Mapping[str, Any]) -> list[str]:
     """Replace remote volumes, and those that need a plugin, with empty local ones."""
     changed = []
     for key, volume in (configuration.get("volumes") or {}).items():
-        driver, kind = str(lookup(volume, "driver") or "local"), str(lookup(volume, "driver_opts.type") or "")
+        driver = str(lookup(volume, "driver") or "local")
+        kind = str(lookup(volume, "driver_opts.type") or "")
         if driver != "local" or kind not in _LOCAL_VOLUME_TYPES:
             changed.append(f"{key} ({kind if driver == 'local' else driver})")
             volume.pop("driver", None)
@@ -71,7 +74,8 @@ def adapt_volumes(configuration: Mapping[str, Any]) -> list[str]:
 
 def adapt_tasks(services: Mapping[str, Any]) -> list[str]:
     """Remove remote log drivers and ulimits, either of which would prevent a task from starting."""
-    changed, limited = [], []
+    changed = []
+    limited = []
     for service, body in services.items():
         if body.pop("ulimits", None):
             limited.append(service)
@@ -86,7 +90,7 @@ def proxy_caveats(services: Mapping[str, Any]) -> list[str]:
     """Warn about a Traefik that uses the Docker provider: only the swarm provider discovers services."""
     notes = []
     for service, body in services.items():
-        arguments = [each for key in ("entrypoint", "command", "environment") for each in body.get(key) or ()]
+        arguments = [argument for key in ("entrypoint", "command", "environment") for argument in body.get(key) or ()]
         settings = " ".join(arguments).lower().replace("_", ".")
         if "traefik" in body["image"] and "providers.docker" in settings and "swarm" not in settings:
             notes.append(
@@ -107,7 +111,8 @@ def colocate_services(
     """
     services = configuration["services"]
     machines: dict[str, str] = {}
-    pinned, spread = [], []
+    pinned = []
+    spread = []
     for members, sources in _sharing_groups(services, folders):
         names = [name for name in services if name in members]
         if len(names) == 1 and (names[0] not in updated or _replicas(services[names[0]]) > 1):
@@ -116,7 +121,9 @@ def colocate_services(
         names = [name for name in names if name not in spread]
         if len(names) > 1 or any(name in updated for name in names):
             machines |= dict.fromkeys(names, f"{VOLUME_PIN}{sources[0].strip('/')}")
-            pinned.append(f"{', '.join(names[:-1])}{' and ' * (len(names) > 1)}{names[-1]} ({', '.join(sources)})")
+            *others, last = names
+            listed = f"{', '.join(others)} and {last}" if others else last
+            pinned.append(f"{listed} ({', '.join(sources)})")
     notes = note("each swarm node has its own volumes, so these are pinned to one node: {}", pinned, "; ")
     return machines, notes + note("{} cannot stay on one node, and may miss data on another node", spread, " and ")
 
@@ -135,11 +142,13 @@ def _sharing_groups(services: Mapping[str, Any], folders: Collection[str]) -> li
                 if not volume.get("read_only"):
                     writable.add(source)
     groups: list[tuple[set[str], list[str]]] = []
-    for source in [each for each in users if each in writable]:
-        members, sources = users[source], [source]
-        for group in [each for each in groups if each[0] & members]:
+    for source in [volume for volume in users if volume in writable]:
+        members = users[source]
+        sources = [source]
+        for group in [candidate for candidate in groups if candidate[0] & members]:
             groups.remove(group)
-            members, sources = members | group[0], group[1] + sources
+            members = members | group[0]
+            sources = group[1] + sources
         groups.append((members, sources))
     return groups
 
@@ -169,7 +178,10 @@ def adapt_placement(
     unreserved = []
     # Engine labels must be set before the engine starts; node labels can be set at any time.
     constraints = {
-        service: [_ENGINE_LABEL.sub("node.labels.", one) for one in lookup(body, "deploy.placement.constraints") or ()]
+        service: [
+            _ENGINE_LABEL.sub("node.labels.", constraint)
+            for constraint in lookup(body, "deploy.placement.constraints") or ()
+        ]
         for service, body in services.items()
     }
     named_by = {
@@ -177,7 +189,8 @@ def adapt_placement(
     }
     shared = {machine_of[service]: named for service, named in named_by.items() if named and service in machine_of}
     for service, body in services.items():
-        named, required = named_by[service], constraints[service]
+        named = named_by[service]
+        required = constraints[service]
         if not named and service in machine_of:
             named = shared.get(machine_of[service], [machine_of[service]])
         if named:
@@ -190,6 +203,8 @@ def adapt_placement(
             body.setdefault("deploy", {}).setdefault("placement", {})["constraints"] = required
         if (lookup(body, "deploy.resources.reservations") or {}).pop("generic_resources", None):
             unreserved.append(service)
-    notes = note("nodes of this cluster stand in for {}", [one for one in machines if one not in machine_of.values()])
+    notes = note(
+        "nodes of this cluster stand in for {}", [machine for machine in machines if machine not in machine_of.values()]
+    )
     notes += note("nodes have no generic resources, so none are reserved for {}", unreserved)
     return tuple(labels), tuple(machines.values()), notes

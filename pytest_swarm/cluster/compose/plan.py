@@ -82,18 +82,21 @@ def plan_stack(
     if not services:
         raise BadStack("; ".join(["the compose file has no services", *merged.notes]))
     images: dict[str, str] = {}
-    builds, other_names, projects = {}, {}, dict.fromkeys([merged.project or name, name])
+    builds = {}
+    other_names = {}
+    projects = dict.fromkeys([merged.project or name, name])
     for service, body in services.items():
         build = body.pop("build", None)
         if "image" not in body and build is None:
             raise BadStack(f"service {service} has neither an image nor a build")
-        names = [f"{each}{mark}{owner_of(service)}" for each in projects for mark in "-_"]
+        names = [f"{project}{mark}{owner_of(service)}" for project in projects for mark in "-_"]
         image = body.get("image") or names[0]
         tag = name_in_nodes(image, {**(previous.images if previous else {}), **images})
         known = None if build is None else build_of(build)
         if previous and known and previous.builds.get(tag, known) != known:
             tag = image = f"{tag}-new"  # one name, built from other sources
-        body["image"], images[tag] = tag, image
+        body["image"] = tag
+        images[tag] = image
         if image == names[0]:
             other_names[tag] = tuple(names[1:])
         if known is not None:
@@ -103,7 +106,7 @@ def plan_stack(
     notes = [*merged.notes, *kept, *notes, *adaptation.adapt_tasks(services), *adaptation.proxy_caveats(services)]
     notes += _publish_on_hosts(services) if publish_mode == "host" else []
     networks, network_notes = adaptation.adapt_networks(configuration)
-    folders = {str(each.path) for each in mounts if each.is_data}
+    folders = {str(mount.path) for mount in mounts if mount.is_data}
     machine_of, volume_notes = adaptation.colocate_services(configuration, folders, updated)
     node_labels, machines, placement_notes = adaptation.adapt_placement(services, machine_of)
     payloads, missing_payloads = _payloads(configuration, given or {})
@@ -112,13 +115,13 @@ def plan_stack(
         configuration,
         images,
         builds,
-        tuple(each.path for each in mounts if each.origin is Origin.COPY),
+        tuple(mount.path for mount in mounts if mount.origin is Origin.COPY),
         payloads,
         networks,
         node_labels,
         (*notes, *network_notes, *volume_notes, *placement_notes),
         other_names,
-        tuple(each for each in mounts if each.origin in (Origin.NODE, Origin.EMPTY_FOLDER, Origin.EMPTY_FILE)),
+        tuple(mount for mount in mounts if mount.origin in (Origin.NODE, Origin.EMPTY_FOLDER, Origin.EMPTY_FILE)),
         tuple(dict.fromkeys([*missing, *missing_payloads])),
         merged.hint,
         machines,
@@ -150,7 +153,8 @@ def tagged(image: str) -> str:
 
 def name_in_nodes(image: str, taken: Mapping[str, str]) -> str:
     """Return the tagged name, made unique if `taken` has that name for another digest of the same repository."""
-    name, digest = tagged(image), image.partition("@")[2]
+    name = tagged(image)
+    digest = image.partition("@")[2]
     if taken.get(name, image).partition("@")[2] == digest:
         return name
     return f"{name}-{digest.rpartition(':')[2][:12] or 'unpinned'}"
@@ -183,7 +187,8 @@ def _publish_on_hosts(services: Mapping[str, Any]) -> list[str]:
 
 def _payloads(configuration: Mapping[str, Any], given: Mapping[str, Path]) -> tuple[tuple[Path, ...], list[str]]:
     """Return the files of secrets and configs, and a message for each unavailable one."""
-    files, missing = [], []
+    files = []
+    missing = []
     for kind in ("secrets", "configs"):
         external = []
         for key, value in (configuration.get(kind) or {}).items():
@@ -215,10 +220,12 @@ def _keep_mounts(configuration: Mapping[str, Any], folder: Path, previous: Stack
 
     On a server, both versions are deployed from one folder, so their relative paths are the same.
     """
-    mounted = {*previous.mounts, *(each.path for each in previous.empty)}
-    kept, changed = set[str](), set[str]()
+    mounted = {*previous.mounts, *(mount.path for mount in previous.empty)}
+    kept = set[str]()
+    changed = set[str]()
     for _, _, entry, key in _bind_mounts(configuration):
-        new, relative = Path(entry[key]), os.path.relpath(entry[key], folder)
+        new = Path(entry[key])
+        relative = os.path.relpath(entry[key], folder)
         if new not in mounted and (old := Path(os.path.normpath(previous.folder / relative))) in mounted:
             is_kept = adds_nothing(new, old)
             entry[key] = str(old if is_kept else new)
@@ -229,7 +236,8 @@ def _keep_mounts(configuration: Mapping[str, Any], folder: Path, previous: Stack
 
 def _mounts(configuration: Mapping[str, Any]) -> tuple[list[Mount], list[str], list[str]]:
     """Return the bind mounts, notes, and a message for each unavailable mount."""
-    notes, missing = adaptation.adapt_volumes(configuration), []
+    notes = adaptation.adapt_volumes(configuration)
+    missing = []
     mounts: dict[Path, Mount] = {}
     for what, body, entry, key in _bind_mounts(configuration):
         source = str(entry[key])
@@ -237,12 +245,12 @@ def _mounts(configuration: Mapping[str, Any]) -> tuple[list[Mount], list[str], l
         if mount.origin is Origin.MISSING:
             missing.append(f"{what}: {mount.problem}")
         elif mount.origin is Origin.NO_DEVICE:
-            body["volumes"] = [each for each in body["volumes"] if each.get("source") != source]
+            body["volumes"] = [volume for volume in body["volumes"] if volume.get("source") != source]
             notes.append(f"{what}: nodes have no {source}, so it is not mounted")
         mounts.setdefault(mount.path, mount)
     if missing:
         missing[-1] += " (a second compose file can mount another one for the test)"
-    created = [str(each.path) for each in mounts.values() if each.origin in (Origin.EMPTY_FOLDER, Origin.EMPTY_FILE)]
+    created = [str(mount.path) for mount in mounts.values() if mount.origin in (Origin.EMPTY_FOLDER, Origin.EMPTY_FILE)]
     notes += note("not on this machine, so created empty on the nodes: {}", created)
     return list(mounts.values()), notes, missing
 

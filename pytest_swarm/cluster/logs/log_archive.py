@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import Any
 
 from pytest_swarm.cluster.logs.log_files import LogSource, RawLog, log_files
-from pytest_swarm.cluster.logs.statement_lines import without_statements
-from pytest_swarm.cluster.logs.task_logs import TIMESTAMP, LogReader
+from pytest_swarm.cluster.logs.log_lines import TIMESTAMP, split_lines, without_statements
+from pytest_swarm.cluster.logs.task_logs import LogReader
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded
@@ -51,7 +51,9 @@ class LogArchive:
     def add(self, logs: Iterable[RawLog]) -> None:
         """A log replaces the earlier one of its source, unless its read failed before it got as far."""
         with self._lock:
-            for log in (each for each in logs if each.source.path not in self._final):
+            for log in logs:
+                if log.source.path in self._final:
+                    continue
                 known = self._logs.get(log.source.path, log)
                 is_behind = log.error and len(log.lines) < len(known.lines)
                 self._logs[log.source.path] = dataclasses.replace(known, error=log.error) if is_behind else log
@@ -64,7 +66,9 @@ class LogArchive:
     def save(self, results: Path, confidential: Collection[str]) -> str:
         """Write `results/logs/SERVICE.log`. Returns why files are missing, or ""."""
         with self._lock:
-            logs, problems, self._problems = list(self._logs.values()), self._problems, []
+            logs = list(self._logs.values())
+            problems = self._problems
+            self._problems = []
         deadline = time.thread_time() + _MASK_SECONDS
         try:
             files = log_files(logs, set(confidential), lambda: time.thread_time() < deadline, self.named)
@@ -77,7 +81,9 @@ class LogArchive:
 
     def clear(self) -> None:
         with self._lock:
-            self._logs, self._final, self._problems = {}, set(), []
+            self._logs = {}
+            self._final = set()
+            self._problems = []
 
 
 def bounded_log(source: LogSource, lines: Sequence[str], *, is_cut: bool = False, error: str = "") -> RawLog:
@@ -92,7 +98,9 @@ def bounded_log(source: LogSource, lines: Sequence[str], *, is_cut: bool = False
 def _read(api: Any, source: LogSource, deadline: float) -> RawLog:
     if (seconds := deadline - time.monotonic()) <= 0:
         return RawLog(source, error=f"the other logs took the {READ_SECONDS:g} s that all have")
-    data, is_cut, error = bytearray(), False, ""
+    data = bytearray()
+    is_cut = False
+    error = ""
     errors: tuple[type[Exception], ...] = engine_errors()
     try:
         for chunk in LogReader(api, source.path, {"timestamps": 1, "tail": _MAX_LINES + 1}, seconds):
@@ -104,9 +112,12 @@ def _read(api: Any, source: LogSource, deadline: float) -> RawLog:
         error = f"it did not end within {READ_SECONDS:g} s"
     except errors as raised:
         error = one_line(raised)
-    lines = [line.rstrip("\r") for line in data.decode(errors="replace").split("\n")]
+    lines = split_lines(data.decode(errors="replace"))
     # Half of a line may have half of a secret, which no mask recognises.
-    lines = lines[is_cut : -1 if error else None]
+    if is_cut:
+        lines = lines[1:]
+    if error:
+        lines = lines[:-1]
     # A manager reports an unreachable node in a line without a timestamp.
     error = error or next((line for line in lines if line and not TIMESTAMP.match(line)), "")
     return bounded_log(source, without_statements(list(filter(TIMESTAMP.match, lines))), is_cut=is_cut, error=error)

@@ -63,14 +63,15 @@ def log_files(
     notes: dict[str, list[str]] = {service: [] for service in specs}
     lines: dict[str, list[tuple[str, str]]] = {service: [] for service in specs}
     for log, kept in zip(logs, masked, strict=True):
-        service, label = log.source.service, named(log.source.label)
+        service = log.source.service
+        label = named(log.source.label)
         if log.is_cut or len(kept) < len(log.lines):
             notes[service].append(f"[cut: only the last {len(kept)} lines of {label} are saved]\n")
         if log.error:
             notes[service].append(f"[incomplete: {label} could not be read: {filters[service](log.error)}]\n")
         lines[service] += [(timestamp, f"{timestamp} {label} | {text}\n") for timestamp, text in reversed(kept)]
     return {
-        service: "".join([*notes[service], *(line for _, line in sorted(lines[service], key=lambda each: each[0]))])
+        service: "".join([*notes[service], *(line for _, line in sorted(lines[service], key=lambda timed: timed[0]))])
         for service in specs
     }
 

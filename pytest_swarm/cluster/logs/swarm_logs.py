@@ -16,7 +16,7 @@ from pytest_swarm.runtime.one_line import one_line
 _MAX_TASKS = 50  # per service
 
 
-class Logged(NamedTuple):
+class LoggedService(NamedTuple):
     """A service in the swarm. For a migration or a copy, `spec` is that of the service that it was made from."""
 
     id: str
@@ -25,7 +25,8 @@ class Logged(NamedTuple):
 
 
 def source_of(task: ApiObject, spec: Mapping[str, Any], role: str = "") -> LogSource:
-    name, stack = spec["Name"], (spec.get("Labels") or {}).get(NAMESPACE_LABEL)
+    name = spec["Name"]
+    stack = (spec.get("Labels") or {}).get(NAMESPACE_LABEL)
     return LogSource(
         service=name.removeprefix(f"{stack}_") if stack else name,
         task=f"{name}.{task.get('Slot') or task['NodeID']}.{task['ID'][:12]}",
@@ -35,12 +36,12 @@ def source_of(task: ApiObject, spec: Mapping[str, Any], role: str = "") -> LogSo
     )
 
 
-def keep_log(swarm: Swarm, service: Logged) -> None:
+def keep_log(swarm: Swarm, service: LoggedService) -> None:
     """Call this before removing a service: its logs are deleted with it."""
     keep_logs(swarm, lambda: [service])
 
 
-def keep_logs(swarm: Swarm, find_services: Callable[[], Iterable[Logged]]) -> None:
+def keep_logs(swarm: Swarm, find_services: Callable[[], Iterable[LoggedService]]) -> None:
     """Read the logs of these services. A failure is recorded in the archive, and never raised."""
     archive = log_archive_of(swarm)
 
@@ -49,8 +50,8 @@ def keep_logs(swarm: Swarm, find_services: Callable[[], Iterable[Logged]]) -> No
             down = {swarm.node_ids().get(node.name) for node in swarm.nodes if node.is_down}
             sources = []
             for service in find_services():
-                tasks = [each for each in swarm.api.tasks(filters={"service": service.id}) if _has_started(each)]
-                tasks.sort(key=lambda each: str(each["CreatedAt"]), reverse=True)
+                tasks = [task for task in swarm.api.tasks(filters={"service": service.id}) if _has_started(task)]
+                tasks.sort(key=lambda task: str(task["CreatedAt"]), reverse=True)
                 for number, task in enumerate(tasks):
                     source = source_of(task, service.spec, service.role)
                     if task["NodeID"] in down:  # the request would hang

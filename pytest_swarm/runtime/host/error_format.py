@@ -9,8 +9,9 @@ from pytest_swarm.runtime.host.engine_client import causes_of
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.runtime.one_line import one_line
 
-_MAX_LENGTH, _HEAD_LENGTH = 500, 150
+_MAX_LENGTH = 500
 """A longer third-party message is shortened in the middle, because the cause is at its end."""
+_HEAD_LENGTH = 150
 
 # A pattern in the message, and the advice for it. The first match wins.
 _ADVICE = {
@@ -38,7 +39,7 @@ def format_error(error: BaseException, *, for_test: bool = False, dialect: Diale
     With `for_test`, an image error names its `swarm_images` key. `dialect` spells the settings in the message.
     """
     if isinstance(error, BaseExceptionGroup):
-        messages = [format_error(each, for_test=for_test, dialect=dialect) for each in error.exceptions]
+        messages = [format_error(inner, for_test=for_test, dialect=dialect) for inner in error.exceptions]
         return "; ".join(dict.fromkeys(messages)) if all(messages) else ""
     if not isinstance(error, _expected()):
         return ""
@@ -52,7 +53,7 @@ def format_error(error: BaseException, *, for_test: bool = False, dialect: Diale
 def advice_for(error: BaseException) -> str:
     """Return advice for an error that the local environment caused, or "" for any other error."""
     if isinstance(error, BaseExceptionGroup):
-        advice = [advice_for(each) for each in error.exceptions]
+        advice = [advice_for(inner) for inner in error.exceptions]
         return advice[0] if all(advice) else ""
     if not isinstance(error, _expected()) or _is_from_other_server(error):
         return ""
@@ -86,7 +87,7 @@ def _describe(error: BaseException, *, for_test: bool, dialect: Dialect = KEYWOR
         return one_line(error)
     if isinstance(error, RequestException | HTTPError):
         *_, cause = causes_of(error)
-        if any(isinstance(each, TimeoutError) for each in causes_of(error)):
+        if any(isinstance(cause, TimeoutError) for cause in causes_of(error)):
             return "the Docker Engine did not respond before the timeout"
         return f"the connection to the Docker Engine broke: {one_line(cause)}"
     if isinstance(error, OSError) and error.strerror:

@@ -14,8 +14,11 @@ import urllib.parse
 from collections.abc import Mapping
 from email.message import Message
 
-SCRIPT, MODULE, STYLE, FRAME = "script", "module", "stylesheet", "frame"
-"""How a page uses an asset. Browsers are lenient about all other uses, such as images."""
+# How a page uses an asset. Browsers are lenient about all other uses, such as images.
+SCRIPT = "script"
+MODULE = "module"
+STYLE = "stylesheet"
+FRAME = "frame"
 
 _DEFAULT_PORTS = {"http": 80, "https": 443}
 _REDIRECTS = (301, 302, 303, 307, 308)
@@ -66,7 +69,7 @@ def redirect_rejection(
     url: str, method: str, status: int, headers: Message, cookie: str, *, use: str | None = None
 ) -> str:
     """Check a redirect. `cookie` is the request's Cookie header; `use` is None for a page."""
-    locations = {each.strip() for each in headers.get_all("Location", [])} if status in _REDIRECTS else set()
+    locations = {location.strip() for location in headers.get_all("Location", [])} if status in _REDIRECTS else set()
     if len(locations) > 1:
         return "redirects to several locations"
     if not any(locations):
@@ -82,7 +85,7 @@ def redirect_rejection(
     is_repeated = method in ("GET", "HEAD") or status in _METHOD_PRESERVING_REDIRECTS
     # With a new cookie, the next request differs and may get another response.
     sent = parse_cookies(cookie)
-    has_new_cookie = any(each.partition("=")[0].strip() not in sent for each in headers.get_all("Set-Cookie", []))
+    has_new_cookie = any(cookie.partition("=")[0].strip() not in sent for cookie in headers.get_all("Set-Cookie", []))
     return "redirects to itself" if is_repeated and not has_new_cookie and _is_same_resource(url, target) else ""
 
 
@@ -109,8 +112,8 @@ def cors_rejection(url: str, method: str, sent: Mapping[str, str], status: int, 
 
 
 def media_type_rejection(use: str, headers: Message, *, is_quirks_mode: bool) -> str:
-    types = [each.partition(";")[0].strip() for each in _split_list(_header(headers, "Content-Type").lower())]
-    media_type = next((each for each in reversed(types) if "/" in each and each != "*/*"), "")
+    types = [value.partition(";")[0].strip() for value in _split_list(_header(headers, "Content-Type").lower())]
+    media_type = next((candidate for candidate in reversed(types) if "/" in candidate and candidate != "*/*"), "")
     is_strict = _split_list(_header(headers, "X-Content-Type-Options").lower())[:1] == ["nosniff"]
     if use == STYLE and media_type != "text/css" and (is_strict or (media_type and not is_quirks_mode)):
         return "is a stylesheet, but its media type is not text/css"
@@ -147,13 +150,14 @@ def _resolve(url: str, location: str) -> str | None:
 def _is_same_resource(url: str, other: str) -> bool:
     if origin_of(url) != origin_of(other):
         return False
-    one, two = urllib.parse.urlsplit(url), urllib.parse.urlsplit(other)
-    return (one.path or "/", one.query) == (two.path or "/", two.query)
+    first = urllib.parse.urlsplit(url)
+    second = urllib.parse.urlsplit(other)
+    return (first.path or "/", first.query) == (second.path or "/", second.query)
 
 
 def _header(headers: Message, name: str) -> str:
-    return ", ".join(each.strip() for each in headers.get_all(name, []))
+    return ", ".join(value.strip() for value in headers.get_all(name, []))
 
 
 def _split_list(header: str) -> list[str]:
-    return [each.strip() for each in header.split(",") if each.strip()]
+    return [item.strip() for item in header.split(",") if item.strip()]

@@ -12,7 +12,9 @@ from typing import Any
 
 from swarm_loadgen.browser_rules import parse_cookies
 
-_MAX_COOKIES, _MAX_COOKIE_BYTES = 180, 4096  # the limits of browsers
+# The limits of browsers.
+_MAX_COOKIES = 180
+_MAX_COOKIE_BYTES = 4096
 _LOOPBACK = re.compile(r"(?:(?:.*\.)?localhost|127\.[0-9.]+|\[::1\])(?::[0-9]+)?", re.IGNORECASE)
 _EXPIRY = re.compile(r";\s*(?:max-age|expires)\s*=[^;]*", re.IGNORECASE)
 _PATH = re.compile(r";\s*path\s*=\s*(/[^;\s]*)", re.IGNORECASE)
@@ -33,7 +35,9 @@ class CookieJar:
     def header(self, path: str, configured: str) -> str:
         """Return the Cookie header for a request. `configured` is the user's header, which starts the session."""
         initial = [
-            each.strip() for each in configured.split(";") if each.partition("=")[0].strip() not in self._superseded
+            cookie.strip()
+            for cookie in configured.split(";")
+            if cookie.partition("=")[0].strip() not in self._superseded
         ]
         return "; ".join(filter(None, [*initial, self._header_from(self._jar, path)]))
 

@@ -145,7 +145,9 @@ class ClientRecord:
 
 TYPES = {"n": "a number", "s": "a string", "l": "a list", "o": "an object"}
 """Booleans are omitted, because some languages return false for a missing value."""
-OPENED, CUT, NOT_OPENED = "opened", "cut", "not-opened"
+OPENED = "opened"
+CUT = "cut"
+NOT_OPENED = "not-opened"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -196,7 +198,7 @@ class Shape:
         """Build a shape from the result of `to_json`. Equal shapes share one instance, to save memory."""
         known = {name: value for name, value in fields.items() if name in cls.__dataclass_fields__}
         return _interned_shape(
-            tuple((name, tuple(each) if isinstance(each, list) else each) for name, each in known.items())
+            tuple((name, tuple(value) if isinstance(value, list) else value) for name, value in known.items())
         )
 
 

@@ -80,7 +80,8 @@ def describe(
 
 def _describe_body(body: Body, is_good: bool, mask: Mask) -> Description:
     media_type = body.content_type.partition(";")[0].strip().lower()
-    is_page, is_json = "html" in media_type, media_type.endswith("json")
+    is_page = "html" in media_type
+    is_json = media_type.endswith("json")
     # Other bodies are read only to verify that they can be decompressed.
     content = body.content() if is_page or is_json or body.encoding else body.start
     if is_page and len(content.data) > limits.MAX_PAGE_BYTES and not content.limit:
@@ -111,7 +112,7 @@ def _describe_json(body: Body, content: Content, is_good: bool, mask: Mask) -> D
     try:
         document = json.loads(body.text(content.data))
         shape, values = json_shape(document, mask)
-        if not is_good or shape.failure or any(each.lower() in patterns.ERROR_MEMBERS for each in shape.keys or ()):
+        if not is_good or shape.failure or any(key.lower() in patterns.ERROR_MEMBERS for key in shape.keys or ()):
             message = error_message(document)
             signs = tuple(sorted(patterns.classify_message(message[:_MAX_MESSAGE_LENGTH])))
             shape = dataclasses.replace(
@@ -142,7 +143,9 @@ def _page_shape(body: Body, content: Content, mask: Mask) -> Shape:
         is_cut_off=content.is_whole and is_cut_off(lower),
         signed_in=offers_sign_out,
         signed_out=offers_sign_in,
-        elements=tuple(each.strip() for each in _ELEMENTS if lower.find(f"<{each}".encode(), 0, _PAGE_SCAN_BYTES) >= 0),
+        elements=tuple(
+            element.strip() for element in _ELEMENTS if lower.find(f"<{element}".encode(), 0, _PAGE_SCAN_BYTES) >= 0
+        ),
         masked_signs=tuple(sorted(hidden)),
     )
 
