@@ -8,41 +8,22 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from http import HTTPStatus
-from typing import NamedTuple
 
 from pytest_swarm.release.skew.core.evidence import Age, Evidence
 from pytest_swarm.release.skew.core.json_fields import Fields, gone, other_values
 from pytest_swarm.release.skew.replay.fields import fields_of
 from pytest_swarm.release.skew.replay.messages import Request, Response
+from pytest_swarm.release.skew.replay.statuses import UNKNOWN_ADDRESS, ResponseStatus
 from pytest_swarm.release.skew.replay.steps import has_password, route_of
-from swarm_loadgen import patterns
 from swarm_loadgen.masking import Mask, printable
 
 _SHOWN_REQUESTS = 3
 _MAX_ROUTE_LENGTH = 120
-UNKNOWN_ADDRESS = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED, HTTPStatus.GONE)
-_SIGNED_OUT = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 
 _Shape = tuple[str, tuple[bool, ...]]
 _Form = tuple[_Shape, frozenset[str]]
 """A route, and the names of the fields that a request sends to it."""
 _Part = tuple[_Form, str, str]
-
-
-class Result(NamedTuple):
-    status: int
-    leads_to_login: bool
-
-    @property
-    def is_server_error(self) -> bool:
-        return not 0 < self.status < HTTPStatus.INTERNAL_SERVER_ERROR
-
-    @property
-    def is_good(self) -> bool:
-        return 0 < self.status < HTTPStatus.BAD_REQUEST and not self.leads_to_login
-
-    def __str__(self) -> str:
-        return f"{self.status or 'no response'}{' to the login' * self.leads_to_login}"
 
 
 @dataclasses.dataclass(frozen=True, eq=False, repr=False)
@@ -66,9 +47,8 @@ class Served:
         return route_of(self.request, Mask())
 
     @functools.cached_property
-    def result(self) -> Result:
-        location = self.response.header("location") if self.response.status // 100 == 3 else ""
-        return Result(self.response.status, patterns.LOGIN in patterns.classify_location(location))
+    def result(self) -> ResponseStatus:
+        return ResponseStatus.of(self.response)
 
     def name(self, mask: Mask) -> str:
         return f"{self.request.method} {printable(route_of(self.request, mask))[:_MAX_ROUTE_LENGTH]}"
@@ -93,12 +73,12 @@ class Usual:
 
     def _start(self) -> None:
         self._names: dict[tuple[str, str], str] = {}
-        self.results: dict[str, set[Result]] = {}
+        self.results: dict[str, set[ResponseStatus]] = {}
         self.queries: set[str] = set()
         """The routes that are GraphQL queries."""
         self._shapes: set[_Shape] = set()
         self._served: set[tuple[Age, _Shape]] = set()
-        self._accepted: dict[tuple[Age, _Form], set[Result]] = defaultdict(set)
+        self._accepted: dict[tuple[Age, _Form], set[ResponseStatus]] = defaultdict(set)
         self._accepted_parts: dict[Age, set[_Part]] = defaultdict(set)
         self._returned: dict[tuple[Age, str], set[Fields]] = defaultdict(set)
         control, self._control = self._control, []
@@ -129,7 +109,7 @@ class Usual:
     def note_served(self, run: Iterable[Served]) -> None:
         """Remember what each version has accepted and returned."""
         for each in run:
-            if each.result.status not in UNKNOWN_ADDRESS:
+            if each.result.code not in UNKNOWN_ADDRESS:
                 self._served.add((each.age, self._shape_of(each)))
             if each.result.is_good:
                 self._accepted_parts[each.age] |= self.parts_of([each])
@@ -154,7 +134,7 @@ class Usual:
     def has_accepted(self, age: Age, test: str, served: Served) -> bool:
         return self.constants_of(test, [served]) <= self._accepted_parts[age]
 
-    def kind_of(self, served: Served) -> tuple[_Form, Result]:
+    def kind_of(self, served: Served) -> tuple[_Form, ResponseStatus]:
         return self._form_of(served), served.result
 
     def _form_of(self, served: Served) -> _Form:
@@ -205,14 +185,11 @@ class Usual:
         return sorted(found, key=lambda each: each.response.started)
 
     def _is_setback(self, now: Served, before: Served) -> bool:
-        """A form that redirects when it is accepted is shown again when it is not."""
-        is_shown_again = now.request.is_write and before.response.redirect and now.result.status == HTTPStatus.OK
-        if is_shown_again:
-            same = (
-                one for (age, form), one in self._accepted.items() if (age, form[0]) == (now.age, self._shape_of(now))
-            )
-            return any(before.result in each for each in same)
-        return before.result.is_good and not now.result.is_good
+        """A version may no longer redirect after a write on purpose, so it must have done that once."""
+        shape = self._shape_of(now)
+        own = (results for (age, form), results in self._accepted.items() if (age, form[0]) == (now.age, shape))
+        is_form = now.request.is_write and any(before.result in results for results in own)
+        return now.result.fails_after(before.result, is_form=is_form)
 
     def surplus_errors(self, run: Sequence[Served], control: Sequence[Served]) -> Callable[[Served], bool]:
         """Return a test for the errors that a run has more often than its control, on routes that succeeded there."""
@@ -220,7 +197,7 @@ class Usual:
         working = {self.name_of(each) for each in control if each.result.is_good}
         return lambda served: self.name_of(served) in working and (self.name_of(served), served.result) in surplus
 
-    def _errors_in(self, run: Sequence[Served]) -> Counter[tuple[str, Result]]:
+    def _errors_in(self, run: Sequence[Served]) -> Counter[tuple[str, ResponseStatus]]:
         return Counter((self.name_of(each), each.result) for each in run if not each.result.is_good)
 
     def has_failed(self, served: Served) -> bool:
@@ -228,11 +205,12 @@ class Usual:
 
         A new page may try an optional address that the old version lacks, so only a known route fails by a rejection.
         """
-        usual, result = self.results.get(self.name_of(served), set()), served.result
-        if result.is_server_error:
-            return not self.has_errors(self.name_of(served))
-        is_rejected = not result.is_good and result.status != HTTPStatus.TOO_MANY_REQUESTS
-        return is_rejected and self._shape_of(served) in self._shapes and all(each.is_good for each in usual)
+        name = self.name_of(served)
+        if served.result.is_server_error:
+            return not self.has_errors(name)
+        if served.result.code == HTTPStatus.TOO_MANY_REQUESTS or self._shape_of(served) not in self._shapes:
+            return False
+        return all(map(served.result.fails_after, self.results[name]))
 
     def evidence(self, served: Sequence[Served], failed: Served | None, mask: Mask) -> Evidence:
         """Explain a failure by the requests up to the `failed` one, or else by the last ones."""
@@ -248,12 +226,12 @@ class Usual:
             message=failed.response.error or f"returns {failed.result}{instead}",
             requests=requests,
             age=failed.age,
-            status=failed.result.status,
+            status=failed.result.code,
             after="" if write.age is failed.age else self.name_of(write),
-            is_unknown_address=failed.result.status in UNKNOWN_ADDRESS
+            is_unknown_address=failed.result.code in UNKNOWN_ADDRESS
             and self._served.isdisjoint([(Age.OLD, shape), (failed.age, shape)]),
             is_foreign=self._is_foreign(failed),
-            is_signed_out=failed.result.leads_to_login or failed.result.status in _SIGNED_OUT,
+            is_signed_out=failed.result.is_signed_out,
             is_login=has_password(failed.request),
         )
 
@@ -265,7 +243,7 @@ class Usual:
         return bool(own) and names not in own
 
 
-def _template(served: Served, words: Collection[str]) -> tuple[str, str, Result]:
+def _template(served: Served, words: Collection[str]) -> tuple[str, str, ResponseStatus]:
     path, *rest = re.split(r"([? ])", served.route, maxsplit=1)
     known = "/".join(word if word in words else "*" for word in path.split("/"))
     return served.request.method, "".join([known, *rest]), served.result

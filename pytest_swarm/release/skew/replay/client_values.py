@@ -11,7 +11,7 @@ from pytest_swarm.release.skew.replay.bindings import MARKER, UUID
 from pytest_swarm.release.skew.replay.destructive import words
 from pytest_swarm.release.skew.replay.fields import Field, fields_of
 from pytest_swarm.release.skew.replay.messages import Request, Response
-from swarm_loadgen import patterns
+from pytest_swarm.release.skew.replay.statuses import is_login
 from swarm_loadgen.masking import is_secret_name
 
 _UNIQUE_FIELD = re.compile(r"name|title|slug|e-?mail|login|label|sku|^(?:id|uuid|key|code|user|tag)$", re.IGNORECASE)
@@ -88,7 +88,7 @@ def _creates(step: _Exchange) -> bool:
     operation = words(request.path, request.operation)
     if _SIGN_UP.search(operation):
         return True
-    if patterns.LOGIN in patterns.classify_location(operation.replace(" ", "-")) or _SESSION.search(operation):
+    if is_login(operation.replace(" ", "-")) or _SESSION.search(operation):
         return False
     return step.response.status == HTTPStatus.CREATED or (
         request.method == "POST" and bool(_CREATION.search(operation))

@@ -14,6 +14,7 @@ from pytest_swarm.analysis.differences import Code, ResponseBaseline, difference
 from pytest_swarm.release.skew.replay.bindings import MARKER
 from pytest_swarm.release.skew.replay.messages import Response
 from pytest_swarm.release.skew.replay.operations import failed_calls
+from pytest_swarm.release.skew.replay.statuses import ResponseStatus, is_login
 from pytest_swarm.release.skew.replay.steps import ASSET_TYPE, Step, has_credentials
 from swarm_loadgen import patterns
 from swarm_loadgen.content import Body
@@ -86,7 +87,13 @@ def judge(
     was_asset = ASSET_TYPE.match((expected[0].shape or Shape()).media_type)
     is_fallback = was_asset and response.status == HTTPStatus.OK and response.media_type == "text/html"
     looks_failed = (found.error or is_fallback) and not status_only
-    if looks_failed or _is_rejection(record.status or 0, expected[0].status or 0, is_write=is_write):
+    # A redirect to the login is one of the errors above, so `status_only` ignores it.
+    now = ResponseStatus(record.status or 0)
+    if (
+        looks_failed
+        or now.is_server_error
+        or now.fails_after(ResponseStatus(expected[0].status or 0), is_form=is_write)
+    ):
         # Login forms report their limit with status 200 or 403. One version may reach it before the other.
         if response.status < 500 and patterns.RATE_LIMIT.search(response.body.decode("latin-1")):
             return Judgement(Outcome.SKIPPED, "is rate-limited")
@@ -121,9 +128,7 @@ def without_reference(step: Step, response: Response, failed: Judgement, *, has_
 
 
 def redirect_of(response: Response) -> str:
-    return (
-        response.header("location") if HTTPStatus.MULTIPLE_CHOICES <= response.status < HTTPStatus.BAD_REQUEST else ""
-    )
+    return response.header("location") if response.status // 100 == 3 else ""
 
 
 def redirects_elsewhere(response: Response, expected: Sequence[ClientRecord], mask: Mask) -> bool:
@@ -136,16 +141,5 @@ def redirects_elsewhere(response: Response, expected: Sequence[ClientRecord], ma
 def asks_for_login(record: ClientRecord) -> bool:
     """Whether the response refuses an anonymous client."""
     shape = record.shape or Shape()
-    is_refused = record.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
-    return is_refused or is_login(shape.location) or (shape.asks_to_log_in and not shape.signed_in)
-
-
-def is_login(path: str) -> bool:
-    return patterns.LOGIN in patterns.classify_location(path)
-
-
-def _is_rejection(status: int, before: int, *, is_write: bool) -> bool:
-    if status >= HTTPStatus.INTERNAL_SERVER_ERROR or status >= HTTPStatus.BAD_REQUEST > before:
-        return True
-    # A form redirects when it is accepted, and is shown again when it is not.
-    return is_write and status == HTTPStatus.OK and before in (HTTPStatus.FOUND, HTTPStatus.SEE_OTHER)
+    status = ResponseStatus(record.status or 0, is_login(shape.location))
+    return status.is_signed_out or (shape.asks_to_log_in and not shape.signed_in)

@@ -6,10 +6,11 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from pytest_swarm.analysis.audits.combinations import Combination, Outcome, worst
 from pytest_swarm.analysis.audits.replay import ExcludedRoute, Notice, ReplayCode, RouteResult
-from pytest_swarm.release.skew.replay.comparison import asks_for_login, is_login, record_of
+from pytest_swarm.release.skew.replay.comparison import asks_for_login, record_of
 from pytest_swarm.release.skew.replay.control import Control
 from pytest_swarm.release.skew.replay.messages import Response
 from pytest_swarm.release.skew.replay.replayer import Attempt, Send
+from pytest_swarm.release.skew.replay.statuses import is_login
 from pytest_swarm.release.skew.replay.steps import Step, secrets_of
 from swarm_loadgen.masking import Mask, request_values
 

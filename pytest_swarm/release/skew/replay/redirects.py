@@ -12,11 +12,12 @@ from urllib.parse import urljoin, urlsplit
 
 from pytest_swarm.analysis.audits.replay import Outcome
 from pytest_swarm.release.skew.replay.addresses import LOCATION, Label, Source, addresses_in, place_of, sources_of
-from pytest_swarm.release.skew.replay.comparison import Judgement, is_login, redirect_of
+from pytest_swarm.release.skew.replay.comparison import Judgement, redirect_of
 from pytest_swarm.release.skew.replay.destructive import is_destructive
 from pytest_swarm.release.skew.replay.explorer import Scope
 from pytest_swarm.release.skew.replay.messages import Request, Response
 from pytest_swarm.release.skew.replay.selectors import route_query
+from pytest_swarm.release.skew.replay.statuses import is_login
 from pytest_swarm.release.skew.replay.steps import Step
 from swarm_loadgen.markup import tags_of
 

@@ -29,6 +29,7 @@ from pytest_swarm.release.skew.replay.markers import fresh
 from pytest_swarm.release.skew.replay.messages import Request, Response
 from pytest_swarm.release.skew.replay.new_fields import Forms, with_fields
 from pytest_swarm.release.skew.replay.redirects import Pages
+from pytest_swarm.release.skew.replay.statuses import UNKNOWN_ADDRESS
 from pytest_swarm.release.skew.replay.steps import Step
 from pytest_swarm.release.skew.replay.values import Ownership, Values, compare, values_of
 from swarm_loadgen.masking import Mask
@@ -40,7 +41,6 @@ MAX_PASS_SECONDS = 120.0
 _VALUE_CONFIRMATIONS = 2
 _REFUSALS = (HTTPStatus.FOUND, HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN, HTTPStatus.UNPROCESSABLE_ENTITY)
 """How frameworks reject a stale session or CSRF token."""
-_UNKNOWN = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED, HTTPStatus.GONE)
 
 T = TypeVar("T")
 Send = Callable[[Request], Response]
@@ -290,7 +290,7 @@ class Replayer:
 
 
 def _lacks(response: Response) -> bool:
-    return response.status in _UNKNOWN or response.status >= HTTPStatus.INTERNAL_SERVER_ERROR
+    return response.status in UNKNOWN_ADDRESS or response.status >= HTTPStatus.INTERNAL_SERVER_ERROR
 
 
 def in_time(items: Iterable[T], seconds: float = MAX_PASS_SECONDS) -> Iterator[T]:

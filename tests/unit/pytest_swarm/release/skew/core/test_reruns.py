@@ -310,3 +310,18 @@ def test_one_entry_accepts_a_failed_restart(check: Callable[..., Audits]) -> Non
     assert problem.accept == ('accept.restart.version."old" = ""',)
     assert not any(accepted.metrics().values())
     assert conclusion_of(audited(accepted)).safety == {"rollout": "safe", "rollback": "risk accepted"}
+
+
+@pytest.mark.parametrize("method", Method)
+@pytest.mark.parametrize(("status", "header"), [(302, "Location"), (200, "HX-Redirect")])
+def test_a_redirect_to_the_login_fails_either_method(check: Callable, method: Method, status: int, header: str) -> None:
+    class SigningOut(notebook.Task):
+        def read(self, path: str) -> Reply:
+            return (status, {header: "/login"}, "") if self.version == 2 and path != "/" else super().read(path)
+
+    def reads_without_asserting(base_url: str) -> bool:
+        return bool(send(base_url, "GET", send(base_url, "POST", "/notes")[0]))
+
+    audits = check("", reads_without_asserting, task=SigningOut, method=method, combinations=(Combination.NEW,))
+
+    assert [failure.route for failure in audits.replay.failures] == ["/notes/*"]
