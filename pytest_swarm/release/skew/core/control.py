@@ -14,7 +14,6 @@ from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.release.skew.core.backend import CopyFailed
 from pytest_swarm.release.skew.core.evidence import Age
 from pytest_swarm.release.skew.core.intent import Intent
-from pytest_swarm.release.skew.core.json_fields import fields_in
 from pytest_swarm.release.skew.core.leftovers import Leftovers
 from pytest_swarm.release.skew.core.logged_errors import logged_errors
 from pytest_swarm.release.skew.core.method_choice import why_also_replay, why_not_rerun
@@ -31,6 +30,7 @@ from pytest_swarm.release.skew.replay import as_load, asset_check
 from pytest_swarm.release.skew.replay.comparison import Judgement
 from pytest_swarm.release.skew.replay.control import MAX_STEP_SECONDS
 from pytest_swarm.release.skew.replay.destructive import deleted_path, is_destructive
+from pytest_swarm.release.skew.replay.json_fields import fields_in
 from pytest_swarm.release.skew.replay.matrix import notice
 from pytest_swarm.release.skew.replay.messages import Request
 from pytest_swarm.release.skew.replay.proxy import serving

@@ -8,10 +8,10 @@ from collections.abc import Callable, Sequence
 
 from pytest_swarm.analysis.audits.combinations import Combination
 from pytest_swarm.release.skew.core.evidence import Age
-from pytest_swarm.release.skew.core.json_fields import fields_in
 from pytest_swarm.release.skew.core.stages import Pair
 from pytest_swarm.release.skew.core.traffic import Served
 from pytest_swarm.release.skew.replay.destructive import is_destructive
+from pytest_swarm.release.skew.replay.json_fields import fields_in
 from pytest_swarm.release.skew.replay.messages import Request, Response
 from pytest_swarm.release.skew.replay.recording import MAX_EXCHANGES
 from pytest_swarm.release.skew.replay.steps import is_asset

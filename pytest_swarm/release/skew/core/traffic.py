@@ -10,8 +10,8 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from http import HTTPStatus
 
 from pytest_swarm.release.skew.core.evidence import Age, Evidence
-from pytest_swarm.release.skew.core.json_fields import Fields, gone, other_values
 from pytest_swarm.release.skew.replay.fields import fields_of
+from pytest_swarm.release.skew.replay.json_fields import Fields, gone, objects_in
 from pytest_swarm.release.skew.replay.messages import Request, Response
 from pytest_swarm.release.skew.replay.statuses import UNKNOWN_ADDRESS, ResponseStatus
 from pytest_swarm.release.skew.replay.steps import has_password, route_of
@@ -38,8 +38,12 @@ class Served:
     @functools.cached_property
     def sent(self) -> frozenset[tuple[str, str]]:
         """The names and values of the request's fields."""
-        texts = (each[:2] for each in fields_of(self.request) if not each.is_in_path)
-        return frozenset([*texts, *other_values(self.request.json())])
+        sent = {(field.name, field.value) for field in fields_of(self.request) if not field.is_in_path}
+        for _, members in objects_in(self.request.json()):  # `fields_of` has only what a replay may replace
+            sent |= {
+                (name, repr(value)) for name, value in members.items() if not value or type(value) in (bool, float)
+            }
+        return frozenset(sent)
 
     @functools.cached_property
     def route(self) -> str:

@@ -10,6 +10,7 @@ from typing import Any
 
 from pytest_swarm.analysis.differences import quote_keys
 from pytest_swarm.release.skew.replay.destructive import phrases, words
+from pytest_swarm.release.skew.replay.json_fields import Path, objects_in
 from pytest_swarm.release.skew.replay.messages import Response
 from swarm_loadgen.ids import is_id
 from swarm_loadgen.masking import Mask
@@ -29,8 +30,6 @@ _MAY_CHANGE = phrases(
     r"|pending|queued|running|progress|process(?:ed|ing)|ready|done|completed?|finished|sent|synced|indexed|attempts"
 )
 """These describe the release, other rows, or how far a background job has come."""
-
-Path = tuple[str, ...]
 
 
 @dataclasses.dataclass(frozen=True, repr=False)
@@ -126,17 +125,7 @@ def _name(path: Path, mask: Mask) -> str:
 
 def _objects_of(response: Response) -> Iterator[tuple[Path, dict[str, Any]]]:
     count = 0
-    for path, members in _objects(response.document, (), _MAX_DEPTH):
+    for path, members in objects_in(response.document, _MAX_DEPTH, _MAX_ITEMS):
         if (count := count + len(members)) > _MAX_MEMBERS:
             return
         yield path, members
-
-
-def _objects(value: Any, path: Path, depth: int) -> Iterator[tuple[Path, dict[str, Any]]]:
-    if isinstance(value, dict) and depth:
-        yield path, value
-        for name, each in value.items():
-            yield from _objects(each, (*path, name), depth - 1)
-    elif isinstance(value, list) and depth:
-        for each in value[:_MAX_ITEMS]:
-            yield from _objects(each, path, depth - 1)

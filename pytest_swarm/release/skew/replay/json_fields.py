@@ -1,0 +1,45 @@
+"""Walks JSON documents, lists their fields, and finds those that the new version no longer returns. Pure."""
+
+from __future__ import annotations
+
+import itertools
+from collections.abc import Collection, Iterator
+from typing import Any
+
+_MAX_DEPTH, _MAX_ITEMS, _MAX_FIELDS = 5, 3, 300
+
+Path = tuple[str, ...]
+Fields = frozenset[Path]
+
+
+def objects_in(
+    value: object, depth: int = _MAX_DEPTH, items: int = _MAX_ITEMS, path: Path = ()
+) -> Iterator[tuple[Path, dict[str, Any]]]:
+    """Yield each object before those inside it. The first `items` of a list share its path."""
+    if depth and isinstance(value, dict):
+        yield path, value
+        for name, member in value.items():
+            yield from objects_in(member, depth - 1, items, (*path, name))
+    elif depth and isinstance(value, list):
+        for item in value[:items]:
+            yield from objects_in(item, depth - 1, items, path)
+
+
+def fields_in(document: object) -> Fields:
+    paths = ((*path, name) for path, members in objects_in(document) for name in members)
+    return frozenset(itertools.islice(paths, _MAX_FIELDS))
+
+
+def gone(old: Collection[Fields], new: Collection[Fields]) -> list[str]:
+    """Return the fields that an object had in every old response, and has in no new one."""
+    if any(len(each) == _MAX_FIELDS for each in new):
+        return []
+    kept = frozenset().union(*new)
+    parents = {each[:-1] for each in kept}
+    lost = (each for each in frozenset().union(*old) - kept if each[:-1] in parents)
+    constant = (
+        path
+        for path in lost
+        if all(path in fields for fields in old if any(sibling[:-1] == path[:-1] for sibling in fields))
+    )
+    return sorted(map(".".join, constant))
