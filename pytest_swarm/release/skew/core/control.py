@@ -228,7 +228,7 @@ def _replayer(recorder: Recorder, stages: Stages) -> tuple[Replayer, list[Notice
     exchanges = [each for each in recorded if recorder.scope.allow_writes or not each[0].is_write]
     if not recorded:
         raise NothingRecorded("no request was recorded: send requests to the recording's base URL")
-    secrets = secrets_of(recorded)
+    secrets = secrets_of(*(request for request, _ in recorded))
     stages.backend.confidential.update(secrets)
     steps, beyond = steps_of(exchanges)
     limits += [f"{beyond} routes beyond the first {MAX_ROUTES} were not replayed"] * bool(beyond)

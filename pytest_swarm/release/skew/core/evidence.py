@@ -57,6 +57,8 @@ class Evidence:
     tests: frozenset[str] = frozenset()
     """The tests that were running, if that is known."""
     is_sql: bool = False
+    may_be_handled: bool = False
+    """Whether it is an error in the database's log from which the application may have recovered."""
     is_certain: bool = False
     """Whether chance cannot explain it, so that it counts without recurring."""
 
@@ -64,12 +66,6 @@ class Evidence:
     def is_rejection(self) -> bool:
         """Whether the failure is a response other than a server error."""
         return 0 < (self.status or 0) < 500
-
-    @property
-    def may_be_handled(self) -> bool:
-        """Whether it is an error in the database's log from which the application may have recovered."""
-        # This one shows a wrong schema if it recurs, but a race can cause it, too.
-        return self.is_sql and not self.is_certain and "violates not-null constraint" not in self.exception
 
 
 Symptoms = Mapping[Symptom, Evidence]

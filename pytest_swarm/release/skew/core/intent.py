@@ -76,15 +76,11 @@ class Intent:
             for each in examination.setbacks(name)[:1]:
                 kept.setdefault(Symptom(Kind.ROUTE, reference.usual.name_of(each)), examination.of_request(each))
         kept = self._without_consequences(kept, trial)
-        if (
-            outdated
-            and (later := self._after_outdated(trial) & failing - set(outdated))
-            and reference.trials.can_select
-        ):
+        later = self._after_outdated(trial) & failing - set(outdated)
+        if outdated and later and reference.trials.can_select:
             # The rows that an outdated test left behind may have failed them.
-            passed = reference.trials.run(combination, pair, set(trial.cases) - self.outdated.keys()).having(
-                Outcome.PASSED
-            )
+            others = set(trial.cases) - self.outdated.keys()
+            passed = reference.trials.run(combination, pair, others).having(Outcome.PASSED)
             kept = {each: one for each, one in kept.items() if not (one.tests and one.tests <= later & passed)}
         remaining = [each for each in outdated if each in self.on_new.cases and not examination.setbacks(each)]
         if remaining and combination is not Combination.NEW:
@@ -128,7 +124,10 @@ class Intent:
         # Later, mixed versions may have damaged the data since the new forms passed.
         intended = removed | (self.on_new.having(Outcome.PASSED) if combination is Combination.NEW else set())
         if unsure := (names - intended) & self.on_new.cases.keys():
-            intended |= self._new_forms(Combination.NEW, pair, unsure).having(Outcome.PASSED)
+            new_forms = self.trials.run_in_context(
+                Combination.NEW, pair, unsure, lambda run: run.having(Outcome.FAILED), with_logs=True
+            )
+            intended |= new_forms.having(Outcome.PASSED)
         # A suite may also skip itself when the site is down, but then it does so in both forms.
         names &= intended | (self.on_new.having(Outcome.SKIPPED) & alone.having(Outcome.FAILED))
         if names - removed and old.can_select:  # a test may be flaky, or need the others
@@ -146,15 +145,6 @@ class Intent:
         last = next(reversed(new.cases))
         reached = names[: names.index(last)] if last in failed else names
         return set(reached) - new.cases.keys()
-
-    def _new_forms(self, routing: Combination, pair: Pair, names: Collection[str]) -> Trial:
-        """A selected test that fails may only need the others."""
-        trial = self.trials.run(routing, pair, names, with_logs=True)
-        if trial.only is None or not (failed := trial.having(Outcome.FAILED)):
-            return trial
-        whole = self.trials.run(routing, pair, with_logs=True)
-        self.trials.is_ordered = bool(failed & whole.having(Outcome.PASSED))
-        return whole
 
     def _other_failures(
         self, combination: Combination, pair: Pair, old: Trial, found: Symptoms, names: Collection[str]

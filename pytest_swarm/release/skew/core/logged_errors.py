@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import functools
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 
 from pytest_swarm.analysis.audits.combinations import Combination
 from pytest_swarm.analysis.exceptions import errors_in, relevant_line, shortened
@@ -24,6 +24,8 @@ _SCHEMA_MISMATCH = re.compile(
     re.IGNORECASE,
 )
 """A statement that does not fit the schema. Unlike a deadlock or a duplicate key, that never happens by chance."""
+_MISSING_VALUE = "violates not-null constraint"
+"""This shows a wrong schema if it recurs, but a race can cause it, too."""
 _STALE_STATEMENT = "cached plan must not change"
 
 Redact = Callable[[str], str]
@@ -41,29 +43,35 @@ def shows_wrong_schema(line: str) -> bool:
 
 def with_effects(found: Symptoms, layout: Layout) -> Symptoms:
     """A stale statement fails once for each connection, so it need not recur if a request or a job failed with it."""
-    stale = {each: one for each, one in found.items() if each.kind is Kind.LOG and _STALE_STATEMENT in one.exception}
+    stale = {symptom for symptom in found if symptom.kind is Kind.LOG and _STALE_STATEMENT in found[symptom].exception}
     has_failed = any(
         one.service in layout.workers if each in stale else one.status is not None and not one.is_rejection
         for each, one in found.items()
     )
-    return {**found, **{each: dataclasses.replace(one, is_certain=has_failed) for each, one in stale.items()}}
+    certain = {symptom: dataclasses.replace(found[symptom], is_certain=True, may_be_handled=False) for symptom in stale}
+    return {**found, **certain} if has_failed else found
 
 
 def logged_errors(lines: Iterable[LogLine], redact: Redact = str) -> Symptoms:
     """Return the distinct errors. Repetitions with other times and ids are one error."""
     found: dict[Symptom, Evidence] = {}
-    for log in _by_source(lines):
+    logs: dict[tuple[str, bool | None], list[LogLine]] = {}
+    for line in lines:
+        logs.setdefault((line.service, line.is_new), []).append(line)
+    for log in logs.values():
         source = log[0]
         for text in errors_in([each.text for each in log]):
             symptom = Symptom(Kind.LOG, f"{source.service}: {without_ids(_VARYING.sub(' ', text)).split()}")
             # If both versions log it, the old one's counts: the new one's may be excused.
             is_known = symptom in found and (found[symptom].age is Age.OLD or source.is_new is not False)
             if not is_known and len(found) < _MAX_ERRORS:
+                is_sql = text.startswith("ERROR:")
                 found[symptom] = Evidence(
                     exception=shortened(text, _redacting(log, redact)),
                     age=_age_of(source),
                     service=source.service,
-                    is_sql=text.startswith("ERROR:"),
+                    is_sql=is_sql,
+                    may_be_handled=is_sql and not shows_wrong_schema(text) and _MISSING_VALUE not in text,
                     is_certain=shows_wrong_schema(text),
                 )
     return found
@@ -86,11 +94,6 @@ def _redacting(lines: Iterable[LogLine], redact: Redact) -> Redact:
 
 
 def _age_of(line: LogLine) -> Age | None:
-    return None if line.is_new is None else Age.NEW if line.is_new else Age.OLD
-
-
-def _by_source(lines: Iterable[LogLine]) -> Iterator[list[LogLine]]:
-    logs: dict[tuple[str, bool | None], list[LogLine]] = {}
-    for each in lines:
-        logs.setdefault((each.service, each.is_new), []).append(each)
-    return iter(logs.values())
+    if line.is_new is None:
+        return None
+    return Age.NEW if line.is_new else Age.OLD

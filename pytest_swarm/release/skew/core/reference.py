@@ -104,14 +104,11 @@ class Reference:
         return split | (self.on_second_task if needs_copy(combination) else set())
 
     def _in_context(self, trials: Trials, pair: Pair, only: Selection) -> Trial:
-        """A selected test that fails may only need the others."""
-        trial = trials.run(Combination.OLD, pair, only)
-        if trial.only is None or not (failed := self._symptoms(trial).keys() - self._tally.excused):
-            return trial
-        whole = trials.run(Combination.OLD, pair)
-        if failed - self._symptoms(whole).keys():
-            trials.is_ordered = self.trials.is_ordered = True
-        return whole
+        trial = trials.run_in_context(
+            Combination.OLD, pair, only, lambda run: self._symptoms(run).keys() - self._tally.excused
+        )
+        self.trials.is_ordered |= trials.is_ordered
+        return trial
 
     def _symptoms(self, trial: Trial) -> Symptoms:
         found = self.examine(trial).symptoms(self.counted)

@@ -20,10 +20,9 @@ from pytest_swarm.release.skew.replay.comparison import Judgement
 from pytest_swarm.release.skew.replay.destructive import deleted_path, is_destructive
 from pytest_swarm.release.skew.replay.messages import Request, Response
 from pytest_swarm.release.skew.replay.replayer import in_time
-from pytest_swarm.release.skew.replay.steps import secrets_of
+from pytest_swarm.release.skew.replay.steps import mask_of
 from pytest_swarm.release.skew.replay.versions import LogLine, Version
 from pytest_swarm.runtime import clock
-from swarm_loadgen.masking import Mask
 
 _CHOOSING_SECONDS, _CONFIRMING_SECONDS = 10.0, 40.0
 _DELETION_SECONDS = 1.0
@@ -152,7 +151,7 @@ class StoredData:
 
     def _failure(self, read: Read, reader: Age, pair: Pair, *, counts_rejections: bool = True) -> _Failure | None:
         """Return a failure that recurs."""
-        failure, mask = None, self._mask([read.request])
+        failure, mask = None, mask_of(self._backend.confidential, [read.request])
         for _ in in_time(range(ALONE_TIMES), _CONFIRMING_SECONDS):
             response = pair.of(reader).send(read.request)
             if (judgement := read.failure(response, mask, status_only=self._status_only)) is None:
@@ -180,12 +179,8 @@ class StoredData:
         }
 
     def _redaction(self) -> Redact:
-        """A mask holds only its first values, so the latest requests come first."""
-        return self._mask([*(each.request for each in self._stable), *reversed(self._sent)])
-
-    def _mask(self, requests: Iterable[Request]) -> Mask:
-        secrets = (one for each in requests for one in secrets_of([(each, Response(0))]))
-        return Mask.of([*self._backend.confidential, *secrets])
+        requests = [*(read.request for read in self._stable), *reversed(self._sent)]
+        return mask_of(self._backend.confidential, requests)
 
 
 def _stable_on(version: Version, reads: Iterable[Read]) -> tuple[list[Read], set[str]]:

@@ -62,7 +62,7 @@ class Switch:
     def last_requests(self) -> list[str]:
         """Return the last requests since the selection, each with the version that served it."""
         last = self._router.served[-_SHOWN_REQUESTS:]
-        mask = Mask.of(secrets_of((each.request, each.response) for each in last))
+        mask = Mask.of(secrets_of(*(served.request for served in last)))
         return [each.describe(mask) for each in last]
 
     def select(self, combination: Combination | None) -> None:

@@ -13,8 +13,11 @@ from pytest_swarm.release.skew.core.logged_errors import logged_during, logged_e
 from pytest_swarm.release.skew.core.traffic import Served, Usual
 from pytest_swarm.release.skew.core.trials import Trial
 from pytest_swarm.release.skew.replay.junit_results import Case
+from pytest_swarm.release.skew.replay.steps import has_password
 from pytest_swarm.release.skew.replay.suite import WHOLE
 from swarm_loadgen.masking import Mask, printable, redact_text
+
+_SHOWN_REQUESTS = 3
 
 
 class Examination:
@@ -66,12 +69,29 @@ class Examination:
         return dataclasses.replace(self._evidence(own, error), message=message, tests=frozenset([case.name]))
 
     def _evidence(self, served: Sequence[Served], failed: Served | None) -> Evidence:
-        evidence = self._usual.evidence(served, failed, self._mask())
+        """Explain a failure by the requests up to the `failed` one, or else by the last ones."""
+        usual = self._usual
+        index = served.index(failed) if failed else len(served)
+        requests = tuple(exchange.describe(self._mask()) for exchange in served[: index + 1][-_SHOWN_REQUESTS:])
         if failed is None:
-            return evidence
+            return Evidence(requests=requests)
+        write = next((earlier for earlier in reversed(served[:index]) if earlier.request.is_write), failed)
+        expected = usual.results.get(usual.name_of(failed), set()) - {failed.result}
+        instead = f" instead of {min(expected)}" if expected else ""
         line = logged_during(self._trial.logs, failed.response, failed.age, self._redact)
-        is_certain = self._usual.has_failed(failed) and failed.result.is_server_error and shows_wrong_schema(line)
-        return dataclasses.replace(evidence, exception=line, is_certain=is_certain)
+        return Evidence(
+            message=failed.response.error or f"returns {failed.result}{instead}",
+            requests=requests,
+            age=failed.age,
+            status=failed.result.code,
+            exception=line,
+            after="" if write.age is failed.age else usual.name_of(write),
+            is_unknown_address=usual.is_unknown_address(failed),
+            is_foreign=usual.is_foreign(failed),
+            is_signed_out=failed.result.is_signed_out,
+            is_login=has_password(failed.request),
+            is_certain=usual.has_failed(failed) and failed.result.is_server_error and shows_wrong_schema(line),
+        )
 
     def _redact(self, text: str) -> str:
         return self._mask()(text)

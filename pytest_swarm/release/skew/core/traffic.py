@@ -9,15 +9,14 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from http import HTTPStatus
 
-from pytest_swarm.release.skew.core.evidence import Age, Evidence
+from pytest_swarm.release.skew.core.evidence import Age
 from pytest_swarm.release.skew.replay.fields import fields_of
 from pytest_swarm.release.skew.replay.json_fields import Fields, gone, objects_in
 from pytest_swarm.release.skew.replay.messages import Request, Response
 from pytest_swarm.release.skew.replay.statuses import UNKNOWN_ADDRESS, ResponseStatus
-from pytest_swarm.release.skew.replay.steps import has_password, route_of
+from pytest_swarm.release.skew.replay.steps import route_of
 from swarm_loadgen.masking import Mask, printable
 
-_SHOWN_REQUESTS = 3
 _MAX_ROUTE_LENGTH = 120
 
 _Shape = tuple[str, tuple[bool, ...]]
@@ -216,30 +215,13 @@ class Usual:
             return False
         return all(map(served.result.fails_after, self.results[name]))
 
-    def evidence(self, served: Sequence[Served], failed: Served | None, mask: Mask) -> Evidence:
-        """Explain a failure by the requests up to the `failed` one, or else by the last ones."""
-        index = served.index(failed) if failed else len(served)
-        requests = tuple(each.describe(mask) for each in served[: index + 1][-_SHOWN_REQUESTS:])
-        if failed is None:
-            return Evidence(requests=requests)
-        name, shape = self.name_of(failed), self._shape_of(failed)
-        write = next((each for each in reversed(served[:index]) if each.request.is_write), failed)
-        usual = sorted(self.results.get(name, set()) - {failed.result})
-        instead = f" instead of {usual[0]}" if usual else ""
-        return Evidence(
-            message=failed.response.error or f"returns {failed.result}{instead}",
-            requests=requests,
-            age=failed.age,
-            status=failed.result.code,
-            after="" if write.age is failed.age else self.name_of(write),
-            is_unknown_address=failed.result.code in UNKNOWN_ADDRESS
-            and self._served.isdisjoint([(Age.OLD, shape), (failed.age, shape)]),
-            is_foreign=self._is_foreign(failed),
-            is_signed_out=failed.result.is_signed_out,
-            is_login=has_password(failed.request),
-        )
+    def is_unknown_address(self, failed: Served) -> bool:
+        """Whether neither the rejecting version nor the old one has ever served the route."""
+        shape = self._shape_of(failed)
+        is_known = (Age.OLD, shape) in self._served or (failed.age, shape) in self._served
+        return failed.result.code in UNKNOWN_ADDRESS and not is_known
 
-    def _is_foreign(self, failed: Served) -> bool:
+    def is_foreign(self, failed: Served) -> bool:
         """Whether the version accepts the route, but only with other fields."""
         shape, names = self._form_of(failed)
         accepted = (key for key, results in self._accepted.items() if results - {failed.result})

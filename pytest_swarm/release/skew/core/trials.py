@@ -6,7 +6,7 @@ import dataclasses
 import functools
 import itertools
 import time
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence, Set
 
 from pytest_swarm.analysis.audits.combinations import Combination, Outcome
 from pytest_swarm.release.skew.core.backend import Backend
@@ -17,10 +17,10 @@ from pytest_swarm.release.skew.core.stages import Pair
 from pytest_swarm.release.skew.core.traffic import Served
 from pytest_swarm.release.skew.replay.explorer import Scope
 from pytest_swarm.release.skew.replay.junit_results import Case
-from pytest_swarm.release.skew.replay.messages import Headers, Request, Response
+from pytest_swarm.release.skew.replay.messages import Headers, Request
 from pytest_swarm.release.skew.replay.proxy import serving
 from pytest_swarm.release.skew.replay.replayer import in_time
-from pytest_swarm.release.skew.replay.steps import secrets_of
+from pytest_swarm.release.skew.replay.steps import mask_of
 from pytest_swarm.release.skew.replay.suite import MAX_SECONDS, WHOLE, Suite, SuiteRun
 from pytest_swarm.release.skew.replay.versions import LogLine
 from pytest_swarm.runtime import clock
@@ -109,10 +109,8 @@ class Trials:
 
     def run(self, combination: Combination, pair: Pair, only: Selection = None, *, with_logs: bool = False) -> Trial:
         """Run all tests unless the runner can select them."""
-        known = (
-            {self.old_names.get(each.name, each.name) for each in self.first.cases} - {WHOLE} if self.first else set()
-        )
-        only = only if self.can_select and only and set(only) < known else None
+        if not (self.can_select and only and set(only) < self._known().keys() - {WHOLE}):
+            only = None
         router, started = Router(combination, pair, self.before_deletion.get(combination)), clock.now()
         with serving(router.choose, self.backend.origin, self.headers, router.observe) as base_url:
             run = self.backend.run_tests(self._suite(only or self.subset), base_url)
@@ -136,18 +134,33 @@ class Trials:
                 pair.of(write.age).send(deletion)
         return trial
 
+    def run_in_context(
+        self,
+        combination: Combination,
+        pair: Pair,
+        only: Selection,
+        failures_in: Callable[[Trial], Set[object]],
+        *,
+        with_logs: bool = False,
+    ) -> Trial:
+        """A selected test that fails may only need the others, so all run then. If it does, none is selected again."""
+        trial = self.run(combination, pair, only, with_logs=with_logs)
+        if trial.only is None or not (failed := failures_in(trial)):
+            return trial
+        whole = self.run(combination, pair, with_logs=with_logs)
+        self.is_ordered = not failed <= failures_in(whole)
+        return whole
+
     def mask(self) -> Mask:
-        """A mask holds only its first values, so the latest requests come first."""
-        secrets = (value for each in reversed(self.sent) for value in secrets_of([(each, Response(0))]))
-        return Mask.of([*self.backend.confidential, *secrets])
+        return mask_of(self.backend.confidential, reversed(self.sent))
+
+    def _known(self) -> dict[str, Case]:
+        """Return the tests of the first run, by the names that selections use."""
+        return {self.old_names.get(case.name, case.name): case for case in self.first.cases} if self.first else {}
 
     def _suite(self, only: Selection) -> Suite:
         if self.first is None:
             return self.suite
-        cases = (
-            None
-            if only is None
-            else [each for each in self.first.cases if self.old_names.get(each.name, each.name) in only]
-        )
+        cases = None if only is None else [case for name, case in self._known().items() if name in only]
         timeout = min(MAX_SECONDS, _SPARE_SECONDS + _SLOWDOWN * self.first.seconds)
         return dataclasses.replace(self.suite, only=cases, timeout=timeout)

@@ -64,7 +64,7 @@ def _addresses(response: Response) -> Iterator[tuple[Label, str]]:
     for path, values in members_of(response).items():
         yield from ((("json", *path), each) for each in values if str(each).startswith(("/", "http://", "https://")))
     link, text = None, ""
-    for tag in tags_of(response.body.decode(errors="replace") if "html" in response.media_type else ""):
+    for tag in tags_of(response.html):
         if tag.name == "a":
             link, text = tag.attributes.get("href"), tag.attributes.get("aria-label", "")
         elif tag.name == "/a" and link and text.strip():

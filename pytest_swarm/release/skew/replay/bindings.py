@@ -11,7 +11,7 @@ from typing import NamedTuple
 from urllib.parse import quote, unquote
 
 from pytest_swarm.release.skew.replay.destructive import words
-from pytest_swarm.release.skew.replay.fields import Field, rewrite_fields
+from pytest_swarm.release.skew.replay.fields import Field, fields_of, rewrite_fields
 from pytest_swarm.release.skew.replay.issued import MIN_DISTINCT_LENGTH, Issued, procedure_of, resource_name
 from pytest_swarm.release.skew.replay.messages import Request
 from swarm_loadgen.browser_rules import parse_cookies
@@ -217,12 +217,8 @@ def _keys_of(field: Field, subjects: _Subjects) -> Iterator[Key]:
 
 def keys_in(request: Request, keys: Iterable[Key]) -> Iterator[Key]:
     """Yield those keys whose values the request uses."""
-    text, subjects, candidates = _text_of(request), _subjects_of(request), set[Key]()
-
-    def collect(field: Field) -> str:
-        candidates.update(_keys_of(field, subjects))
-        return field.value
-
-    rewrite_fields(request, collect)
+    subjects = _subjects_of(request)
+    candidates = {key for field in fields_of(request) for key in _keys_of(field, subjects)}
+    text = _text_of(request)
     text += unquote(text)
     return (key for key in keys if key in candidates or (key[0] == ANYWHERE and key[1] in text))

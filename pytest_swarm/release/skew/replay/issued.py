@@ -49,8 +49,8 @@ def issued_by(request: Request, response: Response) -> list[Issued]:
         procedure = procedure_of(request)
         resource = (_noun(procedure) if procedure else _resource_of(request.path)) if request.is_write else ""
         found += _in_json(document, (), resource, is_call=bool(procedure))
-    elif "html" in response.media_type:
-        found += _in_page(response.body.decode(errors="replace"), request.target)
+    elif page := response.html:
+        found += _in_page(page, request.target)
     usable = (each for each in found if len(each.value) >= (1 if each.resource else MIN_DISTINCT_LENGTH))
     return list({(each.place, each.value): each for each in usable}.values())[:_MAX_VALUES]
 

@@ -8,7 +8,6 @@ from pytest_swarm.analysis.audits.combinations import Combination, Outcome, wors
 from pytest_swarm.analysis.audits.replay import ExcludedRoute, Notice, ReplayCode, RouteResult
 from pytest_swarm.release.skew.replay.comparison import asks_for_login, record_of
 from pytest_swarm.release.skew.replay.control import Control
-from pytest_swarm.release.skew.replay.messages import Response
 from pytest_swarm.release.skew.replay.replayer import Attempt, Send
 from pytest_swarm.release.skew.replay.statuses import is_login
 from pytest_swarm.release.skew.replay.steps import Step, secrets_of
@@ -91,7 +90,7 @@ class Matrix:
 
     def remember(self, attempts: Sequence[Attempt]) -> None:
         for request in (one for each in attempts for one in (each.request, each.step.request)):
-            self._sent |= secrets_of([(request, Response(0))])
+            self._sent |= secrets_of(request)
             if not self._is_disposable:
                 self._sent.update(request_values({}, request.body, request.target))
         self.masked = Mask.of(self._sent.difference(*{each.step.public for each in attempts}))

@@ -91,6 +91,11 @@ class Response(_Message):
         status, location = patterns.as_redirect(self.status, self.header)
         return location if status // 100 == 3 else ""
 
+    @property
+    def html(self) -> str:
+        """The body if its type is HTML; otherwise empty."""
+        return self.body.decode(errors="replace") if "html" in self.media_type else ""
+
     @functools.cached_property
     def document(self) -> Any:
         """The body if its type is JSON, with JSON lines as a list; otherwise None."""

@@ -43,11 +43,8 @@ def with_fields(request: Request, fields: Fields) -> Request:
     """Add fields to a form's body. Any other request stays as it is."""
     if fields and request.media_type == "application/x-www-form-urlencoded":
         return dataclasses.replace(request, body=b"&".join(filter(None, [request.body, urlencode(fields).encode()])))
-    if (
-        fields
-        and request.media_type == "multipart/form-data"
-        and (found := _BOUNDARY.search(request.header("content-type")))
-    ):
+    found = _BOUNDARY.search(request.header("content-type"))
+    if fields and found and request.media_type == "multipart/form-data":
         head = f"--{found[1]}\r\nContent-Disposition: form-data; name="
         parts = "".join(f'{head}"{name}"\r\n\r\n{value}\r\n' for name, value in fields.items())
         return dataclasses.replace(request, body=parts.encode() + request.body)
@@ -59,7 +56,7 @@ def _forms(request: Request, page: Response) -> dict[str, dict[str, str]]:
     forms: dict[str, dict[str, str]] = {}
     fields: dict[str, str] = {}
     select = ""
-    for tag in tags_of(page.body.decode(errors="replace") if "html" in page.media_type else ""):
+    for tag in tags_of(page.html):
         has, name = tag.attributes, tag.attributes.get("name", "")
         if tag.name in ("form", "/form"):
             fields = {}

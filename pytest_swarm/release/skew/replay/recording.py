@@ -186,7 +186,7 @@ def _explore(sources: Sources, base_url: str, recorder: Recorder, progress: Call
     gate = recorder.gate = Gate(sources.scope, sources.login, sources.start)
     found = explorer.explore(base_url, sources.start, sources.login, sources.scope, seconds, progress)
     if found.login_failure:
-        reason = Mask.of(secrets_of(recorder.exchanges))(found.login_failure)
+        reason = Mask.of(secrets_of(*(request for request, _ in recorder.exchanges)))(found.login_failure)
         if gate.has_blocked_login and not sources.allow_writes:
             reason = f"a request of the login was blocked: {ON_REAL_SITES}"
         raise NothingRecorded(Message("{name.login} failed: {reason}", reason=reason))

@@ -112,13 +112,18 @@ def is_logged_in(exchanges: Iterable[Exchange]) -> bool:
     return any(map(is_secret_name, headers)) or any(map(has_password, accepted))
 
 
-def secrets_of(exchanges: Iterable[Exchange]) -> set[str]:
+def secrets_of(*requests: Request) -> set[str]:
     """Return the cookies, credentials and tokens that the requests carry."""
     found: set[str] = set()
-    for request, _ in exchanges:
+    for request in requests:
         headers = {name: value for name, value in request.headers if name.lower() != "referer"}
         found.update(request_values(headers, None, ""), secret_fields(request))
     return found
+
+
+def mask_of(known: Iterable[str], requests: Iterable[Request]) -> Mask:
+    """A mask holds only its first values, so pass the most important requests first."""
+    return Mask.of([*known, *(secret for request in requests for secret in secrets_of(request))])
 
 
 def steps_of(exchanges: Sequence[Exchange]) -> tuple[list[Step], int]:
@@ -147,16 +152,12 @@ def around_writes(steps: Sequence[Step]) -> list[Step]:
     return _with_dependencies(steps, kept)
 
 
-def _long_secrets(exchanges: Sequence[Exchange]) -> list[str]:
-    """A path is no secret, although headers and cookies repeat it."""
-    return [each for each in secrets_of(exchanges) if len(each) >= _MIN_SECRET_LENGTH and not each.startswith("/")]
-
-
 def _all_steps(exchanges: Sequence[Exchange]) -> Iterator[Step]:
-    mask = Mask.of(_long_secrets(exchanges))
-    pages = (reply.body.decode(errors="replace") if "html" in reply.media_type else "" for _, reply in exchanges)
-    sent = (request_values({}, each.body, each.target) for each, _ in exchanges)
-    public = frozenset(site_values(zip(sent, pages, strict=True)) - secrets_of(exchanges))
+    secrets = secrets_of(*(request for request, _ in exchanges))
+    # A path is no secret, although headers and cookies repeat it.
+    mask = Mask.of([secret for secret in secrets if len(secret) >= _MIN_SECRET_LENGTH and not secret.startswith("/")])
+    visit = ((request_values({}, request.body, request.target), response.html) for request, response in exchanges)
+    public = frozenset(site_values(visit) - secrets)
     seen: set[str] = set()
     namesakes: dict[str, dict[str, int]] = {}
     for request, response in exchanges:
@@ -187,12 +188,10 @@ def _first_of_each(steps: Sequence[Step], routes: int) -> set[Step]:
     seen: Counter[tuple[str, str, int]] = Counter()
     variants, ranks = set(), {}
     for step in steps:
-        seen[*step.name, step.response.status] += 1
+        seen[key := (*step.name, step.response.status)] += 1
         names = frozenset(each.name for each in fields_of(step.request) if not each.is_in_path)
-        variant = (step.name, step.response.status, names)
-        rank = seen[*step.name, step.response.status]
-        ranks[step] = (variant in variants, rank, not step.is_write)
-        variants.add(variant)
+        ranks[step] = ((key, names) in variants, seen[key], not step.is_write)
+        variants.add((key, names))
     limit = max(_MIN_STEPS, round(_STEPS_PER_ROUTE * routes), len(seen))
     return set(sorted(steps, key=ranks.__getitem__)[:limit])
 

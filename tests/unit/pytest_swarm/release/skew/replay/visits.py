@@ -48,7 +48,7 @@ class Visit:
 
         visit(client)
         steps, _ = steps_of(exchanges)
-        self.replayer = Replayer(steps, Mask.of(secrets_of(exchanges)), ORIGIN)
+        self.replayer = Replayer(steps, Mask.of(secrets_of(*(request for request, _ in exchanges))), ORIGIN)
         self.control = establish_control(self.replayer, steps, self.versions[1], can_log_in=True)
         self.excluded = {" ".join(step.name): why.detail for step, why in self.control.excluded.items()}
 
