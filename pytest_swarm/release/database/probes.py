@@ -81,7 +81,7 @@ class ServerProbe:
 
     def _rows(self, query: str, database: str = "") -> list[list[Any]]:
         try:
-            return catalog.rows_of(self._server.query(query, database)) or []
+            return self._server.rows(query, database)
         except Unreadable as error:
             raise Unreadable(self._mask(str(error))) from None
 

@@ -48,6 +48,9 @@ class Schemas:
     def __init__(self, find_containers: Callable[[], Iterable[Container]], confidential: Collection[str]) -> None:
         self._find_containers = find_containers
         self._confidential = confidential
+        self._forget()
+
+    def _forget(self) -> None:
         self._before: dict[str, Snapshot] = {}
         self._servers: dict[str, Server] = {}
         self._problems: dict[str, str] = {}
@@ -57,8 +60,7 @@ class Schemas:
         self._unwatched: dict[str, str] = {}
 
     def read_before(self) -> None:
-        self._before, self._servers, self._problems, self._period = {}, {}, {}, None
-        self._watches, self._vanished, self._unwatched = {}, [], {}
+        self._forget()
         try:
             self._problems = self._expected()
             containers = self._containers()

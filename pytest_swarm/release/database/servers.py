@@ -6,6 +6,7 @@ import contextlib
 import dataclasses
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import Any
 
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.measure.observers.listening_ports import listening_ports
@@ -36,13 +37,12 @@ class Server:
     def read_schema(self, databases: Iterable[str] | None = None) -> Snapshot:
         """Read at least these databases, or all. Raises Unreadable."""
         if self.dialect == MYSQL:
-            return catalog.snapshot_of(catalog.rows_of(self.query(catalog.MYSQL_CATALOG)) or ())
+            return catalog.snapshot_of(self.rows(catalog.MYSQL_CATALOG))
         if databases is None:
-            databases = [name for (name,) in catalog.rows_of(self.query(catalog.POSTGRES_DATABASES)) or ()]
+            databases = [name for (name,) in self.rows(catalog.POSTGRES_DATABASES)]
         if len(names := sorted(databases)) > _MAX_DATABASES:
             raise Unreadable(f"it has more than {_MAX_DATABASES} databases")
-        outputs = [self.query(catalog.POSTGRES_CATALOG, name) for name in names]
-        return catalog.snapshot_of(row for each in outputs for row in catalog.rows_of(each) or ())
+        return catalog.snapshot_of(row for name in names for row in self.rows(catalog.POSTGRES_CATALOG, name))
 
     def command(self, database: str = "", *queries: str) -> tuple[list[str], dict[str, str]]:
         """Return the client's arguments and environment."""
@@ -61,6 +61,10 @@ class Server:
                 lines = (output.errors or output.text).strip().splitlines() or [f"{self.client} failed"]
                 raise Unreadable(next((line for line in lines if "error" in line.lower()), lines[0]))
         raise Unreadable(f"the output of {self.client} was incomplete")
+
+    def rows(self, query: str | Sequence[str], database: str = "") -> list[list[Any]]:
+        """As `query`, for statements that return each row as a JSON array."""
+        return catalog.rows_of(self.query(query, database)) or []
 
     def explain(self, error: Exception | str, confidential: Collection[str]) -> str:
         """Return an error's message, or a statement, without secrets."""

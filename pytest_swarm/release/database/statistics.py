@@ -56,7 +56,7 @@ _EARLY = "PostgreSQL's counts may date from before the end of the migration"
 _NO_ROWS = "the statistics do not show statements that fail or find no row"
 
 
-class Counts(NamedTuple):
+class TableCounts(NamedTuple):
     reads: int = 0
     writes: int = 0
     opens: int = 0
@@ -75,7 +75,7 @@ class Sample:
     """The statistics of one database. Times are those of the server's clock."""
 
     time: float
-    tables: Mapping[str, Counts]
+    tables: Mapping[str, TableCounts]
     connections: Mapping[int, Connection] = dataclasses.field(default_factory=dict)
     is_counting: bool = True
     has_idle_timer: bool = True
@@ -99,10 +99,10 @@ def sample_of(output: str, database: str) -> Sample:
     (_, time, is_counting, has_idle_timer), *rows = rows_of(output) or []
     connections = {row[1]: Connection(*row[2:]) for row in rows if row[0] == "connection"}
     own = [row for row in rows if row[0] == "table" and name_of(row[1]) == database]
-    tables = {name_of(row[2]): Counts(*map(int, row[3:])) for row in own}
+    tables = {name_of(row[2]): TableCounts(*map(int, row[3:])) for row in own}
     for owner, name, *_ in (line.split("\t") for line in output.splitlines() if "\t" in line):
         if name_of(owner) == database:
-            tables[name_of(name)] = tables.get(name_of(name), Counts())._replace(opens=1)
+            tables[name_of(name)] = tables.get(name_of(name), TableCounts())._replace(opens=1)
     return Sample(float(time), tables, connections, bool(is_counting), bool(has_idle_timer))
 
 
@@ -113,7 +113,7 @@ def use_of(table: str, during: Sequence[Sample], ended: float, later: Sequence[S
     """
     if not all(each.is_counting for each in during):
         return TableUse(reason="the server's statistics are off; turn on track_counts or performance_schema")
-    counts = [each.tables.get(table, Counts()) for each in (*during, *later)]
+    counts = [each.tables.get(table, TableCounts()) for each in (*during, *later)]
     if any(new.reads < old.reads or new.writes < old.writes for old, new in itertools.pairwise(counts)):
         return TableUse(reason="the server's statistics were reset")
     first, last = counts[0], counts[len(during) - 1]

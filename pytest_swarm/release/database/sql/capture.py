@@ -39,7 +39,7 @@ class PostgresLog:
     """Attaches to the container, because the engine's own log may be rotated. Everything raises `read_errors`."""
 
     def __init__(self, server: Server, reader: Reader) -> None:
-        rows = catalog.rows_of(server.query(_CURRENT)) or ()
+        rows = server.rows(_CURRENT)
         current = {name: value for name, value, _ in rows}
         wanted = {name: value for name, value in _SETTINGS.items() if current.get(name, value) != value}
         wanted |= {} if (current.get("lc_messages") or "C").startswith(_ENGLISH) else {"lc_messages": "C"}

@@ -7,7 +7,6 @@ import posixpath
 import re
 from collections.abc import Collection, Iterator
 
-from pytest_swarm.release.database import catalog
 from pytest_swarm.release.database.container_access import Unreadable
 from pytest_swarm.release.database.logins import POSTGRES
 from pytest_swarm.release.database.servers import Server
@@ -63,8 +62,7 @@ def _postgres_copy(server: Server, database: str, tables: Collection[str]) -> st
 def _mysql_copy(server: Server, database: str) -> str:
     """Not every image has mysqldump."""
     source = _quoted(database)
-    queries = [f"USE {source}", "SET group_concat_max_len = 1000000", _MYSQL_OBJECTS]
-    objects = catalog.rows_of(server.query(queries)) or []
+    objects = server.rows([f"USE {source}", "SET group_concat_max_len = 1000000", _MYSQL_OBJECTS])
     shows = "".join(f"SHOW CREATE {kind} {_quoted(name)};\n" for kind, name, _ in objects)
     command, environment = server.command()
     output = server.container.run([*command, "-e", shows, database], environment)

@@ -8,7 +8,6 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 
 from pytest_swarm.analysis.audits.schema import SchemaChange
 from pytest_swarm.analysis.audits.statements import FailedStatement
-from pytest_swarm.release.database import catalog
 from pytest_swarm.release.database.comparison import Table
 from pytest_swarm.release.database.container_access import Unreadable
 from pytest_swarm.release.database.logins import MYSQL, POSTGRES
@@ -54,8 +53,8 @@ def on_new_schema(
     schemas = implied_schemas(recording.shapes, baseline.tables)
     with copying(server, database, new) as new_copy:
         errors = _errors(server, database, Script(server.dialect, new_copy, gone), recording.transactions(), schemas)
-    code = catalog.rows_of(server.query(_CODE[server.dialect], database)) if errors else ()
-    return baseline.failures(errors, new, changes, " ".join(str(text) for (text,) in code or ()))
+    code = server.rows(_CODE[server.dialect], database) if errors else []
+    return baseline.failures(errors, new, changes, " ".join(str(text) for (text,) in code))
 
 
 def fill(server: Server, baseline: Baseline, recording: Recording, wanted: Collection[str]) -> None:
@@ -70,7 +69,7 @@ def _errors(
 ) -> dict[Place, Error]:
     command, environment = server.command(database)
     if server.dialect == POSTGRES:
-        path, *settings = (setting for (setting,) in catalog.rows_of(server.query(_SETTINGS, database)) or ())
+        path, *settings = (setting for (setting,) in server.rows(_SETTINGS, database))
         path += "".join(', "{}"'.format(name.replace('"', '""')) for name in schemas)
         options = (re.sub(r"[\s\\]", r"\\\g<0>", option) for option in (*settings, path, *_OPTIONS, *_QUIET))
         environment["PGOPTIONS"] = " ".join(f"-c {option}" for option in options)

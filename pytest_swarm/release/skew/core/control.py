@@ -140,14 +140,8 @@ def establish(
     backend, old, tally, started = stages.backend, stages.live(), Tally(has_accepted=bool(choices.accept)), clock.now()
     replayer, notices = _replayer(visited.recorder, stages)
     replayer.status_only, steps = workload.status_only, list(replayer.expected)
-    if read := next(
-        (
-            each
-            for each in steps
-            if not each.is_write and 0 < each.response.status < 400 and not is_destructive(each.request)
-        ),
-        None,
-    ):
+    reads = (step for step in steps if not step.is_write and not is_destructive(step.request))
+    if read := next((step for step in reads if 0 < step.response.status < 400), None):
         stages.probe = Probe(read.request, read.response.status)
     combinations = plan(backend.layout, choices, has_writes=any(each.is_write for each in steps))
     reference = _reference(stages, visited, workload, tally, replayer.mask, resources or Resources())
@@ -231,10 +225,10 @@ def _replayer(recorder: Recorder, stages: Stages) -> tuple[Replayer, list[Notice
     secrets = secrets_of(*(request for request, _ in recorded))
     stages.backend.confidential.update(secrets)
     steps, beyond = steps_of(exchanges)
-    limits += [f"{beyond} routes beyond the first {MAX_ROUTES} were not replayed"] * bool(beyond)
-    notices = [
-        notice(ReplayCode.WRITES_NOT_REPLAYED, count=count) for count in [len(recorded) - len(exchanges)] if count
-    ]
+    if beyond:
+        limits.append(f"{beyond} routes beyond the first {MAX_ROUTES} were not replayed")
+    writes = len(recorded) - len(exchanges)
+    notices = [notice(ReplayCode.WRITES_NOT_REPLAYED, count=writes)] if writes else []
     notices += [notice(ReplayCode.RECORDING_LIMITED, limit=each) for each in limits]
     return Replayer(steps, Mask.of(secrets), stages.backend.origin, recorder.scope), notices
 

@@ -91,12 +91,11 @@ class Reruns:
         if is_excused:
             reasons = {Outcome.FAILED: "fails", Outcome.SKIPPED: "is skipped"}
             return f"{reasons.get(reference.history[symptom.name][0], 'does not pass repeatedly')} on the old version"
-        sets = {
-            _STOPPED: self._stopped,
-            _ON_SECOND_TASK: reference.on_second_task,
-            _BETWEEN_TASKS: reference.between_tasks,
-        }
-        return next((reason for reason in sets if symptom in sets[reason]), "")
+        if symptom in self._stopped:
+            return _STOPPED
+        if symptom in reference.on_second_task:
+            return _ON_SECOND_TASK
+        return _BETWEEN_TASKS if symptom in reference.between_tasks else ""
 
     def tests(self, ran: list[Combination]) -> Iterator[TestResult]:
         tally, subset = self._tally, self.trials.subset

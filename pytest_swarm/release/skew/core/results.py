@@ -84,6 +84,7 @@ def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
     problems += [problem_of(SkewCause.ASSETS, {}, Combination.NEW)] * bool(coverage.missing_assets)
     tests = [one for each in failures if each.kind is Kind.TEST for one in failures_of_test(each.name, failures[each])]
     ignored = [each for each in tally.ignored if each.kind is Kind.LOG and each not in failures]
+    recovered = [symptom for symptom in tally.recovered if symptom not in failures and symptom not in tally.excused]
     skew = SkewAudit(
         old=layout.old,
         new=layout.new,
@@ -97,11 +98,7 @@ def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
         other_errors=tuple(logged_error(tally.ignored[each]) for each in ignored),
         exercised=_exercised(control, coverage, results),
         old_reads=control.stored.audit() if control.stored else None,
-        recovered_errors=tuple(
-            logged_error(one)
-            for each, one in tally.recovered.items()
-            if each not in failures and each not in tally.excused
-        ),
+        recovered_errors=tuple(logged_error(tally.recovered[symptom]) for symptom in recovered),
         rejected_by_old=tuple(map(" ".join, clients.rejected.items())) if clients else (),
         unconfirmed=control.mask(control.reference.unavailable) if control.reference else "",
         is_subset=bool(reruns and reruns.trials.subset),
@@ -147,13 +144,12 @@ def _route_failures(failures: Failures, layout: Layout) -> Iterator[RouteFailure
     for symptom in (each for each in failures if each.kind is Kind.ROUTE):
         method, _, route = symptom.name.partition(" ")
         for combination, evidence in failures[symptom].items():
+            is_new = evidence.age is Age.NEW and combination is not Combination.SECOND_TASK
             yield RouteFailure(
                 method=method,
                 route=route,
                 combination=combination,
-                version=layout.new
-                if evidence.age is Age.NEW and combination is not Combination.SECOND_TASK
-                else layout.old,
+                version=layout.new if is_new else layout.old,
                 status=evidence.status or 0,
                 detail=evidence.message,
                 exception=evidence.exception,
@@ -175,9 +171,8 @@ def _rows(control: Control, ran: list[Combination]) -> tuple[list[RouteResult], 
         else:
             is_query = name in control.reruns.usual.queries
             lost = control.reruns.usual.lost_fields(name)
-            change = f"no longer returns the field{'s' * (len(lost) > 1)} {', '.join(lost[:_FIELDS_SHOWN])}" * bool(
-                lost
-            )
+            noun = "fields" if len(lost) > 1 else "field"
+            change = f"no longer returns the {noun} {', '.join(lost[:_FIELDS_SHOWN])}" if lost else ""
             rows.append(
                 RouteResult(method=method, route=route, cells=cells, change=change, skipped=reason, is_query=is_query)
             )
@@ -210,9 +205,8 @@ def _notices(control: Control, coverage: Coverage, layout: Layout) -> Iterator[N
         yield notice(ReplayCode.NOT_SIDE_BY_SIDE, reason=control.mask(coverage.alone))
     if control.intent:
         failed = control.intent.on_new.having(Outcome.FAILED)
-        if count := sum(
-            Symptom(Kind.TEST, each) not in {*control.tally.excused, *control.tally.ignored} for each in failed
-        ):
+        uncounted = {*control.tally.excused, *control.tally.ignored}
+        if count := sum(Symptom(Kind.TEST, name) not in uncounted for name in failed):
             yield notice(ReplayCode.NEW_TESTS_FAILED, count=count)
     if coverage.clients and (names := coverage.clients.unjudged):
         yield notice(ReplayCode.CHANGES_NOT_JUDGED, count=len(names), example=control.mask(min(names)))

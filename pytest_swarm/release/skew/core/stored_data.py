@@ -98,7 +98,8 @@ class StoredData:
                 failure = self._failure(read, reader, pair)
             else:
                 failure = self._only_on(reader, read, pair) if read.name in self._shared else None
-            failures |= {read.name: failure} if failure else {}
+            if failure:
+                failures[read.name] = failure
         if not (failures or self._transient or combination is Combination.OLD):
             return {}
         # A stale connection fails only once, so these reads may take an error that the tests would have met.
@@ -131,14 +132,11 @@ class StoredData:
     def _since_migration(self, read: Read, pair: Pair) -> _Failure | None:
         if (failure := self._failure(read, Age.OLD, pair)) is None:
             return None
-        rejected, is_short_lived = failure.response.started, read.name in self._short_lived
+        is_short_lived = read.name in self._short_lived
         # One control rarely shows a longer lifetime. Sessions expire, but rows seldom do.
         is_row_gone = failure.response.status == HTTPStatus.NOT_FOUND and not is_short_lived
-        if (
-            failure.is_rejection
-            and not is_row_gone
-            and may_have_expired(read, rejected, self._stable, is_short_lived=is_short_lived)
-        ):
+        is_overdue = may_have_expired(read, failure.response.started, self._stable, is_short_lived=is_short_lived)
+        if failure.is_rejection and is_overdue and not is_row_gone:
             self._expired.add(read.name)
             return None
         self._broken.add(read)

@@ -37,12 +37,8 @@ class Origins:
 
     def is_foreign(self, request: Request) -> bool:
         """Whether a request is meant for another host, or comes from a page of another site."""
-        own = (
-            self.proxy,
-            self.proxy.replace("127.0.0.1", "localhost"),
-            self.public,
-            *(f"http://{each}" for each in self.hosts),
-        )
+        aliases = [self.proxy.replace("127.0.0.1", "localhost"), *(f"http://{host}" for host in self.hosts)]
+        own = (self.proxy, self.public, *aliases)
         return (
             request.header("host") not in [each.partition("://")[2] for each in own]
             or request.header("origin") not in ("", "null", *own)

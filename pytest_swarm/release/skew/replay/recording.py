@@ -160,9 +160,8 @@ def _run_tests(sources: Sources, base_url: str, recorder: Recorder, run_tests: R
     if run.status is None:
         recorder.limits[f"the tests were ended after {MAX_SECONDS:g} s"] = None
     elif run.status:
-        recorder.limits[f"the tests failed on the old version (exit status {run.status}), so routes may be missing"] = (
-            None
-        )
+        failure = f"the tests failed on the old version (exit status {run.status})"
+        recorder.limits[f"{failure}, so routes may be missing"] = None
     return run
 
 

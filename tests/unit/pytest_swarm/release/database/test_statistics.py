@@ -7,7 +7,7 @@ import dataclasses
 import pytest
 
 from pytest_swarm.analysis.audits.schema import TableUse
-from pytest_swarm.release.database.statistics import Connection, Counts, Sample, sample_of, use_of
+from pytest_swarm.release.database.statistics import Connection, Sample, TableCounts, sample_of, use_of
 
 
 def sample(time: float, reads: int = 0, writes: int = 0, *idle_since: float | None) -> Sample:
@@ -15,7 +15,7 @@ def sample(time: float, reads: int = 0, writes: int = 0, *idle_since: float | No
         pid: Connection(None, None, None) if since is None else Connection(1, True, since)
         for pid, since in enumerate(idle_since)
     }
-    return Sample(time, {"t": Counts(reads, writes)}, connections)
+    return Sample(time, {"t": TableCounts(reads, writes)}, connections)
 
 
 @pytest.mark.parametrize(
