@@ -17,6 +17,7 @@ from pytest_swarm.release.database.probes import Probe
 from pytest_swarm.release.database.row_counts import Counts, vanished_rows
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.waiting import waiting_for
 
 QUERY_SECONDS = 45.0
 """How long a migration is delayed at most, so that it meets the beginning of a long query."""
@@ -46,13 +47,14 @@ class MigrationWatch:
         if long is None or long.seconds < _LONG_QUERY_SECONDS:
             return
         ages = [longest := long.seconds]
-        while time.monotonic() < deadline:
-            time.sleep(_POLL_SECONDS)
-            ages = [each.seconds for each in self._probe.queries() if each.statement == long.statement]
-            longest = max([longest, *ages])
-            is_harmless = not ages and longest < LOCK_SECONDS
-            if is_harmless or any(each < _LONG_QUERY_SECONDS for each in ages):
-                return
+        with waiting_for(f"a long query in {self._service} to run again, up to {QUERY_SECONDS:.0f} s"):
+            while time.monotonic() < deadline:
+                time.sleep(_POLL_SECONDS)
+                ages = [query.seconds for query in self._probe.queries() if query.statement == long.statement]
+                longest = max([longest, *ages])
+                is_harmless = not ages and longest < LOCK_SECONDS
+                if is_harmless or any(age < _LONG_QUERY_SECONDS for age in ages):
+                    return
         if not ages:
             self.gaps.append(f"it may queue behind a query of {longest:.0f} s that did not run again: {long.statement}")
 

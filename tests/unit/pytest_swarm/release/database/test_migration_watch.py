@@ -8,6 +8,7 @@ import pytest
 
 from pytest_swarm.release.database import migration_watch
 from pytest_swarm.release.database.locks import Session
+from pytest_swarm.runtime.waiting import pending_waits
 
 
 def start_of(monkeypatch: pytest.MonkeyPatch, now: float, seconds: float, cycle: float) -> tuple[float, list[str]]:
@@ -35,3 +36,15 @@ def test_the_wait_is_bounded(monkeypatch: pytest.MonkeyPatch, now: int, seconds:
 
 def test_a_query_that_does_not_return_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     assert "a query of 29 s that did not run again" in start_of(monkeypatch, 10, 30, 1000)[1][0]
+
+
+def test_the_wait_says_what_it_is_for(monkeypatch: pytest.MonkeyPatch) -> None:
+    shown: list[str] = []
+    fake_time = SimpleNamespace(monotonic=lambda: 0.0, sleep=lambda _: shown.extend(pending_waits().values()))
+    monkeypatch.setattr(migration_watch, "time", fake_time)
+    ages = iter([20, 1])
+    probe = SimpleNamespace(queries=lambda: [Session(1, "report", next(ages), 0)])
+
+    migration_watch.MigrationWatch("db", probe).await_long_query()
+
+    assert any("long query in db" in description for description in shown)
