@@ -33,7 +33,10 @@ class StatementsExplainer(Explainer):
         return statement_drafts(run.audits.statements)
 
     def summary(self, run: ExplainedRun, titles: Sequence[str], dialect: Dialect) -> str:
-        return summary_without_update(run, titles, dialect, "the old tests' SQL works on the new schema")
+        if_passed = "the old tests' SQL works on the new schema"
+        if run.audits.statements and run.audits.statements.without_rows:
+            if_passed = f"no replayed statement fails; not tested: {_without_rows(run.audits.statements)}"
+        return summary_without_update(run, titles, dialect, if_passed)
 
     def coverage(self, run: ExplainedRun) -> str:
         return replayed(run.audits.statements) if run.audits.statements else ""
@@ -74,7 +77,14 @@ def replayed(audit: StatementsAudit) -> str:
     same = "" if audit.has_new_schema else "; no column or constraint changed"
     skipped = audit.of_setup + sum(audit.omitted.values())
     rest = f" Left out {skipped} of {counted(audit.sent, 'statement')}, {audit.of_setup} as setup." if skipped else ""
+    if audit.without_rows:
+        rest += f" Not tested: {_without_rows(audit)}."
     return f"Replayed the old tests' SQL: {counted(audit.judged, 'distinct statement')} on {tables}{same}.{rest}"
+
+
+def _without_rows(audit: StatementsAudit) -> str:
+    """The server may generate other ids than in the tests' run, and then no constraint or trigger sees the write."""
+    return f"{audit.without_rows} of {counted(audit.judged, 'distinct statement')}, which met no row"
 
 
 def _abridged(statement: str, error: str) -> str:

@@ -279,6 +279,15 @@ def test_the_verdict_says_what_was_not_tested() -> None:
     assert any("met no row in t," in warning for warning in conclusion.warnings)
 
 
+def test_a_write_that_met_no_row_is_counted_as_not_tested() -> None:
+    conclusion, _ = verdict(Audits(statements=structs.replace(WORKING, without_rows=2)))
+    for line in (conclusion.summary, conclusion.totals):
+        assert "not tested: 2 of 5" in line.lower()
+    assert "works" not in conclusion.summary
+    assert conclusion.safety[Step.ROLLOUT] is Safety.PARTLY_TESTED
+    assert "not tested" not in verdict(Audits(statements=WORKING))[0].totals.lower()
+
+
 def test_a_failed_suite_without_a_report_is_asked_for_one() -> None:
     _, problems = verdict(Audits(statements=structs.replace(WORKING, tests_failure="it exited with 1")))
     assert "$JUNIT_XML" in str(problems)
