@@ -17,6 +17,8 @@ from swarm_loadgen.masking import printable
 
 _END = '["end"]'
 _SECONDS = 5
+_LITERAL = re.compile(r"(?!NULL$|CURRENT_)[\w.-]*|'[^']*'", re.IGNORECASE)
+"""A default that is the same in every row. MariaDB quotes a string, and MySQL does not."""
 
 POSTGRES_DATABASES = """
 SELECT json_build_array(datname) FROM pg_database
@@ -70,7 +72,7 @@ SELECT JSON_ARRAY('column', c.table_schema, c.table_name, c.column_name, CAST(c.
   COALESCE(c.column_default, 'NULL') <> 'NULL' OR c.extra LIKE '%auto_increment%' OR c.extra LIKE '%GENERATED%'
     OR (c.data_type = 'enum' AND c.is_nullable = 'NO'), c.ordinal_position,
   (c.table_schema, c.table_name) IN (SELECT table_schema, table_name FROM information_schema.views),
-  c.character_set_name)
+  c.character_set_name, IF(c.extra = '', CAST(c.column_default AS CHAR), NULL))
 FROM information_schema.columns c WHERE c.table_schema {_OWN};
 SELECT JSON_ARRAY('constraint', table_schema, table_name, index_name, 'unique', NULL,
   CONCAT('UNIQUE (`', GROUP_CONCAT(COALESCE(column_name, '?') ORDER BY seq_in_index SEPARATOR '`, `'), '`)'))
@@ -132,9 +134,10 @@ def snapshot_of(rows: Iterable[Sequence[Any]]) -> Snapshot:
         table = databases[name_of(database)].setdefault(name_of(table_name), Table())
         if kind == "column":
             declared, is_nullable, has_default, position, is_view, *rest = fields
-            character_set = name_of(rest[0]) if rest and rest[0] else ""
-            column = Column(name_of(declared), bool(is_nullable), bool(has_default), int(position), character_set)
-            table.columns[name_of(name)] = column
+            character_set, default = rest or (None, None)  # only in MySQL
+            is_constant = default is not None and _LITERAL.fullmatch(default) is not None
+            traits = bool(is_nullable), bool(has_default), int(position), name_of(character_set or ""), is_constant
+            table.columns[name_of(name)] = Column(name_of(declared), *traits)
             table.is_view = bool(is_view)
         else:
             group, columns, definition = fields

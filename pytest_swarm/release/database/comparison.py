@@ -23,6 +23,8 @@ class Column:
     """Whether the server supplies a value: a default, a sequence or an expression."""
     position: int
     character_set: str = ""
+    has_mysql_constant: bool = dataclasses.field(default=False, compare=False)
+    """Whether the server is MySQL or MariaDB, and the default is the same in every row."""
 
     @property
     def is_required(self) -> bool:
@@ -95,8 +97,8 @@ def _table_changes(old: Table, new: Table, change: _Change) -> Iterator[SchemaCh
         if column.is_required and name not in renamed:
             yield change(kind="required-column-added", column=name)
     gone = old.columns.keys() - new.columns.keys()
-    for index in old.constraints:  # an upsert needs an index on exactly its columns
-        is_kept = index in new.constraints or any(_are_same_key(index, other) for other in new.constraints)
+    for index in old.constraints:
+        is_kept = any(_serves_same_upserts(other, index, added) for other in new.constraints)
         if UNIQUE in index.kind and not is_kept and gone.isdisjoint(re.findall(r"\w+", index.definition)):
             yield change(kind="unique-dropped", constraint=index.name, detail=index.definition)
     for each in new.constraints:
@@ -104,8 +106,19 @@ def _table_changes(old: Table, new: Table, change: _Change) -> Iterator[SchemaCh
             yield change(kind="constraint-added", constraint=each.name, detail=each.definition)
 
 
-def _are_same_key(first: Constraint, second: Constraint) -> bool:
-    return first.kind == second.kind == UNIQUE and first.columns == second.columns
+def _serves_same_upserts(new: Constraint, old: Constraint, added: Mapping[str, Column]) -> bool:
+    """ON CONFLICT, in PostgreSQL and SQLite, needs an index on exactly its columns, so any wider key breaks it.
+
+    MySQL's upsert names no key. It works while the same rows collide, as they do if each further column is a constant.
+    """
+    if new == old:
+        return True
+    if new.kind != UNIQUE:
+        return False
+    if old.kind != UNIQUE:  # an index on all rows also serves for one on some of them
+        return old.definition.lower().startswith(f"{new.definition} where ".lower())
+    constants = {name for name, column in added.items() if column.has_mysql_constant}
+    return new.columns - constants == old.columns
 
 
 def _restricts_old_writes(constraint: Constraint, earlier: Collection[Constraint], added: Mapping[str, Column]) -> bool:

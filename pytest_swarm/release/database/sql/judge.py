@@ -22,6 +22,7 @@ _NO_TABLE = ("42P01", "1146")
 _CONSEQUENCES = ("34000", "26000", "1243")
 """A cursor or a prepared statement is missing, because the statement that creates it has failed."""
 _NO_NAME = ("42703", "1054", *_NO_TABLE)
+_UPSERT = re.compile(r"\bON (?:CONFLICT|DUPLICATE KEY)\b|^(?:REPLACE|INSERT IGNORE)\b", re.IGNORECASE)
 _STAR = re.compile(r"(?:SELECT|RETURNING|DISTINCT|,) ?\*", re.IGNORECASE)
 
 
@@ -92,7 +93,9 @@ class Baseline:
         columns |= {change.column} - {""}
         writes = {shape for shape in shapes if shape.written == table}
         using = {shape for shape in shapes if not columns or self._names(shape, change, columns)}
-        if not change.kind.endswith(("dropped", "renamed")):  # an INSERT also tests the columns that it leaves out
+        if change.kind == "unique-dropped":
+            using = {shape for shape in shapes if _UPSERT.search(shape.text)}
+        elif not change.kind.endswith(("dropped", "renamed")):  # an INSERT also tests the columns that it leaves out
             using |= {shape for shape in writes if shape.verb == "INSERT"}
         reason = ""
         if not shapes:

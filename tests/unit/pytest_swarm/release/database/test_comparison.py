@@ -65,6 +65,25 @@ def test_an_upsert_needs_its_unique_index(after: list[list[Any]], kinds: list[st
 
 
 @pytest.mark.parametrize(
+    ("added", "breaks"),
+    [
+        ([*column("scope", 3, default=True), "utf8mb4", "'all'"], False),
+        ([*column("scope", 3, null=False, default=True), None, "0"], False),
+        ([*column("scope", 3, default=True), None, "current_timestamp()"], True),
+        ([*column("scope", 3, default=True), None, "CURRENT_TIMESTAMP"], True),
+        ([*column("scope", 3), None, "NULL"], True),
+        ([*column("scope", 3), None, None], True),
+        (column("scope", 3, null=False, default=True), True),
+    ],
+    ids=["string", "number", "function", "time", "null in MariaDB", "null in MySQL", "PostgreSQL"],
+)
+def test_a_wider_key_is_harmless_only_in_mysql_and_with_a_constant(added: list[Any], breaks: bool) -> None:
+    after = snapshot_of([ID, BODY, added, constraint("unique", "id", "scope")])
+    changes = breaking_changes("db", snapshot_of([ID, BODY, KEY]), after)
+    assert [change.kind for change in changes] == (["unique-dropped"] if breaks else [])
+
+
+@pytest.mark.parametrize(
     ("narrow", "wide"),
     [
         ("integer", "bigint"),

@@ -231,6 +231,14 @@ def test_use_is_counted_by_column() -> None:
     assert baseline("SELECT a FROM t", "UPDATE t SET a = 1").use_of(DROPPED, TABLES).statements == 2
 
 
+def test_only_an_upsert_uses_a_dropped_unique_index() -> None:
+    dropped = structs.replace(DROPPED, kind="unique-dropped", column="", constraint="t_a_key")
+    plain = ["SELECT a FROM t", "INSERT INTO t VALUES (1)", "INSERT INTO u VALUES (1) ON CONFLICT (a) DO NOTHING"]
+    upserts = ["INSERT INTO t VALUES (1) ON CONFLICT (a) DO NOTHING", "REPLACE INTO t VALUES (1)"]
+    assert baseline(*plain).use_of(dropped, TABLES).statements == 0
+    assert baseline(*plain, *upserts).use_of(dropped, TABLES).statements == 2
+
+
 def test_a_pass_states_its_limit() -> None:
     conclusion, _ = verdict(Audits(statements=WORKING))
     assert conclusion.result is Word.PASSED

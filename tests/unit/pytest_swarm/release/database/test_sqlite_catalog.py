@@ -47,3 +47,17 @@ def test_a_rebuilt_table_has_changed_only_if_the_old_version_fails(definition: s
         assert [each.kind for each in breaking_changes("web", before, {"file": tables_in(connection)})] == kinds
         with pytest.raises(sqlite3.Error) if kinds else contextlib.nullcontext():
             connection.execute(OLD_VERSION)
+
+
+@pytest.mark.parametrize(("key", "breaks"), [("(a)", False), ("(a, scope)", True), ("(a) WHERE b > 6", True)])
+def test_an_index_is_dropped_only_if_its_upsert_fails(key: str, breaks: bool) -> None:
+    with contextlib.closing(sqlite3.connect(":memory:")) as connection:
+        connection.executescript("CREATE TABLE t (a int, b int); CREATE UNIQUE INDEX k ON t (a) WHERE b > 5")
+        before = {"file": tables_in(connection)}
+        connection.executescript("ALTER TABLE t ADD scope int NOT NULL DEFAULT 0; DROP INDEX k")
+        connection.execute(f"CREATE UNIQUE INDEX k ON t {key}")
+
+        kinds = [change.kind for change in breaking_changes("web", before, {"file": tables_in(connection)})]
+        assert ("unique-dropped" in kinds) is breaks
+        with pytest.raises(sqlite3.Error) if breaks else contextlib.nullcontext():
+            connection.execute("INSERT INTO t (a, b) VALUES (1, 9) ON CONFLICT (a) WHERE b > 5 DO NOTHING")
