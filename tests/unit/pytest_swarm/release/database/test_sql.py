@@ -19,7 +19,7 @@ from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.cluster.logs.statement_lines import without_statements
-from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, evaluate
+from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, evaluate
 from pytest_swarm.release.database.comparison import Column, Table
 from pytest_swarm.release.database.sql.fullest import until_fullest
 from pytest_swarm.release.database.sql.judge import Baseline, implied_schemas
@@ -55,13 +55,15 @@ def baseline(*queries: str) -> Baseline:
     return Baseline("db", "shop", TABLES, collections.Counter(shapes), {})
 
 
-def verdict(audits: Audits) -> tuple[Conclusion, list[Problem]]:
+def result_of(audits: Audits) -> Result:
     ledger = balance((), (), split_into_phases(0, 1, ()), 0, strict_versions=False)
     observed = Observation(LoadSettings(), ledger, (), None, audits=structs.replace(audits, release=ReleaseAudit()))
-    return verdict_of(
-        evaluate(observed, MeasureConfig("s", Path(), Budget({"lost": 0}), explainers=EXPLAINERS), ChangeOutcome()),
-        KEYWORDS,
-    )
+    config = MeasureConfig("s", Path(), Budget({"lost": 0}), explainers=EXPLAINERS)
+    return evaluate(observed, config, ChangeOutcome())
+
+
+def verdict(audits: Audits) -> tuple[Conclusion, list[Problem]]:
+    return verdict_of(result_of(audits), KEYWORDS)
 
 
 @pytest.mark.parametrize(
@@ -288,10 +290,11 @@ def test_the_verdict_says_what_was_not_tested() -> None:
 
 
 def test_a_write_that_met_no_row_is_counted_as_not_tested() -> None:
-    conclusion, _ = verdict(Audits(statements=structs.replace(WORKING, without_rows=2)))
-    for line in (conclusion.summary, conclusion.totals):
+    audits = Audits(statements=structs.replace(WORKING, without_rows=2))
+    conclusion, _ = verdict(audits)
+    for line in (result_of(audits).verdict(), conclusion.totals):
         assert "not tested: 2 of 5" in line.lower()
-    assert "works" not in conclusion.summary
+    assert "works" not in result_of(audits).verdict()
     assert conclusion.safety[Step.ROLLOUT] is Safety.PARTLY_TESTED
     assert "not tested" not in verdict(Audits(statements=WORKING))[0].totals.lower()
 
