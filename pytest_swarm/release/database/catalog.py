@@ -113,7 +113,7 @@ def client_command(
             "PGHOST": "127.0.0.1" if port else "",
             "PGHOSTADDR": "",
         } | ({"PGPORT": str(port)} if port else {})
-        script = ["-v", "ON_ERROR_STOP=1", *(word for each in (*queries, end) for word in ("-c", each))]
+        script = ["-v", "ON_ERROR_STOP=1", *(word for query in (*queries, end) for word in ("-c", query))]
         return [client, "-XAtw", *(script if queries else ())], environment
     address = ["--protocol=tcp", "--host=127.0.0.1", f"--port={port}"] if port else ["--host=localhost"]
     options = ["-BN", f"--connect-timeout={_SECONDS}", "--default-character-set=utf8mb4", f"--user={login.user}"]

@@ -101,9 +101,9 @@ def _table_changes(old: Table, new: Table, change: _Change) -> Iterator[SchemaCh
         is_kept = any(_serves_same_upserts(other, index, added) for other in new.constraints)
         if UNIQUE in index.kind and not is_kept and gone.isdisjoint(re.findall(r"\w+", index.definition)):
             yield change(kind="unique-dropped", constraint=index.name, detail=index.definition)
-    for each in new.constraints:
-        if not each.columns & renamed and _restricts_old_writes(each, old.constraints, added):
-            yield change(kind="constraint-added", constraint=each.name, detail=each.definition)
+    for constraint in new.constraints:
+        if not constraint.columns & renamed and _restricts_old_writes(constraint, old.constraints, added):
+            yield change(kind="constraint-added", constraint=constraint.name, detail=constraint.definition)
 
 
 def _serves_same_upserts(new: Constraint, old: Constraint, added: Mapping[str, Column]) -> bool:

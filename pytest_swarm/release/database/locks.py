@@ -92,17 +92,17 @@ def running_queries(sessions: Sequence[Session]) -> list[Session]:
 def waits_for_migration(sessions: Sequence[Session], elapsed: float) -> Iterator[Wait]:
     """Yield the application's waits for a transaction that began in the `elapsed` seconds of the migration."""
     limit = elapsed + 1  # MySQL counts whole seconds
-    for each in sessions:
-        if not each.is_waiting or _DDL.search(each.statement) or not MIN_WAIT_SECONDS <= each.seconds <= limit:
+    for session in sessions:
+        if not session.is_waiting or _DDL.search(session.statement) or not MIN_WAIT_SECONDS <= session.seconds <= limit:
             continue
-        holder, tables = _holder(each, sessions), _tables(each)
+        holder, tables = _holder(session, sessions), _tables(session)
         if holder is None:
-            yield Wait(each.seconds, "".join(tables[:1]))
+            yield Wait(session.seconds, "".join(tables[:1]))
         elif holder.transaction_seconds <= limit:
             table = "".join([*_named_in(holder, tables), *tables][:1])
             older = [one for one in running_queries(sessions) if _named_in(one, tables)]
             ahead = (_blockers(holder, sessions) or older) if holder.is_waiting else []
-            yield Wait(each.seconds, table, holder.statement, ahead[0].statement if ahead else "")
+            yield Wait(session.seconds, table, holder.statement, ahead[0].statement if ahead else "")
 
 
 def _holder(waiter: Session, sessions: Sequence[Session]) -> Session | None:

@@ -55,7 +55,7 @@ class ServerProbe:
 
     def counts(self) -> row_counts.Counts:
         if self._server.dialect == POSTGRES:
-            rows = (row for each in self._databases for row in self._rows(row_counts.POSTGRES_COUNTS, each))
+            rows = (row for database in self._databases for row in self._rows(row_counts.POSTGRES_COUNTS, database))
             return row_counts.counts_of(rows)
         tables = self._rows(row_counts.MYSQL_TABLES)
         counts = [row for query in row_counts.mysql_counts(tables) for row in self._rows(query)]

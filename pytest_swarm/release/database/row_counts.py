@@ -44,7 +44,7 @@ Counts = Mapping[tuple[str, str], Count]
 
 def mysql_counts(tables: Sequence[Sequence[str]]) -> Iterator[str]:
     """Yield queries that together return one count for each row of `MYSQL_TABLES`, in order."""
-    names = [".".join(f"`{part.replace('`', '``')}`" for part in each[:2]) for each in tables]
+    names = [".".join(f"`{part.replace('`', '``')}`" for part in table[:2]) for table in tables]
     counts = [f"SELECT JSON_ARRAY(COUNT(*)) FROM (SELECT 1 FROM {each} LIMIT {MAX_ROWS}) t" for each in names]
     for start in range(0, len(counts), _TABLES_PER_QUERY):
         yield "; ".join(["SET lock_wait_timeout = 2", *counts[start : start + _TABLES_PER_QUERY]])
@@ -61,7 +61,7 @@ def vanished_rows(service: str, before: Sequence[Counts], after: Sequence[Counts
     """
     old, new = before[-1], after[0]
     queues = {*_shrunk(before[0], old), *_shrunk(new, after[-1])}
-    added, gone = ([one[key] for key in one if key not in other] for one, other in ((new, old), (old, new)))
+    added, gone = ([counts[key] for key in counts if key not in other] for counts, other in ((new, old), (old, new)))
     for key, (had, has) in sorted(_shrunk(old, new).items()):
         # Rows may have moved to a new table of the same shape, unless that is another table under a new name.
         moved = _rows_like(old[key], added) - _rows_like(old[key], gone)

@@ -115,8 +115,8 @@ class Schemas:
         self._vanished, self._unwatched = [], problems | uncounted
         try:
             with contextlib.ExitStack() as sampling:
-                for each in watches.values():
-                    sampling.enter_context(each.sampling_locks())
+                for watch in watches.values():
+                    sampling.enter_context(watch.sampling_locks())
                 yield
         except Exception:  # a failed migration may have deleted rows too, but an interruption must not wait
             self._count_after(counted)
@@ -148,7 +148,7 @@ class Schemas:
             return None
         after, problems = self._read_again(self._before)
         changes = [
-            each for name in sorted(after) for each in breaking_changes(name, self._before[name], after[name][1])
+            change for name in sorted(after) for change in breaking_changes(name, self._before[name], after[name][1])
         ]
         if period := self._period:
             _gather({key: each.settle for key, each in period.counters.items()}, _COUNT_SECONDS)
@@ -161,7 +161,7 @@ class Schemas:
             changes=tuple(changes),
             not_compared=self._problems | problems,
             vanished_rows=tuple(self._vanished),
-            locks=tuple(one for each in self._watches.values() for one in each.locks) if self._watches else None,
+            locks=tuple(lock for watch in self._watches.values() for lock in watch.locks) if self._watches else None,
             not_watched={name: "; ".join(each) for name, each in gaps.items() if name in after},
         )
 
@@ -184,7 +184,7 @@ class Schemas:
         probes, problems = self._probes(services)
         jobs = {name: functools.partial(self._watches[name].count_after, each) for name, each in probes.items()}
         found, uncounted = _gather(jobs)
-        self._vanished = [each for name in sorted(found) for each in found[name]]
+        self._vanished = [rows for name in sorted(found) for rows in found[name]]
         self._unwatched |= problems | uncounted
 
     def _expected(self) -> dict[str, str]:
@@ -284,18 +284,19 @@ def _sqlite_files(
     containers: Sequence[Container], servers: Iterable[Container]
 ) -> tuple[dict[str, list[str]], dict[str, str]]:
     """Return each service's files, and the problems. A shared file belongs to the first service that mounts it."""
-    searched = {source for each in servers for source in sqlite_files.data_mounts(each).values()}
+    searched = {source for server in servers for source in sqlite_files.data_mounts(server).values()}
     jobs = {}
-    for each in containers:
-        mounts = {path: source for path, source in sqlite_files.data_mounts(each).items() if source not in searched}
+    for container in containers:
+        own = sqlite_files.data_mounts(container)
+        mounts = {path: source for path, source in own.items() if source not in searched}
         searched.update(mounts.values())
         if mounts:
-            jobs[each.service] = functools.partial(sqlite_files.find_files, each, list(mounts))
+            jobs[container.service] = functools.partial(sqlite_files.find_files, container, list(mounts))
     found, problems = _gather(jobs)
     owners: dict[str, tuple[str, str]] = {}
-    for each in containers:
-        for path in found.get(each.service, ()):
-            owners.setdefault(sqlite_files.source_of(each, path), (each.service, path))
+    for container in containers:
+        for path in found.get(container.service, ()):
+            owners.setdefault(sqlite_files.source_of(container, path), (container.service, path))
     files: dict[str, list[str]] = {}
     for name, path in owners.values():
         if len(files.setdefault(name, [])) < sqlite_files.MAX_FILES:

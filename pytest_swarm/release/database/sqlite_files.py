@@ -72,7 +72,7 @@ def _search_inside(container: Container, mounts: Sequence[str]) -> set[str] | No
 def _search_archives(container: Container, mounts: Sequence[str]) -> set[str]:
     """The engine cannot list a folder, and an archive cannot skip a file, so only its beginning is searched."""
     settings = " ".join([*container.variables.values(), *(container.details.get("Args") or ())])
-    named = [each for each in _PATH.findall(settings) if any(each.startswith(f"{mount}/") for mount in mounts)]
+    named = [path for path in _PATH.findall(settings) if any(path.startswith(f"{mount}/") for mount in mounts)]
     files = [
         each for each in named[:_MAX_NAMED] if (stat := container.stat(each)) and not stat["mode"] & _SPECIAL_MODES
     ]

@@ -136,9 +136,9 @@ def use_of(table: str, during: Sequence[Sample], ended: float, later: Sequence[S
 def first_complete(samples: Sequence[Sample], ended: float) -> int | None:
     """Return the index of the first sample that has every count from before `ended`."""
     behind: set[int] | None = None
-    for index, each in enumerate(samples):
-        if each.time >= ended:
-            behind = each.behind(ended) if behind is None else behind & each.behind(ended)
+    for index, sample in enumerate(samples):
+        if sample.time >= ended:
+            behind = sample.behind(ended) if behind is None else behind & sample.behind(ended)
             if not behind:
                 return index
     return None

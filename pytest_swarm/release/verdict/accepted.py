@@ -43,9 +43,9 @@ def _can_be_accepted(draft: Draft, run: ExplainedRun) -> bool:
 def acceptance_lines(audits: Audits) -> Iterator[str]:
     if (audit := audits.acceptance) is None:
         return
-    for each in audit.accepted:
-        others = listed(name for name in each.covers if name != each.entry.name)
-        yield f"accepted: {each.entry}: {each.entry.reason}" + f" (covers {others})" * bool(others)
+    for accepted in audit.accepted:
+        others = listed(name for name in accepted.covers if name != accepted.entry.name)
+        yield f"accepted: {accepted.entry}: {accepted.entry.reason}" + (f" (covers {others})" if others else "")
     if audit.unused:
         yield f"note: accepted in the settings, but not found in this run: {', '.join(map(str, audit.unused))}"
 

@@ -56,12 +56,14 @@ def accept(audits: Audits, entries: Sequence[KnownProblem]) -> Audits:
         return audits
     failures = _failures(audits.skew, audits.replay)
     covered: dict[_Failure, KnownProblem] = {}
-    for each in (each for each in failures if each.name != WHOLE_COMMAND):
-        if entry := next((one for one in entries if one.names(each.problem.cause, each.subject, each.name)), None):
-            covered[each] = entry
-        elif each.through and all(route in covered for route in each.through):
-            covered[each] = covered[each.through[0]]
-    by_entry = {entry: [each for each in covered if covered[each] is entry] for entry in entries}
+    for failure in (each for each in failures if each.name != WHOLE_COMMAND):
+        if entry := next(
+            (one for one in entries if one.names(failure.problem.cause, failure.subject, failure.name)), None
+        ):
+            covered[failure] = entry
+        elif failure.through and all(route in covered for route in failure.through):
+            covered[failure] = covered[failure.through[0]]
+    by_entry = {entry: [failure for failure in covered if covered[failure] is entry] for entry in entries}
     record = AcceptanceAudit(
         accepted=tuple(_accepted(entry, own) for entry, own in by_entry.items() if own),
         unused=tuple(entry for entry, own in by_entry.items() if not own),
@@ -74,7 +76,7 @@ def accept(audits: Audits, entries: Sequence[KnownProblem]) -> Audits:
 def _accept_statements(audits: Audits, sql: StatementsAudit, entries: Sequence[KnownProblem]) -> Audits:
     """The other entries are not reported as unused, because no request was sent."""
     own, failed = {each.key: each for each in entries if each.subject is Subject.SQL}, sql.failures
-    errors = {key: tuple(dict.fromkeys(each.error for each in failed if each.entry.key == key)) for key in own}
+    errors = {key: tuple(dict.fromkeys(failure.error for failure in failed if failure.entry.key == key)) for key in own}
     accepted = (
         Accepted(entry=own[key], covers=found, combinations=(Combination.OLD,), outlasts_rollback=True)
         for key, found in errors.items()
@@ -100,27 +102,27 @@ def entries_for(problem: SkewProblem, skew: SkewAudit, replay: ReplayAudit) -> l
     own = [each for each in _failures(skew, replay) if each.problem is problem]
     if any(each.name == WHOLE_COMMAND for each in own):
         return []
-    return list(dict.fromkeys(_entry_for(root) for each in own for root in each.through or [each]))
+    return list(dict.fromkeys(_entry_for(root) for failure in own for root in failure.through or [failure]))
 
 
 def _entry_for(failure: _Failure) -> KnownProblem:
     name = failure.name
     if failure.subject is Subject.ASSETS:  # bundlers rename whole files, and not every hash looks like one
         folder, extension = path_without_ids(posixpath.dirname(name)), posixpath.splitext(name)[1]
-        name = posixpath.join(folder, "*" + extension * extension[1:].isalpha())
+        name = posixpath.join(folder, f"*{extension}" if extension[1:].isalpha() else "*")
     return KnownProblem(failure.problem.cause, failure.subject, name)
 
 
 def _failures(skew: SkewAudit, replay: ReplayAudit) -> list[_Failure]:
     """The routes come first, because the others may fail through them."""
     routes = {
-        _Failure(problem, Subject.ROUTE, f"{_route(each)} {each.status}", (each.combination,), each): each
+        _Failure(problem, Subject.ROUTE, f"{_route(route)} {route.status}", (route.combination,), route): route
         for problem in skew.problems
-        for each in replay.failures
-        if _route(each) in problem.routes and each.combination in problem.combinations
+        for route in replay.failures
+        if _route(route) in problem.routes and route.combination in problem.combinations
     }
     found, known = list(routes), {f"{each.method} {each.route}" for each in replay.routes}
-    errors = [each for problem in skew.problems for each in problem.errors]
+    errors = [error for problem in skew.problems for error in problem.errors]
     for problem in skew.problems:
         names = {each.name for each in problem.tests}
         for test in dict.fromkeys([*problem.tests, *skew.test_failures]):
@@ -185,7 +187,9 @@ def _stable(line: str) -> str:
 
 
 def _combinations(failures: Sequence[_Failure]) -> tuple[Combination, ...]:
-    return tuple(each for each in Combination if any(each in one.combinations for one in failures))
+    return tuple(
+        combination for combination in Combination if any(combination in failure.combinations for failure in failures)
+    )
 
 
 def _accepted(entry: KnownProblem, own: Sequence[_Failure]) -> Accepted:
@@ -203,7 +207,9 @@ def _tests_not_run(skew: SkewAudit, covered: Sequence[_Failure]) -> tuple[str, .
     failed = _combinations([each for each in covered if each.subject is Subject.TEST])
     whole = {Combination.OLD, Combination.NEW}.intersection(failed)
     judged = (each for each in skew.tests if not each.not_judged)
-    return tuple(each.name for each in judged if any(each.cells.get(one) is Outcome.SKIPPED for one in whole))
+    return tuple(
+        test.name for test in judged if any(test.cells.get(combination) is Outcome.SKIPPED for combination in whole)
+    )
 
 
 def _without(

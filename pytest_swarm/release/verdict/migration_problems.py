@@ -35,8 +35,8 @@ def with_lock(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
     draft.add("behind", lock.behind)
     draft.add("limit", f"the budget key {LOCK_KEY} allows {limit:g} s")
     effects = [each for each in drafts if each.code == Cause.DURING_MIGRATION.code]
-    for each in effects:
-        draft.absorb(each)
+    for effect in effects:
+        draft.absorb(effect)
     return [*(each for each in drafts if each not in effects), draft]
 
 

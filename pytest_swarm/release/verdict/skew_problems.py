@@ -40,9 +40,8 @@ def skew_drafts(audits: Audits, versions: Versions) -> Iterator[Draft]:
             _add_symptoms(draft, problem, replay, versions)
         elif problem.cause == "restart":
             draft.logged.append(Logged("old", replay.restart_failure))
-            draft.add(
-                "fails", f"all {counted(len(replay.routes), 'route')}, as soon as a container of old is restarted"
-            )
+            routes = counted(len(replay.routes), "route")
+            draft.add("fails", f"all {routes}, as soon as a container of old is restarted")
             draft.keys.add("routes_failed")
         else:
             _add_assets(draft, replay)
@@ -82,17 +81,14 @@ def _add_symptoms(draft: Draft, problem: SkewProblem, replay: ReplayAudit, versi
 
 def _add_routes(draft: Draft, failures: Sequence[RouteFailure], versions: Versions) -> None:
     first: dict[str, RouteFailure] = {}
-    for each in failures:
-        first.setdefault(f"{each.method} {each.route}", each)
-        draft.routes.add((each.method, each.route, each.status))
+    for failure in failures:
+        first.setdefault(f"{failure.method} {failure.route}", failure)
+        draft.routes.add((failure.method, failure.route, failure.status))
         draft.keys.add("routes_failed")
     for detail in dict.fromkeys(each.detail for each in first.values()):
-        names = [name for name, each in first.items() if each.detail == detail]
-        text = f"{names[0]} {detail}"
-        draft.add(
-            "fails",
-            text if len(names) == 1 else f"{text}, as {'does' if len(names) == 2 else 'do'} {listed(names[1:])}",
-        )
+        route, *others = (name for name, failure in first.items() if failure.detail == detail)
+        verb = "does" if len(others) == 1 else "do"
+        draft.add("fails", f"{route} {detail}, as {verb} {listed(others)}" if others else f"{route} {detail}")
     draft.logged += [Logged(versions.age(each.version), each.exception) for each in first.values() if each.exception]
 
 
@@ -108,7 +104,7 @@ def _when(problem: SkewProblem) -> str:
     """The first combination has the fewest new parts, and the last tells whether a rollback helps."""
     first, *others = problem.combinations
     has_old_workers = problem.cause == "services" and first is Combination.NEW
-    parts = [first.describe("old", "new") + " with the old workers" * has_old_workers]
+    parts = [first.describe("old", "new") + (" with the old workers" if has_old_workers else "")]
     if problem.is_of_old_data:
         parts.insert(0, "with data and sessions from before the release, ")
     if Combination.ROLLED_BACK in others:

@@ -47,8 +47,8 @@ class StatementsExplainer(Explainer):
 
 def statement_drafts(audit: StatementsAudit | None) -> Iterator[Draft]:
     groups: dict[object, list[FailedStatement]] = {}
-    for each in audit.failures if audit else ():
-        groups.setdefault(each.change or each.error, []).append(each)
+    for failure in audit.failures if audit else ():
+        groups.setdefault(failure.change or failure.error, []).append(failure)
     for failures in sorted(groups.values(), key=len, reverse=True):
         failures.sort(key=lambda each: len(each.statement))
         first, statements = failures[0], list(dict.fromkeys(each.statement for each in failures))
@@ -65,8 +65,9 @@ def statement_drafts(audit: StatementsAudit | None) -> Iterator[Draft]:
         draft.add("fails", f"{counted(len(statements), 'statement')} of the old tests, on the new schema only")
         column = first.change.column if first.change else ""
         draft.add("sql", *dict.fromkeys(_abridged(each, f"{column} {first.error}") for each in statements[:_QUOTED]))
-        if first.change and first.change.kind == "column-dropped":
-            draft.add("note", _FIXTURES * all(each.upper().startswith("INSERT") for each in statements))
+        are_inserts = all(statement.upper().startswith("INSERT") for statement in statements)
+        if are_inserts and first.change and first.change.kind == "column-dropped":
+            draft.add("note", _FIXTURES)
         yield draft
 
 

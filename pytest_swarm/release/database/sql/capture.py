@@ -44,7 +44,9 @@ class PostgresLog:
         wanted = {name: value for name, value in _SETTINGS.items() if current.get(name, value) != value}
         wanted |= {} if (current.get("lc_messages") or "C").startswith(_ENGLISH) else {"lc_messages": "C"}
         fixed = [name for name, _, is_fixed in rows if is_fixed and name in wanted]
-        if fixed := fixed + ["logging_collector"] * (current.get("logging_collector") == "on"):
+        if current.get("logging_collector") == "on":
+            fixed.append("logging_collector")
+        if fixed:
             raise Unreadable(f"it starts with its own {' and '.join(fixed)}: remove that in a second Compose file")
         self._server, self._before = server, {name: current[name] for name in wanted}
         self._is_complete = False

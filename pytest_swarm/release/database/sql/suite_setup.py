@@ -80,7 +80,8 @@ class _Session:
 
 
 def _syntax_of(dialect: str, mode: str) -> str:
-    return (ANSI if "ANSI" in mode.upper() else dialect) + WITHOUT_ESCAPES * ("NO_BACKSLASH_ESCAPES" in mode.upper())
+    syntax = ANSI if "ANSI" in mode.upper() else dialect
+    return syntax + WITHOUT_ESCAPES if "NO_BACKSLASH_ESCAPES" in mode.upper() else syntax
 
 
 def classified(entries: Iterable[Entry], dialect: str) -> Iterator[tuple[Sent, bool]]:

@@ -104,7 +104,7 @@ class Check:
 
     def _remember_reads(self) -> None:
         if stored := self._control.stored:
-            stored.remember([each for method in self._control.methods for each in method.reads()], self._stages.live())
+            stored.remember([read for method in self._control.methods for read in method.reads()], self._stages.live())
 
     def _is_due(self, combination: Combination) -> bool:
         is_limited = combination is Combination.UPDATED and any(
@@ -213,7 +213,7 @@ class Check:
             intent.run_on_new(pair)
         if reference and replays and (failing := reference.recorded.having(Outcome.FAILED)):
             fixed = failing & reference.trials.run(Combination.NEW, pair, failing).having(Outcome.PASSED)
-            replays.of_fixed_tests = {each.request for name in fixed for each in reference.recorded.requests[name]}
+            replays.of_fixed_tests = {served.request for name in fixed for served in reference.recorded.requests[name]}
             self._coverage.fixed_tests = len(fixed)
 
     def _test_clients(self, intent: Intent) -> None:

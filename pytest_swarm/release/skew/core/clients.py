@@ -36,11 +36,11 @@ class Clients:
         recorded = reference.recorded
         own = [each for each in recorded.served if not recorded.senders_of(each).isdisjoint(self._intent.outdated)]
         unsent = {
-            each.request: each
+            served.request: served
             for name in self._intent.outdated
-            for each in recorded.requests[name]
-            if each.result.is_good and not usual.has_accepted(Age.NEW, name, each)
-            if Combination.NEW not in self._failed_on_fresh_data(usual.name_of(each))
+            for served in recorded.requests[name]
+            if served.result.is_good and not usual.has_accepted(Age.NEW, name, served)
+            if Combination.NEW not in self._failed_on_fresh_data(usual.name_of(served))
         }
         if not unsent:
             return
@@ -49,12 +49,12 @@ class Clients:
         replayer.status_only = True
         control = establish_control(replayer, steps, old.send, can_log_in=True)
         self.unjudged |= {usual.name_of(unsent[each.request]) for each in control.excluded if each.request in unsent}
-        for each in replayer.replay(control.steps, Routing(new.send, new.send, {new.send: old.send})):
-            if each.judgement.outcome is Outcome.FAILED and (served := unsent.get(each.step.request)):
+        for attempt in replayer.replay(control.steps, Routing(new.send, new.send, {new.send: old.send})):
+            if attempt.judgement.outcome is Outcome.FAILED and (served := unsent.get(attempt.step.request)):
                 evidence = Evidence(
-                    message=mask(each.judgement.detail),
+                    message=mask(attempt.judgement.detail),
                     age=Age.NEW,
-                    status=each.response.status,
+                    status=attempt.response.status,
                     tests=recorded.senders_of(served),
                     is_foreign=True,
                 )
@@ -115,11 +115,13 @@ class Clients:
         examination, usual, found = self._intent.examine(trial, control), self._reference.usual, {}
         usual.note_served(trial.served)
         for name in sorted(names):
-            for each in examination.setbacks(name):
-                evidence = examination.of_request(each)
-                if each.age is Age.OLD and not (evidence.is_unknown_address or usual.has_errors(usual.name_of(each))):
-                    evidence = dataclasses.replace(evidence, message=f"returns {each.result}")
-                    found[Symptom(Kind.ROUTE, usual.name_beside(each, control.served))] = evidence
-                if each.request.is_write or not evidence.is_unknown_address:
+            for served in examination.setbacks(name):
+                evidence = examination.of_request(served)
+                if served.age is Age.OLD and not (
+                    evidence.is_unknown_address or usual.has_errors(usual.name_of(served))
+                ):
+                    evidence = dataclasses.replace(evidence, message=f"returns {served.result}")
+                    found[Symptom(Kind.ROUTE, usual.name_beside(served, control.served))] = evidence
+                if served.request.is_write or not evidence.is_unknown_address:
                     break  # later failures may be consequences
         return found

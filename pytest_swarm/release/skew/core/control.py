@@ -174,7 +174,7 @@ def establish(
     try:
         if stored and not stages.alone:
             # This comes first, because further runs may end the sessions of the control.
-            stored.compare_tasks([each for method in methods for each in method.reads()], old, stages.twin())
+            stored.compare_tasks([read for method in methods for read in method.reads()], old, stages.twin())
             twin = _compare_tasks(stages, reruns, replays, tally)
             assets = asset_check.served(assets, twin.send)
     except CopyFailed as error:
@@ -253,10 +253,10 @@ def _as_recorded(steps: Sequence[Step], reruns: Reruns | None) -> list[Attempt]:
     served = reruns.reference.on_own_stack[-1].served if reruns else ()
     deleted = {deleted_path(each.request) for each in served if is_destructive(each.request)}
     return [
-        Attempt(each, each.request, each.response, Judgement(Outcome.PASSED))
-        for each in steps
-        if each.response.status and each.response.finished - each.response.started <= MAX_STEP_SECONDS
-        if not is_destructive(each.request) and each.request.path.rstrip("/") not in deleted - {""}
+        Attempt(step, step.request, step.response, Judgement(Outcome.PASSED))
+        for step in steps
+        if step.response.status and step.response.finished - step.response.started <= MAX_STEP_SECONDS
+        if not is_destructive(step.request) and step.request.path.rstrip("/") not in deleted - {""}
     ]
 
 

@@ -170,8 +170,8 @@ def problem_of(
     def of_kind(kind: Kind) -> list[tuple[str, Occurrences]]:
         return [(each.name, occurrences) for each, occurrences in failures.items() if each.kind is kind]
 
-    failing = {*combinations, *(each for occurrences in failures.values() for each in occurrences)}
-    evidence = [each for occurrences in failures.values() for each in occurrences.values()]
+    failing = {*combinations, *(combination for occurrences in failures.values() for combination in occurrences)}
+    evidence = [occurrence for occurrences in failures.values() for occurrence in occurrences.values()]
     return SkewProblem(
         cause=_CODES[cause],
         message=cause.message,

@@ -76,4 +76,4 @@ Failures = Mapping[Symptom, Mapping[Combination, Evidence]]
 def tests_of(symptoms: Symptoms) -> set[str] | None:
     """Return the tests that reproduce the symptoms; None if any may. Logged errors accompany the other kinds."""
     own = [symptoms[each] for each in symptoms if each.kind is not Kind.LOG] or [*symptoms.values()]
-    return {name for each in own for name in each.tests} if all(each.tests for each in own) else None
+    return {name for evidence in own for name in evidence.tests} if all(each.tests for each in own) else None

@@ -73,8 +73,8 @@ class Intent:
         for name in outdated:
             del kept[Symptom(Kind.TEST, name)]
             self.waived |= {(combination, name), (self._tally.all_new, name)}
-            for each in examination.setbacks(name)[:1]:
-                kept.setdefault(Symptom(Kind.ROUTE, reference.usual.name_of(each)), examination.of_request(each))
+            for served in examination.setbacks(name)[:1]:
+                kept.setdefault(Symptom(Kind.ROUTE, reference.usual.name_of(served)), examination.of_request(served))
         kept = self._without_consequences(kept, trial)
         later = self._after_outdated(trial) & failing - set(outdated)
         if outdated and later and reference.trials.can_select:

@@ -49,11 +49,12 @@ class Leftovers:
 
 def _with_later_deletions(run: Sequence[Served]) -> Iterator[tuple[Served, dict[str, str]]]:
     deleted: dict[str, str] = {}
-    for each in (each for each in reversed(run) if each.request.is_write and each.result.is_good):
-        if each.request.method == "DELETE":
-            deleted[_path_of(each.request)] = "/" * each.request.path.endswith("/")
+    writes = [served for served in run if served.request.is_write and served.result.is_good]
+    for served in reversed(writes):
+        if served.request.method == "DELETE":
+            deleted[_path_of(served.request)] = "/" if served.request.path.endswith("/") else ""
         else:
-            yield each, deleted
+            yield served, deleted
 
 
 def _addresses(write: Served) -> dict[Hashable, str]:

@@ -84,7 +84,7 @@ def logged_during(lines: Sequence[LogLine], response: Response, age: Age, redact
     # What was logged before the response ended comes first: later lines may belong to the next request.
     early = [each for each in own if each.time <= response.finished]
     masked = _redacting(near, redact)
-    return next(filter(None, (relevant_line([each.text for each in log], masked) for log in (early, own, near))), "")
+    return next(filter(None, (relevant_line([line.text for line in log], masked) for log in (early, own, near))), "")
 
 
 def _redacting(lines: Iterable[LogLine], redact: Redact) -> Redact:

@@ -50,9 +50,10 @@ def why_also_replay(reference: Reference, old: Version, choices: Choices) -> str
         if reference.not_repeating:  # a flaky test may pass again, and then needs no replay
             reference.repeat(old)
     if not reference.counted:
-        reason = f"no test passes {'twice ' * bool(reference.not_repeating)}on the old version"
+        reason = f"no test passes{' twice' if reference.not_repeating else ''} on the old version"
         if choices.method is Method.RERUN:
             raise NothingRecorded(f"{reason}: make them pass repeatedly, or remove --skew-method")
         return reason
     count = 0 if choices.method is Method.RERUN else len(reference.not_repeating)
-    return f"{count} of the tests {'passes' if count == 1 else 'pass'} only once" if count else ""
+    verb = "passes" if count == 1 else "pass"
+    return f"{count} of the tests {verb} only once" if count else ""

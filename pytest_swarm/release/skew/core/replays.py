@@ -130,10 +130,10 @@ class Replays:
 
     def _read_new_data(self, old: Version) -> Iterator[Attempt]:
         """Read what the new version created. It may have been deleted since, so only a server error counts."""
-        for each in in_time(self._on_new):
-            if each.is_good and not each.step.is_write and each.request.target != each.step.request.target:
-                tries = (self._replayer.judged(each.step, each.request, old.send) for _ in range(2))
-                if all((last := attempt).response.status >= HTTPStatus.INTERNAL_SERVER_ERROR for attempt in tries):
+        for attempt in in_time(self._on_new):
+            if attempt.is_good and not attempt.step.is_write and attempt.request.target != attempt.step.request.target:
+                tries = (self._replayer.judged(attempt.step, attempt.request, old.send) for _ in range(2))
+                if all((last := retry).response.status >= HTTPStatus.INTERNAL_SERVER_ERROR for retry in tries):
                     yield last
 
     def _symptoms(self, attempts: Sequence[Attempt], combination: Combination, pair: Pair, started: float) -> Symptoms:
@@ -148,24 +148,24 @@ class Replays:
         ages.update(zip(receivers, combination.choose(Age.OLD, Age.NEW), strict=True))
         found = dict(logged_errors(logs, redact)) if is_judged else {}
         last_write: Attempt | None = None
-        for each in attempts:
-            symptom, response = Symptom(Kind.ROUTE, " ".join(each.step.name)), each.response
-            if each.judgement.outcome is Outcome.FAILED and each.receiver and symptom not in found:
-                is_other = last_write is not None and last_write.receiver != each.receiver
+        for attempt in attempts:
+            symptom, response = Symptom(Kind.ROUTE, " ".join(attempt.step.name)), attempt.response
+            if attempt.judgement.outcome is Outcome.FAILED and attempt.receiver and symptom not in found:
+                is_other = last_write is not None and last_write.receiver != attempt.receiver
                 is_gone = response.status in UNKNOWN_ADDRESS and combination is Combination.NEW
                 found[symptom] = Evidence(
-                    message=self.matrix.masked(each.judgement.detail),
-                    age=ages[each.receiver],
+                    message=self.matrix.masked(attempt.judgement.detail),
+                    age=ages[attempt.receiver],
                     status=response.status,
-                    exception=logged_during(logs, response, ages[each.receiver], redact)
-                    or redact(each.judgement.message),
+                    exception=logged_during(logs, response, ages[attempt.receiver], redact)
+                    or redact(attempt.judgement.message),
                     after=" ".join(last_write.step.name) if last_write and is_other else "",
-                    is_unknown_address=each.judgement.is_unknown_address or is_gone,
-                    is_signed_out=each.judgement.is_signed_out,
-                    is_login=each.step.is_login,
+                    is_unknown_address=attempt.judgement.is_unknown_address or is_gone,
+                    is_signed_out=attempt.judgement.is_signed_out,
+                    is_login=attempt.step.is_login,
                     is_certain=True,
                 )
-            last_write = each if each.step.is_write else last_write
+            last_write = attempt if attempt.step.is_write else last_write
         return with_effects(found, self._stages.backend.layout)
 
 

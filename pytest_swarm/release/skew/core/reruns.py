@@ -53,8 +53,8 @@ class Reruns:
     def reads(self) -> list[Read]:
         """Return the exchanges of the control. A test that fails there may have read what it should not."""
         failing, trials = self.reference.recorded.having(Outcome.FAILED), self.reference.on_own_stack
-        served = (each for trial in trials for each in trial.served if not trial.senders_of(each) & failing)
-        return [Read.of(self.usual.name_of(each), each.request, each.response) for each in served]
+        exchanges = (served for trial in trials for served in trial.served if not trial.senders_of(served) & failing)
+        return [Read.of(self.usual.name_of(each), each.request, each.response) for each in exchanges]
 
     def run(self, combination: Combination, pair: Pair, limit: int = ALONE_TIMES) -> None:
         """Judge one combination. A failure is observed at most `limit` times, apart from the references."""
@@ -164,8 +164,8 @@ class Reruns:
         found = tally.recurring(combination, first, again, self._unjudged(combination), limit)
         if doubtful := self._doubtful(combination, found):
             times = max(1, min(tally.times_for(doubtful), limit) - 2)  # two runs without the release came before
-            for each in self.reference.explained(combination, doubtful, times):
-                del found[each]
+            for symptom in self.reference.explained(combination, doubtful, times):
+                del found[symptom]
             if self.trials.is_ordered and not was_ordered:
                 return self._judge(combination, pair, None, limit)
         stopped = self._stopped_repeating(combination, pair, trial, found)

@@ -67,7 +67,11 @@ def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
         each._replace(name=reruns.shown(each.name)) if reruns and each.kind is Kind.TEST else each: occurrences
         for each, occurrences in tally.failures.items()
     }
-    combinations = [each for each in Combination if any(each in own for own in (coverage.ran, *failures.values()))]
+    combinations = [
+        combination
+        for combination in Combination
+        if any(combination in own for own in (coverage.ran, *failures.values()))
+    ]
     effort, clients = reruns.trials.effort if reruns else Effort(), coverage.clients
     rows, excluded = _rows(control, coverage.ran)
     results = tuple(reruns.tests(coverage.ran)) if reruns else ()
@@ -80,9 +84,16 @@ def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
         return [each for each in coverage.ran if each not in failures[symptom] and each not in skipped]
 
     problems = problems_of(failures, passed, layout)
-    problems += [problem_of(SkewCause.RESTART, {}, Combination.OLD_RESTARTED)] * bool(coverage.restart_failure)
-    problems += [problem_of(SkewCause.ASSETS, {}, Combination.NEW)] * bool(coverage.missing_assets)
-    tests = [one for each in failures if each.kind is Kind.TEST for one in failures_of_test(each.name, failures[each])]
+    if coverage.restart_failure:
+        problems.append(problem_of(SkewCause.RESTART, {}, Combination.OLD_RESTARTED))
+    if coverage.missing_assets:
+        problems.append(problem_of(SkewCause.ASSETS, {}, Combination.NEW))
+    tests = [
+        failure
+        for symptom in failures
+        if symptom.kind is Kind.TEST
+        for failure in failures_of_test(symptom.name, failures[symptom])
+    ]
     ignored = [each for each in tally.ignored if each.kind is Kind.LOG and each not in failures]
     recovered = [symptom for symptom in tally.recovered if symptom not in failures and symptom not in tally.excused]
     skew = SkewAudit(
@@ -133,7 +144,10 @@ def _exercised(control: Control, coverage: Coverage, results: Sequence[TestResul
     left_out = sum(each.outcome is Outcome.PASSED and each.name not in subset for each in cases) if subset else 0
     # A test that stops repeating after `old` has not met the new version.
     later = [each for each in coverage.ran if each is not Combination.OLD] or coverage.ran
-    rerun = sum(each.has_failed or any(each.cells[one] is not Outcome.SKIPPED for one in later) for each in results)
+    rerun = sum(
+        result.has_failed or any(result.cells[combination] is not Outcome.SKIPPED for combination in later)
+        for result in results
+    )
     replayed = sum(each.outcome is Outcome.PASSED for each in cases) + coverage.fixed_tests if control.replays else 0
     # A subset stands for the other tests that passed, as far as it is judged itself.
     rerun += left_out * rerun // max(1, len(results))
@@ -188,9 +202,13 @@ def _with_ignored(row: RouteResult, ignored: Failures) -> RouteResult:
 def _with_failures(rows: list[RouteResult], failures: list[RouteFailure]) -> list[RouteResult]:
     """A route may have failed only under the tests, or be one that the control never requested."""
     by_name = {(each.method, each.route): each for each in rows}
-    for each in failures:
-        row = by_name.get((each.method, each.route)) or RouteResult(method=each.method, route=each.route, cells={})
-        by_name[each.method, each.route] = structs.replace(row, cells=row.cells | {each.combination: Outcome.FAILED})
+    for failure in failures:
+        row = by_name.get((failure.method, failure.route)) or RouteResult(
+            method=failure.method, route=failure.route, cells={}
+        )
+        by_name[failure.method, failure.route] = structs.replace(
+            row, cells=row.cells | {failure.combination: Outcome.FAILED}
+        )
     return list(by_name.values())
 
 

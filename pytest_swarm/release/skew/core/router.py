@@ -36,9 +36,9 @@ class Router:
         self._pair = pair
         self._before_deletion = before_deletion
         self._last_deletion = 0
-        self._ages = combination.choose(Age.OLD, Age.NEW)
+        self._first, self._second = combination.choose(Age.OLD, Age.NEW)
         self._turns = 0
-        self._page = self._ages[1]
+        self._page = self._second
         self._has_asset: dict[tuple[Age, str], bool] = {}
         self._current = threading.local()
         self._lock = threading.Lock()
@@ -48,11 +48,12 @@ class Router:
         with self._lock:
             self.requests += 1
             is_first = self._turns % 2 == 0 if self._combination.alternates else request.is_write
-            self._turns += not is_file
+            self._turns += 0 if is_file else 1
         if self._before_deletion and not is_file and is_destructive(request):
             recent, self._last_deletion = self.served[self._last_deletion :], len(self.served)
             self._before_deletion(request, recent)
-        self._current.age = self._owner_of(request) if is_file else self._ages[not is_first]
+        in_turn = self._first if is_first else self._second
+        self._current.age = self._owner_of(request) if is_file else in_turn
         return self._pair.of(self._current.age).upstream
 
     def observe(self, request: Request, response: Response) -> None:

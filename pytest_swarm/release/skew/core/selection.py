@@ -32,7 +32,7 @@ def for_alternation(requests: Requests, usual: Usual) -> Collection[str]:
         return requests.keys()
 
     def kind(test: str, served: Served) -> Hashable:
-        return usual.kind_of(served), frozenset(usual.constants_of(test, [served] * served.request.is_write))
+        return usual.kind_of(served), frozenset(usual.constants_of(test, [served] if served.request.is_write else []))
 
     def handovers(test: str) -> set[Hashable]:
         pairs = itertools.pairwise(requests[test])

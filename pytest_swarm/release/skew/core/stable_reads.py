@@ -56,10 +56,10 @@ class Read:
 def sample(reads: Iterable[Read]) -> list[Read]:
     """Return the newest read of each route, then the oldest, and then one more."""
     routes: dict[str, dict[Request, Read]] = {}
-    for each in sorted((each for each in reads if each.is_repeatable), key=lambda each: each.first_sent):
-        routes.setdefault(each.name, {}).setdefault(each.request, each)
+    for read in sorted((each for each in reads if each.is_repeatable), key=lambda each: each.first_sent):
+        routes.setdefault(read.name, {}).setdefault(read.request, read)
     ranked = ([(own := [*each.values()]).pop(), *own][:_PER_ROUTE] for each in routes.values())
-    return [each for rank in itertools.zip_longest(*ranked) for each in rank if each]
+    return [read for rank in itertools.zip_longest(*ranked) for read in rank if read]
 
 
 def may_have_expired(read: Read, rejected: float, stable: Sequence[Read], *, is_short_lived: bool = False) -> bool:

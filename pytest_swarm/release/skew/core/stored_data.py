@@ -190,11 +190,11 @@ def _stable_on(version: Version, reads: Iterable[Read]) -> tuple[list[Read], set
     deleted = {deleted_path(each.request) for each in reads if is_destructive(each.request)}
 
     def repeat(candidates: Iterable[Read]) -> Iterator[Read]:
-        for each in candidates:
-            if current := each.repeated(version.send):
+        for read in candidates:
+            if current := read.repeated(version.send):
                 yield current
-            elif each.request.path.rstrip("/") not in deleted:
-                ended.add(each.name)
+            elif read.request.path.rstrip("/") not in deleted:
+                ended.add(read.name)
 
     chosen = list(itertools.islice(repeat(in_time(sample(reads), _CHOOSING_SECONDS)), MAX_READS))
     return list(repeat(in_time(chosen))), ended

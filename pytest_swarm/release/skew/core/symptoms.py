@@ -52,11 +52,11 @@ class Examination:
     def _routes(self) -> dict[Symptom, Evidence]:
         found: dict[Symptom, Evidence] = {}
         failing = self._control.having(Outcome.FAILED)
-        for each in filter(self._usual.has_failed, self._trial.served):
+        for served in filter(self._usual.has_failed, self._trial.served):
             # A test that failed in the control may have waited for this very rejection.
-            may_be_fix = not each.result.is_server_error and self._trial.senders_of(each) & failing
-            if not may_be_fix and (symptom := Symptom(Kind.ROUTE, self._usual.name_of(each))) not in found:
-                found[symptom] = self.of_request(each)
+            may_be_fix = not served.result.is_server_error and self._trial.senders_of(served) & failing
+            if not may_be_fix and (symptom := Symptom(Kind.ROUTE, self._usual.name_of(served))) not in found:
+                found[symptom] = self.of_request(served)
         return found
 
     def _of_test(self, case: Case) -> Evidence:

@@ -68,7 +68,7 @@ class Usual:
         self._mask = mask
         self._recorded = control
         self._control = list(control)
-        self._words = {word for each in control for word in _words(each.route)}
+        self._words = _words_in(control)
         self._varying: dict[str, set[tuple[_Form, str]]] = {}
         """The fields whose values each test makes up."""
         self._start()
@@ -89,9 +89,9 @@ class Usual:
 
     def add_control(self, run: Sequence[Served]) -> None:
         self._control += run
-        for each in run:
-            self.results.setdefault(self.name_of(each), set()).add(each.result)
-            self.queries |= {self.name_of(each)} if each.request.graphql()[0] == "query" else set()
+        for served in run:
+            self.results.setdefault(self.name_of(served), set()).add(served.result)
+            self.queries |= {self.name_of(served)} if served.request.graphql()[0] == "query" else set()
         self._shapes.update(map(self._shape_of, run))
         self.note_served(run)
 
@@ -99,11 +99,11 @@ class Usual:
         """Tests make up names and values. Another run on the old version has different ones in the same places."""
         if any(age is Age.NEW for age, _ in self._served):
             return  # failures already have their names
-        run = [each for own in tests.values() for each in own]
-        shared = self._words & {word for each in run for word in _words(each.route)}
+        run = [served for own in tests.values() for served in own]
+        shared = self._words & _words_in(run)
         templates = {_template(each, shared) for each in run}
         kept = (each for each in self._recorded if _template(each, shared) not in templates)
-        self._words &= shared | {word for each in kept for word in _words(each.route)}
+        self._words &= shared | _words_in(kept)
         self._start()
         recorded = self.parts_of(self._recorded)
         for name, own in tests.items():
@@ -111,20 +111,20 @@ class Usual:
 
     def note_served(self, run: Iterable[Served]) -> None:
         """Remember what each version has accepted and returned."""
-        for each in run:
-            if each.result.code not in UNKNOWN_ADDRESS:
-                self._served.add((each.age, self._shape_of(each)))
-            if each.result.is_good:
-                self._accepted_parts[each.age] |= self.parts_of([each])
-                self._accepted[each.age, self._form_of(each)].add(each.result)
-                self._returned[each.age, self.name_of(each)].add(each.returned)
+        for served in run:
+            if served.result.code not in UNKNOWN_ADDRESS:
+                self._served.add((served.age, self._shape_of(served)))
+            if served.result.is_good:
+                self._accepted_parts[served.age] |= self.parts_of([served])
+                self._accepted[served.age, self._form_of(served)].add(served.result)
+                self._returned[served.age, self.name_of(served)].add(served.returned)
 
     def parts_of(self, run: Iterable[Served]) -> set[_Part]:
         """Return what distinguishes these requests: routes, fields, values and the names of headers."""
         parts: set[_Part] = set()
-        for each in run:
-            form, headers = self._form_of(each), ((name.lower(), "") for name, _ in each.request.headers)
-            own = (("", each.request.media_type), *headers, *each.sent)
+        for served in run:
+            form, headers = self._form_of(served), ((name.lower(), "") for name, _ in served.request.headers)
+            own = (("", served.request.media_type), *headers, *served.sent)
             parts.update((form, name, value) for name, value in own)
         return parts
 
@@ -162,7 +162,7 @@ class Usual:
 
     def name_beside(self, served: Served, run: Iterable[Served]) -> str:
         """As `name_of`, for a test that the control lacks, but an earlier `run` has."""
-        return self._name(served, self._words | {word for each in run for word in _words(each.route)})
+        return self._name(served, self._words | _words_in(run))
 
     def _name(self, served: Served, words: Collection[str]) -> str:
         method, route, _ = _template(served, words)
@@ -179,10 +179,10 @@ class Usual:
         """Return the requests that fail where one test succeeded in its control, although it may provoke errors."""
         found = []
         for name in set(map(self.name_of, run)):
-            now, before = ([each for each in own if self.name_of(each) == name] for own in (run, control))
+            now, before = ([served for served in own if self.name_of(served) == name] for own in (run, control))
             refused = [new for new, old in zip(now, before, strict=False) if self._is_setback(new, old)]
             # A test that polls succeeds as often as before, only later.
-            good = [sum(each.result.is_good and each not in refused for each in own) for own in (now, before)]
+            good = [sum(served.result.is_good and served not in refused for served in own) for own in (now, before)]
             if good[0] < good[1]:
                 found += refused
         return sorted(found, key=lambda each: each.response.started)
@@ -233,6 +233,10 @@ def _template(served: Served, words: Collection[str]) -> tuple[str, str, Respons
     path, *rest = re.split(r"([? ])", served.route, maxsplit=1)
     known = "/".join(word if word in words else "*" for word in path.split("/"))
     return served.request.method, "".join([known, *rest]), served.result
+
+
+def _words_in(run: Iterable[Served]) -> set[str]:
+    return {word for served in run for word in _words(served.route)}
 
 
 def _words(route: str) -> list[str]:

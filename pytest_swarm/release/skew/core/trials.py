@@ -49,7 +49,7 @@ class Trial:
     def requests(self) -> dict[str, list[Served]]:
         """The exchanges during each test."""
         return {
-            name: [each for each in self.served if case.started <= each.response.started <= case.finished]
+            name: [served for served in self.served if case.started <= served.response.started <= case.finished]
             for name, case in self.cases.items()
         }
 

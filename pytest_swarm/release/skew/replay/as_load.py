@@ -35,17 +35,23 @@ def capture(replayer: Replayer, control: Sequence[Attempt], old: Send) -> list[A
     steps = [each.step for each in control]
     harmless = [each for each in steps if not is_destructive(each.request)]
     by_route: dict[tuple[str, str], list[Attempt]] = {}
-    for each in control if harmless == steps else replayer.replay(harmless, Routing(old, old)):
-        if each.request.graphql()[0]:
-            body = each.request.body.replace(_PLACEHOLDER.encode(), b"{ id }")
-            each = dataclasses.replace(each, request=dataclasses.replace(each.request, body=body))
-        if _PLACEHOLDER in str([each.request.target, each.request.headers, each.request.body]):
+    for attempt in control if harmless == steps else replayer.replay(harmless, Routing(old, old)):
+        if attempt.request.graphql()[0]:
+            body = attempt.request.body.replace(_PLACEHOLDER.encode(), b"{ id }")
+            attempt = dataclasses.replace(attempt, request=dataclasses.replace(attempt.request, body=body))
+        if _PLACEHOLDER in str([attempt.request.target, attempt.request.headers, attempt.request.body]):
             continue  # the load would replace it
-        is_useful = each.is_good and each.response.status < HTTPStatus.BAD_REQUEST and each.request.method in METHODS
+        is_useful = (
+            attempt.is_good and attempt.response.status < HTTPStatus.BAD_REQUEST and attempt.request.method in METHODS
+        )
         # Repeated logins are slow by design, and lock accounts.
-        if is_useful and not has_password(each.request) and not asks_for_login(record_of(each.response, replayer.mask)):
-            by_route.setdefault(each.step.name, []).append(each)
-    return [each for attempts in by_route.values() for each in attempts[:_CANDIDATES]]
+        if (
+            is_useful
+            and not has_password(attempt.request)
+            and not asks_for_login(record_of(attempt.response, replayer.mask))
+        ):
+            by_route.setdefault(attempt.step.name, []).append(attempt)
+    return [attempt for attempts in by_route.values() for attempt in attempts[:_CANDIDATES]]
 
 
 def verified(replayer: Replayer, captured: Sequence[Attempt], old: Send) -> list[Attempt]:
@@ -53,13 +59,13 @@ def verified(replayer: Replayer, captured: Sequence[Attempt], old: Send) -> list
     writes = [each for each in captured if each.step.is_write]
     reads = [each for each in captured if not each.step.is_write]
     by_route: dict[tuple[str, str], Attempt] = {}
-    for each in in_time([*writes, *reads]):
-        if each.step.name not in by_route:
+    for attempt in in_time([*writes, *reads]):
+        if attempt.step.name not in by_route:
             # A second write shows a unique constraint, or a token that is valid once.
-            tries = range(1 + each.step.is_write)
-            again = [replayer.judged(each.step, _with_markers(each, new_marker()), old) for _ in tries]
-            if all(one.is_good and one.response.status == each.response.status for one in again):
-                by_route[each.step.name] = dataclasses.replace(each, response=again[-1].response)
+            tries = range(1 + attempt.step.is_write)
+            again = [replayer.judged(attempt.step, _with_markers(attempt, new_marker()), old) for _ in tries]
+            if all(one.is_good and one.response.status == attempt.response.status for one in again):
+                by_route[attempt.step.name] = dataclasses.replace(attempt, response=again[-1].response)
     return list(by_route.values())
 
 

@@ -81,31 +81,31 @@ class Bindings:
         A token may be valid only for its form, and rows come and go. Position decides only if that form is not found.
         """
         by_place, by_form = defaultdict(list), defaultdict(list)
-        for each in replayed:
-            by_place[each.place].append(each.value)
-            by_form[each.place, each.form].append(each.value)
-        for each in recorded:
-            if values := by_place[each.place]:
-                self.bind(key_of(each), _take(values))
+        for issued in replayed:
+            by_place[issued.place].append(issued.value)
+            by_form[issued.place, issued.form].append(issued.value)
+        for issued in recorded:
+            if values := by_place[issued.place]:
+                self.bind(key_of(issued), _take(values))
         before, now = _session_cookies(recorded), _session_cookies(replayed)
         if added := "; ".join(cookie for name, cookie in now.items() if name not in before):
             self._renamed |= {cookie: added for name, cookie in before.items() if name not in now}
         tokens = [each for each in recorded if any(each.form)]
         targets = "\n".join(each.form[1] for each in tokens)
         substitute = _substitution(self._encoded.values() if tokens else (), targets)
-        for each in tokens:
-            form = self._with_fields(Request(*each.form))
-            if values := by_form[each.place, (form.method, substitute(form.target))]:
-                self.bind(key_of(each), _take(values))
+        for token in tokens:
+            form = self._with_fields(Request(*token.form))
+            if values := by_form[token.place, (form.method, substitute(form.target))]:
+                self.bind(key_of(token), _take(values))
 
     def keep_cookies(self, request: Request, recorded: Iterable[Issued]) -> None:
         """Note that a step did not renew its cookies. Those that are specific to this replay keep their values."""
         cookies = parse_cookies(request.header("cookie"))
         sent: dict[tuple[str, ...], str] = {("cookie", name): value.strip('"') for name, value in cookies.items()}
-        for each in recorded:
-            previous = sent.get(each.place, "")
+        for issued in recorded:
+            previous = sent.get(issued.place, "")
             if (current := self._values.get((ANYWHERE, previous), self._kept.get(previous, previous))) != previous:
-                self._kept[each.value] = current
+                self._kept[issued.value] = current
 
     def with_kept_cookies(self, request: Request) -> Request:
         """Return a rendered request with the kept values in its headers, which may mirror a CSRF cookie."""
@@ -162,7 +162,7 @@ def _take(values: list[str]) -> str:
 
 def _substitution(replacements: Iterable[Mapping[str, str]], used: str) -> Callable[[str], str]:
     """Return a function that applies those replacements whose values occur in `used`."""
-    pairs = {old: new for each in replacements for old, new in each.items() if old in used}
+    pairs = {old: new for replacement in replacements for old, new in replacement.items() if old in used}
     if not pairs:
         return str
     pattern = re.compile("|".join(map(re.escape, sorted(pairs, key=len, reverse=True))))
@@ -197,7 +197,7 @@ def _subjects_of(request: Request) -> _Subjects:
     procedure, names = procedure_of(request), request.path.split("/")
     if procedure:
         fields = re.findall(r"\b(\w+)\s*\(", unquote(request.target) + request.body.decode("latin-1"))
-        names = [word for each in (*fields, procedure) for word in reversed(words(each).split())] + names
+        names = [word for name in (*fields, procedure) for word in reversed(words(name).split())] + names
     return _Subjects([*dict.fromkeys(filter(None, map(resource_name, names)))], bool(procedure))
 
 

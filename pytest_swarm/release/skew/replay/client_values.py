@@ -50,7 +50,7 @@ def made_up(steps: Sequence[S]) -> dict[S, list[Field]]:
         if request.is_write:
             creates = _creates(step)
             fields = [each for each in fields_of(request) if _may_be_made_up(each, creates=creates)]
-            if new := [each for each in fields if not any(each.value in text for text in earlier)]:
+            if new := [field for field in fields if not any(field.value in text for text in earlier)]:
                 found[step] = new
         earlier += [each.value for each in fields_of(request)]
         earlier.append(f"{response.headers}{response.body.decode(errors='replace')}")

@@ -55,9 +55,9 @@ def establish_control(replayer: Replayer, steps: Sequence[Step], old: Send, *, c
     for rounds in range(_MAX_ROUNDS + 1):
         excluded |= {each.step: _why_excluded(each) for each in attempts if not _repeats(each)}
         good = list(filter(_repeats, attempts))
-        for each in good:
-            replayer.expected[each.step].append(record_of(each.response, replayer.mask))
-            stable[each.step] = stable[each.step].shared_with(each.values)
+        for attempt in good:
+            replayer.expected[attempt.step].append(record_of(attempt.response, replayer.mask))
+            stable[attempt.step] = stable[attempt.step].shared_with(attempt.values)
         if rounds == _MAX_ROUNDS or (rounds and len(good) == len(attempts)):
             break
         attempts = replayer.replay([each.step for each in good], routing)
@@ -73,7 +73,7 @@ def _renew(replayer: Replayer, attempts: list[Attempt], routing: Routing) -> lis
     for _ in range(_MAX_ROUNDS):
         if not candidates:
             break
-        renewed = {step: [*{each.value for each in fields}] for step, fields in candidates.items()}
+        renewed = {step: [*{field.value for field in fields}] for step, fields in candidates.items()}
         replayer.strategy = dataclasses.replace(previous, unique={**previous.unique, **renewed})
         trial = replayer.replay(steps, routing)
         broken = [each for each in trial if each.step in repeating and not _repeats(each)]
@@ -87,7 +87,7 @@ def _renew(replayer: Replayer, attempts: list[Attempt], routing: Routing) -> lis
 
 def _without_culprits(candidates: Mapping[Step, list[Field]], broken: Sequence[Attempt]) -> dict[Step, list[Field]]:
     """Drop the values that name rows which exist: those in the steps that were sent and no longer repeat."""
-    keys = {key_of_name(each.value) for fields in candidates.values() for each in fields}
+    keys = {key_of_name(field.value) for fields in candidates.values() for field in fields}
     culprits: set[str] = set()
     for step in (each.step for each in broken if each.response.status):
         if own := candidates.get(step):
@@ -96,7 +96,7 @@ def _without_culprits(candidates: Mapping[Step, list[Field]], broken: Sequence[A
             culprits.update(value for _, value in keys_in(step.request, keys))
         if step.is_login:
             break  # later steps may only lack its session
-    kept = {step: [each for each in fields if each.value not in culprits] for step, fields in candidates.items()}
+    kept = {step: [field for field in fields if field.value not in culprits] for step, fields in candidates.items()}
     return {step: fields for step, fields in kept.items() if fields}
 
 
@@ -120,13 +120,13 @@ def _with_unique_values(strategy: Strategy, attempts: Sequence[Attempt]) -> Stra
     """A rejected write may repeat a name that must be unique."""
     unique: dict[Step, Sequence[str]] = {}
     claimed: set[str] = set()
-    for each in attempts:
-        is_rejected = each.response.status and not each.is_good and not each.judgement.is_signed_out
+    for attempt in attempts:
+        is_rejected = attempt.response.status and not attempt.is_good and not attempt.judgement.is_signed_out
         # A value that an earlier write was accepted with, such as the user of a login, must stay as it is.
-        values = [value for value in names_in(each.step) if value not in claimed] if each.step.is_write else []
+        values = [value for value in names_in(attempt.step) if value not in claimed] if attempt.step.is_write else []
         claimed.update(values)
-        if is_rejected and values and not each.step.markers:
-            unique[each.step] = values
+        if is_rejected and values and not attempt.step.markers:
+            unique[attempt.step] = values
     return dataclasses.replace(strategy, unique=unique)
 
 

@@ -47,8 +47,8 @@ def issued_by(request: Request, response: Response) -> list[Issued]:
     found = [*_in_headers(request, response)]
     if (document := response.document) is not None:
         procedure = procedure_of(request)
-        resource = (_noun(procedure) if procedure else _resource_of(request.path)) if request.is_write else ""
-        found += _in_json(document, (), resource, is_call=bool(procedure))
+        resource = _noun(procedure) if procedure else _resource_of(request.path)
+        found += _in_json(document, (), resource if request.is_write else "", is_call=bool(procedure))
     elif page := response.html:
         found += _in_page(page, request.target)
     usable = (each for each in found if len(each.value) >= (1 if each.resource else MIN_DISTINCT_LENGTH))
@@ -111,13 +111,14 @@ def _in_json(value: Any, place: tuple[str, ...], resource: str, *, is_call: bool
     """`resource` is empty if only tokens count."""
     name = place[-1] if place else ""
     if isinstance(value, dict) and len(place) < _MAX_DEPTH:
-        for key, each in value.items():
+        for key, member in value.items():
             if key != "id" or "jsonrpc" not in value:
-                yield from _in_json(each, (*place, key), resource, is_call=is_call)
+                yield from _in_json(member, (*place, key), resource, is_call=is_call)
     elif isinstance(value, list) and resource and len(place) < _MAX_DEPTH:
         is_batch = is_call and set(place) <= {"json"}
-        for each in _flat(value, _MAX_DEPTH) if is_batch else value if len(value) == 1 else ():
-            yield from _in_json(each, place, resource, is_call=is_call)
+        only_item = value if len(value) == 1 else []
+        for item in _flat(value, _MAX_DEPTH) if is_batch else only_item:
+            yield from _in_json(item, place, resource, is_call=is_call)
     elif isinstance(value, str) and _TOKEN_NAME.search(name):
         yield Issued(("json", *place), value)
     elif resource and type(value) in (str, int) and _ID_NAME.search(name):
@@ -129,11 +130,11 @@ def _in_json(value: Any, place: tuple[str, ...], resource: str, *, is_call: bool
 
 def _flat(batch: list[Any], depth: int) -> Iterator[dict[str, Any]]:
     """Yield the objects in nested lists, as tRPC streams them."""
-    for each in batch:
-        if isinstance(each, dict):
-            yield each
-        elif isinstance(each, list) and depth:
-            yield from _flat(each, depth - 1)
+    for item in batch:
+        if isinstance(item, dict):
+            yield item
+        elif isinstance(item, list) and depth:
+            yield from _flat(item, depth - 1)
 
 
 def _in_page(page: str, address: str) -> Iterator[Issued]:
@@ -152,7 +153,7 @@ def _in_page(page: str, address: str) -> Iterator[Issued]:
     for name, value, owner in fields:
         yield Issued(("field", name), value, form=_submission(owner, overrides.get(owner, ""), address))
     # Scripts also get tokens from attributes, such as `data-csrf` and `hx-headers`.
-    texts = (" ".join([*(f'{name}="{value}"' for name, value in each.attributes.items()), each.text]) for each in tags)
+    texts = (" ".join([*(f'{name}="{value}"' for name, value in tag.attributes.items()), tag.text]) for tag in tags)
     yield from (Issued(("script", name), value) for name, value in _SCRIPT_TOKEN.findall("\n".join(texts)))
 
 

@@ -77,7 +77,7 @@ def cases_in(document: bytes, written: float, known: Container[str] = ()) -> lis
         failure = next((each for each in element if each.tag in ("failure", "error")), None)
         message = "" if failure is None else failure.get("message") or failure.text or ""
         outcome = Outcome.PASSED if element.find("skipped") is None else Outcome.SKIPPED
-        name += f" ({seen[name]})" * (seen[name] > 1)
+        name += f" ({seen[name]})" if seen[name] > 1 else ""
         place = "" if failure is None else place_in(failure.text or message)
         cases.append(Case(name, outcome if failure is None else Outcome.FAILED, message, *times, place))
     return cases

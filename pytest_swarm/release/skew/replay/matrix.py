@@ -89,7 +89,7 @@ class Matrix:
                 return
 
     def remember(self, attempts: Sequence[Attempt]) -> None:
-        for request in (one for each in attempts for one in (each.request, each.step.request)):
+        for request in (request for attempt in attempts for request in (attempt.request, attempt.step.request)):
             self._sent |= secrets_of(request)
             if not self._is_disposable:
                 self._sent.update(request_values({}, request.body, request.target))

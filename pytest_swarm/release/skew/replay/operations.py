@@ -41,8 +41,8 @@ def operation_name(call: Any) -> str:
 def failed_calls(batch: Any, depth: int = _MAX_DEPTH) -> Iterator[Any]:
     """Yield the error of each call in a batch that has no result. tRPC nests its streamed results in lists."""
     if isinstance(batch, list) and depth:
-        for each in batch:
-            yield from failed_calls(each, depth - 1)
+        for call in batch:
+            yield from failed_calls(call, depth - 1)
     elif isinstance(batch, dict) and "json" in batch and depth:
         yield from failed_calls(batch["json"], depth - 1)
     elif isinstance(batch, dict) and _RESULT_KEYS.issuperset(batch):

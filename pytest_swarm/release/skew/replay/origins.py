@@ -65,7 +65,9 @@ class Origins:
         )
 
     def outbound_headers(self, headers: Headers) -> Headers:
-        cookies = [(name, each) for name, value in headers if name.lower() == "set-cookie" for each in _cookies(value)]
+        cookies = [
+            (name, cookie) for name, value in headers if name.lower() == "set-cookie" for cookie in _cookies(value)
+        ]
         others = without(headers, ["set-cookie"])
         return *((name, _replace(value, self.public, self.proxy)) for name, value in others), *cookies
 
@@ -100,9 +102,10 @@ def _cookies(value: str) -> Iterator[str]:
     A prefixed cookie is set twice: browsers reject it unless it is Secure, and other clients then do not return it.
     """
     value = _COOKIE_DOMAIN.sub("", value)
-    is_prefixed = value.lower().startswith(_SECURE_PREFIXES)
-    yield from [value] * is_prefixed
-    yield _ALIAS * is_prefixed + _COOKIE_SECURE.sub("", value)
+    if value.lower().startswith(_SECURE_PREFIXES):
+        yield value
+        value = _ALIAS + value
+    yield _COOKIE_SECURE.sub("", value)
 
 
 def _merged_cookies(given: Headers, sent: Headers) -> str:
@@ -112,7 +115,7 @@ def _merged_cookies(given: Headers, sent: Headers) -> str:
         for headers in (sent, given)
     )
     cookies = [each for each in own if not each.startswith(_ALIAS)]
-    for each in (*(one.removeprefix(_ALIAS) for one in own), *others):
-        if each.partition("=")[0] not in (one.partition("=")[0] for one in cookies):
-            cookies.append(each)
+    for cookie in (*(one.removeprefix(_ALIAS) for one in own), *others):
+        if cookie.partition("=")[0] not in (one.partition("=")[0] for one in cookies):
+            cookies.append(cookie)
     return "; ".join(cookies)

@@ -61,7 +61,7 @@ class _Results:
             return
         wanted = set(self._only)
         # A parameter may differ in every run, as the port does. Its function then runs with all parameters.
-        wanted |= {each.partition("[")[0] for each in wanted - {item.nodeid for item in items}}
+        wanted |= {selector.partition("[")[0] for selector in wanted - {item.nodeid for item in items}}
 
         def is_wanted(item: Any) -> bool:
             return item.nodeid.partition("[")[0] in wanted or any(each.nodeid in wanted for each in item.listchain())
@@ -99,7 +99,7 @@ class _Results:
             "name": self._junit_name(reports[0].nodeid),
             "selectors": [reports[0].nodeid],
             "outcome": "passed" if has_passed else "skipped",
-            "times": [time for each in reports for time in getattr(each, "swarm_times", [])],
+            "times": [time for report in reports for time in getattr(report, "swarm_times", [])],
         }
         failed = next((each for each in reports if each.failed), None)
         if failed is not None:

@@ -281,11 +281,11 @@ class Replayer:
 
     @functools.cached_property
     def _created(self) -> set[Key]:
-        return {key_of(each) for step in self.expected for each in step.created}
+        return {key_of(issued) for step in self.expected for issued in step.created}
 
     @functools.cached_property
     def _written(self) -> set[str]:
-        fields = (each for step in self.expected if step.is_write for each in fields_of(step.request))
+        fields = (field for step in self.expected if step.is_write for field in fields_of(step.request))
         return {each.value for each in fields if not each.is_in_path}
 
 

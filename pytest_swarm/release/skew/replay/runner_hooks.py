@@ -28,7 +28,7 @@ def install(folder: Path, only: Sequence[Case] | None) -> None:
     shutil.copyfile(Path(__file__).with_name(_REPORTER), folder / _REPORTER)
     selectors = None
     if only is not None and all(each.selectors for each in only):
-        selectors = [selector for each in only for selector in each.selectors]
+        selectors = [selector for case in only for selector in case.selectors]
     (folder / "only.json").write_text(json.dumps(selectors))
 
 
@@ -44,4 +44,4 @@ def variables(folder: PurePath, base_url: str, inherited: Mapping[str, str]) -> 
 
 def records(folder: Path) -> list[bytes]:
     files = sorted(folder.glob("*.jsonl"), key=lambda each: each.stat().st_mtime)
-    return [line for each in files for line in each.read_bytes().splitlines()]
+    return [line for file in files for line in file.read_bytes().splitlines()]

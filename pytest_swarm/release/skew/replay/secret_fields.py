@@ -39,8 +39,8 @@ def _members(name: str, value: object, depth: int) -> Iterator[tuple[str, str]]:
     if isinstance(value, str) and value:
         yield name, value
     elif isinstance(value, dict) and depth:
-        for key, each in value.items():
-            yield from _members(name if key in _UNNAMED else key, each, depth - 1)
+        for key, member in value.items():
+            yield from _members(name if key in _UNNAMED else key, member, depth - 1)
     elif isinstance(value, list) and depth:
-        for each in value:
-            yield from _members(name, each, depth - 1)
+        for item in value:
+            yield from _members(name, item, depth - 1)

@@ -17,8 +17,11 @@ def site_values(visit: Iterable[tuple[Iterable[str], str]]) -> set[str]:
     for sent, page in visit:
         for value in sent:
             was_offered.setdefault(value, unquote_plus(value) in offered)
-        for name, text in (each for tag in tags_of(page) for each in tag.attributes.items()):
-            offered.update([text] if name == "value" else request_values({}, None, text) if "?" in text else ())
+        for name, text in (attribute for tag in tags_of(page) for attribute in tag.attributes.items()):
+            if name == "value":
+                offered.add(text)
+            elif "?" in text:
+                offered.update(request_values({}, None, text))
     return {value for value, is_offered in was_offered.items() if is_offered and _looks_harmless(unquote_plus(value))}
 
 

@@ -108,7 +108,7 @@ def is_logged_in(exchanges: Iterable[Exchange]) -> bool:
     """Whether a request with credentials was accepted."""
     good = ((one, reply.body.decode("latin-1")) for one, reply in exchanges if 0 < reply.status < 400)
     accepted = [one for one, page in good if not has_password_field(page)]
-    headers = (name for each in accepted for name, _ in each.headers if not _ANONYMOUS_HEADER.search(name))
+    headers = (name for request in accepted for name, _ in request.headers if not _ANONYMOUS_HEADER.search(name))
     return any(map(is_secret_name, headers)) or any(map(has_password, accepted))
 
 
@@ -140,8 +140,8 @@ def around_writes(steps: Sequence[Step]) -> list[Step]:
     """Return the writes, the step after each, the reads of what they created, and all that these depend on."""
     created, named, kept, names = Bindings(), Bindings(), set(), made_up(steps)
     for previous, step in zip([None, *steps], steps, strict=False):
-        for each in names.get(step, ()):
-            named.bind(key_of_name(each.value), each.value)
+        for field in names.get(step, ()):
+            named.bind(key_of_name(field.value), field.value)
         if named.used_by(step.request):  # this includes whatever a new user does in its session
             kept.add(step)
             named.learn(step.issued, step.issued)
@@ -201,8 +201,8 @@ def _with_dependencies(steps: Sequence[Step], kept: set[Step]) -> list[Step]:
     issuers: dict[Key, list[int]] = {}
     everything = Bindings()
     for index, step in enumerate(steps):
-        for each in step.issued:
-            issuers.setdefault(key_of(each), []).append(index)
+        for issued in step.issued:
+            issuers.setdefault(key_of(issued), []).append(index)
         everything.learn(step.issued, step.issued)
     needed = set(kept)
     for index in reversed(range(len(steps))):

@@ -163,9 +163,9 @@ class Results:
         return SuiteRun(cases, status, seconds, can_select=any(each.selectors for each in cases))
 
     def _files(self) -> Iterator[Path]:
-        for each in self._reports:
+        for report in self._reports:
             with contextlib.suppress(OSError):  # a runner may empty its folder meanwhile
-                yield from each.rglob("*.xml") if each.is_dir() else [each]
+                yield from report.rglob("*.xml") if report.is_dir() else [report]
 
 
 def _time_and_size(file: Path) -> tuple[float, int]:

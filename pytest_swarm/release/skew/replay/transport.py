@@ -85,7 +85,10 @@ def _read_head(file: io.BufferedReader) -> bytes:
     lines, left = [file.readline(MAX_HEAD_BYTES)], MAX_HEAD_BYTES
     while (line := file.readline(left)).strip(b"\r\n"):
         left -= len(line)
-        lines.append(line if line[:1].isspace() else found[1] + found[2] if (found := _HEADER.match(line)) else b"")
+        if line[:1].isspace():
+            lines.append(line)
+        elif found := _HEADER.match(line):
+            lines.append(found[1] + found[2])
     return b"".join(dict.fromkeys(lines)) + line
 
 

@@ -68,15 +68,15 @@ def members_of(response: Response) -> dict[Path, list[Any]]:
 def values_of(response: Response, ownership: Ownership) -> Values:
     """Return the comparable values: no ids and times, and each list in a fixed order."""
     members = {
-        path: sorted((ownership.restore(each) if isinstance(each, str) else each for each in values), key=str)
+        path: sorted((ownership.restore(value) if isinstance(value, str) else value for value in values), key=str)
         for path, values in members_of(response).items()
-        if not (ID_NAME.search(path[-1]) or any(_TIME.search(str(each)[:100]) for each in values))
+        if not (ID_NAME.search(path[-1]) or any(_TIME.search(str(value)[:100]) for value in values))
     }
     own = {
         (*path, name)
-        for path, each in _objects_of(response)
-        if (ownership.is_addressed and path in ((), ("data",))) or _is_own(each, ownership)
-        for name in each
+        for path, members in _objects_of(response)
+        if (ownership.is_addressed and path in ((), ("data",))) or _is_own(members, ownership)
+        for name in members
     }
     return Values(members, frozenset(own))
 

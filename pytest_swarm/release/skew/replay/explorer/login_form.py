@@ -45,11 +45,11 @@ def names_login(url: str) -> bool:
 def login_links(survey: Survey) -> list[Link]:
     """A link to a path such as /login works without its handler, and without its query, which says where to return."""
     links = []
-    for each in survey.links:
-        if each.is_anchor and names_login(each.url):
-            links.append(Link(each.url.partition("?")[0], each.label))
-        elif each.is_anchor and _LOGIN.search(words(each.label)):
-            links.append(each)
+    for link in survey.links:
+        if link.is_anchor and names_login(link.url):
+            links.append(Link(link.url.partition("?")[0], link.label))
+        elif link.is_anchor and _LOGIN.search(words(link.label)):
+            links.append(link)
     return links
 
 
@@ -74,7 +74,7 @@ def carries(body: str, secret: str) -> bool:
 
 def failure(before: Survey, after: Survey, status: int | None, login: Login) -> str:
     """Return why a submitted login failed, or an empty string. `status` is that of the login's request."""
-    if any(_SECOND_FACTOR.search(words(each.name, each.hints)) for form in after.controls for each in form.fields):
+    if any(_SECOND_FACTOR.search(words(field.name, field.hints)) for form in after.controls for field in form.fields):
         return "the application asks for a second factor: use an account without one"
     form = password_form(after)
     if (form is None or not is_same_form(form, password_form(before))) and (status or 0) < 400:
@@ -98,14 +98,16 @@ def _best(forms: list[Control], survey: Survey) -> Control | None:
         if DESTRUCTIVE.search(words(label, target, form.heading)) or _OTHER_PURPOSE.search(label):
             return 0
         if _LOGIN.fullmatch(label) or (_LOGIN.match(label) and _texts(form)):
-            return 3 + 2 * bool(form.method)
+            return 5 if form.method else 3
         is_neutral = not label or _NEXT.fullmatch(label) or _LOGIN.match(label)
         is_there = is_neutral and (_LOGIN.search(words(form.heading)) or names_login(survey.url))
         hints = words(*(each.hints for each in form.fields))
         is_declared = "username" in hints and "current password" in hints  # as the attribute autocomplete does
         # A lone password field is how a site confirms a change.
         is_sent_there = form.method and (is_neutral or _texts(form)) and (is_declared or _LOGIN.search(target))
-        return 1 + 3 * bool(form.method) if (is_there or is_sent_there) and not _OTHER_PURPOSE.search(target) else 0
+        if not (is_there or is_sent_there) or _OTHER_PURPOSE.search(target):
+            return 0
+        return 4 if form.method else 1
 
     return max(filter(evidence, forms), key=evidence, default=None)
 

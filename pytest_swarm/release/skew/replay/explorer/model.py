@@ -40,7 +40,9 @@ class Scope:
 
 
 def _matches(target: str, patterns: tuple[str, ...]) -> bool:
-    return any(fnmatchcase(unquote(text), each) for text in (target, target.partition("?")[0]) for each in patterns)
+    return any(
+        fnmatchcase(unquote(text), pattern) for text in (target, target.partition("?")[0]) for pattern in patterns
+    )
 
 
 class Skip(enum.StrEnum):

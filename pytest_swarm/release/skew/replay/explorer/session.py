@@ -41,7 +41,7 @@ class Session:
         self._logins += 1
         first = await self.open(start, Phase.ENTERING)
         links, others = (
-            [each.url for each in found if page_address(each.url, self._base_url) and not refusal(each, self._scope)]
+            [link.url for link in found if page_address(link.url, self._base_url) and not refusal(link, self._scope)]
             for found in (login_form.login_links(first), first.links)
         )
         guesses = [self._base_url + path for path in login_form.COMMON_PATHS if self._scope.includes(path)]

@@ -54,7 +54,9 @@ def value_for(field: Field, marker: str, today: date) -> str:
     if field.type in ("select", "radio", "checkbox"):
         return _choice(field)
     if field.type in ("number", "range"):
-        return field.min if _number(field.min, 0) > 1 else field.max if _number(field.max, 1) < 1 else "1"
+        if _number(field.min, 0) > 1:
+            return field.min
+        return field.max if _number(field.max, 1) < 1 else "1"
     by_name = (value for text in (field.name, field.hints) for names, value in _BY_NAME if names.search(words(text)))
     value = (_BY_TYPE.get(field.type) or next(by_name, "{marker}")).format(marker=marker, today=today)
     return value[: field.max_length] if field.max_length > 0 else value
