@@ -17,7 +17,7 @@ import pytest
 
 from pytest_swarm.release.database.comparison import Table
 from pytest_swarm.release.database.sql.log_formats import END, mysql_entries, postgres_entries
-from pytest_swarm.release.database.sql.recording import Recording
+from pytest_swarm.release.database.sql.recording import SqlRecording
 from pytest_swarm.release.database.sql.scripts import Script
 
 STATEMENTS, TABLES = 500_000, 200
@@ -49,7 +49,7 @@ def log(dialect: str) -> Iterator[bytes]:
 
 
 def measure(dialect: str) -> dict[str, float]:
-    recording = Recording(dialect, {"shop": {f"shop_table_{n}": Table() for n in range(TABLES)}})
+    recording = SqlRecording(dialect, {"shop": {f"shop_table_{n}": Table() for n in range(TABLES)}})
     recording.read((mysql_entries if dialect == "mysql" else postgres_entries)(log(dialect)), lambda _: False)
     script = Script(dialect)
     size = sum(map(len, script.chunks(recording.transactions())))

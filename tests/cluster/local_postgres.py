@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import cast
 
 from pytest_swarm.release.database.container_access import Container, Output
-from pytest_swarm.release.database.logins import POSTGRES, Login
-from pytest_swarm.release.database.servers import Server
+from pytest_swarm.release.database.logins import POSTGRES, DatabaseLogin
+from pytest_swarm.release.database.servers import DatabaseServer
 
 PROGRAMS = max(Path("/usr/lib/postgresql").glob("*/bin/initdb"), default=None)
 
@@ -52,7 +52,7 @@ class _Host:
 
 
 @contextlib.contextmanager
-def local_postgres() -> Iterator[Server]:
+def local_postgres() -> Iterator[DatabaseServer]:
     """It listens only on a socket in its own folder."""
     assert PROGRAMS is not None
     user = "nobody" if os.geteuid() == 0 else None  # the server refuses root
@@ -69,6 +69,6 @@ def local_postgres() -> Iterator[Server]:
         run("pg_ctl", "start", "-l", f"{folder}/log", "-o", f"-k {folder} -c listen_addresses= -c fsync=off")
         try:
             host = cast("Container", _Host(folder))
-            yield Server(host, POSTGRES, str(PROGRAMS.with_name("psql")), Login("postgres"), None)
+            yield DatabaseServer(host, POSTGRES, str(PROGRAMS.with_name("psql")), DatabaseLogin("postgres"), None)
         finally:
             run("pg_ctl", "stop", "-m", "immediate")

@@ -10,9 +10,9 @@ import pytest
 
 from pytest_swarm.release.database.comparison import breaking_changes
 from pytest_swarm.release.database.logins import POSTGRES
-from pytest_swarm.release.database.servers import Server, log_in, server_processes
+from pytest_swarm.release.database.servers import DatabaseServer, log_in, server_processes
 from pytest_swarm.release.database.sql import capture, replay
-from pytest_swarm.release.database.sql.recording import Recording
+from pytest_swarm.release.database.sql.recording import SqlRecording
 from tests.cluster.database_images import MARIADB
 from tests.cluster.local_postgres import PROGRAMS, local_postgres
 from tests.cluster.sql_generator import SETUP, VALUES, Case
@@ -25,7 +25,7 @@ _PER_TEST = 25
 
 
 @pytest.fixture(scope="module")
-def postgres() -> Iterator[Server]:
+def postgres() -> Iterator[DatabaseServer]:
     if PROGRAMS is None:
         pytest.skip("needs Debian's package postgresql")
     with local_postgres() as server:
@@ -37,7 +37,7 @@ def _logs_local_sessions(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(capture, "_LOCAL", ())
 
 
-def failing_lines(server: Server, database: str, lines: Sequence[str], *, is_new: bool = True) -> set[int]:
+def failing_lines(server: DatabaseServer, database: str, lines: Sequence[str], *, is_new: bool = True) -> set[int]:
     """Run a script, in a new database by default."""
     is_postgres = server.dialect == POSTGRES
     first = f"DROP DATABASE IF EXISTS {database}; CREATE DATABASE {database};" if is_new else ""
@@ -49,12 +49,12 @@ def failing_lines(server: Server, database: str, lines: Sequence[str], *, is_new
     return {int(line) - 3 for line in re.findall(r"(?:<stdin>:|at line )(\d+)(?:: ERROR|: (?!NOTICE))", output.errors)}
 
 
-def is_breaking(server: Server, seed: int) -> bool:
+def is_breaking(server: DatabaseServer, seed: int) -> bool:
     """Return the truth, and check that the verdict equals it."""
     case = Case(seed, is_postgres=server.dialect == POSTGRES)
     assert not failing_lines(server, "app", [f"{statement};" for statement in case.schema])
     old = {"app": server.read_schema(["app"])["app"]}
-    recording = Recording(server.dialect, old)
+    recording = SqlRecording(server.dialect, old)
     log = capture.start_logging(server, lambda entries: recording.read(entries, lambda _: False))
     expected = failing_lines(server, "test", suite := case.suite(is_migrated=False))
     log.stop()
@@ -73,13 +73,13 @@ def is_breaking(server: Server, seed: int) -> bool:
 
 
 @pytest.mark.gate
-def test_a_sample(postgres: Server) -> None:
+def test_a_sample(postgres: DatabaseServer) -> None:
     assert {is_breaking(postgres, seed) for seed in range(4)} == {True, False}
 
 
 @pytest.mark.soak
 @pytest.mark.parametrize("first", range(0, 300, _PER_TEST))
-def test_postgresql(postgres: Server, first: int) -> None:
+def test_postgresql(postgres: DatabaseServer, first: int) -> None:
     assert {is_breaking(postgres, seed) for seed in range(first, first + _PER_TEST)} == {True, False}
 
 

@@ -9,10 +9,10 @@ import pytest
 
 from pytest_swarm.release.database.comparison import breaking_changes
 from pytest_swarm.release.database.logins import MYSQL, POSTGRES
-from pytest_swarm.release.database.servers import Server
+from pytest_swarm.release.database.servers import DatabaseServer
 from pytest_swarm.release.database.sql import replay
-from pytest_swarm.release.database.sql.log_formats import Entry
-from pytest_swarm.release.database.sql.recording import Recording
+from pytest_swarm.release.database.sql.log_formats import LoggedQuery
+from pytest_swarm.release.database.sql.recording import SqlRecording
 from tests.cluster.test_plain_databases import start as start
 from tests.cluster.test_sql_replay import server as server
 
@@ -159,13 +159,13 @@ HARMLESS = {
 }
 
 
-def failures_of(server: Server, database: str, case: Case) -> list[str]:
+def failures_of(server: DatabaseServer, database: str, case: Case) -> list[str]:
     is_postgres = server.dialect == POSTGRES
     server.query(["SET default_transaction_read_only = off"] * is_postgres + [f"CREATE DATABASE {database}"])
     first = "SET default_transaction_read_only = off" if is_postgres else f"USE {database}"
     server.query([first, *TABLES, *case.schema], database)
-    recording = Recording(server.dialect, old := server.read_schema([database]))
-    recording.read((Entry("1", "tests", "test", each) for each in case.suite), lambda _: False)
+    recording = SqlRecording(server.dialect, old := server.read_schema([database]))
+    recording.read((LoggedQuery("1", "tests", "test", each) for each in case.suite), lambda _: False)
     baseline = replay.on_old_schema(server, database, old[database], recording)
     server.query([first, *case.migration], database)
     changes = list(breaking_changes("db", old, new := server.read_schema([database])))
@@ -173,7 +173,7 @@ def failures_of(server: Server, database: str, case: Case) -> list[str]:
     return [f"{each.statement}: {each.error}" for each in found if not each.doubt]
 
 
-def test_only_the_breaking_migrations_fail_and_no_value_is_shown(server: Server) -> None:
+def test_only_the_breaking_migrations_fail_and_no_value_is_shown(server: DatabaseServer) -> None:
     cases = BREAKING[server.dialect] | HARMLESS[server.dialect]
 
     found = {name: failures_of(server, f"case_{number}", cases[name]) for number, name in enumerate(cases)}

@@ -10,10 +10,10 @@ import pytest
 from pytest_swarm.analysis.audits.statements import FailedStatement
 from pytest_swarm.cluster.logs.task_output import read_lines
 from pytest_swarm.release.database.comparison import breaking_changes
-from pytest_swarm.release.database.servers import Server, log_in, server_processes
+from pytest_swarm.release.database.servers import DatabaseServer, log_in, server_processes
 from pytest_swarm.release.database.sql import capture, replay
-from pytest_swarm.release.database.sql.log_formats import Entry
-from pytest_swarm.release.database.sql.recording import Recording
+from pytest_swarm.release.database.sql.log_formats import LoggedQuery
+from pytest_swarm.release.database.sql.recording import SqlRecording
 from tests.cluster.database_images import MARIADB, POSTGRES
 from tests.cluster.test_plain_databases import Start, serve
 from tests.cluster.test_plain_databases import start as start
@@ -26,13 +26,13 @@ TABLES = ["dropped", "narrowed", "nulled", "checked", "twice", "required", "cont
 
 
 @pytest.fixture(params=[POSTGRES, MARIADB], ids=["postgresql", "mariadb"])
-def server(request: pytest.FixtureRequest, start: Start, tmp_path: Path) -> Server:
+def server(request: pytest.FixtureRequest, start: Start, tmp_path: Path) -> DatabaseServer:
     container, _ = serve(start, tmp_path, request.param, MARIADB_ROOT_PASSWORD="admin")
     return log_in(container, server_processes(container), (), ())[0]
 
 
 @pytest.fixture
-def sql(server: Server, monkeypatch: pytest.MonkeyPatch) -> Sql:
+def sql(server: DatabaseServer, monkeypatch: pytest.MonkeyPatch) -> Sql:
     monkeypatch.setattr(capture, "_LOCAL", ())  # the container has no network
     first = "SET default_transaction_read_only = off" if server.dialect == "postgres" else "USE shop"
     return lambda *statements: server.query([first, *statements], "shop")
@@ -80,13 +80,13 @@ def migration(*, is_postgres: bool) -> list[str]:
     ]
 
 
-def test_only_the_changes_that_break_a_statement_fail(server: Server, sql: Sql) -> None:
+def test_only_the_changes_that_break_a_statement_fail(server: DatabaseServer, sql: Sql) -> None:
     columns = (
         "id int PRIMARY KEY, parent int, a varchar(99), b int, c int, FOREIGN KEY (parent) REFERENCES parents (id)"
     )
     sql("CREATE TABLE parents (id int PRIMARY KEY)", "CREATE TABLE schema_migrations (id int)")
     sql(*(f"CREATE TABLE {each} ({columns})" for each in TABLES))
-    recording = Recording(server.dialect, old := server.read_schema())
+    recording = SqlRecording(server.dialect, old := server.read_schema())
     log = capture.start_logging(server, lambda entries: recording.read(entries, lambda _: False))
     sql(*suite())
     log.stop()
@@ -112,7 +112,7 @@ def test_only_the_changes_that_break_a_statement_fail(server: Server, sql: Sql) 
     assert sql("SELECT count(*) FROM apart", "SELECT count(*) FROM filled").split()[-3:-1] == ["1", "0"]
 
 
-def test_the_migration_gets_the_rows_of_one_moment(server: Server, sql: Sql) -> None:
+def test_the_migration_gets_the_rows_of_one_moment(server: DatabaseServer, sql: Sql) -> None:
     sql("CREATE TABLE users (id serial PRIMARY KEY, name varchar(9))")
     tests = [["ann"], ["ann", "bob"], ["bob"]]
     suite = [
@@ -120,8 +120,8 @@ def test_the_migration_gets_the_rows_of_one_moment(server: Server, sql: Sql) -> 
         for names in tests
         for statement in ("BEGIN", *(f"INSERT INTO users (name) VALUES ('{name}')" for name in names), "ROLLBACK")
     ]
-    recording = Recording(server.dialect, old := server.read_schema())
-    recording.read((Entry("1", "tests", "test", statement) for statement in suite), lambda _: False)
+    recording = SqlRecording(server.dialect, old := server.read_schema())
+    recording.read((LoggedQuery("1", "tests", "test", statement) for statement in suite), lambda _: False)
 
     replay.fill(server, replay.on_old_schema(server, "shop", old["shop"], recording), recording, {"users"})
 
@@ -129,15 +129,16 @@ def test_the_migration_gets_the_rows_of_one_moment(server: Server, sql: Sql) -> 
 
 
 @pytest.mark.parametrize("server", [MARIADB], ids=["mariadb"], indirect=True)
-def test_a_table_without_transactions_is_judged_and_keeps_its_rows(server: Server, sql: Sql) -> None:
+def test_a_table_without_transactions_is_judged_and_keeps_its_rows(server: DatabaseServer, sql: Sql) -> None:
     tables = ["required", "narrowed", "twice", "gone", "extended", "filled"]
     for each in tables:
         sql(f"CREATE TABLE {each} (id int PRIMARY KEY, a varchar(99), FULLTEXT (a)) ENGINE = MyISAM")
         sql(f"INSERT INTO {each} VALUES (9, 'seed')")
-    recording = Recording(server.dialect, old := server.read_schema())
+    recording = SqlRecording(server.dialect, old := server.read_schema())
     rows = [f"INSERT INTO `{each}` (id, a) VALUES ({n}, '{SECRET}')" for each in tables for n in (1, 2)]
     recording.read(
-        (Entry("1", "tests", "test", each) for each in [*rows, "DELETE FROM extended WHERE id = 1"]), lambda _: False
+        (LoggedQuery("1", "tests", "test", each) for each in [*rows, "DELETE FROM extended WHERE id = 1"]),
+        lambda _: False,
     )
 
     baseline = replay.on_old_schema(server, "shop", old["shop"], recording)

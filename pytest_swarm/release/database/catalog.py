@@ -12,7 +12,7 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from pytest_swarm.release.database.comparison import Column, Constraint, Snapshot, Table
-from pytest_swarm.release.database.logins import POSTGRES, Login
+from pytest_swarm.release.database.logins import POSTGRES, DatabaseLogin
 from swarm_loadgen.masking import printable
 
 _END = '["end"]'
@@ -94,7 +94,7 @@ SELECT '' FROM DUAL WHERE FALSE
 
 
 def client_command(
-    dialect: str, client: str, login: Login, port: int | None, *queries: str
+    dialect: str, client: str, login: DatabaseLogin, port: int | None, *queries: str
 ) -> tuple[list[str], dict[str, str]]:
     """Return the arguments and the environment. Without a `port`, the client uses its default socket.
 

@@ -57,7 +57,7 @@ _DDL = re.compile(r"(?:^|;) ?(?:ALTER|CREATE|DROP|LOCK|OPTIMIZE|REINDEX|RENAME|T
 _TABLE = re.compile(r"""\b(?:FROM|JOIN|INTO|(?<!FOR )(?<!DO )(?<!KEY )UPDATE) (?:ONLY )?([\w."`]+)""", re.IGNORECASE)
 
 
-class Session(NamedTuple):
+class ServerSession(NamedTuple):
     id: int
     statement: str
     """The current or the last one."""
@@ -68,7 +68,7 @@ class Session(NamedTuple):
     blockers: Sequence[int | None] | None = None
 
 
-class Wait(NamedTuple):
+class BlockedQuery(NamedTuple):
     """A statement that waits for a lock. The texts are those of `LockWait`."""
 
     seconds: float
@@ -83,13 +83,13 @@ def without_values(statement: str, dialect: str) -> str:
     return " ".join(pattern.sub(lambda found: " " if found["comment"] else "?", statement).split())
 
 
-def running_queries(sessions: Sequence[Session]) -> list[Session]:
+def running_queries(sessions: Sequence[ServerSession]) -> list[ServerSession]:
     """Return the sessions that are working on a table, the oldest statement first."""
     running = [each for each in sessions if each.seconds and not each.is_waiting and _tables(each)]
     return sorted(running, key=lambda each: -each.seconds)
 
 
-def waits_for_migration(sessions: Sequence[Session], elapsed: float) -> Iterator[Wait]:
+def waits_for_migration(sessions: Sequence[ServerSession], elapsed: float) -> Iterator[BlockedQuery]:
     """Yield the application's waits for a transaction that began in the `elapsed` seconds of the migration."""
     limit = elapsed + 1  # MySQL counts whole seconds
     for session in sessions:
@@ -97,15 +97,15 @@ def waits_for_migration(sessions: Sequence[Session], elapsed: float) -> Iterator
             continue
         holder, tables = _holder(session, sessions), _tables(session)
         if holder is None:
-            yield Wait(session.seconds, "".join(tables[:1]))
+            yield BlockedQuery(session.seconds, "".join(tables[:1]))
         elif holder.transaction_seconds <= limit:
             table = "".join([*_named_in(holder, tables), *tables][:1])
             older = [one for one in running_queries(sessions) if _named_in(one, tables)]
             ahead = (_blockers(holder, sessions) or older) if holder.is_waiting else []
-            yield Wait(session.seconds, table, holder.statement, ahead[0].statement if ahead else "")
+            yield BlockedQuery(session.seconds, table, holder.statement, ahead[0].statement if ahead else "")
 
 
-def _holder(waiter: Session, sessions: Sequence[Session]) -> Session | None:
+def _holder(waiter: ServerSession, sessions: Sequence[ServerSession]) -> ServerSession | None:
     """Follow the queue to a schema change, or else to its head."""
     queue = [waiter]
     while not _DDL.search(queue[-1].statement):
@@ -118,15 +118,15 @@ def _holder(waiter: Session, sessions: Sequence[Session]) -> Session | None:
     return next((each for each in sessions if _DDL.search(each.statement) and _named_in(each, _tables(waiter))), None)
 
 
-def _blockers(waiter: Session, sessions: Sequence[Session]) -> list[Session]:
+def _blockers(waiter: ServerSession, sessions: Sequence[ServerSession]) -> list[ServerSession]:
     found = [each for each in sessions if each.id in (waiter.blockers or ())]
     return sorted(found, key=lambda each: -each.transaction_seconds)
 
 
-def _tables(session: Session) -> list[str]:
+def _tables(session: ServerSession) -> list[str]:
     return [re.sub('["`]', "", each) for each in _TABLE.findall(session.statement)]
 
 
-def _named_in(session: Session, tables: Sequence[str]) -> list[str]:
+def _named_in(session: ServerSession, tables: Sequence[str]) -> list[str]:
     words = re.findall(r"\w+", session.statement.lower())
     return [each for each in tables if each.rpartition(".")[2].lower() in words]

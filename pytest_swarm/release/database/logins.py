@@ -27,24 +27,24 @@ Environment = Mapping[str, str]
 
 
 @dataclasses.dataclass(frozen=True)
-class Login:
+class DatabaseLogin:
     user: str
     password: str = dataclasses.field(default="", repr=False)
     database: str = ""
 
 
-def logins_for(dialect: str, own: Environment, others: Iterable[Environment], hints: str = "") -> list[Login]:
+def logins_for(dialect: str, own: Environment, others: Iterable[Environment], hints: str = "") -> list[DatabaseLogin]:
     """Return the accounts to try, the administrator first: in MySQL, others see only their own tables.
 
     `own` is the environment of the database's container. `hints` has its process titles and its healthcheck.
     """
     password = next(filter(None, map(own.get, _ROOT_PASSWORDS[dialect])), "")
-    found = [Login("root" if dialect == MYSQL else own.get("POSTGRES_USER") or "postgres", password)]
+    found = [DatabaseLogin("root" if dialect == MYSQL else own.get("POSTGRES_USER") or "postgres", password)]
     for environment in (own, *others):
         found += [*_in_urls(dialect, environment), *_in_variables(environment)]
     if dialect == POSTGRES:
-        found += [Login(user, password, database) for user, database in _SESSION_TITLE.findall(hints)]
-        found += [Login(user, password) for user in _USER_OPTION.findall(hints)]
+        found += [DatabaseLogin(user, password, database) for user, database in _SESSION_TITLE.findall(hints)]
+        found += [DatabaseLogin(user, password) for user in _USER_OPTION.findall(hints)]
     return list(dict.fromkeys(found))[:_MAX_LOGINS]
 
 
@@ -58,14 +58,14 @@ def declared_ports(dialect: str, own: Environment, others: Iterable[Environment]
     return list(dict.fromkeys([*map(int, found), _DEFAULT_PORTS[dialect]]))
 
 
-def _in_urls(dialect: str, environment: Environment) -> Iterator[Login]:
+def _in_urls(dialect: str, environment: Environment) -> Iterator[DatabaseLogin]:
     url = re.compile(rf"\b(?:{_SCHEMES[dialect]})(?:\+\w+)?://([^\s:/@]+)(?::(\S*))?@[^\s/@]*(?:/([^\s?]*))?")
     for value in environment.values():
         if found := url.search(value):
-            yield Login(*(unquote(each or "") for each in found.groups()))
+            yield DatabaseLogin(*(unquote(each or "") for each in found.groups()))
 
 
-def _in_variables(environment: Environment) -> Iterator[Login]:
+def _in_variables(environment: Environment) -> Iterator[DatabaseLogin]:
     """Yield the accounts in variables with a common prefix, such as DB_USER, DB_PASSWORD and DB_NAME."""
     upper = {name.upper(): value for name, value in environment.items()}
     for name, user in upper.items():
@@ -74,4 +74,4 @@ def _in_variables(environment: Environment) -> Iterator[Login]:
                 next(filter(None, (upper.get(found[1] + suffix) for suffix in suffixes)), "")
                 for suffixes in (("PASSWORD", "PASS", "PASSWD", "PWD"), ("DB", "DATABASE", "NAME"))
             )
-            yield Login(user, password, database)
+            yield DatabaseLogin(user, password, database)

@@ -12,8 +12,8 @@ from msgspec import structs
 from pytest_swarm.analysis.audits.schema import LockWait, VanishedRows
 from pytest_swarm.analysis.budget import LOCK_SECONDS
 from pytest_swarm.release.database.container_access import read_errors
-from pytest_swarm.release.database.locks import MIN_WAIT_SECONDS, Wait
-from pytest_swarm.release.database.probes import Probe
+from pytest_swarm.release.database.locks import MIN_WAIT_SECONDS, BlockedQuery
+from pytest_swarm.release.database.probes import DatabaseProbe
 from pytest_swarm.release.database.row_counts import Counts, vanished_rows
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
@@ -29,7 +29,7 @@ _RECOUNT_SECONDS = 0.5
 class MigrationWatch:
     """The methods are in the order of their use. Those that read raise what `read_errors` lists."""
 
-    def __init__(self, service: str, probe: Probe) -> None:
+    def __init__(self, service: str, probe: DatabaseProbe) -> None:
         self._service = service
         self._probe = probe
         self._before: list[Counts] = []
@@ -75,7 +75,7 @@ class MigrationWatch:
             has_ended.set()
             poller.join(_POLL_SECONDS)
 
-    def count_after(self, probe: Probe) -> list[VanishedRows]:
+    def count_after(self, probe: DatabaseProbe) -> list[VanishedRows]:
         """Takes a new probe, because an update may have replaced the container."""
         after = [probe.counts()]
         counts = [*self._before[-1].items(), *after[0].items()]
@@ -104,7 +104,7 @@ class MigrationWatch:
                 self._add(longest, max(now - longest.seconds, previous - MIN_WAIT_SECONDS), now)
             previous = now
 
-    def _add(self, wait: Wait, started: float, finished: float) -> None:
+    def _add(self, wait: BlockedQuery, started: float, finished: float) -> None:
         """An unbroken period keeps its first statement, which is the most likely to have taken the lock."""
         if self.locks and started <= self.locks[-1].finished:
             self.locks[-1] = structs.replace(self.locks[-1], finished=finished)

@@ -9,7 +9,7 @@ from typing import Any, Protocol
 from pytest_swarm.release.database import catalog, locks, row_counts, sqlite_files
 from pytest_swarm.release.database.container_access import Container, Unreadable
 from pytest_swarm.release.database.logins import POSTGRES
-from pytest_swarm.release.database.servers import Server
+from pytest_swarm.release.database.servers import DatabaseServer
 from pytest_swarm.release.database.sqlite_catalog import rows_in
 
 # SQLite's writer locks one byte of the file, or of the index of its write-ahead log. F_GETLK takes no lock itself,
@@ -34,20 +34,20 @@ for path in sys.argv[1:]:
 """
 
 
-class Probe(Protocol):
+class DatabaseProbe(Protocol):
     def counts(self) -> row_counts.Counts: ...
 
-    def queries(self) -> list[locks.Session]:
+    def queries(self) -> list[locks.ServerSession]:
         """Return the running queries, the oldest first."""
 
-    def waits(self, elapsed: float) -> list[locks.Wait]:
+    def waits(self, elapsed: float) -> list[locks.BlockedQuery]:
         """Return the waits for a migration that began `elapsed` seconds ago."""
 
 
 class ServerProbe:
     """Its statements and errors are masked."""
 
-    def __init__(self, server: Server, databases: Collection[str], confidential: Collection[str]) -> None:
+    def __init__(self, server: DatabaseServer, databases: Collection[str], confidential: Collection[str]) -> None:
         self._server = server
         self._databases = databases
         self._confidential = confidential
@@ -61,23 +61,23 @@ class ServerProbe:
         counts = [row for query in row_counts.mysql_counts(tables) for row in self._rows(query)]
         return row_counts.counts_of(table + count for table, count in zip(tables, counts, strict=True))
 
-    def queries(self) -> list[locks.Session]:
+    def queries(self) -> list[locks.ServerSession]:
         return [each._replace(statement=self._mask(each.statement)) for each in locks.running_queries(self._sessions())]
 
-    def waits(self, elapsed: float) -> list[locks.Wait]:
+    def waits(self, elapsed: float) -> list[locks.BlockedQuery]:
         found = locks.waits_for_migration(self._sessions(), elapsed)
         return [each._replace(statement=self._mask(each.statement), behind=self._mask(each.behind)) for each in found]
 
-    def _sessions(self) -> list[locks.Session]:
+    def _sessions(self) -> list[locks.ServerSession]:
         for query in self._queries[:-1]:
             with contextlib.suppress(Unreadable):
                 return self._sessions_by(query)
         return self._sessions_by(self._queries[-1])
 
-    def _sessions_by(self, query: str) -> list[locks.Session]:
+    def _sessions_by(self, query: str) -> list[locks.ServerSession]:
         rows, dialect = self._rows(query), self._server.dialect
         self._queries = (query,)
-        return [locks.Session(key, locks.without_values(text, dialect), *rest) for key, text, *rest in rows]
+        return [locks.ServerSession(key, locks.without_values(text, dialect), *rest) for key, text, *rest in rows]
 
     def _rows(self, query: str, database: str = "") -> list[list[Any]]:
         try:
@@ -102,14 +102,14 @@ class SqliteProbe:
         files = {path: sqlite_files.read_copy(self._container, path, rows_in) for path in self._paths}
         return row_counts.counts_of((path, *row) for path, rows in files.items() for row in rows)
 
-    def queries(self) -> list[locks.Session]:
+    def queries(self) -> list[locks.ServerSession]:
         return []
 
-    def waits(self, elapsed: float) -> list[locks.Wait]:
+    def waits(self, elapsed: float) -> list[locks.BlockedQuery]:
         while self._programs:
             output = self._container.run([*self._programs[0], *self._paths])
             if not output.status:
                 before, self._locked = self._locked, set(output.text.splitlines())
-                return [locks.Wait(elapsed, catalog.name_of(path)) for path in sorted(before & self._locked)]
+                return [locks.BlockedQuery(elapsed, catalog.name_of(path)) for path in sorted(before & self._locked)]
             del self._programs[0]
         raise Unreadable("its image has neither perl nor python to look at SQLite's locks")

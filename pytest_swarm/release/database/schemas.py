@@ -23,8 +23,8 @@ from pytest_swarm.release.database import sqlite_files
 from pytest_swarm.release.database.comparison import Snapshot, breaking_changes
 from pytest_swarm.release.database.container_access import Container, Unreadable, read_errors
 from pytest_swarm.release.database.migration_watch import QUERY_SECONDS, MigrationWatch
-from pytest_swarm.release.database.probes import Probe, ServerProbe, SqliteProbe
-from pytest_swarm.release.database.servers import Server, log_in, server_processes
+from pytest_swarm.release.database.probes import DatabaseProbe, ServerProbe, SqliteProbe
+from pytest_swarm.release.database.servers import DatabaseServer, log_in, server_processes
 from pytest_swarm.release.database.table_use import UseCounter
 from pytest_swarm.runtime.one_line import one_line
 
@@ -52,7 +52,7 @@ class Schemas:
 
     def _forget(self) -> None:
         self._before: dict[str, Snapshot] = {}
-        self._servers: dict[str, Server] = {}
+        self._servers: dict[str, DatabaseServer] = {}
         self._problems: dict[str, str] = {}
         self._period: _Period | None = None
         self._watches: dict[str, MigrationWatch] = {}
@@ -68,7 +68,7 @@ class Schemas:
             self._problems = dict.fromkeys(self._problems, one_line(error))
             return
         processes, problems = _gather({name: functools.partial(_processes, each) for name, each in containers.items()})
-        jobs: dict[str, Callable[[], tuple[Server | None, Snapshot]]] = {
+        jobs: dict[str, Callable[[], tuple[DatabaseServer | None, Snapshot]]] = {
             name: functools.partial(log_in, containers[name], found, containers.values(), set(self._confidential))
             for name, found in processes.items()
             if found
@@ -89,7 +89,7 @@ class Schemas:
             for service, snapshot in self._before.items()
         }
 
-    def servers(self) -> dict[str, tuple[Server, Snapshot]]:
+    def servers(self) -> dict[str, tuple[DatabaseServer, Snapshot]]:
         """Return each server that `read_before` has found, with its schema at that time."""
         return {name: (server, self._before[name]) for name, server in sorted(self._servers.items())}
 
@@ -97,7 +97,7 @@ class Schemas:
         """Return why `read_before` could not read the others."""
         return dict(self._problems)
 
-    def server_now(self, service: str) -> tuple[Server, Snapshot]:
+    def server_now(self, service: str) -> tuple[DatabaseServer, Snapshot]:
         """Return a server, whose container the release may have replaced, and its schema. Raises Unreadable."""
         found, problems = self._read_again([service])
         server, schema = found.get(service, (None, {}))
@@ -165,13 +165,13 @@ class Schemas:
             not_watched={name: "; ".join(each) for name, each in gaps.items() if name in after},
         )
 
-    def _probes(self, services: Collection[str]) -> tuple[dict[str, Probe], dict[str, str]]:
+    def _probes(self, services: Collection[str]) -> tuple[dict[str, DatabaseProbe], dict[str, str]]:
         try:
             containers = self._containers() if services else {}
         except read_errors() as error:
             return {}, dict.fromkeys(services, one_line(error))
 
-        def probe(name: str) -> Probe:
+        def probe(name: str) -> DatabaseProbe:
             if name not in self._servers:
                 return SqliteProbe(containers[name], self._before[name])
             server = dataclasses.replace(self._servers[name], container=containers[name])
@@ -196,14 +196,14 @@ class Schemas:
 
     def _read_again(
         self, services: Collection[str], *, is_quick: bool = False
-    ) -> tuple[dict[str, tuple[Server | None, Snapshot]], dict[str, str]]:
+    ) -> tuple[dict[str, tuple[DatabaseServer | None, Snapshot]], dict[str, str]]:
         """A quick read does not ask which databases exist, and fails if one was dropped."""
         try:
             containers = self._containers() if services else {}
         except read_errors() as error:
             return {}, dict.fromkeys(services, one_line(error))
 
-        def read(name: str) -> tuple[Server | None, Snapshot]:
+        def read(name: str) -> tuple[DatabaseServer | None, Snapshot]:
             if name not in containers:
                 raise Unreadable(f"{'its server' if name in self._servers else 'it'} is not running")
             if name not in self._servers:

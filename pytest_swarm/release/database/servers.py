@@ -13,7 +13,7 @@ from pytest_swarm.measure.observers.listening_ports import listening_ports
 from pytest_swarm.release.database import catalog
 from pytest_swarm.release.database.comparison import Snapshot
 from pytest_swarm.release.database.container_access import Container, Unreadable, read_errors
-from pytest_swarm.release.database.logins import MYSQL, POSTGRES, Login, declared_ports, logins_for
+from pytest_swarm.release.database.logins import MYSQL, POSTGRES, DatabaseLogin, declared_ports, logins_for
 from pytest_swarm.runtime.one_line import one_line
 
 _DIALECTS = {"postgres": POSTGRES, "postmaster": POSTGRES, "mysqld": MYSQL, "mariadbd": MYSQL}
@@ -25,13 +25,13 @@ _READ_ATTEMPTS = 3
 
 
 @dataclasses.dataclass(frozen=True)
-class Server:
+class DatabaseServer:
     """A database server, and a way to log in. Keep it for later reads: another account may see other tables."""
 
     container: Container
     dialect: str
     client: str
-    login: Login
+    login: DatabaseLogin
     port: int | None
 
     def read_schema(self, databases: Iterable[str] | None = None) -> Snapshot:
@@ -85,7 +85,7 @@ def log_in(
     processes: Sequence[tuple[str, str]],
     neighbours: Iterable[Container],
     confidential: Collection[str],
-) -> tuple[Server, Snapshot]:
+) -> tuple[DatabaseServer, Snapshot]:
     """Find an account that can read the schema of the server with these `processes`. Raises Unreadable."""
     dialect, titles = _DIALECTS[processes[0][0]], [title for _, title in processes]
     client = _find_client(container, dialect, titles)
@@ -104,7 +104,7 @@ def log_in(
     errors = []
     for login in logins:
         for port in addresses():
-            server = Server(container, dialect, client, login, port)
+            server = DatabaseServer(container, dialect, client, login, port)
             try:
                 return server, server.read_schema()
             except Unreadable as error:

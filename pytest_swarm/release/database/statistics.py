@@ -71,7 +71,7 @@ class Connection(NamedTuple):
 
 
 @dataclasses.dataclass(frozen=True)
-class Sample:
+class UseSample:
     """The statistics of one database. Times are those of the server's clock."""
 
     time: float
@@ -94,7 +94,7 @@ class Sample:
         return max(started, since - PUBLISH_SECONDS - (0 if is_idle else idle_seconds))
 
 
-def sample_of(output: str, database: str) -> Sample:
+def sample_of(output: str, database: str) -> UseSample:
     """Parse the output of a sample's query."""
     (_, time, is_counting, has_idle_timer), *rows = rows_of(output) or []
     connections = {row[1]: Connection(*row[2:]) for row in rows if row[0] == "connection"}
@@ -103,10 +103,10 @@ def sample_of(output: str, database: str) -> Sample:
     for owner, name, *_ in (line.split("\t") for line in output.splitlines() if "\t" in line):
         if name_of(owner) == database:
             tables[name_of(name)] = tables.get(name_of(name), TableCounts())._replace(opens=1)
-    return Sample(float(time), tables, connections, bool(is_counting), bool(has_idle_timer))
+    return UseSample(float(time), tables, connections, bool(is_counting), bool(has_idle_timer))
 
 
-def use_of(table: str, during: Sequence[Sample], ended: float, later: Sequence[Sample] = ()) -> TableUse:
+def use_of(table: str, during: Sequence[UseSample], ended: float, later: Sequence[UseSample] = ()) -> TableUse:
     """Judge the period from the first sample of `during` until `ended`.
 
     `later` samples may include other clients, so they can only prove that nothing was counted late.
@@ -133,7 +133,7 @@ def use_of(table: str, during: Sequence[Sample], ended: float, later: Sequence[S
     return TableUse(read=read, written=written, reason=why_read or why_written)
 
 
-def first_complete(samples: Sequence[Sample], ended: float) -> int | None:
+def first_complete(samples: Sequence[UseSample], ended: float) -> int | None:
     """Return the index of the first sample that has every count from before `ended`."""
     behind: set[int] | None = None
     for index, sample in enumerate(samples):
@@ -144,15 +144,15 @@ def first_complete(samples: Sequence[Sample], ended: float) -> int | None:
     return None
 
 
-def stale_connections(during: Sequence[Sample]) -> set[int]:
+def stale_connections(during: Sequence[UseSample]) -> set[int]:
     """Return the connections that may still have unpublished counts from before the period."""
     return set.intersection(*(each.behind(during[0].time) for each in during))
 
 
-def _clean_intervals(during: Sequence[Sample]) -> list[int]:
+def _clean_intervals(during: Sequence[UseSample]) -> list[int]:
     """Return the indexes of the samples after which, until the next, no count from before the period can arrive."""
 
-    def is_silent(pid: int, before: Sample, after: Sample) -> bool:
+    def is_silent(pid: int, before: UseSample, after: UseSample) -> bool:
         state = before.connections[pid]
         if not state.is_idle or state.since is None or after.connections.get(pid) != state:
             return False

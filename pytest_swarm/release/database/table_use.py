@@ -10,7 +10,7 @@ from pytest_swarm.analysis.audits.schema import TableUse
 from pytest_swarm.release.database import statistics
 from pytest_swarm.release.database.container_access import read_errors
 from pytest_swarm.release.database.logins import POSTGRES
-from pytest_swarm.release.database.servers import Server
+from pytest_swarm.release.database.servers import DatabaseServer
 
 _POLL_SECONDS = 0.5
 _MAX_POLLS = 24  # longer than PostgreSQL delays the counts of an idle connection
@@ -19,13 +19,15 @@ _MAX_POLLS = 24  # longer than PostgreSQL delays the counts of an idle connectio
 class UseCounter:
     """Counts the use of `tables` from `start` to `stop`. Never raises: an error makes their use unknown."""
 
-    def __init__(self, server: Server, database: str, tables: Collection[str], confidential: Collection[str]) -> None:
+    def __init__(
+        self, server: DatabaseServer, database: str, tables: Collection[str], confidential: Collection[str]
+    ) -> None:
         self._server = server
         self._database = database
         self._tables = tables
         self._confidential = confidential
-        self._during: list[statistics.Sample] = []
-        self._later: list[statistics.Sample] = []
+        self._during: list[statistics.UseSample] = []
+        self._later: list[statistics.UseSample] = []
         self._problem = "the database did not respond in time"
         self._ended = 0.0
         self._is_counted = False
@@ -87,7 +89,7 @@ class UseCounter:
             if not self._add(self._later) or is_last:
                 return
 
-    def _add(self, samples: list[statistics.Sample], mysql_query: str = statistics.MYSQL_SAMPLE) -> bool:
+    def _add(self, samples: list[statistics.UseSample], mysql_query: str = statistics.MYSQL_SAMPLE) -> bool:
         query = statistics.POSTGRES_SAMPLE if self._server.dialect == POSTGRES else mysql_query
         try:
             samples.append(statistics.sample_of(self._server.query(query, self._database), self._database))

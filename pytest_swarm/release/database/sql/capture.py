@@ -10,10 +10,16 @@ from pytest_swarm.cluster.logs.statement_lines import PREFIX
 from pytest_swarm.release.database import catalog
 from pytest_swarm.release.database.container_access import Unreadable, read_errors
 from pytest_swarm.release.database.logins import POSTGRES
-from pytest_swarm.release.database.servers import Server
-from pytest_swarm.release.database.sql.log_formats import END, MYSQL_ENTRIES, Entry, mysql_entries, postgres_entries
+from pytest_swarm.release.database.servers import DatabaseServer
+from pytest_swarm.release.database.sql.log_formats import (
+    END,
+    MYSQL_ENTRIES,
+    LoggedQuery,
+    mysql_entries,
+    postgres_entries,
+)
 
-Reader = Callable[[Iterable[Entry]], None]
+Reader = Callable[[Iterable[LoggedQuery]], None]
 
 _READ_SECONDS = 600.0
 _DRAIN_SECONDS = 60.0
@@ -38,7 +44,7 @@ _ENGLISH = ("C", "POSIX", "en")
 class PostgresLog:
     """Attaches to the container, because the engine's own log may be rotated. Everything raises `read_errors`."""
 
-    def __init__(self, server: Server, reader: Reader) -> None:
+    def __init__(self, server: DatabaseServer, reader: Reader) -> None:
         rows = server.rows(_CURRENT)
         current = {name: value for name, value, _ in rows}
         wanted = {name: value for name, value in _SETTINGS.items() if current.get(name, value) != value}
@@ -79,7 +85,7 @@ class PostgresLog:
 class MysqlLog:
     """Logs to a table, which is read only if it is needed. Everything raises `read_errors`."""
 
-    def __init__(self, server: Server, reader: Reader) -> None:
+    def __init__(self, server: DatabaseServer, reader: Reader) -> None:
         self._server, self._reader = server, reader
         start = "SET GLOBAL log_output = 'TABLE'", "SET GLOBAL general_log = 1"
         _administer(server, "SET GLOBAL general_log = 0", "TRUNCATE mysql.general_log", *start)
@@ -100,16 +106,16 @@ class MysqlLog:
                 raise Unreadable(_INCOMPLETE) from None
 
 
-def start_logging(server: Server, reader: Reader) -> PostgresLog | MysqlLog:
+def start_logging(server: DatabaseServer, reader: Reader) -> PostgresLog | MysqlLog:
     """After `stop` and `read`, the `reader` has had the statements of all other containers. Raises `read_errors`."""
     return PostgresLog(server, reader) if server.dialect == POSTGRES else MysqlLog(server, reader)
 
 
-def _remote(entries: Iterable[Entry]) -> Iterable[Entry]:
+def _remote(entries: Iterable[LoggedQuery]) -> Iterable[LoggedQuery]:
     return (each for each in entries if each.host not in _LOCAL)
 
 
-def _administer(server: Server, *statements: str) -> str:
+def _administer(server: DatabaseServer, *statements: str) -> str:
     try:
         return server.query(statements)
     except Unreadable as error:

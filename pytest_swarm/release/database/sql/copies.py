@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator
 
 from pytest_swarm.release.database.container_access import Unreadable
 from pytest_swarm.release.database.logins import POSTGRES
-from pytest_swarm.release.database.servers import Server
+from pytest_swarm.release.database.servers import DatabaseServer
 
 COPY = "swarm_rollout_copy"
 _TEMPLATE = "swarm_rollout_template"
@@ -35,7 +35,7 @@ _ESCAPE, _ESCAPES = re.compile(r"\\(.)"), {"n": "\n", "t": "\t", "0": "\0"}
 
 
 @contextlib.contextmanager
-def copying(server: Server, database: str, tables: Collection[str]) -> Iterator[str]:
+def copying(server: DatabaseServer, database: str, tables: Collection[str]) -> Iterator[str]:
     """Yield the lines with which the client connects to a new copy. Raises `read_errors`."""
     is_postgres = server.dialect == POSTGRES
     try:
@@ -45,7 +45,7 @@ def copying(server: Server, database: str, tables: Collection[str]) -> Iterator[
         server.query([_WRITABLE, *drops] if is_postgres else drops)
 
 
-def _postgres_copy(server: Server, database: str, tables: Collection[str]) -> str:
+def _postgres_copy(server: DatabaseServer, database: str, tables: Collection[str]) -> str:
     """The database itself can be no template while the stack is connected to it."""
     server.query([_WRITABLE, f"CREATE DATABASE {_TEMPLATE} TEMPLATE template0"])
     dump = posixpath.join(posixpath.dirname(server.client), "pg_dump")
@@ -59,7 +59,7 @@ def _postgres_copy(server: Server, database: str, tables: Collection[str]) -> st
     )
 
 
-def _mysql_copy(server: Server, database: str) -> str:
+def _mysql_copy(server: DatabaseServer, database: str) -> str:
     """Not every image has mysqldump."""
     source = _quoted(database)
     objects = server.rows([f"USE {source}", "SET group_concat_max_len = 1000000", _MYSQL_OBJECTS])

@@ -8,13 +8,13 @@ from __future__ import annotations
 import collections
 from collections.abc import Callable, Collection, Iterable, Iterator
 
-from pytest_swarm.release.database.sql.kinds import Kind
-from pytest_swarm.release.database.sql.scripts import Step, Transaction
+from pytest_swarm.release.database.sql.kinds import SqlKind
+from pytest_swarm.release.database.sql.scripts import ScriptStep, Transaction
 from pytest_swarm.release.database.sql.shapes import Shape
 
 _ENOUGH_ROWS = 2
 """A unique index needs as many."""
-_COMMIT = Step(Shape("COMMIT"), Kind.COMMIT, "COMMIT", is_judged=False)
+_COMMIT = ScriptStep(Shape("COMMIT"), SqlKind.COMMIT, "COMMIT", is_judged=False)
 
 
 def until_fullest(transactions: Callable[[], Iterable[Transaction]], wanted: Collection[str]) -> Iterator[Transaction]:
@@ -41,7 +41,7 @@ def _period(transactions: Iterable[Transaction], wanted: Collection[str]) -> tup
         savepoints = [rows.copy()]
         is_committed = not transaction.is_explicit
         for index, (shape, kind, *_) in enumerate(transaction.steps):
-            is_committed |= kind is Kind.COMMIT
+            is_committed |= kind is SqlKind.COMMIT
             if shape.empties or shape.verb in ("DO", "CALL"):  # it may also delete the history of migrations
                 start = number, index + 1
                 rows.clear()

@@ -27,7 +27,7 @@ _STAR = re.compile(r"(?:SELECT|RETURNING|DISTINCT|,) ?\*", re.IGNORECASE)
 
 
 @dataclasses.dataclass(frozen=True)
-class Baseline:
+class SqlBaseline:
     """How often each shape ran on the old `tables` of a database, and its errors."""
 
     service: str

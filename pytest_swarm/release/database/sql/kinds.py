@@ -9,7 +9,7 @@ from collections.abc import Collection
 from pytest_swarm.release.database.sql.shapes import Shape
 
 
-class Kind(enum.IntEnum):
+class SqlKind(enum.IntEnum):
     BEGIN = enum.auto()
     COMMIT = enum.auto()
     ROLLBACK = enum.auto()
@@ -28,22 +28,23 @@ class Kind(enum.IntEnum):
 
 
 _PATTERNS = {
-    Kind.BEGIN: r"BEGIN\b(?! NOT)|START TRANSACTION",
-    Kind.SAVEPOINT: r"SAVEPOINT|RELEASE|ROLLBACK (?:\w+ )?TO ",
-    Kind.COMMIT: r"COMMIT|END\b",
-    Kind.ROLLBACK: r"ROLLBACK|ABORT",
-    Kind.UNSAFE: r"SET (?:PASSWORD|.*\b(?:GLOBAL|PERSIST\w*))\b|.*\bINTO (?:OUT|DUMP)FILE\b"
+    SqlKind.BEGIN: r"BEGIN\b(?! NOT)|START TRANSACTION",
+    SqlKind.SAVEPOINT: r"SAVEPOINT|RELEASE|ROLLBACK (?:\w+ )?TO ",
+    SqlKind.COMMIT: r"COMMIT|END\b",
+    SqlKind.ROLLBACK: r"ROLLBACK|ABORT",
+    SqlKind.UNSAFE: r"SET (?:PASSWORD|.*\b(?:GLOBAL|PERSIST\w*))\b|.*\bINTO (?:OUT|DUMP)FILE\b"
     r"|.*(?<!INTO )\b(?:pg_sleep\w*|sleep|pg_\w+_backend|dblink\w*) ?\(",
-    Kind.SETTING: r"SET (?!TRANSACTION |STATEMENT )|RESET (?!MASTER|BINARY|SLAVE|REPLICA)|SELECT [\w.]*set_config ?\(",
-    Kind.REBUILD: r"(?:CREATE|DROP) DATABASE |DROP SCHEMA ",
-    Kind.HOUSEKEEPING: r"SELECT [\w.]*setval ?\(|ALTER SEQUENCE \S+ RESTART|ALTER TABLE \S+ AUTO_INCREMENT\b",
+    SqlKind.SETTING: r"SET (?!TRANSACTION |STATEMENT )|RESET (?!MASTER|BINARY|SLAVE|REPLICA)"
+    r"|SELECT [\w.]*set_config ?\(",
+    SqlKind.REBUILD: r"(?:CREATE|DROP) DATABASE |DROP SCHEMA ",
+    SqlKind.HOUSEKEEPING: r"SELECT [\w.]*setval ?\(|ALTER SEQUENCE \S+ RESTART|ALTER TABLE \S+ AUTO_INCREMENT\b",
     # The last is the query with which a cleanup, such as Laravel's, checks every table for rows.
-    Kind.SETUP: r"(?:CREATE|ALTER|DROP|RENAME|COMMENT|GRANT|REVOKE|SHOW|DESC|DESCRIBE|ANALYZE|VACUUM|DISCARD|NOTIFY"
+    SqlKind.SETUP: r"(?:CREATE|ALTER|DROP|RENAME|COMMENT|GRANT|REVOKE|SHOW|DESC|DESCRIBE|ANALYZE|VACUUM|DISCARD|NOTIFY"
     r"|(?:UN)?LISTEN|SET TRANSACTION)\b|.*\b(?:information_schema|performance_schema"
     r"|pg_(?:attribute|class|constraint|index|namespace|type))\b"
     r"|SELECT EXISTS ?\(SELECT [*?] FROM [^ ()]+\)(?: AS \S+)?$",
-    Kind.QUERY: r"[( ]*(?:SELECT|WITH|TABLE|VALUES|INSERT|REPLACE|UPDATE|DELETE|MERGE|TRUNCATE|CALL|DO|REFRESH|EXPLAIN"
-    r"|(?:UN)?LOCK|PREPARE(?! TRANSACTION)|EXECUTE|DEALLOCATE|DECLARE|FETCH|MOVE|CLOSE|SET STATEMENT)\b",
+    SqlKind.QUERY: r"[( ]*(?:SELECT|WITH|TABLE|VALUES|INSERT|REPLACE|UPDATE|DELETE|MERGE|TRUNCATE|CALL|DO|REFRESH"
+    r"|EXPLAIN|(?:UN)?LOCK|PREPARE(?! TRANSACTION)|EXECUTE|DEALLOCATE|DECLARE|FETCH|MOVE|CLOSE|SET STATEMENT)\b",
 }
 """The first match counts."""
 _KINDS = {kind: re.compile(pattern, re.IGNORECASE) for kind, pattern in _PATTERNS.items()}
@@ -51,12 +52,12 @@ _DEFINITION = re.compile(r"(?:CREATE|DROP) (?:\w+ ){0,3}?(?:TABLE|VIEW) (?:IF (?
 _TEMPORARY = re.compile(r"\w+ (?:\w+ ){0,2}TEMP(?:ORARY)? ", re.IGNORECASE)
 
 
-def kind_of(shape: Shape, tables: Collection[str]) -> Kind:
+def kind_of(shape: Shape, tables: Collection[str]) -> SqlKind:
     """`tables` are the application's, without their schemas. A test may create and drop others."""
     if definition := _DEFINITION.match(shape.text):
         named = shape if shape.verb == "DROP" else Shape(definition[1])
         if _TEMPORARY.match(shape.text) or not any(name in tables for _, name in named.names()):
-            return Kind.QUERY if shape.sources else Kind.HOUSEKEEPING
+            return SqlKind.QUERY if shape.sources else SqlKind.HOUSEKEEPING
         is_rebuilt = " TABLE " in definition[0].upper() and " IF NOT " not in definition[0].upper()
-        return Kind.REBUILD if is_rebuilt else Kind.SETUP
-    return next((kind for kind, pattern in _KINDS.items() if pattern.match(shape.text)), Kind.UNKNOWN)
+        return SqlKind.REBUILD if is_rebuilt else SqlKind.SETUP
+    return next((kind for kind, pattern in _KINDS.items() if pattern.match(shape.text)), SqlKind.UNKNOWN)

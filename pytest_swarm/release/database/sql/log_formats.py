@@ -29,7 +29,7 @@ _CONNECTED = re.compile(r" on (.*?)(?: using [\w/ ]+)?$")
 _USE = re.compile(r"\s*USE\s+`?([^`;\s]+)", re.IGNORECASE)
 
 
-class Entry(NamedTuple):
+class LoggedQuery(NamedTuple):
     """A query, which is empty if it was too long."""
 
     session: str
@@ -39,9 +39,9 @@ class Entry(NamedTuple):
     parameters: Mapping[str, str] | None = None
 
 
-def postgres_entries(chunks: Iterable[bytes]) -> Iterator[Entry]:
+def postgres_entries(chunks: Iterable[bytes]) -> Iterator[LoggedQuery]:
     """Raises EOFError if the log is incomplete."""
-    unbound: dict[str, Entry] = {}
+    unbound: dict[str, LoggedQuery] = {}
     for record in _records(chunks, _POSTGRES_BREAK):
         if not (found := _POSTGRES_ENTRY.match(text := record.decode(errors="surrogateescape"))):
             continue
@@ -49,19 +49,19 @@ def postgres_entries(chunks: Iterable[bytes]) -> Iterator[Entry]:
         body = text[found.end() :].replace("\n\t", "\n") if len(record) < _MAX_ENTRY_BYTES else ""
         if earlier := unbound.pop(session, None):
             if is_parameters:
-                earlier = Entry(session, host, database, body and earlier.query, dict(_PARAMETER.findall(body)))
+                earlier = LoggedQuery(session, host, database, body and earlier.query, dict(_PARAMETER.findall(body)))
             yield earlier
         if END in body:
             yield from unbound.values()
             return
         if is_prepared and "$" in body:
-            unbound[session] = Entry(session, host, database, body)
+            unbound[session] = LoggedQuery(session, host, database, body)
         elif not is_parameters:
-            yield Entry(session, host, database, body)
+            yield LoggedQuery(session, host, database, body)
     raise EOFError
 
 
-def mysql_entries(chunks: Iterable[bytes]) -> Iterator[Entry]:
+def mysql_entries(chunks: Iterable[bytes]) -> Iterator[LoggedQuery]:
     """Parse the client's output for MYSQL_ENTRIES, in which parameters are already in place. Raises EOFError."""
     databases: dict[str, str] = {}
     for record in _records(chunks, _MYSQL_BREAK):
@@ -82,7 +82,7 @@ def mysql_entries(chunks: Iterable[bytes]) -> Iterator[Entry]:
             databases[session] = named[1]
         elif command != "Connect" and text:
             host = client.rpartition("[")[2].rstrip("]")
-            yield Entry(session, host, databases.get(session, ""), text if len(record) < _MAX_ENTRY_BYTES else "")
+            yield LoggedQuery(session, host, databases.get(session, ""), text if len(record) < _MAX_ENTRY_BYTES else "")
     raise EOFError
 
 

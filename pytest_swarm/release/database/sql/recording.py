@@ -16,19 +16,19 @@ from typing import NamedTuple
 from pytest_swarm.release.database.comparison import Snapshot
 from pytest_swarm.release.database.container_access import Unreadable
 from pytest_swarm.release.database.logins import MYSQL
-from pytest_swarm.release.database.sql.kinds import Kind, kind_of
-from pytest_swarm.release.database.sql.log_formats import Entry
-from pytest_swarm.release.database.sql.scripts import Step, Transaction
+from pytest_swarm.release.database.sql.kinds import SqlKind, kind_of
+from pytest_swarm.release.database.sql.log_formats import LoggedQuery
+from pytest_swarm.release.database.sql.scripts import ScriptStep, Transaction
 from pytest_swarm.release.database.sql.shapes import Shape, Statement, statements_in
 from pytest_swarm.release.database.sql.suite_setup import Sent, classified
 
 _MAX_BYTES, _SHAPE_BYTES = 96 << 20, 2000
 """An estimate of the memory, beyond which no new shape is kept."""
 _MAX_SETTINGS = _STEPS_PER_ROW = 100
-_OF_THE_SESSION = (Kind.BEGIN, Kind.COMMIT, Kind.ROLLBACK, Kind.SAVEPOINT, Kind.SETTING)
-_OF_THE_SCHEMA = (Kind.REBUILD, Kind.SETUP)
-_OF_THE_SETUP = (*_OF_THE_SCHEMA, Kind.HOUSEKEEPING)
-_OMITTED = {Kind.UNSAFE: "they wait, or affect the whole server", Kind.UNKNOWN: "they begin with {}"}
+_OF_THE_SESSION = (SqlKind.BEGIN, SqlKind.COMMIT, SqlKind.ROLLBACK, SqlKind.SAVEPOINT, SqlKind.SETTING)
+_OF_THE_SCHEMA = (SqlKind.REBUILD, SqlKind.SETUP)
+_OF_THE_SETUP = (*_OF_THE_SCHEMA, SqlKind.HOUSEKEEPING)
+_OMITTED = {SqlKind.UNSAFE: "they wait, or affect the whole server", SqlKind.UNKNOWN: "they begin with {}"}
 _OF_A_DATABASE = re.compile(r"(?:CREATE|DROP) DATABASE (?:IF (?:NOT )?EXISTS )?[\"`]?([^\"` ]+)", re.IGNORECASE)
 _COPY = re.compile(r"^COPY\s+([^\s(]+)\s*\(([^()]+)\)\s*(?:FROM|TO)\s.*", re.IGNORECASE | re.DOTALL)
 _COPY_IN = re.compile(r"COPY [^()]+\([^()]+\) ?FROM ", re.IGNORECASE)
@@ -50,17 +50,17 @@ class _Unit(NamedTuple):
 
 
 @dataclasses.dataclass(slots=True)
-class _Session:
+class _ClientSession:
     settings: dict[str, str] = dataclasses.field(default_factory=dict)
     autocommits: bool = True
     is_in_transaction: bool = False
     unit: _Unit | None = None
 
-    def advance(self, kind: Kind, text: str, shape: Shape) -> None:
-        if kind in (Kind.COMMIT, Kind.ROLLBACK):
+    def advance(self, kind: SqlKind, text: str, shape: Shape) -> None:
+        if kind in (SqlKind.COMMIT, SqlKind.ROLLBACK):
             self.is_in_transaction = False
             self.unit = None
-        elif kind is Kind.SETTING:
+        elif kind is SqlKind.SETTING:
             self._set(text, shape)
             if self.autocommits and not self.is_in_transaction:
                 self.unit = None
@@ -74,7 +74,7 @@ class _Session:
             self.autocommits = autocommit[1].upper() not in ("0", "OFF", "FALSE")
 
 
-class Recording:
+class SqlRecording:
     """What the tests have sent to a server with this `schema`."""
 
     def __init__(self, dialect: str, schema: Snapshot) -> None:
@@ -85,13 +85,13 @@ class Recording:
         """The statements that cannot be replayed, by the reason."""
         self.has_changed_data = False
         """Whether they have written to one of the application's own databases."""
-        self.shapes: dict[Shape, tuple[int, Kind]] = {}
+        self.shapes: dict[Shape, tuple[int, SqlKind]] = {}
         self._dialect = dialect
         self._databases = {"", *schema}
         names = [name.lower().rpartition(".") for tables in schema.values() for name in tables]
         self._tables = {table for _, _, table in names}
         self._qualifiers = set() if dialect == MYSQL else {prefix or "public" for prefix, _, _ in names}
-        self._sessions: dict[str, _Session] = collections.defaultdict(_Session)
+        self._sessions: dict[str, _ClientSession] = collections.defaultdict(_ClientSession)
         self._numbers = itertools.count(1)
         self._copies: dict[str, int] = collections.defaultdict(self._numbers.__next__)
         self._used: set[int] = set()
@@ -101,10 +101,10 @@ class Recording:
         weakref.finalize(self, self._file.close).atexit = False
         self._file.execute("CREATE TABLE steps (unit, copy, data)")
 
-    def read(self, entries: Iterable[Entry], is_service: Callable[[str], bool]) -> None:
+    def read(self, entries: Iterable[LoggedQuery], is_service: Callable[[str], bool]) -> None:
         """A worker's polling or a healthcheck must not pass for a test, so those hosts are left out."""
 
-        def of_the_tests() -> Iterator[Entry]:
+        def of_the_tests() -> Iterator[LoggedQuery]:
             for entry in entries:
                 if is_service(entry.host):
                     self.of_services += 1
@@ -133,7 +133,7 @@ class Recording:
             batches = (marshal.loads(data) for _, data in rows)
             (copy, session, settings, is_explicit), first = next(batches)
             saved = itertools.chain(first, itertools.chain.from_iterable(batch for _, batch in batches))
-            steps = (Step(shapes[number], kinds[number], text, is_judged) for number, text, is_judged in saved)
+            steps = (ScriptStep(shapes[number], kinds[number], text, is_judged) for number, text, is_judged in saved)
             yield Transaction(copy, session, settings, is_explicit, steps)
 
     def _step(self, sent: Sent, is_migration: bool) -> tuple[_Unit, tuple[int, str, bool]] | None:
@@ -157,7 +157,7 @@ class Recording:
         session = self._sessions[sent.session]
         if kind not in _OF_THE_SESSION:
             self._used.add(self._copies[sent.database])
-        elif kind is Kind.BEGIN:
+        elif kind is SqlKind.BEGIN:
             session.is_in_transaction = True
             return None
         unit = self._latest = self._unit(sent, session)
@@ -165,7 +165,7 @@ class Recording:
             session.advance(kind, text, shape)
         return unit, (number, text, is_judged)
 
-    def _unit(self, sent: Sent, session: _Session) -> _Unit:
+    def _unit(self, sent: Sent, session: _ClientSession) -> _Unit:
         copy = self._copies[sent.database]
         is_explicit = session.is_in_transaction or not session.autocommits
         unit = session.unit
@@ -187,10 +187,10 @@ class Recording:
             return sent.statement
         return next(statements_in(text, sent.syntax), sent.statement)
 
-    def _note_effect(self, database: str, shape: Shape, kind: Kind) -> None:
+    def _note_effect(self, database: str, shape: Shape, kind: SqlKind) -> None:
         if kind in _OF_THE_SESSION or (shape.verb in ("SELECT", "SHOW", "SET", "DEALLOCATE") and not shape.empties):
             return
-        if kind is Kind.REBUILD:
+        if kind is SqlKind.REBUILD:
             named = _OF_A_DATABASE.match(shape.text)
             database = named[1] if named else database
             if self._copies[database] in self._used:

@@ -11,11 +11,11 @@ from pytest_swarm.analysis.audits.statements import FailedStatement
 from pytest_swarm.release.database.comparison import Table
 from pytest_swarm.release.database.container_access import Unreadable
 from pytest_swarm.release.database.logins import MYSQL, POSTGRES
-from pytest_swarm.release.database.servers import Server
+from pytest_swarm.release.database.servers import DatabaseServer
 from pytest_swarm.release.database.sql.copies import COPY, copying
 from pytest_swarm.release.database.sql.fullest import until_fullest
-from pytest_swarm.release.database.sql.judge import Baseline, implied_schemas
-from pytest_swarm.release.database.sql.recording import Recording
+from pytest_swarm.release.database.sql.judge import SqlBaseline, implied_schemas
+from pytest_swarm.release.database.sql.recording import SqlRecording
 from pytest_swarm.release.database.sql.scripts import Error, Place, Script, Transaction
 from pytest_swarm.release.database.sql.shapes import bare
 
@@ -38,15 +38,21 @@ SELECT JSON_ARRAY(routine_definition) FROM information_schema.routines WHERE rou
 }
 
 
-def on_old_schema(server: Server, database: str, tables: Mapping[str, Table], recording: Recording) -> Baseline:
+def on_old_schema(
+    server: DatabaseServer, database: str, tables: Mapping[str, Table], recording: SqlRecording
+) -> SqlBaseline:
     with copying(server, database, tables) as new_copy:
         script = Script(server.dialect, new_copy)
         errors = _errors(server, database, script, recording.transactions(), implied_schemas(recording.shapes, tables))
-    return Baseline(server.container.service, database, tables, collections.Counter(script.shapes), errors)
+    return SqlBaseline(server.container.service, database, tables, collections.Counter(script.shapes), errors)
 
 
 def on_new_schema(
-    server: Server, baseline: Baseline, recording: Recording, new: Mapping[str, Table], changes: Sequence[SchemaChange]
+    server: DatabaseServer,
+    baseline: SqlBaseline,
+    recording: SqlRecording,
+    new: Mapping[str, Table],
+    changes: Sequence[SchemaChange],
 ) -> list[FailedStatement]:
     database = baseline.database
     gone = {bare(name) for name in baseline.tables} - {bare(name) for name in new}
@@ -57,7 +63,7 @@ def on_new_schema(
     return baseline.failures(errors, new, changes, " ".join(str(text) for (text,) in code))
 
 
-def fill(server: Server, baseline: Baseline, recording: Recording, wanted: Collection[str]) -> None:
+def fill(server: DatabaseServer, baseline: SqlBaseline, recording: SqlRecording, wanted: Collection[str]) -> None:
     """Commit to the database itself the rows of the moment at which the `wanted` tables were fullest."""
     transactions = until_fullest(recording.transactions, wanted)
     schemas = implied_schemas(recording.shapes, baseline.tables)
@@ -65,7 +71,7 @@ def fill(server: Server, baseline: Baseline, recording: Recording, wanted: Colle
 
 
 def _errors(
-    server: Server, database: str, script: Script, transactions: Iterable[Transaction], schemas: Iterable[str]
+    server: DatabaseServer, database: str, script: Script, transactions: Iterable[Transaction], schemas: Iterable[str]
 ) -> dict[Place, Error]:
     command, environment = server.command(database)
     if server.dialect == POSTGRES:

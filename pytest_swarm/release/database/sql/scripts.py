@@ -13,7 +13,7 @@ from collections.abc import Collection, Iterable, Iterator
 from typing import NamedTuple
 
 from pytest_swarm.release.database.logins import MYSQL, POSTGRES
-from pytest_swarm.release.database.sql.kinds import Kind
+from pytest_swarm.release.database.sql.kinds import SqlKind
 from pytest_swarm.release.database.sql.shapes import Shape, bare
 
 NO_ROW = "no row"
@@ -70,9 +70,9 @@ _PLAIN_SAVEPOINT = re.compile(r"""[\w ]+(?:"[\w .-]+"|`[\w .-]+`)?""")
 _TRUNCATE = re.compile(r"TRUNCATE\s+(?:TABLE\s)?(.*?)(\s+\w+\s+IDENTITY)?(?:\s+CASCADE|\s+RESTRICT)?", re.I | re.DOTALL)
 
 
-class Step(NamedTuple):
+class ScriptStep(NamedTuple):
     shape: Shape
-    kind: Kind
+    kind: SqlKind
     text: str
     is_judged: bool
 
@@ -84,7 +84,7 @@ class Transaction(NamedTuple):
     settings: tuple[str, ...]
     """The session's SET statements before it."""
     is_explicit: bool
-    steps: Iterable[Step]
+    steps: Iterable[ScriptStep]
 
 
 class Error(NamedTuple):
@@ -159,7 +159,7 @@ class Script:
                 if step.is_judged:
                     self._lines.append(self._count + 1)
                     self.shapes.append(step.shape)
-                yield self._query(step.shape, step.text) if step.kind is Kind.QUERY else self._control(step)
+                yield self._query(step.shape, step.text) if step.kind is SqlKind.QUERY else self._control(step)
             if transaction.is_explicit:  # the connection may have closed instead
                 yield self._syntax.end.format("ROLLBACK")
 
@@ -173,10 +173,10 @@ class Script:
         is_unchecked = self._dialect == MYSQL and shape.verb == "INSERT" and self._new_copy
         return _UNCHECKED.format(line) if is_unchecked else line
 
-    def _control(self, step: Step) -> str:
-        if step.kind is Kind.SAVEPOINT and _PLAIN_SAVEPOINT.fullmatch(step.text):
+    def _control(self, step: ScriptStep) -> str:
+        if step.kind is SqlKind.SAVEPOINT and _PLAIN_SAVEPOINT.fullmatch(step.text):
             return f"{step.text};"
-        if step.kind in (Kind.COMMIT, Kind.ROLLBACK):
+        if step.kind in (SqlKind.COMMIT, SqlKind.ROLLBACK):
             return self._syntax.end.format(step.kind.name)
         return self._setting(step.text)
 

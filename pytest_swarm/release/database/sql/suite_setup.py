@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from pytest_swarm.release.database.logins import MYSQL
-from pytest_swarm.release.database.sql.log_formats import Entry
+from pytest_swarm.release.database.sql.log_formats import LoggedQuery
 from pytest_swarm.release.database.sql.shapes import (
     ANSI,
     CACHED_CHARACTERS,
@@ -40,7 +40,7 @@ _TABLE_CHANGE = re.compile(r"(?:CREATE|DROP) (?:TABLE|SCHEMA|DATABASE) (?:IF (?:
 _MODE = re.compile(r"SET (?!.*(?:GLOBAL|PERSIST|STATEMENT)).*\bsql_mode ?=", re.IGNORECASE)
 
 
-class _Role(enum.Enum):
+class _SetupRole(enum.Enum):
     READS_HISTORY = enum.auto()
     WRITES_HISTORY = enum.auto()
     CHANGES_COLUMNS = enum.auto()
@@ -48,7 +48,7 @@ class _Role(enum.Enum):
     CLEANS = enum.auto()
 
 
-_OF_MIGRATIONS = {_Role.READS_HISTORY, _Role.WRITES_HISTORY, _Role.CHANGES_COLUMNS}
+_OF_MIGRATIONS = {_SetupRole.READS_HISTORY, _SetupRole.WRITES_HISTORY, _SetupRole.CHANGES_COLUMNS}
 
 
 class Sent(NamedTuple):
@@ -68,7 +68,7 @@ class _Span:
 
 
 @dataclasses.dataclass
-class _Session:
+class _SetupSession:
     database: str
     span: _Span = dataclasses.field(default_factory=_Span)
     knows_history: bool = False
@@ -84,13 +84,13 @@ def _syntax_of(dialect: str, mode: str) -> str:
     return syntax + WITHOUT_ESCAPES if "NO_BACKSLASH_ESCAPES" in mode.upper() else syntax
 
 
-def classified(entries: Iterable[Entry], dialect: str) -> Iterator[tuple[Sent, bool]]:
+def classified(entries: Iterable[LoggedQuery], dialect: str) -> Iterator[tuple[Sent, bool]]:
     """Yield each statement in order, and whether it is part of a migration."""
-    sessions: dict[str, _Session] = {}
+    sessions: dict[str, _SetupSession] = {}
     waiting: collections.deque[tuple[Sent, _Span]] = collections.deque()
     size, certain = 0, _Span(is_setup=True)
     for entry in entries:
-        session = sessions.pop(entry.session) if entry.session in sessions else _Session(entry.database)
+        session = sessions.pop(entry.session) if entry.session in sessions else _SetupSession(entry.database)
         sessions[entry.session] = session  # the idlest comes first
         if len(sessions) > _MAX_SESSIONS:
             del sessions[next(iter(sessions))]
@@ -114,40 +114,40 @@ def classified(entries: Iterable[Entry], dialect: str) -> Iterator[tuple[Sent, b
     yield from ((sent, span.is_setup) for sent, span in waiting)
 
 
-def _advance(session: _Session, role: _Role, sessions: Iterable[_Session]) -> None:
+def _advance(session: _SetupSession, role: _SetupRole, sessions: Iterable[_SetupSession]) -> None:
     """A tool reads or creates its history, and writes it after each migration. Without one, a changed column must do.
 
     What precedes a cleanup is a test: in doubt, a statement is judged.
     """
-    if role in (_Role.READS_HISTORY, _Role.WRITES_HISTORY):
+    if role in (_SetupRole.READS_HISTORY, _SetupRole.WRITES_HISTORY):
         session.knows_history = True
-        session.end_span(is_setup=role is _Role.WRITES_HISTORY)
-        for other in sessions if role is _Role.WRITES_HISTORY else ():  # Flyway migrates in a second session
+        session.end_span(is_setup=role is _SetupRole.WRITES_HISTORY)
+        for other in sessions if role is _SetupRole.WRITES_HISTORY else ():  # Flyway migrates in a second session
             if other.is_building and other.database == session.database:
                 other.end_span(is_setup=True)
                 other.is_building = True
-    elif role is _Role.CLEANS or not session.knows_history:
-        session.end_span(is_setup=role is _Role.CHANGES_COLUMNS and session.is_building)
-        session.is_building = role is not _Role.CLEANS
+    elif role is _SetupRole.CLEANS or not session.knows_history:
+        session.end_span(is_setup=role is _SetupRole.CHANGES_COLUMNS and session.is_building)
+        session.is_building = role is not _SetupRole.CLEANS
 
 
-def _role(statement: Statement) -> _Role | None:
+def _role(statement: Statement) -> _SetupRole | None:
     text = statement.shape.text
     return _cached_role(text) if len(text) < CACHED_CHARACTERS else _find_role(text)
 
 
-def _find_role(text: str) -> _Role | None:
+def _find_role(text: str) -> _SetupRole | None:
     shape = Shape(text)
     change = _TABLE_CHANGE.match(text)
     if shape.empties or shape.verb == "ROLLBACK" or (change and shape.verb == "DROP"):
-        return _Role.CLEANS
+        return _SetupRole.CLEANS
     if _HISTORY.fullmatch(shape.written):
-        return _Role.WRITES_HISTORY
+        return _SetupRole.WRITES_HISTORY
     if any(_HISTORY.fullmatch(name) for _, name in (Shape(change[1]).names() if change else shape.sources)):
-        return _Role.READS_HISTORY
+        return _SetupRole.READS_HISTORY
     if _COLUMN_CHANGE.match(shape.text):
-        return _Role.CHANGES_COLUMNS
-    return _Role.CREATES_TABLES if change else None
+        return _SetupRole.CHANGES_COLUMNS
+    return _SetupRole.CREATES_TABLES if change else None
 
 
 _cached_role = functools.lru_cache(CACHED_SHAPES)(_find_role)

@@ -35,7 +35,7 @@ from pytest_swarm.release.skew.compose.startup import is_placeholder, wait_until
 from pytest_swarm.release.skew.compose.suite_runner import SuiteRunner
 from pytest_swarm.release.skew.core.backend import Copy, CopyFailed
 from pytest_swarm.release.skew.replay.suite import Suite, SuiteRun
-from pytest_swarm.release.skew.replay.versions import LogLine, Probe, Version, public_origin
+from pytest_swarm.release.skew.replay.versions import Probe, ServiceLine, Version, public_origin
 from pytest_swarm.release.stack.release import MIGRATION_SECONDS, MigrationFailed
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import ExpectedError
@@ -187,7 +187,7 @@ class ComposeBackend:
     def restart_old(self) -> Restart:
         return restart_old(self._stack, self._release.main)
 
-    def logs(self, since: float) -> Sequence[LogLine]:
+    def logs(self, since: float) -> Sequence[ServiceLine]:
         copies = (task for copy in self._copies for task in copy.tasks)
         tasks = [*self._stack.live.values(), *self._overlapping, *copies]
         tasks = [task for task in tasks if task.template.service not in self._stack.failing]

@@ -19,7 +19,7 @@ from pytest_swarm.cluster.logs.task_output import read_lines
 from pytest_swarm.release.database.container_access import Container, read_errors
 from pytest_swarm.release.skew.compose.engine import Engine
 from pytest_swarm.release.skew.compose.files import File
-from pytest_swarm.release.skew.replay.versions import LogLine
+from pytest_swarm.release.skew.replay.versions import ServiceLine
 from pytest_swarm.release.stack.migrations import may_migrate
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.host.engine_client import engine_errors
@@ -209,13 +209,15 @@ class Task:
             return wait_until(is_decided, what=what, timeout=_RELAPSE_SECONDS, interval=POLL_SECONDS)
         return False
 
-    def log(self, since: float, confidential: Collection[str], offset: float = 0.0) -> list[LogLine]:
+    def log(self, since: float, confidential: Collection[str], offset: float = 0.0) -> list[ServiceLine]:
         """Return the lines since a Unix time. The engine's clock is `offset` seconds ahead."""
         template, redact = self.template, OutputFilter(self.spec, confidential)
         api, start = template.engine.client.api, max(0.0, since + offset)
         lines = read_lines(api, f"containers/{self.name}", _MAX_LOG_LINES, _LOG_READ_SECONDS, start)
         return [
-            LogLine(at - offset, text, redact, template.service, template.is_new) for at, text in lines if at >= start
+            ServiceLine(at - offset, text, redact, template.service, template.is_new)
+            for at, text in lines
+            if at >= start
         ]
 
     def explain_exit(self, confidential: Collection[str]) -> str:

@@ -12,7 +12,7 @@ from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.measure.process import NOT_EXECUTABLE, NOT_FOUND
 from pytest_swarm.release.database.container_access import read_errors
 from pytest_swarm.release.database.sql.capture import MysqlLog, PostgresLog, start_logging
-from pytest_swarm.release.database.sql.recording import Recording
+from pytest_swarm.release.database.sql.recording import SqlRecording
 from pytest_swarm.release.skew.compose.backend import ComposeBackend
 from pytest_swarm.release.skew.core.control import Visit, record
 from pytest_swarm.release.skew.core.stages import Stages
@@ -28,7 +28,7 @@ class SuiteSql:
     """What tests that sent no request have sent to each server."""
 
     run: SuiteRun
-    recordings: Mapping[str, Recording]
+    recordings: Mapping[str, SqlRecording]
     unreadable: Mapping[str, str]
 
 
@@ -36,7 +36,7 @@ class StatementLogs:
     """The statements of all but the stack's running services. A server that fails gets an entry in `unreadable`."""
 
     def __init__(self, backend: ComposeBackend) -> None:
-        self.recordings: dict[str, Recording] = {}
+        self.recordings: dict[str, SqlRecording] = {}
         self.unreadable: dict[str, str] = {}
         self._backend = backend
         self._servers = backend.schemas.servers()
@@ -47,7 +47,7 @@ class StatementLogs:
         # A service that was restarting has its address only later.
         is_service = functools.cache(lambda host: host in known or host in backend.addresses())
         for name, (server, schema) in self._servers.items():
-            recording = self.recordings[name] = Recording(server.dialect, schema)
+            recording = self.recordings[name] = SqlRecording(server.dialect, schema)
             with self._noting(name):
                 self._logs[name] = start_logging(server, functools.partial(recording.read, is_service=is_service))
 
@@ -60,7 +60,7 @@ class StatementLogs:
         self.stop_soon()
         self._stopping.join()  # each of its queries has a time limit
 
-    def read(self) -> dict[str, Recording]:
+    def read(self) -> dict[str, SqlRecording]:
         """Stop, and return the recordings of the servers that received any statement."""
         self.stop()
         for name in self._logs.keys() - self.unreadable.keys():

@@ -18,7 +18,7 @@ from pytest_swarm.release.database.comparison import breaking_changes
 from pytest_swarm.release.database.container_access import Unreadable, read_errors
 from pytest_swarm.release.database.probes import ServerProbe
 from pytest_swarm.release.database.sql import replay
-from pytest_swarm.release.database.sql.judge import Baseline, quoted
+from pytest_swarm.release.database.sql.judge import SqlBaseline, quoted
 from pytest_swarm.release.database.sql.shapes import Shape, bare
 from pytest_swarm.release.skew.compose.backend import ComposeBackend
 from pytest_swarm.release.skew.compose.first_run import StatementLogs, SuiteSql, ending_of
@@ -53,7 +53,7 @@ class SqlCheck:
         self._backend, self._sql, self._progress = backend, sql, progress
         self._servers = backend.schemas.servers()
         self._unreadable = dict(sql.unreadable)
-        self._baselines: list[Baseline] = []
+        self._baselines: list[SqlBaseline] = []
         self._failures: list[FailedStatement] = []
         self._uses: dict[SchemaChange, TableUse] = {}
         self._changed: set[tuple[str, str]] = set()

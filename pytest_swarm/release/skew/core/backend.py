@@ -12,7 +12,7 @@ from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.load.host_target import HostTarget
 from pytest_swarm.release.skew.core.plan import Layout
 from pytest_swarm.release.skew.replay.suite import Suite, SuiteRun, run_suite
-from pytest_swarm.release.skew.replay.versions import LogLine, Probe, Version, public_origin, upstream_at
+from pytest_swarm.release.skew.replay.versions import Probe, ServiceLine, Version, public_origin, upstream_at
 from pytest_swarm.runtime.errors import ExpectedError
 
 START_SECONDS = 120.0
@@ -80,7 +80,7 @@ class Backend(Protocol):
 
     def rollback(self) -> None: ...
 
-    def logs(self, since: float) -> Sequence[LogLine]:
+    def logs(self, since: float) -> Sequence[ServiceLine]:
         """Return what all services and copies have logged since a Unix time."""
 
     def counting_table_use(self) -> contextlib.AbstractContextManager[None]:
@@ -127,7 +127,7 @@ class UrlBackend:
 
     update = rollback = migrate
 
-    def logs(self, since: float) -> Sequence[LogLine]:
+    def logs(self, since: float) -> Sequence[ServiceLine]:
         return ()
 
     def counting_table_use(self) -> contextlib.AbstractContextManager[None]:

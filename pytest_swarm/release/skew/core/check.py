@@ -11,17 +11,17 @@ from pytest_swarm.analysis.audits.combinations import OF_A_RELEASE, Combination,
 from pytest_swarm.analysis.audits.skew import NOT_IN_RELEASE
 from pytest_swarm.release.skew.core.backend import CopyFailed
 from pytest_swarm.release.skew.core.clients import Clients
-from pytest_swarm.release.skew.core.control import Control
-from pytest_swarm.release.skew.core.evidence import Age
+from pytest_swarm.release.skew.core.control import SkewControl
+from pytest_swarm.release.skew.core.evidence import VersionAge
 from pytest_swarm.release.skew.core.intent import Intent
 from pytest_swarm.release.skew.core.logged_errors import logged_errors
-from pytest_swarm.release.skew.core.plan import Choices, Stage, needs_copy, stage_of
+from pytest_swarm.release.skew.core.plan import Choices, ReleaseStage, needs_copy, stage_of
 from pytest_swarm.release.skew.core.results import Coverage, audits_of
 from pytest_swarm.release.skew.core.router import BeforeDeletion
 from pytest_swarm.release.skew.core.stable_reads import Read
 from pytest_swarm.release.skew.core.stages import Pair, Stages
 from pytest_swarm.release.skew.core.tally import ALONE_TIMES, TOGETHER_TIMES
-from pytest_swarm.release.skew.core.traffic import Served
+from pytest_swarm.release.skew.core.traffic import ServedExchange
 from pytest_swarm.release.skew.replay import asset_check
 from pytest_swarm.release.skew.replay.messages import Request
 from pytest_swarm.release.verdict.known_problems import accept
@@ -34,7 +34,7 @@ _STARTED_AFTER = {
     Combination.NEW: (Combination.OLD_RESTARTED, Combination.OLD_WEB),
 }
 """The copies that may start once a combination is over, so that they are ready when their turn comes."""
-_WRITERS = {Combination.NEW_WRITES: Age.NEW, Combination.OLD_WRITES: Age.OLD}
+_WRITERS = {Combination.NEW_WRITES: VersionAge.NEW, Combination.OLD_WRITES: VersionAge.OLD}
 
 
 class StartOver(Exception):
@@ -47,7 +47,7 @@ class StartOver(Exception):
 class Check:
     """`run` takes all steps of the release. `audits` returns the results so far, also after a step has failed."""
 
-    def __init__(self, stages: Stages, control: Control, choices: Choices, progress: Progress) -> None:
+    def __init__(self, stages: Stages, control: SkewControl, choices: Choices, progress: Progress) -> None:
         self.on_failure: Callable[[Audits], bool] = lambda _: False
         """Gets the results after each combination of a failing release, and returns whether to stop."""
         self._is_stopped = False
@@ -68,7 +68,7 @@ class Check:
         if stages.backend.layout.is_disposable:
             control.tally.excused |= logged_errors(stages.backend.logs(started - control.seconds)).keys()
         self._coverage.seconds += clock.now() - started
-        stages.advance(Stage.MIGRATED, self._remember_reads)
+        stages.advance(ReleaseStage.MIGRATED, self._remember_reads)
         for combination in OF_A_RELEASE:
             self._visit(combination)
             if combination is Combination.OLD:
@@ -82,7 +82,7 @@ class Check:
             for later in filter(self._is_due, () if self._coverage.alone else _STARTED_AFTER.get(combination, ())):
                 stages.start_early(later)
         if not self._is_stopped:
-            stages.advance(Stage.ROLLED_BACK if self._choices.rollback else Stage.UPDATED)
+            stages.advance(ReleaseStage.ROLLED_BACK if self._choices.rollback else ReleaseStage.UPDATED)
         stages.close()
 
     def run_once(self, *, is_rolled_back: bool) -> None:
@@ -187,17 +187,17 @@ class Check:
         if writer and stored:
             found = stored.hidden_by_deletion(writer)
         if control.reruns and not control.replays:
-            found = {each._replace(name=control.reruns.usual.current_name(each.name)): found[each] for each in found}
+            found = {each._replace(name=control.reruns.baseline.current_name(each.name)): found[each] for each in found}
         excused = control.tally.excused | (control.replays.corrected_routes if control.replays else set())
         control.tally.add(name, {each: found[each] for each in found if each not in excused})
 
-    def _before_deletion(self, writer: Age, pair: Pair) -> BeforeDeletion:
+    def _before_deletion(self, writer: VersionAge, pair: Pair) -> BeforeDeletion:
         control = self._control
 
-        def name_of(served: Served) -> str:
-            return control.reruns.usual.name_of(served) if control.reruns else served.name(control.mask)
+        def name_of(served: ServedExchange) -> str:
+            return control.reruns.baseline.name_of(served) if control.reruns else served.name(control.mask)
 
-        def read(deletion: Request, recent: Sequence[Served]) -> None:
+        def read(deletion: Request, recent: Sequence[ServedExchange]) -> None:
             own = (each for each in recent if each.age is writer)
             included = (each for each in own if not control.visit.sources.scope.excludes(each.request.target))
             reads = [Read.of(name_of(each), each.request, each.response) for each in included]
@@ -209,7 +209,7 @@ class Check:
     def _learn_intent(self, pair: Pair) -> None:
         intent, reference, replays = self._control.intent, self._control.reference, self._control.replays
         if intent:
-            intent.trials.before_deletion[Combination.NEW] = self._before_deletion(Age.NEW, pair)
+            intent.trials.before_deletion[Combination.NEW] = self._before_deletion(VersionAge.NEW, pair)
             intent.run_on_new(pair)
         if reference and replays and (failing := reference.recorded.having(Outcome.FAILED)):
             fixed = failing & reference.trials.run(Combination.NEW, pair, failing).having(Outcome.PASSED)

@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Collection
 
 from pytest_swarm.analysis.audits.combinations import Combination, Outcome
-from pytest_swarm.release.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms, tests_of
+from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, Symptoms, VersionAge, tests_of
 from pytest_swarm.release.skew.core.intent import Intent
 from pytest_swarm.release.skew.core.reference import Reference
 from pytest_swarm.release.skew.core.stages import Pair
@@ -32,15 +32,15 @@ class Clients:
 
     def replay_outdated(self) -> None:
         """An outdated test stops at its assertion. Replay the requests that the new version has not accepted yet."""
-        reference, usual, (old, new) = self._reference, self._reference.usual, self._pair
+        reference, baseline, (old, new) = self._reference, self._reference.baseline, self._pair
         recorded = reference.recorded
         own = [each for each in recorded.served if not recorded.senders_of(each).isdisjoint(self._intent.outdated)]
         unsent = {
             served.request: served
             for name in self._intent.outdated
             for served in recorded.requests[name]
-            if served.result.is_good and not usual.has_accepted(Age.NEW, name, served)
-            if Combination.NEW not in self._failed_on_fresh_data(usual.name_of(served))
+            if served.result.is_good and not baseline.has_accepted(VersionAge.NEW, name, served)
+            if Combination.NEW not in self._failed_on_fresh_data(baseline.name_of(served))
         }
         if not unsent:
             return
@@ -48,20 +48,20 @@ class Clients:
         replayer = Replayer(steps, mask, reference.trials.backend.origin, reference.trials.scope)
         replayer.status_only = True
         control = establish_control(replayer, steps, old.send, can_log_in=True)
-        self.unjudged |= {usual.name_of(unsent[each.request]) for each in control.excluded if each.request in unsent}
+        self.unjudged |= {baseline.name_of(unsent[each.request]) for each in control.excluded if each.request in unsent}
         for attempt in replayer.replay(control.steps, Routing(new.send, new.send, {new.send: old.send})):
             if attempt.judgement.outcome is Outcome.FAILED and (served := unsent.get(attempt.step.request)):
-                evidence = Evidence(
+                evidence = Occurrence(
                     message=mask(attempt.judgement.detail),
-                    age=Age.NEW,
+                    age=VersionAge.NEW,
                     status=attempt.response.status,
                     tests=recorded.senders_of(served),
                     is_foreign=True,
                 )
-                self._tally.add(Combination.NEW, {Symptom(Kind.ROUTE, usual.name_of(served)): evidence})
+                self._tally.add(Combination.NEW, {Symptom.route(baseline.name_of(served)): evidence})
 
     def _failed_on_fresh_data(self, route: str) -> set[Combination]:
-        occurrences = self._tally.failures.get(Symptom(Kind.ROUTE, route), {})
+        occurrences = self._tally.failures.get(Symptom.route(route), {})
         return {each for each in occurrences if not occurrences[each].is_of_old_data}
 
     def run_new_tests(self) -> None:
@@ -72,7 +72,7 @@ class Clients:
         self._judge_jobs(names)
         on_old = trials.run(Combination.OLD, self._pair, names, with_logs=True)
         failing = on_old.having(Outcome.FAILED) & names
-        if not failing and not any(map(self._reference.usual.is_unusual, on_old.served)):
+        if not failing and not any(map(self._reference.baseline.is_unusual, on_old.served)):
             return
         control = trials.run(Combination.NEW, self._pair, names)
         if (unjudged := names - control.having(Outcome.PASSED)) and control.only is not None:
@@ -91,7 +91,7 @@ class Clients:
 
         def errors(trial: Trial) -> Symptoms:
             found = intent.examine(trial, intent.on_new).symptoms(())
-            return {each: one for each, one in found.items() if one.service in workers and one.age is Age.OLD}
+            return {each: one for each, one in found.items() if one.service in workers and one.age is VersionAge.OLD}
 
         def again(_: Symptoms) -> Symptoms:
             return errors(intent.trials.run(Combination.NEW, self._pair, names, with_logs=True))
@@ -112,16 +112,15 @@ class Clients:
 
     def _setbacks(self, trial: Trial, control: Trial, names: Collection[str]) -> Symptoms:
         """Return the first request of each test that the new version accepts, and an old route does not."""
-        examination, usual, found = self._intent.examine(trial, control), self._reference.usual, {}
-        usual.note_served(trial.served)
+        examination, baseline, found = self._intent.examine(trial, control), self._reference.baseline, {}
+        baseline.note_served(trial.served)
         for name in sorted(names):
             for served in examination.setbacks(name):
                 evidence = examination.of_request(served)
-                if served.age is Age.OLD and not (
-                    evidence.is_unknown_address or usual.has_errors(usual.name_of(served))
-                ):
+                is_excused = evidence.is_unknown_address or baseline.has_errors(baseline.name_of(served))
+                if served.age is VersionAge.OLD and not is_excused:
                     evidence = dataclasses.replace(evidence, message=f"returns {served.result}")
-                    found[Symptom(Kind.ROUTE, usual.name_beside(served, control.served))] = evidence
+                    found[Symptom.route(baseline.name_beside(served, control.served))] = evidence
                 if served.request.is_write or not evidence.is_unknown_address:
                     break  # later failures may be consequences
         return found

@@ -12,7 +12,7 @@ from pytest_swarm.analysis.audits.replay import Notice, ReplayCode
 from pytest_swarm.analysis.audits.skew import Method
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.release.skew.core.backend import CopyFailed
-from pytest_swarm.release.skew.core.evidence import Age
+from pytest_swarm.release.skew.core.evidence import VersionAge
 from pytest_swarm.release.skew.core.intent import Intent
 from pytest_swarm.release.skew.core.leftovers import Leftovers
 from pytest_swarm.release.skew.core.logged_errors import logged_errors
@@ -24,7 +24,7 @@ from pytest_swarm.release.skew.core.reruns import Reruns
 from pytest_swarm.release.skew.core.stages import Pair, Stages
 from pytest_swarm.release.skew.core.stored_data import StoredData
 from pytest_swarm.release.skew.core.tally import Tally
-from pytest_swarm.release.skew.core.traffic import Served
+from pytest_swarm.release.skew.core.traffic import ServedExchange
 from pytest_swarm.release.skew.core.trials import Effort, Trial, Trials
 from pytest_swarm.release.skew.replay import as_load, asset_check
 from pytest_swarm.release.skew.replay.comparison import Judgement
@@ -36,7 +36,14 @@ from pytest_swarm.release.skew.replay.messages import Request
 from pytest_swarm.release.skew.replay.proxy import serving
 from pytest_swarm.release.skew.replay.recording import NothingRecorded, Recorder, Sources, visit
 from pytest_swarm.release.skew.replay.replayer import Attempt, Replayer, Routing, Send
-from pytest_swarm.release.skew.replay.steps import MAX_ROUTES, Step, around_writes, is_logged_in, secrets_of, steps_of
+from pytest_swarm.release.skew.replay.steps import (
+    MAX_ROUTES,
+    ReplayStep,
+    around_writes,
+    is_logged_in,
+    secrets_of,
+    steps_of,
+)
 from pytest_swarm.release.skew.replay.suite import Suite, SuiteRun
 from pytest_swarm.release.skew.replay.versions import Probe, Version
 from pytest_swarm.runtime import clock
@@ -65,7 +72,7 @@ class Resources:
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
-class Control:
+class SkewControl:
     """What the old version does alone, and the methods that compare each combination with that."""
 
     visit: Visit
@@ -135,7 +142,7 @@ def establish(
     choices: Choices,
     progress: Progress,
     resources: Resources | None = None,
-) -> Control:
+) -> SkewControl:
     """Run the controls. `rate` is that of the load, if the user has chosen it. Raises NothingRecorded."""
     backend, old, tally, started = stages.backend, stages.live(), Tally(has_accepted=bool(choices.accept)), clock.now()
     replayer, notices = _replayer(visited.recorder, stages)
@@ -187,7 +194,7 @@ def establish(
         replayer.replay(around_writes(replays.control.steps), Routing(old.send, old.send))
     # Verified after other logins, which may end the session of the load.
     routes = as_load.verified(replayer, captured, send)
-    return Control(
+    return SkewControl(
         visit=visited,
         workload=as_load.with_routes(workload, routes, rate, replayer.mask.values),
         send_load=send,
@@ -240,7 +247,10 @@ def _reference(
         return None
     sources, exchanges = visited.sources, visited.recorder.exchanges
     suite, headers = Suite(sources.command, sources.old_folder, is_quiet=True), tuple(workload.headers.items())
-    served = [Served(Age.OLD, request, response, fields_in(response.document)) for request, response in exchanges]
+    served = [
+        ServedExchange(VersionAge.OLD, request, response, fields_in(response.document))
+        for request, response in exchanges
+    ]
     trials = Trials(suite, stages.backend, headers, sources.scope, resources.effort, Leftovers(served), run)
     trials.effort.add(run)
     reference = Reference(trials, Trial({each.name: each for each in run.cases}, served), tally, mask, resources.fresh)
@@ -248,7 +258,7 @@ def _reference(
     return reference
 
 
-def _as_recorded(steps: Sequence[Step], reruns: Reruns | None) -> list[Attempt]:
+def _as_recorded(steps: Sequence[ReplayStep], reruns: Reruns | None) -> list[Attempt]:
     """Return the recorded requests that a load may send beside the tests: not those to what the tests delete."""
     served = reruns.reference.on_own_stack[-1].served if reruns else ()
     deleted = {deleted_path(each.request) for each in served if is_destructive(each.request)}

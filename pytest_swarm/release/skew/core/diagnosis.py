@@ -7,10 +7,10 @@ from collections.abc import Callable, Collection, Mapping
 from pytest_swarm.analysis.audits.combinations import Combination
 from pytest_swarm.analysis.audits.skew import CauseCode, LoggedError, SkewProblem, TestFailure
 from pytest_swarm.analysis.skew_causes import SkewCause
-from pytest_swarm.release.skew.core.evidence import Age, Evidence, Failures, Kind, Symptom
+from pytest_swarm.release.skew.core.evidence import Failures, Occurrence, Symptom, SymptomKind, VersionAge
 from pytest_swarm.release.skew.core.plan import Layout
 
-Occurrences = Mapping[Combination, Evidence]
+Occurrences = Mapping[Combination, Occurrence]
 _BY_METHOD = (Combination.NEW_WRITES, Combination.OLD_WRITES)
 _DIRECTED = (SkewCause.NEW_DATA, SkewCause.NEW_SESSIONS, SkewCause.OLD_DATA, SkewCause.OLD_SESSIONS)
 CAUSES_BY_CODE: Mapping[CauseCode, Collection[SkewCause]] = {
@@ -54,7 +54,7 @@ def diagnose(
             return SkewCause.NEW_REQUEST
         case _ if first.is_foreign and not first.is_signed_out:
             of_new = SkewCause.CHANGED_REQUEST if first.is_rejection else SkewCause.CRASHING_REQUEST
-            return of_new if first.age is Age.NEW else SkewCause.NEW_REQUEST
+            return of_new if first.age is VersionAge.NEW else SkewCause.NEW_REQUEST
         case Combination.BOTH_WORKERS:
             # The new workers may fail without the old ones, too.
             is_persistent = Combination.OLD_WEB in failing and Combination.ROLLED_BACK not in failing
@@ -63,16 +63,17 @@ def diagnose(
             return SkewCause.SERVICES
         case Combination.NEW if not first.is_of_old_data:
             # An error of the new version itself is not that of a worker.
-            is_of_worker = has_old_service_failed and (first.age is not Age.NEW or first.is_rejection)
+            is_of_worker = has_old_service_failed and (first.age is not VersionAge.NEW or first.is_rejection)
             if is_of_worker or Combination.UPDATED in passing:
                 return SkewCause.SERVICES
-            if first.age is not Age.OLD:  # the load keeps the old version busy meanwhile
+            if first.age is not VersionAge.OLD:  # the load keeps the old version busy meanwhile
                 return _new_version_cause(first)
         case Combination.UPDATED:
             return SkewCause.NEW_VERSION if Combination.NEW in passing else _new_version_cause(first)
     if any(each.is_unknown_address for each in failing.values()):
         return SkewCause.ADDRESS
-    return _data_cause(first, first.age or (Age.NEW if combination is Combination.OLD_WRITES else Age.OLD))
+    reader = VersionAge.NEW if combination is Combination.OLD_WRITES else VersionAge.OLD
+    return _data_cause(first, first.age or reader)
 
 
 def _migration_cause(failing: Occurrences, passing: Collection[Combination], layout: Layout) -> SkewCause:
@@ -86,14 +87,14 @@ def _migration_cause(failing: Occurrences, passing: Collection[Combination], lay
         return SkewCause.DATA_LOST
     if not layout.has_migration:
         return SkewCause.STARTUP
-    is_new_broken = on_new is not None and on_new.age is not Age.OLD and not on_new.is_of_old_data
+    is_new_broken = on_new is not None and on_new.age is not VersionAge.OLD and not on_new.is_of_old_data
     if is_new_broken and Combination.UPDATED not in passing:
         return SkewCause.MIGRATION_OF_BOTH
     is_redirected = 300 <= (first.status or 0) < 400 and not first.is_signed_out
     return SkewCause.SCHEMA_REFUSED if is_redirected else SkewCause.MIGRATION
 
 
-def _new_version_cause(evidence: Evidence) -> SkewCause:
+def _new_version_cause(evidence: Occurrence) -> SkewCause:
     if evidence.is_unknown_address:
         return SkewCause.ADDRESS
     if evidence.is_login and evidence.is_signed_out:
@@ -104,8 +105,8 @@ def _new_version_cause(evidence: Evidence) -> SkewCause:
     return SkewCause.CHANGED_REQUEST if is_refused else SkewCause.CHANGED_RESPONSE
 
 
-def _data_cause(evidence: Evidence, reader: Age) -> SkewCause:
-    if reader is Age.NEW:
+def _data_cause(evidence: Occurrence, reader: VersionAge) -> SkewCause:
+    if reader is VersionAge.NEW:
         return SkewCause.OLD_SESSIONS if evidence.is_signed_out else SkewCause.OLD_DATA
     return SkewCause.NEW_SESSIONS if evidence.is_signed_out else SkewCause.NEW_DATA
 
@@ -126,7 +127,7 @@ def problems_of(
         causes[symptom] = next((causes[each] for each in wider), None) or diagnose(
             own, passed(symptom), layout, has_old_service_failed=has_failed
         )
-    groups: dict[SkewCause, dict[Symptom, dict[Combination, Evidence]]] = {}
+    groups: dict[SkewCause, dict[Symptom, dict[Combination, Occurrence]]] = {}
     for symptom, cause in causes.items():
         for combination, evidence in failures[symptom].items():
             # Neither version may be able to read what the other writes.
@@ -144,7 +145,8 @@ def _is_of_old_service(occurrences: Occurrences, layout: Layout) -> bool:
     """Whether an old worker or a kept service first logged this error when the new version served."""
     combination, error = next(iter(occurrences.items()))
     is_kept = bool(error.service) and error.age is None and not error.is_sql
-    return combination is Combination.NEW and (is_kept or (error.age is Age.OLD and error.service in layout.workers))
+    is_old_worker = error.age is VersionAge.OLD and error.service in layout.workers
+    return combination is Combination.NEW and (is_kept or is_old_worker)
 
 
 def _outlasts_rollback(cause: SkewCause, occurrences: Occurrences) -> bool:
@@ -154,11 +156,11 @@ def _outlasts_rollback(cause: SkewCause, occurrences: Occurrences) -> bool:
     if next(iter(occurrences)) in (Combination.SECOND_TASK, Combination.OLD):
         return False  # it needs no output of the new version, so the rollback's own combinations decide
     mixed = (each for where, each in occurrences.items() if where.is_split or where is Combination.NEW)
-    return any(each.age is Age.OLD and (each.is_unknown_address or not each.is_rejection) for each in mixed)
+    return any(each.age is VersionAge.OLD and (each.is_unknown_address or not each.is_rejection) for each in mixed)
 
 
 def _explains(wider: Occurrences, symptom: Symptom, own: Occurrences) -> bool:
-    if symptom.kind is Kind.LOG:
+    if symptom.kind is SymptomKind.LOG:
         return not wider.keys().isdisjoint(own)
     # No test reads old data, so those failures matter only if the route has no others.
     return ({each for each in own if not own[each].is_of_old_data} or own.keys()) <= wider.keys()
@@ -167,7 +169,7 @@ def _explains(wider: Occurrences, symptom: Symptom, own: Occurrences) -> bool:
 def problem_of(
     cause: SkewCause, failures: Failures, *combinations: Combination, workers: tuple[str, ...] = ()
 ) -> SkewProblem:
-    def of_kind(kind: Kind) -> list[tuple[str, Occurrences]]:
+    def of_kind(kind: SymptomKind) -> list[tuple[str, Occurrences]]:
         return [(each.name, occurrences) for each, occurrences in failures.items() if each.kind is kind]
 
     failing = {*combinations, *(combination for occurrences in failures.values() for combination in occurrences)}
@@ -178,9 +180,9 @@ def problem_of(
         fix=cause.fix,
         version=cause.version,
         combinations=tuple(each for each in Combination if each in failing),
-        tests=tuple(failures_of_test(name, occurrences)[0] for name, occurrences in of_kind(Kind.TEST)),
-        routes=tuple(name for name, _ in of_kind(Kind.ROUTE)),
-        errors=tuple(logged_error(occurrences) for _, occurrences in of_kind(Kind.LOG)),
+        tests=tuple(failures_of_test(name, occurrences)[0] for name, occurrences in of_kind(SymptomKind.TEST)),
+        routes=tuple(name for name, _ in of_kind(SymptomKind.ROUTE)),
+        errors=tuple(logged_error(occurrences) for _, occurrences in of_kind(SymptomKind.LOG)),
         services=workers if cause is SkewCause.WORKERS else (),
         is_of_old_data=bool(evidence) and all(each.is_of_old_data for each in evidence),
         outlasts_rollback=any(_outlasts_rollback(cause, each) for each in failures.values()),

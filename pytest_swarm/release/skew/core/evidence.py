@@ -10,16 +10,16 @@ from typing import NamedTuple
 from pytest_swarm.analysis.audits.combinations import Combination
 
 
-class Age(enum.StrEnum):
+class VersionAge(enum.StrEnum):
     OLD = "old"
     NEW = "new"
 
     @property
-    def other(self) -> Age:
-        return Age.NEW if self is Age.OLD else Age.OLD
+    def other(self) -> VersionAge:
+        return VersionAge.NEW if self is VersionAge.OLD else VersionAge.OLD
 
 
-class Kind(enum.Enum):
+class SymptomKind(enum.Enum):
     TEST = enum.auto()
     ROUTE = enum.auto()
     LOG = enum.auto()
@@ -28,18 +28,26 @@ class Kind(enum.Enum):
 class Symptom(NamedTuple):
     """A failed test, a failed route or a logged error. Its name is the same in every run."""
 
-    kind: Kind
+    kind: SymptomKind
     name: str
+
+    @classmethod
+    def test(cls, name: str) -> Symptom:
+        return cls(SymptomKind.TEST, name)
+
+    @classmethod
+    def route(cls, name: str) -> Symptom:
+        return cls(SymptomKind.ROUTE, name)
 
 
 @dataclasses.dataclass(frozen=True)
-class Evidence:
+class Occurrence:
     """One occurrence of a symptom. All texts are masked."""
 
     message: str = ""
     requests: tuple[str, ...] = ()
     """The last requests before the failure, each with its version."""
-    age: Age | None = None
+    age: VersionAge | None = None
     """The version that returned or logged the error, if that is known."""
     status: int | None = None
     exception: str = ""
@@ -68,12 +76,12 @@ class Evidence:
         return 0 < (self.status or 0) < 500
 
 
-Symptoms = Mapping[Symptom, Evidence]
-Failures = Mapping[Symptom, Mapping[Combination, Evidence]]
+Symptoms = Mapping[Symptom, Occurrence]
+Failures = Mapping[Symptom, Mapping[Combination, Occurrence]]
 """The symptoms that count, with the combinations in which they occurred."""
 
 
 def tests_of(symptoms: Symptoms) -> set[str] | None:
     """Return the tests that reproduce the symptoms; None if any may. Logged errors accompany the other kinds."""
-    own = [symptoms[each] for each in symptoms if each.kind is not Kind.LOG] or [*symptoms.values()]
+    own = [symptoms[each] for each in symptoms if each.kind is not SymptomKind.LOG] or [*symptoms.values()]
     return {name for evidence in own for name in evidence.tests} if all(each.tests for each in own) else None

@@ -7,12 +7,12 @@ import itertools
 from collections.abc import Callable, Collection, Hashable, Mapping
 
 from pytest_swarm.analysis.audits.combinations import Combination, Outcome
-from pytest_swarm.release.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms, tests_of
+from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, SymptomKind, Symptoms, VersionAge, tests_of
 from pytest_swarm.release.skew.core.reference import Reference
 from pytest_swarm.release.skew.core.stages import Pair
 from pytest_swarm.release.skew.core.symptoms import Examination
 from pytest_swarm.release.skew.core.tally import Tally
-from pytest_swarm.release.skew.core.traffic import Usual
+from pytest_swarm.release.skew.core.traffic import RouteBaseline
 from pytest_swarm.release.skew.core.trials import Selection, Trial
 from pytest_swarm.release.skew.replay.destructive import is_destructive
 from pytest_swarm.release.skew.replay.junit_results import Case
@@ -40,15 +40,16 @@ class Intent:
     def run_on_new(self, pair: Pair) -> None:
         """This also lets new features write data that the old version must survive."""
         trial = self.trials.run(Combination.NEW, pair, with_logs=True)
-        self.trials.old_names = _old_names(self._reference.recorded, trial, self._reference.usual)
+        self.trials.old_names = _old_names(self._reference.recorded, trial, self._reference.baseline)
         self._pair, self.on_new = pair, trial.renamed(self.trials.old_names)
-        self._reference.usual.note_served(self.on_new.served)
+        self._reference.baseline.note_served(self.on_new.served)
 
     def differing(self) -> Selection:
         """Return the old tests that must run on the new version, because their new forms do not stand for them."""
         reference = self._reference
         found = reference.examine(self.on_new).symptoms(())
-        errors = {each: found[each] for each in found if each.kind is not Kind.TEST and each not in self._tally.excused}
+        unexcused = found.keys() - self._tally.excused
+        errors = {symptom: found[symptom] for symptom in unexcused if symptom.kind is not SymptomKind.TEST}
         if (suspects := tests_of(errors)) is None:
             return None
         same = self.on_new.having(Outcome.PASSED) - self._beyond(reference.recorded, self.on_new) - set(suspects)
@@ -60,21 +61,21 @@ class Intent:
         added = {name for name in new.cases.keys() - recorded.cases.keys() if new.requests[name]}
         return (added | self._beyond(new, recorded)) & new.having(Outcome.PASSED) - recorded.having(Outcome.FAILED)
 
-    def review(self, combination: Combination, pair: Pair, trial: Trial, found: Symptoms) -> dict[Symptom, Evidence]:
+    def review(self, combination: Combination, pair: Pair, trial: Trial, found: Symptoms) -> dict[Symptom, Occurrence]:
         """Waive the assertions of outdated tests against the new version. Their requests count instead."""
         reference, kept = self._reference, dict(found)
-        unjudged = {each.name for each in reference.unjudged(combination)}
-        failing = {each.name for each in found if each.kind is Kind.TEST}.intersection(reference.counted) - unjudged
+        unjudged = {symptom.name for symptom in reference.unjudged(combination)}
+        failing = {name for name in reference.counted if Symptom.test(name) in found} - unjudged
         if combination in _ALL_OLD or not failing:
             return kept
         self._find_outdated(combination, pair, failing)
         examination = reference.examine(trial)
         outdated = [each for each in {**trial.cases, **self.outdated} if each in failing and each in self.outdated]
         for name in outdated:
-            del kept[Symptom(Kind.TEST, name)]
+            del kept[Symptom.test(name)]
             self.waived |= {(combination, name), (self._tally.all_new, name)}
             for served in examination.setbacks(name)[:1]:
-                kept.setdefault(Symptom(Kind.ROUTE, reference.usual.name_of(served)), examination.of_request(served))
+                kept.setdefault(Symptom.route(reference.baseline.name_of(served)), examination.of_request(served))
         kept = self._without_consequences(kept, trial)
         later = self._after_outdated(trial) & failing - set(outdated)
         if outdated and later and reference.trials.can_select:
@@ -88,32 +89,35 @@ class Intent:
         return kept
 
     def examine(self, trial: Trial, control: Trial) -> Examination:
-        return Examination(trial, control, self._reference.usual, self.trials.mask)
+        return Examination(trial, control, self._reference.baseline, self.trials.mask)
 
     def _beyond(self, trial: Trial, other: Trial) -> set[str]:
         """Return the tests that sent something which the other run did not."""
-        usual = self._reference.usual
-        known = usual.parts_of(other.served)
-        return {name for name, own in trial.requests.items() if not usual.constants_of(name, own) <= known}
+        baseline = self._reference.baseline
+        known = baseline.parts_of(other.served)
+        return {name for name, own in trial.requests.items() if not baseline.constants_of(name, own) <= known}
 
     def _after_outdated(self, trial: Trial) -> set[str]:
         """Return the tests that ran after the first failure of an outdated one."""
         failed = trial.having(Outcome.FAILED) & self.outdated.keys()
         return set([*itertools.dropwhile(lambda each: each not in failed, trial.cases)][1:])
 
-    def _without_consequences(self, found: Symptoms, trial: Trial) -> dict[Symptom, Evidence]:
+    def _without_consequences(self, found: Symptoms, trial: Trial) -> dict[Symptom, Occurrence]:
         """After an outdated test has stopped, others may lack its ids and tokens. A replay judges their requests."""
         later = self._after_outdated(trial) & self.outdated.keys()
-        unsure = (each for each, one in found.items() if each.kind is Kind.ROUTE and one.tests and one.tests <= later)
-        dropped = {each for each in unsure if found[each].is_rejection}
-        return {each: found[each] for each in found if each not in dropped}
+        kept = dict(found)
+        for symptom, evidence in found.items():
+            is_of_later = evidence.tests and evidence.tests <= later
+            if symptom.kind is SymptomKind.ROUTE and evidence.is_rejection and is_of_later:
+                del kept[symptom]
+        return kept
 
     def _find_outdated(self, combination: Combination, pair: Pair, failing: set[str]) -> None:
         names = {each for each in failing - self.outdated.keys() if (combination, each) not in self._reviewed}
         self._reviewed |= {(combination, each) for each in names}
         if combination not in (Combination.NEW, Combination.UPDATED):
-            names = {each for each in names if Symptom(Kind.TEST, each) not in self._tally.failures}
-        if not names or (pair.old is pair.new and combination.choose(*Age)[1] is Age.OLD):
+            names = {each for each in names if Symptom.test(each) not in self._tally.failures}
+        if not names or (pair.old is pair.new and combination.choose(*VersionAge)[1] is VersionAge.OLD):
             return
         if self._pair is None:  # --combinations has left out `new`
             self.run_on_new(pair)
@@ -156,19 +160,20 @@ class Intent:
         """
         new, changed = self.trials.run(combination, pair, names, with_logs=True), self.changed()
         of_new = self.examine(new, self.on_new).symptoms(())
-        routes = {each: one for each, one in of_new.items() if each.kind is Kind.ROUTE and not one.tests & changed}
+        unchanged = (symptom for symptom in of_new if not of_new[symptom].tests & changed)
+        routes = {symptom: of_new[symptom] for symptom in unchanged if symptom.kind is SymptomKind.ROUTE}
         failing = set() if combination.alternates else new.having(Outcome.FAILED).intersection(names)
         alone: Mapping[str, Case | None]
-        if combination.choose(*Age)[1] is Age.OLD:
+        if combination.choose(*VersionAge)[1] is VersionAge.OLD:
             own, symptoms, alone = old, found, self.outdated
         else:
             # The old version may have ignored a part of a new request.
-            to_old = dataclasses.replace(new, served=[each for each in new.served if each.age is Age.OLD])
+            to_old = dataclasses.replace(new, served=[each for each in new.served if each.age is VersionAge.OLD])
             own, symptoms, failing = new, of_new, failing - self._beyond(to_old, self._reference.recorded)
             has_old = failing and pair.old is not pair.new
             alone = self.trials.run(Combination.OLD, pair, failing).cases if has_old else {}
         real = (
-            Symptom(Kind.TEST, name)
+            Symptom.test(name)
             for name in failing
             if name in own.having(Outcome.FAILED) and not _fail_alike(own.cases[name], alone.get(name))
             if not combination.is_split or _ends_with_read(own, name)
@@ -176,12 +181,12 @@ class Intent:
         return self._without_consequences(routes, new) | {each: symptoms[each] for each in real}
 
 
-def _old_names(old: Trial, new: Trial, usual: Usual) -> dict[str, str]:
+def _old_names(old: Trial, new: Trial, baseline: RouteBaseline) -> dict[str, str]:
     """Pair each added test with a missing one that has its name in another file, or else its routes."""
     names: dict[str, str] = {}
     keys: list[Callable[[Trial, str], Hashable]] = [
         lambda _, name: name.rpartition("::")[2],
-        lambda trial, name: tuple(map(usual.name_of, trial.requests[name])),
+        lambda trial, name: tuple(map(baseline.name_of, trial.requests[name])),
     ]
     for key in keys:
         missing = {key(old, each): each for each in old.cases if each not in new.cases and each not in names.values()}

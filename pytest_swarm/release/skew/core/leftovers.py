@@ -6,8 +6,8 @@ import functools
 from collections.abc import Hashable, Iterator, Sequence
 from urllib.parse import quote, unquote
 
-from pytest_swarm.release.skew.core.evidence import Age
-from pytest_swarm.release.skew.core.traffic import Served
+from pytest_swarm.release.skew.core.evidence import VersionAge
+from pytest_swarm.release.skew.core.traffic import ServedExchange
 from pytest_swarm.release.skew.replay.issued import issued_by
 from pytest_swarm.release.skew.replay.messages import Request, Response, without
 from pytest_swarm.release.skew.replay.replayer import Send
@@ -16,7 +16,7 @@ from pytest_swarm.release.skew.replay.replayer import Send
 class Leftovers:
     """Such rows fail the tests that count rows or reuse a name. The `control` shows how the tests delete them."""
 
-    def __init__(self, control: Sequence[Served]) -> None:
+    def __init__(self, control: Sequence[ServedExchange]) -> None:
         self._ways: dict[tuple[str, str], tuple[Hashable, str]] = {}
         """For a route that creates rows: where it has their key, and how the path of their deletion ends."""
         for write, deleted in _with_later_deletions(control):
@@ -24,14 +24,14 @@ class Leftovers:
                 if path in deleted:
                     self._ways.setdefault((write.request.method, write.route), (place, deleted[path]))
 
-    def deletion_of(self, write: Served) -> Request | None:
+    def deletion_of(self, write: ServedExchange) -> Request | None:
         place, ending = self._ways.get((write.request.method, write.route), (None, ""))
         if not (place and write.result.is_good and (path := _addresses(write).get(place))):
             return None
         headers = without(write.request.headers, ["content-type", "content-length"])
         return Request("DELETE", quote(path) + ending, headers=headers)
 
-    def of(self, run: Sequence[Served]) -> Iterator[tuple[Served, Request]]:
+    def of(self, run: Sequence[ServedExchange]) -> Iterator[tuple[ServedExchange, Request]]:
         """Yield the writes that a run has not undone, the latest first, each with its deletion."""
         for write, deleted in _with_later_deletions(run):
             if (deletion := self.deletion_of(write)) and _path_of(deletion) not in deleted:
@@ -42,12 +42,12 @@ class Leftovers:
 
     def _send(self, send: Send, request: Request) -> Response:
         response = send(request)
-        if deletion := self.deletion_of(Served(Age.OLD, request, response)):
+        if deletion := self.deletion_of(ServedExchange(VersionAge.OLD, request, response)):
             send(deletion)
         return response
 
 
-def _with_later_deletions(run: Sequence[Served]) -> Iterator[tuple[Served, dict[str, str]]]:
+def _with_later_deletions(run: Sequence[ServedExchange]) -> Iterator[tuple[ServedExchange, dict[str, str]]]:
     deleted: dict[str, str] = {}
     writes = [served for served in run if served.request.is_write and served.result.is_good]
     for served in reversed(writes):
@@ -57,7 +57,7 @@ def _with_later_deletions(run: Sequence[Served]) -> Iterator[tuple[Served, dict[
             yield served, deleted
 
 
-def _addresses(write: Served) -> dict[Hashable, str]:
+def _addresses(write: ServedExchange) -> dict[Hashable, str]:
     """Return the paths that the created row may have. Its own id is nearer the top than those that it refers to."""
     issued = (each for each in issued_by(write.request, write.response) if each.resource)
     keys: dict[Hashable, str] = {each.place: each.value for each in sorted(issued, key=lambda each: len(each.place))}

@@ -9,10 +9,10 @@ from collections.abc import Callable, Iterable, Sequence
 
 from pytest_swarm.analysis.audits.combinations import Combination
 from pytest_swarm.analysis.exceptions import errors_in, relevant_line, shortened
-from pytest_swarm.release.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms
+from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, SymptomKind, Symptoms, VersionAge
 from pytest_swarm.release.skew.core.plan import Layout
 from pytest_swarm.release.skew.replay.messages import Response
-from pytest_swarm.release.skew.replay.versions import LOG_DELAY_SECONDS, LogLine
+from pytest_swarm.release.skew.replay.versions import LOG_DELAY_SECONDS, ServiceLine
 from swarm_loadgen.ids import without_ids
 
 _MAX_ERRORS = 200
@@ -43,7 +43,9 @@ def shows_wrong_schema(line: str) -> bool:
 
 def with_effects(found: Symptoms, layout: Layout) -> Symptoms:
     """A stale statement fails once for each connection, so it need not recur if a request or a job failed with it."""
-    stale = {symptom for symptom in found if symptom.kind is Kind.LOG and _STALE_STATEMENT in found[symptom].exception}
+    stale = {
+        symptom for symptom in found if symptom.kind is SymptomKind.LOG and _STALE_STATEMENT in found[symptom].exception
+    }
     has_failed = any(
         one.service in layout.workers if each in stale else one.status is not None and not one.is_rejection
         for each, one in found.items()
@@ -52,21 +54,21 @@ def with_effects(found: Symptoms, layout: Layout) -> Symptoms:
     return {**found, **certain} if has_failed else found
 
 
-def logged_errors(lines: Iterable[LogLine], redact: Redact = str) -> Symptoms:
+def logged_errors(lines: Iterable[ServiceLine], redact: Redact = str) -> Symptoms:
     """Return the distinct errors. Repetitions with other times and ids are one error."""
-    found: dict[Symptom, Evidence] = {}
-    logs: dict[tuple[str, bool | None], list[LogLine]] = {}
+    found: dict[Symptom, Occurrence] = {}
+    logs: dict[tuple[str, bool | None], list[ServiceLine]] = {}
     for line in lines:
         logs.setdefault((line.service, line.is_new), []).append(line)
     for log in logs.values():
         source = log[0]
         for text in errors_in([each.text for each in log]):
-            symptom = Symptom(Kind.LOG, f"{source.service}: {without_ids(_VARYING.sub(' ', text)).split()}")
+            symptom = Symptom(SymptomKind.LOG, f"{source.service}: {without_ids(_VARYING.sub(' ', text)).split()}")
             # If both versions log it, the old one's counts: the new one's may be excused.
-            is_known = symptom in found and (found[symptom].age is Age.OLD or source.is_new is not False)
+            is_known = symptom in found and (found[symptom].age is VersionAge.OLD or source.is_new is not False)
             if not is_known and len(found) < _MAX_ERRORS:
                 is_sql = text.startswith("ERROR:")
-                found[symptom] = Evidence(
+                found[symptom] = Occurrence(
                     exception=shortened(text, _redacting(log, redact)),
                     age=_age_of(source),
                     service=source.service,
@@ -77,7 +79,7 @@ def logged_errors(lines: Iterable[LogLine], redact: Redact = str) -> Symptoms:
     return found
 
 
-def logged_during(lines: Sequence[LogLine], response: Response, age: Age, redact: Redact) -> str:
+def logged_during(lines: Sequence[ServiceLine], response: Response, age: VersionAge, redact: Redact) -> str:
     """Return the line that best explains a response of one version, or ""."""
     near = [each for each in lines if response.started <= each.time <= response.finished + LOG_DELAY_SECONDS]
     own = [each for each in near if _age_of(each) is age]
@@ -87,13 +89,13 @@ def logged_during(lines: Sequence[LogLine], response: Response, age: Age, redact
     return next(filter(None, (relevant_line([line.text for line in log], masked) for log in (early, own, near))), "")
 
 
-def _redacting(lines: Iterable[LogLine], redact: Redact) -> Redact:
+def _redacting(lines: Iterable[ServiceLine], redact: Redact) -> Redact:
     """Add the filters of the services that logged these lines."""
     filters = [redact, *{each.redact for each in lines}]
     return lambda text: functools.reduce(lambda masked, apply: apply(masked), filters, text)
 
 
-def _age_of(line: LogLine) -> Age | None:
+def _age_of(line: ServiceLine) -> VersionAge | None:
     if line.is_new is None:
         return None
-    return Age.NEW if line.is_new else Age.OLD
+    return VersionAge.NEW if line.is_new else VersionAge.OLD

@@ -32,7 +32,7 @@ def why_not_rerun(
         progress(f"the tests took {trials.first.seconds:.0f} s: the other runs will take about {seconds:.0f} s")
         return ""
     reason = f"{runs} more runs would take {seconds:.0f} s, and --rerun-time allows {choices.rerun_seconds:g} s"
-    subset = selection.for_routes({each: recorded.requests[each] for each in reference.counted}, reference.usual)
+    subset = selection.for_routes({each: recorded.requests[each] for each in reference.counted}, reference.baseline)
     durations = (recorded.cases[each].finished - recorded.cases[each].started for each in subset)
     if not (trials.can_select and subset and reference.is_complete) or runs * sum(durations) > choices.rerun_seconds:
         return reason

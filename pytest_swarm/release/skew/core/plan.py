@@ -12,7 +12,7 @@ from pytest_swarm.analysis.audits.skew import Method
 RERUN_SECONDS = 1200.0
 
 
-class Stage(enum.IntEnum):
+class ReleaseStage(enum.IntEnum):
     """How far a release has advanced."""
 
     DEPLOYED = enum.auto()
@@ -56,10 +56,10 @@ class Choices:
     accept: tuple[KnownProblem, ...] = ()
 
 
-def stage_of(combination: Combination) -> Stage:
+def stage_of(combination: Combination) -> ReleaseStage:
     if combination is Combination.ROLLED_BACK:
-        return Stage.ROLLED_BACK
-    return Stage.UPDATED if combination in (Combination.UPDATED, Combination.OLD_WEB) else Stage.MIGRATED
+        return ReleaseStage.ROLLED_BACK
+    return ReleaseStage.UPDATED if combination in (Combination.UPDATED, Combination.OLD_WEB) else ReleaseStage.MIGRATED
 
 
 def needs_copy(combination: Combination) -> bool:

@@ -7,13 +7,13 @@ from collections.abc import Callable, Collection, Iterable
 
 from pytest_swarm.analysis.audits.combinations import Combination, Outcome
 from pytest_swarm.release.skew.core.backend import CopyFailed
-from pytest_swarm.release.skew.core.evidence import Kind, Symptom, Symptoms, tests_of
+from pytest_swarm.release.skew.core.evidence import Symptom, SymptomKind, Symptoms, tests_of
 from pytest_swarm.release.skew.core.logged_errors import logged_errors
 from pytest_swarm.release.skew.core.plan import needs_copy
 from pytest_swarm.release.skew.core.stages import Pair, Stages
 from pytest_swarm.release.skew.core.symptoms import Examination
 from pytest_swarm.release.skew.core.tally import ALONE_TIMES, TOGETHER_TIMES, Tally
-from pytest_swarm.release.skew.core.traffic import Usual
+from pytest_swarm.release.skew.core.traffic import RouteBaseline
 from pytest_swarm.release.skew.core.trials import Selection, Trial, Trials
 from pytest_swarm.release.skew.replay.recording import MAX_EXCHANGES
 from pytest_swarm.release.skew.replay.versions import Version
@@ -29,7 +29,7 @@ class Reference:
     def __init__(self, trials: Trials, recorded: Trial, tally: Tally, mask: Mask, fresh: FreshStack | None) -> None:
         self.trials = trials
         self.recorded = recorded
-        self.usual = Usual(recorded.served, mask)
+        self.baseline = RouteBaseline(recorded.served, mask)
         self.on_own_stack = [recorded]
         self.history: dict[str, list[Outcome]] = {}
         self.between_tasks: set[Symptom] = set()
@@ -46,7 +46,7 @@ class Reference:
     def counted(self) -> list[str]:
         """The tests that have passed in every run without the release."""
         names = (each for each in self.recorded.cases if self.trials.subset is None or each in self.trials.subset)
-        return [each for each in names if Symptom(Kind.TEST, each) not in self._tally.excused]
+        return [each for each in names if Symptom.test(each) not in self._tally.excused]
 
     @property
     def is_complete(self) -> bool:
@@ -60,10 +60,10 @@ class Reference:
 
     def note_not_repeating(self, tests: Collection[str]) -> None:
         self._repeats |= dict.fromkeys(tests, False)
-        self._tally.excused |= {Symptom(Kind.TEST, each) for each in tests}
+        self._tally.excused |= {Symptom.test(each) for each in tests}
 
     def examine(self, trial: Trial) -> Examination:
-        return Examination(trial, self.recorded, self.usual, self.trials.mask)
+        return Examination(trial, self.recorded, self.baseline, self.trials.mask)
 
     def remember(self, trial: Trial) -> None:
         for name, case in trial.cases.items():
@@ -112,14 +112,14 @@ class Reference:
 
     def _symptoms(self, trial: Trial) -> Symptoms:
         found = self.examine(trial).symptoms(self.counted)
-        return {each: found[each] for each in found if each.kind is not Kind.LOG}
+        return {each: found[each] for each in found if each.kind is not SymptomKind.LOG}
 
     def _add(self, trial: Trial, suspects: Symptoms, *, is_first: bool = False) -> set[Symptom]:
         """Take a run as usual, and return the suspects that it shares."""
         if trial.only is None:
-            self.usual.learn_variation(trial.requests)
+            self.baseline.learn_variation(trial.requests)
         found, passed = self._symptoms(trial), trial.having(Outcome.PASSED)
-        self.usual.add_control(trial.served)
+        self.baseline.add_control(trial.served)
         self._excuse(trial)
         for name in () if is_first else self._selected(trial):
             self._repeats[name] = self._repeats.get(name, False) or name in passed
@@ -131,7 +131,7 @@ class Reference:
     def _excuse(self, trial: Trial) -> None:
         self.remember(trial)
         repeated = trial.having(Outcome.PASSED).intersection(self.recorded.cases)
-        self._tally.excused |= {Symptom(Kind.TEST, each) for each in {*self._selected(trial), *trial.cases} - repeated}
+        self._tally.excused |= {Symptom.test(each) for each in {*self._selected(trial), *trial.cases} - repeated}
 
     def _compare_tasks(self, trials: Trials, pair: Pair, routings: Iterable[Combination], only: Selection) -> None:
         tally = Tally(self._tally.excused)

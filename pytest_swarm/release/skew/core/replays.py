@@ -11,7 +11,7 @@ from http import HTTPStatus
 from pytest_swarm.analysis.audits.combinations import Combination, Outcome
 from pytest_swarm.analysis.audits.replay import Notice, ReplayCode
 from pytest_swarm.release.skew.core.backend import CopyFailed
-from pytest_swarm.release.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms
+from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, SymptomKind, Symptoms, VersionAge
 from pytest_swarm.release.skew.core.logged_errors import log_delay, logged_during, logged_errors, with_effects
 from pytest_swarm.release.skew.core.plan import needs_copy
 from pytest_swarm.release.skew.core.stable_reads import Read
@@ -23,8 +23,8 @@ from pytest_swarm.release.skew.replay.messages import Request
 from pytest_swarm.release.skew.replay.recording import NothingRecorded
 from pytest_swarm.release.skew.replay.replayer import Attempt, Replayer, Routing, Send, in_time
 from pytest_swarm.release.skew.replay.statuses import UNKNOWN_ADDRESS
-from pytest_swarm.release.skew.replay.steps import Step, around_writes
-from pytest_swarm.release.skew.replay.versions import LogLine, Version
+from pytest_swarm.release.skew.replay.steps import ReplayStep, around_writes
+from pytest_swarm.release.skew.replay.versions import ServiceLine, Version
 from pytest_swarm.runtime import clock
 
 _NAMES_SHOWN = 3
@@ -41,7 +41,7 @@ class Replays:
         self.notices: list[Notice] = []
         self.of_fixed_tests: set[Request] = set()
         """The recorded requests of the tests that fail on the old version, and pass on the new one."""
-        self._corrected: set[tuple[Step, int]] = set()
+        self._corrected: set[tuple[ReplayStep, int]] = set()
         self._replayer = replayer
         self._stages = stages
         self._tally = tally
@@ -54,7 +54,7 @@ class Replays:
 
     @property
     def corrected_routes(self) -> set[Symptom]:
-        return {Symptom(Kind.ROUTE, " ".join(step.name)) for step, _ in self._corrected}
+        return {Symptom.route(" ".join(step.name)) for step, _ in self._corrected}
 
     def reads(self) -> list[Read]:
         """Return the exchanges of the recording and of the control."""
@@ -85,7 +85,7 @@ class Replays:
         found = self._symptoms(
             [each for each in alone if each.step in works], Combination.OLD, Pair(twin, twin), started
         )
-        return {each: found[each] for each in found if each.kind is Kind.ROUTE}
+        return {each: found[each] for each in found if each.kind is SymptomKind.ROUTE}
 
     def run(self, combination: Combination, pair: Pair, limit: int) -> None:
         """Judge one combination. It is replayed up to `limit` times only if nothing but a log shows a failure."""
@@ -139,21 +139,21 @@ class Replays:
     def _symptoms(self, attempts: Sequence[Attempt], combination: Combination, pair: Pair, started: float) -> Symptoms:
         """Return the errors in the logs, and the failed routes, which the replayer has already confirmed."""
         is_judged, redact = self._stages.backend.layout.is_disposable, self.matrix.redact
-        logs: Sequence[LogLine] = ()
+        logs: Sequence[ServiceLine] = ()
         if is_judged or any(each.judgement.outcome is Outcome.FAILED for each in attempts):
             time.sleep(log_delay(combination, self._stages.backend.layout))
             logs = self._stages.backend.logs(started)
         receivers = combination.choose(pair.old.send, pair.new.send)
-        ages: dict[Send, Age] = {pair.old.send: Age.OLD, pair.new.send: Age.NEW}
-        ages.update(zip(receivers, combination.choose(Age.OLD, Age.NEW), strict=True))
+        ages: dict[Send, VersionAge] = {pair.old.send: VersionAge.OLD, pair.new.send: VersionAge.NEW}
+        ages.update(zip(receivers, combination.choose(VersionAge.OLD, VersionAge.NEW), strict=True))
         found = dict(logged_errors(logs, redact)) if is_judged else {}
         last_write: Attempt | None = None
         for attempt in attempts:
-            symptom, response = Symptom(Kind.ROUTE, " ".join(attempt.step.name)), attempt.response
+            symptom, response = Symptom.route(" ".join(attempt.step.name)), attempt.response
             if attempt.judgement.outcome is Outcome.FAILED and attempt.receiver and symptom not in found:
                 is_other = last_write is not None and last_write.receiver != attempt.receiver
                 is_gone = response.status in UNKNOWN_ADDRESS and combination is Combination.NEW
-                found[symptom] = Evidence(
+                found[symptom] = Occurrence(
                     message=self.matrix.masked(attempt.judgement.detail),
                     age=ages[attempt.receiver],
                     status=response.status,

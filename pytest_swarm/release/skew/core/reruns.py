@@ -8,14 +8,14 @@ from http import HTTPStatus
 from pytest_swarm.analysis.audits.combinations import Combination, Outcome
 from pytest_swarm.analysis.audits.skew import TestResult
 from pytest_swarm.release.skew.core import selection
-from pytest_swarm.release.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms, tests_of
+from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, SymptomKind, Symptoms, VersionAge, tests_of
 from pytest_swarm.release.skew.core.intent import Intent
 from pytest_swarm.release.skew.core.logged_errors import with_effects
 from pytest_swarm.release.skew.core.reference import Reference
 from pytest_swarm.release.skew.core.stable_reads import Read
 from pytest_swarm.release.skew.core.stages import Pair
 from pytest_swarm.release.skew.core.tally import ALONE_TIMES, Tally
-from pytest_swarm.release.skew.core.traffic import Served
+from pytest_swarm.release.skew.core.traffic import ServedExchange
 from pytest_swarm.release.skew.core.trials import Selection, Trial
 from swarm_loadgen.masking import Mask, printable
 
@@ -31,12 +31,12 @@ class Reruns:
 
     def __init__(self, reference: Reference, intent: Intent | None, tally: Tally, mask: Mask) -> None:
         self.reference = reference
-        self.trials, self.usual = reference.trials, reference.usual
+        self.trials, self.baseline = reference.trials, reference.baseline
         self._intent = intent
         self._tally = tally
         self._mask = mask
         self._ran: set[Combination] = set()
-        self._alternated: list[Served] = []
+        self._alternated: list[ServedExchange] = []
         """What the restarted task of the old version has served in the alternations."""
         self._stopped: set[Symptom] = set()
         self._unexplained: set[Symptom] = set()
@@ -54,7 +54,7 @@ class Reruns:
         """Return the exchanges of the control. A test that fails there may have read what it should not."""
         failing, trials = self.reference.recorded.having(Outcome.FAILED), self.reference.on_own_stack
         exchanges = (served for trial in trials for served in trial.served if not trial.senders_of(served) & failing)
-        return [Read.of(self.usual.name_of(each), each.request, each.response) for each in exchanges]
+        return [Read.of(self.baseline.name_of(each), each.request, each.response) for each in exchanges]
 
     def run(self, combination: Combination, pair: Pair, limit: int = ALONE_TIMES) -> None:
         """Judge one combination. A failure is observed at most `limit` times, apart from the references."""
@@ -69,7 +69,7 @@ class Reruns:
         if only is None or only:
             trial = self._judge(combination, pair, only, limit)
             passed |= self._seen_in(trial)
-            self._alternated += (each for each in trial.served if combination.alternates and each.age is Age.OLD)
+            self._alternated += (each for each in trial.served if combination.alternates and each.age is VersionAge.OLD)
         passed -= self._unjudged(combination)
 
     def repeats_restart(self, combination: Combination) -> bool:
@@ -80,13 +80,13 @@ class Reruns:
 
     def cells(self, symptom: Symptom, ran: list[Combination]) -> dict[Combination, Outcome]:
         cells = {each: Outcome.PASSED if symptom in self._passed.get(each, ()) else Outcome.SKIPPED for each in ran}
-        if self._intent and symptom.kind is Kind.TEST:
+        if self._intent and symptom.kind is SymptomKind.TEST:
             cells |= {each: Outcome.CHANGED for each in ran if (each, symptom.name) in self._intent.waived}
         return cells | dict.fromkeys(self._tally.failures.get(symptom, ()), Outcome.FAILED)
 
     def why_not_judged(self, symptom: Symptom) -> str:
         reference, is_excused = self.reference, symptom in self._tally.excused
-        if symptom.kind is Kind.ROUTE and (is_excused or self.usual.has_errors(symptom.name)):
+        if symptom.kind is SymptomKind.ROUTE and (is_excused or self.baseline.has_errors(symptom.name)):
             return "fails on the old version, too"
         if is_excused:
             reasons = {Outcome.FAILED: "fails", Outcome.SKIPPED: "is skipped"}
@@ -100,8 +100,8 @@ class Reruns:
     def tests(self, ran: list[Combination]) -> Iterator[TestResult]:
         tally, subset = self._tally, self.trials.subset
         known = [each for each in self.reference.recorded.cases if subset is None or each in subset]
-        for name in dict.fromkeys([*known, *(each.name for each in tally.failures if each.kind is Kind.TEST)]):
-            symptom, history = Symptom(Kind.TEST, name), self.reference.history[name]
+        for name in dict.fromkeys([*known, *(each.name for each in tally.failures if each.kind is SymptomKind.TEST)]):
+            symptom, history = Symptom.test(name), self.reference.history[name]
             cells = self.cells(symptom, ran)
             has_recovered = Outcome.FAILED in history and Outcome.PASSED in history[history.index(Outcome.FAILED) :]
             is_erratic = symptom in tally.ignored or (
@@ -132,11 +132,11 @@ class Reruns:
         elif self.repeats_restart(combination):
             chosen = ()
         elif combination.alternates and self._ran >= _BY_METHOD:
-            chosen = selection.for_alternation(requests, self.usual)
+            chosen = selection.for_alternation(requests, self.baseline)
         elif combination is Combination.OLD_RESTARTED and self._ran >= _BY_METHOD:
             # Each request of the others has met the old version on the new one's data. Only the task is new.
-            unsplit = (each.name for each in reference.between_tasks if each.kind is Kind.TEST)
-            chosen = {*selection.for_routes(requests, self.usual, self._alternated), *unsplit, *self._outdated}
+            unsplit = (each.name for each in reference.between_tasks if each.kind is SymptomKind.TEST)
+            chosen = {*selection.for_routes(requests, self.baseline, self._alternated), *unsplit, *self._outdated}
         # The cause of a failure follows from all combinations in which it occurs.
         first = {each: next(iter(failures[each].values())) for each in failures}
         failed = tests_of({each: one for each, one in first.items() if not one.is_of_old_data})
@@ -183,23 +183,23 @@ class Reruns:
     def _unjudged(self, combination: Combination) -> set[Symptom]:
         return self._stopped | self._tally.excused | self.reference.unjudged(combination)
 
-    def _doubtful(self, combination: Combination, found: Symptoms) -> dict[Symptom, Evidence]:
+    def _doubtful(self, combination: Combination, found: Symptoms) -> dict[Symptom, Occurrence]:
         unjudged = self._unjudged(combination)
         return self._tally.doubtful({each: found[each] for each in found if each not in unjudged})
 
     def _seen_in(self, trial: Trial) -> set[Symptom]:
-        tests = {Symptom(Kind.TEST, each) for each in trial.cases.keys() - trial.having(Outcome.SKIPPED)}
-        return tests | {Symptom(Kind.ROUTE, self.usual.name_of(each)) for each in trial.served}
+        tests = {Symptom.test(each) for each in trial.cases.keys() - trial.having(Outcome.SKIPPED)}
+        return tests | {Symptom.route(self.baseline.name_of(each)) for each in trial.served}
 
     def _observe(self, combination: Combination, pair: Pair, only: Selection) -> tuple[Trial, Symptoms]:
         trial = self.trials.run(combination, pair, only, with_logs=True)
         if combination is Combination.OLD and trial.only is None:
-            self.usual.learn_variation(trial.requests)
+            self.baseline.learn_variation(trial.requests)
         self.reference.remember(trial)
         found = self.reference.examine(trial).symptoms(self.reference.counted)
         if self._intent:
             found = self._intent.review(combination, pair, trial, found)
-        self.usual.note_served(trial.served)
+        self.baseline.note_served(trial.served)
         return trial, with_effects(found, self.trials.backend.layout)
 
     def _alone(self, routing: Combination, pair: Pair, only: Selection) -> Symptoms:
@@ -207,9 +207,9 @@ class Reruns:
 
     def _stopped_repeating(self, combination: Combination, pair: Pair, trial: Trial, found: Symptoms) -> set[Symptom]:
         """Return the new failures that earlier runs explain: each version alone now has them, without an error."""
-        fresh = {each for each in found if each not in self._tally.failures and each.kind is not Kind.LOG}
-        has_error = any(each.result.is_server_error and self.usual.is_unusual(each) for each in trial.served)
-        if has_error or any(each.kind is Kind.LOG and not found[each].may_be_handled for each in found):
+        fresh = {each for each in found if each not in self._tally.failures and each.kind is not SymptomKind.LOG}
+        has_error = any(each.result.is_server_error and self.baseline.is_unusual(each) for each in trial.served)
+        if has_error or any(each.kind is SymptomKind.LOG and not found[each].may_be_handled for each in found):
             return set()
         limited = {each for each in fresh if found[each].status == HTTPStatus.TOO_MANY_REQUESTS}
         # Both workers keep running, and an outdated test fails on the new version anyway.

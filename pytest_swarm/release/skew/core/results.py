@@ -23,9 +23,9 @@ from pytest_swarm.analysis.audits.skew import Method, SkewAudit, TestResult
 from pytest_swarm.analysis.skew_causes import SkewCause
 from pytest_swarm.release.skew.core.backend import CopyFailed
 from pytest_swarm.release.skew.core.clients import Clients
-from pytest_swarm.release.skew.core.control import Control
+from pytest_swarm.release.skew.core.control import SkewControl
 from pytest_swarm.release.skew.core.diagnosis import failures_of_test, logged_error, problem_of, problems_of
-from pytest_swarm.release.skew.core.evidence import Age, Failures, Kind, Symptom
+from pytest_swarm.release.skew.core.evidence import Failures, Symptom, SymptomKind, VersionAge
 from pytest_swarm.release.skew.core.plan import Layout
 from pytest_swarm.release.skew.core.trials import Effort
 from pytest_swarm.release.skew.replay.matrix import notice
@@ -60,11 +60,11 @@ class Coverage:
             self.untested[combination] = f"its copy did not start: {error}"
 
 
-def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
+def audits_of(control: SkewControl, coverage: Coverage, layout: Layout) -> Audits:
     reruns, tally = control.reruns, control.tally
     # The name of a test may hold a secret.
     failures = {
-        each._replace(name=reruns.shown(each.name)) if reruns and each.kind is Kind.TEST else each: occurrences
+        each._replace(name=reruns.shown(each.name)) if reruns and each.kind is SymptomKind.TEST else each: occurrences
         for each, occurrences in tally.failures.items()
     }
     combinations = [
@@ -75,8 +75,8 @@ def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
     effort, clients = reruns.trials.effort if reruns else Effort(), coverage.clients
     rows, excluded = _rows(control, coverage.ran)
     results = tuple(reruns.tests(coverage.ran)) if reruns else ()
-    cells = {Symptom(Kind.ROUTE, f"{each.method} {each.route}"): each.cells for each in rows}
-    cells |= {Symptom(Kind.TEST, each.name): each.cells for each in results}
+    cells = {Symptom.route(f"{each.method} {each.route}"): each.cells for each in rows}
+    cells |= {Symptom.test(each.name): each.cells for each in results}
 
     def passed(symptom: Symptom) -> list[Combination]:
         """A route that was skipped, as after a failed login, has not passed."""
@@ -91,10 +91,10 @@ def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
     tests = [
         failure
         for symptom in failures
-        if symptom.kind is Kind.TEST
+        if symptom.kind is SymptomKind.TEST
         for failure in failures_of_test(symptom.name, failures[symptom])
     ]
-    ignored = [each for each in tally.ignored if each.kind is Kind.LOG and each not in failures]
+    ignored = [each for each in tally.ignored if each.kind is SymptomKind.LOG and each not in failures]
     recovered = [symptom for symptom in tally.recovered if symptom not in failures and symptom not in tally.excused]
     skew = SkewAudit(
         old=layout.old,
@@ -137,7 +137,7 @@ def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
     return Audits(replay=replay, skew=skew)
 
 
-def _exercised(control: Control, coverage: Coverage, results: Sequence[TestResult]) -> Exercised:
+def _exercised(control: SkewControl, coverage: Coverage, results: Sequence[TestResult]) -> Exercised:
     """A replay judges the tests that passed in the recording: the others may not have sent their requests."""
     subset = control.reruns.trials.subset if control.reruns else None
     cases = control.visit.tests.cases if control.visit.tests else []
@@ -155,10 +155,10 @@ def _exercised(control: Control, coverage: Coverage, results: Sequence[TestResul
 
 
 def _route_failures(failures: Failures, layout: Layout) -> Iterator[RouteFailure]:
-    for symptom in (each for each in failures if each.kind is Kind.ROUTE):
+    for symptom in (each for each in failures if each.kind is SymptomKind.ROUTE):
         method, _, route = symptom.name.partition(" ")
         for combination, evidence in failures[symptom].items():
-            is_new = evidence.age is Age.NEW and combination is not Combination.SECOND_TASK
+            is_new = evidence.age is VersionAge.NEW and combination is not Combination.SECOND_TASK
             yield RouteFailure(
                 method=method,
                 route=route,
@@ -171,20 +171,20 @@ def _route_failures(failures: Failures, layout: Layout) -> Iterator[RouteFailure
             )
 
 
-def _rows(control: Control, ran: list[Combination]) -> tuple[list[RouteResult], list[ExcludedRoute]]:
+def _rows(control: SkewControl, ran: list[Combination]) -> tuple[list[RouteResult], list[ExcludedRoute]]:
     """Return the routes of the replay or, without one, those that the tests requested."""
     if control.replays:
         return control.replays.matrix.routes(), control.replays.matrix.excluded()
     assert control.reruns is not None
     rows, excluded = [], []
-    for name in control.reruns.usual.results:
-        symptom, (method, _, route) = Symptom(Kind.ROUTE, name), name.partition(" ")
+    for name in control.reruns.baseline.results:
+        symptom, (method, _, route) = Symptom.route(name), name.partition(" ")
         cells, reason = control.reruns.cells(symptom, ran), control.reruns.why_not_judged(symptom)
         if reason and ran and worst(*cells.values()) is Outcome.SKIPPED:
             excluded.append(ExcludedRoute(method=method, route=route, reason=reason))
         else:
-            is_query = name in control.reruns.usual.queries
-            lost = control.reruns.usual.lost_fields(name)
+            is_query = name in control.reruns.baseline.queries
+            lost = control.reruns.baseline.lost_fields(name)
             noun = "fields" if len(lost) > 1 else "field"
             change = f"no longer returns the {noun} {', '.join(lost[:_FIELDS_SHOWN])}" if lost else ""
             rows.append(
@@ -194,7 +194,7 @@ def _rows(control: Control, ran: list[Combination]) -> tuple[list[RouteResult], 
 
 
 def _with_ignored(row: RouteResult, ignored: Failures) -> RouteResult:
-    for combination, evidence in ignored.get(Symptom(Kind.ROUTE, f"{row.method} {row.route}"), {}).items():
+    for combination, evidence in ignored.get(Symptom.route(f"{row.method} {row.route}"), {}).items():
         return structs.replace(row, skipped=f"{evidence.message} in {combination}, but not in every run")
     return row
 
@@ -212,7 +212,7 @@ def _with_failures(rows: list[RouteResult], failures: list[RouteFailure]) -> lis
     return list(by_name.values())
 
 
-def _notices(control: Control, coverage: Coverage, layout: Layout) -> Iterator[Notice]:
+def _notices(control: SkewControl, coverage: Coverage, layout: Layout) -> Iterator[Notice]:
     if control.replays:
         # With reruns, the tests prove the release, however little was replayed.
         yield from () if control.reruns and coverage.ran else control.replays.matrix.notices()
@@ -224,7 +224,7 @@ def _notices(control: Control, coverage: Coverage, layout: Layout) -> Iterator[N
     if control.intent:
         failed = control.intent.on_new.having(Outcome.FAILED)
         uncounted = {*control.tally.excused, *control.tally.ignored}
-        if count := sum(Symptom(Kind.TEST, name) not in uncounted for name in failed):
+        if count := sum(Symptom.test(name) not in uncounted for name in failed):
             yield notice(ReplayCode.NEW_TESTS_FAILED, count=count)
     if coverage.clients and (names := coverage.clients.unjudged):
         yield notice(ReplayCode.CHANGES_NOT_JUDGED, count=len(names), example=control.mask(min(names)))

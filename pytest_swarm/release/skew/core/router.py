@@ -7,9 +7,9 @@ import threading
 from collections.abc import Callable, Sequence
 
 from pytest_swarm.analysis.audits.combinations import Combination
-from pytest_swarm.release.skew.core.evidence import Age
+from pytest_swarm.release.skew.core.evidence import VersionAge
 from pytest_swarm.release.skew.core.stages import Pair
-from pytest_swarm.release.skew.core.traffic import Served
+from pytest_swarm.release.skew.core.traffic import ServedExchange
 from pytest_swarm.release.skew.replay.destructive import is_destructive
 from pytest_swarm.release.skew.replay.json_fields import fields_in
 from pytest_swarm.release.skew.replay.messages import Request, Response
@@ -21,7 +21,7 @@ _ASSET_DESTINATIONS = ("script", "style", "font", "image", "manifest", "worker",
 _KEPT_BODY_BYTES = 16 * 1024
 _MAX_SERVED = 10 * MAX_EXCHANGES
 
-BeforeDeletion = Callable[[Request, Sequence[Served]], None]
+BeforeDeletion = Callable[[Request, Sequence[ServedExchange]], None]
 """Gets a request that will destroy something, and the exchanges since the previous one."""
 
 
@@ -29,17 +29,17 @@ class Router:
     """The proxy's `choose` and `observe` for one combination."""
 
     def __init__(self, combination: Combination, pair: Pair, before_deletion: BeforeDeletion | None = None) -> None:
-        self.served: list[Served] = []
+        self.served: list[ServedExchange] = []
         """The exchanges so far, without assets."""
         self.requests = 0
         self._combination = combination
         self._pair = pair
         self._before_deletion = before_deletion
         self._last_deletion = 0
-        self._first, self._second = combination.choose(Age.OLD, Age.NEW)
+        self._first, self._second = combination.choose(VersionAge.OLD, VersionAge.NEW)
         self._turns = 0
         self._page = self._second
-        self._has_asset: dict[tuple[Age, str], bool] = {}
+        self._has_asset: dict[tuple[VersionAge, str], bool] = {}
         self._current = threading.local()
         self._lock = threading.Lock()
 
@@ -65,13 +65,13 @@ class Router:
         request = dataclasses.replace(request, body=request.body[:_KEPT_BODY_BYTES])
         fields = fields_in(response.document)
         body = response.body[:_KEPT_BODY_BYTES] if request.is_write else b""  # it has the id of a new row
-        self.served.append(Served(self._current.age, request, dataclasses.replace(response, body=body), fields))
+        self.served.append(ServedExchange(self._current.age, request, dataclasses.replace(response, body=body), fields))
 
     @staticmethod
     def _is_asset(request: Request, response: Response) -> bool:
         return request.header("sec-fetch-dest") in _ASSET_DESTINATIONS or is_asset(request, response)
 
-    def _owner_of(self, request: Request) -> Age:
+    def _owner_of(self, request: Request) -> VersionAge:
         """An asset comes from the version of the last page, if that has it. Missing ones have their own check."""
         age = self._page
         if not self._combination.is_split or request.method != "GET":

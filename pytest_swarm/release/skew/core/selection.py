@@ -5,9 +5,9 @@ from __future__ import annotations
 import itertools
 from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence, Set
 
-from pytest_swarm.release.skew.core.traffic import Served, Usual
+from pytest_swarm.release.skew.core.traffic import RouteBaseline, ServedExchange
 
-Requests = Mapping[str, Sequence[Served]]
+Requests = Mapping[str, Sequence[ServedExchange]]
 """The exchanges of each test in the control."""
 
 
@@ -20,19 +20,21 @@ def covering(features: Mapping[str, Set[Hashable]]) -> set[str]:
     return chosen
 
 
-def for_routes(requests: Requests, usual: Usual, done: Iterable[Served] = ()) -> set[str]:
+def for_routes(requests: Requests, baseline: RouteBaseline, done: Iterable[ServedExchange] = ()) -> set[str]:
     """Cover each kind of request that is not `done`."""
-    known = set(map(usual.kind_of, done))
-    return covering({name: set(map(usual.kind_of, own)) - known for name, own in requests.items()})
+    known = set(map(baseline.kind_of, done))
+    return covering({name: set(map(baseline.kind_of, own)) - known for name, own in requests.items()})
 
 
-def for_alternation(requests: Requests, usual: Usual) -> Collection[str]:
+def for_alternation(requests: Requests, baseline: RouteBaseline) -> Collection[str]:
     """A split by method separates each write from each read. That leaves consecutive writes, and consecutive reads."""
     if any(own and _changes_existing_row(own[0]) for own in requests.values()):
         return requests.keys()
 
-    def kind(test: str, served: Served) -> Hashable:
-        return usual.kind_of(served), frozenset(usual.constants_of(test, [served] if served.request.is_write else []))
+    def kind(test: str, served: ServedExchange) -> Hashable:
+        return baseline.kind_of(served), frozenset(
+            baseline.constants_of(test, [served] if served.request.is_write else [])
+        )
 
     def handovers(test: str) -> set[Hashable]:
         pairs = itertools.pairwise(requests[test])
@@ -43,6 +45,6 @@ def for_alternation(requests: Requests, usual: Usual) -> Collection[str]:
     return covering({name: handovers(name) for name in requests})
 
 
-def _changes_existing_row(first: Served) -> bool:
+def _changes_existing_row(first: ServedExchange) -> bool:
     """A test that begins like this continues the work of another one."""
     return first.request.is_write and first.result.is_good and "*" in first.route

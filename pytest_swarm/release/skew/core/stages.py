@@ -8,8 +8,8 @@ from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.combinations import Combination
 from pytest_swarm.release.skew.core.backend import START_SECONDS, Backend, Copy, CopyFailed
-from pytest_swarm.release.skew.core.evidence import Age
-from pytest_swarm.release.skew.core.plan import Stage, needs_copy, stage_of
+from pytest_swarm.release.skew.core.evidence import VersionAge
+from pytest_swarm.release.skew.core.plan import ReleaseStage, needs_copy, stage_of
 from pytest_swarm.release.skew.replay.versions import Probe, Version, wait_until_serving
 
 
@@ -19,11 +19,11 @@ class Pair(NamedTuple):
     old: Version
     new: Version
 
-    def of(self, age: Age) -> Version:
-        return self.new if age is Age.NEW else self.old
+    def of(self, age: VersionAge) -> Version:
+        return self.new if age is VersionAge.NEW else self.old
 
 
-class _Role(NamedTuple):
+class _CopyRole(NamedTuple):
     """Identifies a copy. One of the old version starts after the migration, unless it is the control's twin."""
 
     is_new: bool
@@ -31,7 +31,7 @@ class _Role(NamedTuple):
     is_twin: bool = False
 
 
-_TWIN, _NEW = _Role(is_new=False, is_twin=True), _Role(is_new=True)
+_TWIN, _NEW = _CopyRole(is_new=False, is_twin=True), _CopyRole(is_new=True)
 
 
 class Stages:
@@ -39,30 +39,30 @@ class Stages:
 
     def __init__(self, backend: Backend) -> None:
         self.backend = backend
-        self.stage = Stage.DEPLOYED
+        self.stage = ReleaseStage.DEPLOYED
         self.probe = Probe.of_origin(backend.origin)
         self.alone = "" if backend.layout.is_disposable else "no copies are started outside a disposable stack"
         """Why the versions cannot run side by side, if they cannot."""
-        self._copies: dict[_Role, Copy] = {}
-        self._ready: dict[_Role, Version] = {}
-        self._failed: dict[_Role, CopyFailed] = {}
-        self._reached: set[_Role | Stage] = set()
+        self._copies: dict[_CopyRole, Copy] = {}
+        self._ready: dict[_CopyRole, Version] = {}
+        self._failed: dict[_CopyRole, CopyFailed] = {}
+        self._reached: set[_CopyRole | ReleaseStage] = set()
         self._new_workers: contextlib.ExitStack | None = None
 
     def live(self) -> Version:
         layout = self.backend.layout
-        return self.backend.live(layout.new if self.stage is Stage.UPDATED else layout.old)
+        return self.backend.live(layout.new if self.stage is ReleaseStage.UPDATED else layout.old)
 
-    def advance(self, stage: Stage, before_migration: Callable[[], None] = lambda: None) -> None:
+    def advance(self, stage: ReleaseStage, before_migration: Callable[[], None] = lambda: None) -> None:
         """Raises OperationFailed and DeadlineExceeded."""
         backend = self.backend
         steps = {
-            Stage.MIGRATED: lambda: self._migrate(before_migration),
-            Stage.UPDATED: backend.update,
-            Stage.ROLLED_BACK: backend.rollback,
+            ReleaseStage.MIGRATED: lambda: self._migrate(before_migration),
+            ReleaseStage.UPDATED: backend.update,
+            ReleaseStage.ROLLED_BACK: backend.rollback,
         }
         while self.stage < stage:
-            following = Stage(self.stage + 1)
+            following = ReleaseStage(self.stage + 1)
             self._stop_new_workers()
             self._ready = {}
             steps[following]()
@@ -85,10 +85,10 @@ class Stages:
             self._new_workers = workers
         if role is not None and role.is_new:
             return Pair(live, self._version(role))
-        if self.stage > Stage.MIGRATED:
+        if self.stage > ReleaseStage.MIGRATED:
             wait_until_serving(live, self.probe)
         own = live if role is None else self._version(role)
-        if self.stage is Stage.UPDATED:
+        if self.stage is ReleaseStage.UPDATED:
             return Pair(own, live)
         with contextlib.suppress(CopyFailed):  # here, the new version is only a reference
             return Pair(own, self._version(_NEW, timeout=0) if _NEW in self._copies else own)
@@ -97,7 +97,7 @@ class Stages:
     def was_reached(self, combination: Combination) -> bool:
         """Whether the containers of the selected combination have received requests through their entrance."""
         role = self._role_of(combination)
-        receivers: dict[_Role | Stage, Copy | Backend] = {role: self._copies[role]} if role else {}
+        receivers: dict[_CopyRole | ReleaseStage, Copy | Backend] = {role: self._copies[role]} if role else {}
         if role is None or combination.is_split:
             receivers[self.stage] = self.backend
         self._reached |= {key for key, each in receivers.items() if key not in self._reached and each.was_reached()}
@@ -132,7 +132,7 @@ class Stages:
         if workers is not None:
             workers.close()
 
-    def _role_of(self, combination: Combination) -> _Role | None:
+    def _role_of(self, combination: Combination) -> _CopyRole | None:
         """Return the copy that gets requests in a combination."""
         match combination:
             case Combination.SECOND_TASK:
@@ -140,17 +140,17 @@ class Stages:
             case _ if not needs_copy(combination):
                 return None
             case Combination.NEW_WEB | Combination.OLD_WEB:
-                return _Role(combination is Combination.NEW_WEB, with_back_ends=not self.backend.layout.back_ends)
-        return _Role(is_new=combination is not Combination.OLD_RESTARTED)
+                return _CopyRole(combination is Combination.NEW_WEB, with_back_ends=not self.backend.layout.back_ends)
+        return _CopyRole(is_new=combination is not Combination.OLD_RESTARTED)
 
-    def _copy(self, role: _Role) -> Copy:
+    def _copy(self, role: _CopyRole) -> Copy:
         if role in self._failed or self.alone:
             raise self._failed.get(role) or CopyFailed(self.alone)
         if role not in self._copies:
             self._copies[role] = self.backend.start(is_new=role.is_new, with_back_ends=role.with_back_ends)
         return self._copies[role]
 
-    def _version(self, role: _Role, timeout: float = START_SECONDS) -> Version:
+    def _version(self, role: _CopyRole, timeout: float = START_SECONDS) -> Version:
         if role not in self._ready:
             copy = self._copy(role)
             try:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from pytest_swarm.analysis.audits.combinations import Combination
 from pytest_swarm.analysis.audits.skew import OldReads
 from pytest_swarm.release.skew.core.backend import Backend
-from pytest_swarm.release.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms
+from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, Symptoms, VersionAge
 from pytest_swarm.release.skew.core.logged_errors import Redact, log_delay, logged_during, logged_errors, with_effects
 from pytest_swarm.release.skew.core.stable_reads import MAX_READS, Read, may_have_expired, sample
 from pytest_swarm.release.skew.core.stages import Pair
@@ -21,23 +21,23 @@ from pytest_swarm.release.skew.replay.destructive import deleted_path, is_destru
 from pytest_swarm.release.skew.replay.messages import Request, Response
 from pytest_swarm.release.skew.replay.replayer import in_time
 from pytest_swarm.release.skew.replay.steps import mask_of
-from pytest_swarm.release.skew.replay.versions import LogLine, Version
+from pytest_swarm.release.skew.replay.versions import ServiceLine, Version
 from pytest_swarm.runtime import clock
 
 _CHOOSING_SECONDS, _CONFIRMING_SECONDS = 10.0, 40.0
 _DELETION_SECONDS = 1.0
 """A test waits for its deletion meanwhile."""
 _READERS = {
-    Combination.OLD: Age.OLD,
-    Combination.NEW: Age.NEW,
-    Combination.OLD_RESTARTED: Age.OLD,
-    Combination.ROLLED_BACK: Age.OLD,
+    Combination.OLD: VersionAge.OLD,
+    Combination.NEW: VersionAge.NEW,
+    Combination.OLD_RESTARTED: VersionAge.OLD,
+    Combination.ROLLED_BACK: VersionAge.OLD,
 }
 
 
-class _Failure(NamedTuple):
+class _FailedRead(NamedTuple):
     read: Read
-    reader: Age
+    reader: VersionAge
     response: Response
     judgement: Judgement
 
@@ -63,9 +63,9 @@ class StoredData:
         """The reads that have failed since the migration."""
         self._short_lived: set[str] = set()
         self._expired: set[str] = set()
-        self._transient: list[_Failure] = []
+        self._transient: list[_FailedRead] = []
         self._sent: list[Request] = []
-        self._hidden: dict[Age, dict[str, _Failure]] = {each: {} for each in Age}
+        self._hidden: dict[VersionAge, dict[str, _FailedRead]] = {each: {} for each in VersionAge}
         """The failures on data that was then deleted, by its writer."""
 
     def audit(self) -> OldReads:
@@ -89,7 +89,7 @@ class StoredData:
         """Repeat the remembered reads. Call this before the combination's tests."""
         if (reader := _READERS.get(combination)) is None:
             return {}
-        failures: dict[str, _Failure] = {}
+        failures: dict[str, _FailedRead] = {}
         started, self._transient = clock.now(), []
         for read in in_time(each for each in self._stable if each.name not in failures):
             if combination is Combination.OLD:
@@ -114,7 +114,7 @@ class StoredData:
         self._tally.without_recovered(combination, handled)
         return {**found, **{each: one for each, one in errors.items() if one.is_certain}}
 
-    def before_deletion(self, deletion: Request, recent: Sequence[Read], writer: Age, pair: Pair) -> None:
+    def before_deletion(self, deletion: Request, recent: Sequence[Read], writer: VersionAge, pair: Pair) -> None:
         """Let the other version read what `writer` has stored. It may lack a route, so a rejection is no failure."""
         self._sent += [each.request for each in recent]
         found, parents = self._hidden[writer], [each for each in self._stable if each.is_parent_of(deletion)]
@@ -124,13 +124,13 @@ class StoredData:
                 failure = self._only_on(writer.other, read, pair, counts_rejections=False)
                 found |= {read.name: failure} if failure else {}
 
-    def hidden_by_deletion(self, writer: Age) -> Symptoms:
+    def hidden_by_deletion(self, writer: VersionAge) -> Symptoms:
         if not (failures := self._hidden[writer].values()):
             return {}
         return self._symptoms(failures, self._backend.logs(min(each.response.started for each in failures)))
 
-    def _since_migration(self, read: Read, pair: Pair) -> _Failure | None:
-        if (failure := self._failure(read, Age.OLD, pair)) is None:
+    def _since_migration(self, read: Read, pair: Pair) -> _FailedRead | None:
+        if (failure := self._failure(read, VersionAge.OLD, pair)) is None:
             return None
         is_short_lived = read.name in self._short_lived
         # One control rarely shows a longer lifetime. Sessions expire, but rows seldom do.
@@ -142,12 +142,16 @@ class StoredData:
         self._broken.add(read)
         return failure
 
-    def _only_on(self, reader: Age, read: Read, pair: Pair, *, counts_rejections: bool = True) -> _Failure | None:
+    def _only_on(
+        self, reader: VersionAge, read: Read, pair: Pair, *, counts_rejections: bool = True
+    ) -> _FailedRead | None:
         # The reference comes first: a version may end a session that it cannot read.
         current = None if pair.old is pair.new else read.repeated(pair.of(reader.other).send)
         return self._failure(current, reader, pair, counts_rejections=counts_rejections) if current else None
 
-    def _failure(self, read: Read, reader: Age, pair: Pair, *, counts_rejections: bool = True) -> _Failure | None:
+    def _failure(
+        self, read: Read, reader: VersionAge, pair: Pair, *, counts_rejections: bool = True
+    ) -> _FailedRead | None:
         """Return a failure that recurs."""
         failure, mask = None, mask_of(self._backend.confidential, [read.request])
         for _ in in_time(range(ALONE_TIMES), _CONFIRMING_SECONDS):
@@ -155,17 +159,17 @@ class StoredData:
             if (judgement := read.failure(response, mask, status_only=self._status_only)) is None:
                 self._transient += [failure] if failure else []
                 return None
-            failure = _Failure(read, reader, response, judgement)
+            failure = _FailedRead(read, reader, response, judgement)
             if failure.is_rejection and not counts_rejections:
                 return None
         return failure
 
     def _symptoms(
-        self, failures: Iterable[_Failure], logs: Sequence[LogLine], *, is_of_old_data: bool = False
+        self, failures: Iterable[_FailedRead], logs: Sequence[ServiceLine], *, is_of_old_data: bool = False
     ) -> Symptoms:
         redact = self._redaction()
         return {
-            Symptom(Kind.ROUTE, read.name): Evidence(
+            Symptom.route(read.name): Occurrence(
                 message=redact(judgement.detail),
                 age=reader,
                 status=response.status,

@@ -11,7 +11,7 @@ from pytest_swarm.analysis.audits.combinations import Combination
 from pytest_swarm.analysis.audits.proof import Exercised, missing_evidence
 from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.release.skew.core.backend import Backend, CopyFailed
-from pytest_swarm.release.skew.core.plan import Stage, occurs
+from pytest_swarm.release.skew.core.plan import ReleaseStage, occurs
 from pytest_swarm.release.skew.core.router import Router
 from pytest_swarm.release.skew.core.stages import Pair, Stages
 from pytest_swarm.release.skew.replay.messages import Headers
@@ -45,7 +45,7 @@ class Switch:
 
     @property
     def is_migrated(self) -> bool:
-        return self._stages.stage > Stage.DEPLOYED
+        return self._stages.stage > ReleaseStage.DEPLOYED
 
     @property
     def requests(self) -> int:
@@ -87,7 +87,9 @@ class Switch:
         if not self._judged:
             return []
         release = self._stages.backend.release_audit()
-        if self._stages.stage < Stage.UPDATED:  # the user has deselected the combinations that start all services
+        if (
+            self._stages.stage < ReleaseStage.UPDATED
+        ):  # the user has deselected the combinations that start all services
             services = tuple(structs.replace(each, is_healthy=None) for each in release.services)
             release = structs.replace(release, services=services)
         exercised = Exercised(reached=self._reached, tests=len(self._judged), tests_judged=sum(self._judged.values()))

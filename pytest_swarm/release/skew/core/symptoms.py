@@ -8,9 +8,9 @@ from collections.abc import Callable, Collection, Sequence
 
 from pytest_swarm.analysis.audits.combinations import Outcome
 from pytest_swarm.analysis.exceptions import shortened
-from pytest_swarm.release.skew.core.evidence import Evidence, Kind, Symptom
+from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom
 from pytest_swarm.release.skew.core.logged_errors import logged_during, logged_errors, shows_wrong_schema
-from pytest_swarm.release.skew.core.traffic import Served, Usual
+from pytest_swarm.release.skew.core.traffic import RouteBaseline, ServedExchange
 from pytest_swarm.release.skew.core.trials import Trial
 from pytest_swarm.release.skew.replay.junit_results import Case
 from pytest_swarm.release.skew.replay.steps import has_password
@@ -23,74 +23,74 @@ _SHOWN_REQUESTS = 3
 class Examination:
     """Compares a trial with a `control` run of the same tests. The mask is built only if something has failed."""
 
-    def __init__(self, trial: Trial, control: Trial, usual: Usual, mask: Callable[[], Mask]) -> None:
+    def __init__(self, trial: Trial, control: Trial, baseline: RouteBaseline, mask: Callable[[], Mask]) -> None:
         self._trial = trial
         self._control = control
-        self._usual = usual
+        self._baseline = baseline
         self._mask = functools.cache(mask)
 
-    def symptoms(self, expected: Collection[str]) -> dict[Symptom, Evidence]:
+    def symptoms(self, expected: Collection[str]) -> dict[Symptom, Occurrence]:
         """The `expected` tests must pass if they were selected: a suite may skip them if the site is down."""
         trial = self._trial
         failed = [each for each in trial.cases.values() if each.outcome is Outcome.FAILED]
         if not any(each.name in expected or each.name == WHOLE for each in failed):  # a failure may end the run
             missing = set(expected).intersection(trial.only or expected) - trial.having(Outcome.PASSED)
             failed += [Case(each, Outcome.FAILED, "it was skipped or did not run") for each in sorted(missing)]
-        tests = {Symptom(Kind.TEST, each.name): self._of_test(each) for each in failed}
+        tests = {Symptom.test(each.name): self._of_test(each) for each in failed}
         return {**tests, **self._routes(), **logged_errors(trial.logs, self._redact)}
 
-    def setbacks(self, test: str) -> list[Served]:
+    def setbacks(self, test: str) -> list[ServedExchange]:
         """Return the requests of a test that succeeded in the control, and do not now."""
-        own, usual = self._trial.requests.get(test, []), self._usual
+        own, baseline = self._trial.requests.get(test, []), self._baseline
         if own and not (self._trial.is_exact and self._control.is_exact):
-            return list(filter(usual.surplus_errors(self._trial.served, self._control.served), own))
-        return usual.setbacks(own, self._control.requests.get(test, []))
+            return list(filter(baseline.surplus_errors(self._trial.served, self._control.served), own))
+        return baseline.setbacks(own, self._control.requests.get(test, []))
 
-    def of_request(self, failed: Served) -> Evidence:
+    def of_request(self, failed: ServedExchange) -> Occurrence:
         return dataclasses.replace(self._evidence(self._trial.served, failed), tests=self._trial.senders_of(failed))
 
-    def _routes(self) -> dict[Symptom, Evidence]:
-        found: dict[Symptom, Evidence] = {}
+    def _routes(self) -> dict[Symptom, Occurrence]:
+        found: dict[Symptom, Occurrence] = {}
         failing = self._control.having(Outcome.FAILED)
-        for served in filter(self._usual.has_failed, self._trial.served):
+        for served in filter(self._baseline.has_failed, self._trial.served):
             # A test that failed in the control may have waited for this very rejection.
             may_be_fix = not served.result.is_server_error and self._trial.senders_of(served) & failing
-            if not may_be_fix and (symptom := Symptom(Kind.ROUTE, self._usual.name_of(served))) not in found:
+            if not may_be_fix and (symptom := Symptom.route(self._baseline.name_of(served))) not in found:
                 found[symptom] = self.of_request(served)
         return found
 
-    def _of_test(self, case: Case) -> Evidence:
+    def _of_test(self, case: Case) -> Occurrence:
         own, setbacks = self._trial.requests.get(case.name, []), self.setbacks(case.name)
-        error = next((each for each in own if self._usual.is_unusual(each) or each in setbacks), None)
+        error = next((each for each in own if self._baseline.is_unusual(each) or each in setbacks), None)
         if not self._trial.is_exact and error is None:
             own = []  # ordinary requests of another test would mislead
         line = printable(case.message).strip().partition("\n")[0]
         message = shortened(line, lambda text: redact_text(self._redact(text)))
         return dataclasses.replace(self._evidence(own, error), message=message, tests=frozenset([case.name]))
 
-    def _evidence(self, served: Sequence[Served], failed: Served | None) -> Evidence:
+    def _evidence(self, served: Sequence[ServedExchange], failed: ServedExchange | None) -> Occurrence:
         """Explain a failure by the requests up to the `failed` one, or else by the last ones."""
-        usual = self._usual
+        baseline = self._baseline
         index = served.index(failed) if failed else len(served)
         requests = tuple(exchange.describe(self._mask()) for exchange in served[: index + 1][-_SHOWN_REQUESTS:])
         if failed is None:
-            return Evidence(requests=requests)
+            return Occurrence(requests=requests)
         write = next((earlier for earlier in reversed(served[:index]) if earlier.request.is_write), failed)
-        expected = usual.results.get(usual.name_of(failed), set()) - {failed.result}
+        expected = baseline.results.get(baseline.name_of(failed), set()) - {failed.result}
         instead = f" instead of {min(expected)}" if expected else ""
         line = logged_during(self._trial.logs, failed.response, failed.age, self._redact)
-        return Evidence(
+        return Occurrence(
             message=failed.response.error or f"returns {failed.result}{instead}",
             requests=requests,
             age=failed.age,
             status=failed.result.code,
             exception=line,
-            after="" if write.age is failed.age else usual.name_of(write),
-            is_unknown_address=usual.is_unknown_address(failed),
-            is_foreign=usual.is_foreign(failed),
+            after="" if write.age is failed.age else baseline.name_of(write),
+            is_unknown_address=baseline.is_unknown_address(failed),
+            is_foreign=baseline.is_foreign(failed),
             is_signed_out=failed.result.is_signed_out,
             is_login=has_password(failed.request),
-            is_certain=usual.has_failed(failed) and failed.result.is_server_error and shows_wrong_schema(line),
+            is_certain=baseline.has_failed(failed) and failed.result.is_server_error and shows_wrong_schema(line),
         )
 
     def _redact(self, text: str) -> str:

@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Callable, Container
 
 from pytest_swarm.analysis.audits.combinations import Combination
-from pytest_swarm.release.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms
+from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, SymptomKind, Symptoms, VersionAge
 
 ALONE_TIMES = 5
 """How often in a row a single symptom must occur. One with a chance of 1 in 5 does that once in 3,125 tries."""
@@ -15,7 +15,7 @@ TOGETHER_TIMES = 3
 AFTER_FAILURE_TIMES = 2
 """The same once the release has failed anyway."""
 
-Occurred = dict[Symptom, dict[Combination, Evidence]]
+Occurred = dict[Symptom, dict[Combination, Occurrence]]
 
 
 @dataclasses.dataclass
@@ -38,7 +38,7 @@ class Tally:
     def has_failed(self) -> bool:
         """Whether the release fails, whatever follows. An error of the new version may still be excused."""
         return any(
-            symptom.kind is not Kind.LOG or combination is Combination.OLD or not _may_be_own(evidence)
+            symptom.kind is not SymptomKind.LOG or combination is Combination.OLD or not _may_be_own(evidence)
             for symptom, occurrences in self.failures.items()
             for combination, evidence in occurrences.items()
         )
@@ -50,14 +50,14 @@ class Tally:
         again: Callable[[Symptoms], Symptoms],
         unjudged: Container[Symptom] = (),
         limit: int = ALONE_TIMES,
-    ) -> dict[Symptom, Evidence]:
+    ) -> dict[Symptom, Occurrence]:
         """Return the symptoms of a run that count. `again` tries to reproduce some, in up to `limit` runs in all."""
         if combination is self.all_new:
             self._excuse_errors_of_new(combination, first)
         found = {each: first[each] for each in first if each not in self.excused and each not in unjudged}
         doubtful = self.doubtful(found)
         counted = {each: found[each] for each in found if each not in doubtful}
-        has_failed = any(each.kind is not Kind.LOG or found[each].is_certain for each in counted)
+        has_failed = any(each.kind is not SymptomKind.LOG or found[each].is_certain for each in counted)
         for _ in range(min(self.times_for(doubtful, has_failed=has_failed), limit) - 1):
             if not doubtful:
                 break
@@ -66,20 +66,22 @@ class Tally:
             self.ignore(combination, {each: later[each] for each in later.keys() - first.keys() - self.excused})
         return self.without_recovered(combination, counted | doubtful)
 
-    def doubtful(self, found: Symptoms) -> dict[Symptom, Evidence]:
+    def doubtful(self, found: Symptoms) -> dict[Symptom, Occurrence]:
         """Return the symptoms that count only if they are confirmed. The errors beside a failure are its evidence."""
         settled = {each for each in found if each in self.failures or found[each].is_certain}
-        has_failure = any(each.kind is not Kind.LOG for each in settled)
-        errors = {each for each in found if each.kind is Kind.LOG and (has_failure or found[each].may_be_handled)}
+        has_failure = any(each.kind is not SymptomKind.LOG for each in settled)
+        errors = {
+            each for each in found if each.kind is SymptomKind.LOG and (has_failure or found[each].may_be_handled)
+        }
         return {each: found[each] for each in found if each not in settled and each not in errors}
 
     def times_for(self, doubtful: Symptoms, *, has_failed: bool = False) -> int:
         if (has_failed or self.has_failed) and not self.has_accepted:
             return AFTER_FAILURE_TIMES
-        is_together = sum(each.kind is Kind.TEST for each in doubtful) >= TOGETHER_TIMES
+        is_together = sum(each.kind is SymptomKind.TEST for each in doubtful) >= TOGETHER_TIMES
         return TOGETHER_TIMES if is_together else ALONE_TIMES
 
-    def without_recovered(self, combination: Combination, found: Symptoms) -> dict[Symptom, Evidence]:
+    def without_recovered(self, combination: Combination, found: Symptoms) -> dict[Symptom, Occurrence]:
         """Set the errors in a database's log aside if nothing has failed with them."""
         if not all(each.may_be_handled for each in found.values()):
             return dict(found)
@@ -107,11 +109,11 @@ class Tally:
         """An error that the new version causes alone is no version skew, unless the old one causes it alone, too."""
         for symptom, evidence in symptoms.items():
             is_own = _may_be_own(evidence) and Combination.OLD not in self.failures.get(symptom, ())
-            if symptom.kind is Kind.LOG and is_own and symptom not in self.excused:
+            if symptom.kind is SymptomKind.LOG and is_own and symptom not in self.excused:
                 self.excused.add(symptom)
                 self.ignored[symptom] = self.failures.pop(symptom, {}) | {combination: evidence}
 
 
-def _may_be_own(error: Evidence) -> bool:
+def _may_be_own(error: Occurrence) -> bool:
     """A database cannot tell which version sent a statement. Another unchanged service that fails is incompatible."""
-    return error.age is Age.NEW or (error.age is None and error.is_sql)
+    return error.age is VersionAge.NEW or (error.age is None and error.is_sql)

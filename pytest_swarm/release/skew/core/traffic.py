@@ -9,7 +9,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from http import HTTPStatus
 
-from pytest_swarm.release.skew.core.evidence import Age
+from pytest_swarm.release.skew.core.evidence import VersionAge
 from pytest_swarm.release.skew.replay.fields import fields_of
 from pytest_swarm.release.skew.replay.json_fields import Fields, gone, objects_in
 from pytest_swarm.release.skew.replay.messages import Request, Response
@@ -26,10 +26,10 @@ _Part = tuple[_Form, str, str]
 
 
 @dataclasses.dataclass(frozen=True, eq=False, repr=False)
-class Served:
+class ServedExchange:
     """One exchange, and the version that served it."""
 
-    age: Age
+    age: VersionAge
     request: Request
     response: Response
     returned: Fields = frozenset()
@@ -61,10 +61,10 @@ class Served:
         return f"{self.age} {self.name(mask)} {self.result}"
 
 
-class Usual:
+class RouteBaseline:
     """What the routes returned in the control. `mask` hides the secrets that a path may hold."""
 
-    def __init__(self, control: Sequence[Served], mask: Mask) -> None:
+    def __init__(self, control: Sequence[ServedExchange], mask: Mask) -> None:
         self._mask = mask
         self._recorded = control
         self._control = list(control)
@@ -80,14 +80,14 @@ class Usual:
         self.queries: set[str] = set()
         """The routes that are GraphQL queries."""
         self._shapes: set[_Shape] = set()
-        self._served: set[tuple[Age, _Shape]] = set()
-        self._accepted: dict[tuple[Age, _Form], set[ResponseStatus]] = defaultdict(set)
-        self._accepted_parts: dict[Age, set[_Part]] = defaultdict(set)
-        self._returned: dict[tuple[Age, str], set[Fields]] = defaultdict(set)
+        self._served: set[tuple[VersionAge, _Shape]] = set()
+        self._accepted: dict[tuple[VersionAge, _Form], set[ResponseStatus]] = defaultdict(set)
+        self._accepted_parts: dict[VersionAge, set[_Part]] = defaultdict(set)
+        self._returned: dict[tuple[VersionAge, str], set[Fields]] = defaultdict(set)
         control, self._control = self._control, []
         self.add_control(control)
 
-    def add_control(self, run: Sequence[Served]) -> None:
+    def add_control(self, run: Sequence[ServedExchange]) -> None:
         self._control += run
         for served in run:
             self.results.setdefault(self.name_of(served), set()).add(served.result)
@@ -95,9 +95,9 @@ class Usual:
         self._shapes.update(map(self._shape_of, run))
         self.note_served(run)
 
-    def learn_variation(self, tests: Mapping[str, Sequence[Served]]) -> None:
+    def learn_variation(self, tests: Mapping[str, Sequence[ServedExchange]]) -> None:
         """Tests make up names and values. Another run on the old version has different ones in the same places."""
-        if any(age is Age.NEW for age, _ in self._served):
+        if any(age is VersionAge.NEW for age, _ in self._served):
             return  # failures already have their names
         run = [served for own in tests.values() for served in own]
         shared = self._words & _words_in(run)
@@ -109,7 +109,7 @@ class Usual:
         for name, own in tests.items():
             self._varying.setdefault(name, set()).update(each[:2] for each in self.parts_of(own) - recorded)
 
-    def note_served(self, run: Iterable[Served]) -> None:
+    def note_served(self, run: Iterable[ServedExchange]) -> None:
         """Remember what each version has accepted and returned."""
         for served in run:
             if served.result.code not in UNKNOWN_ADDRESS:
@@ -119,7 +119,7 @@ class Usual:
                 self._accepted[served.age, self._form_of(served)].add(served.result)
                 self._returned[served.age, self.name_of(served)].add(served.returned)
 
-    def parts_of(self, run: Iterable[Served]) -> set[_Part]:
+    def parts_of(self, run: Iterable[ServedExchange]) -> set[_Part]:
         """Return what distinguishes these requests: routes, fields, values and the names of headers."""
         parts: set[_Part] = set()
         for served in run:
@@ -128,29 +128,29 @@ class Usual:
             parts.update((form, name, value) for name, value in own)
         return parts
 
-    def constants_of(self, test: str, run: Iterable[Served]) -> set[_Part]:
+    def constants_of(self, test: str, run: Iterable[ServedExchange]) -> set[_Part]:
         """Leave out the values that a test makes up, or all values if it has run only once."""
         varying = self._varying.get(test)
         parts = self.parts_of(run)
         return {each for each in parts if not all(each[1:]) or (varying is not None and each[:2] not in varying)}
 
-    def has_accepted(self, age: Age, test: str, served: Served) -> bool:
+    def has_accepted(self, age: VersionAge, test: str, served: ServedExchange) -> bool:
         return self.constants_of(test, [served]) <= self._accepted_parts[age]
 
-    def kind_of(self, served: Served) -> tuple[_Form, ResponseStatus]:
+    def kind_of(self, served: ServedExchange) -> tuple[_Form, ResponseStatus]:
         return self._form_of(served), served.result
 
-    def _form_of(self, served: Served) -> _Form:
+    def _form_of(self, served: ServedExchange) -> _Form:
         return self._shape_of(served), frozenset(name for name, _ in served.sent)
 
     def lost_fields(self, name: str) -> list[str]:
-        lost = gone(self._returned[Age.OLD, name], self._returned[Age.NEW, name])
+        lost = gone(self._returned[VersionAge.OLD, name], self._returned[VersionAge.NEW, name])
         return [printable(self._mask(each))[:_MAX_ROUTE_LENGTH] for each in lost]
 
     def has_errors(self, name: str) -> bool:
         return any(each.is_server_error for each in self.results.get(name, ()))
 
-    def name_of(self, served: Served) -> str:
+    def name_of(self, served: ServedExchange) -> str:
         """Return the method and the route, as they are in every run."""
         if (key := (served.request.method, served.route)) not in self._names:
             self._names[key] = self._name(served, self._words)
@@ -160,22 +160,22 @@ class Usual:
         """A name from before the second run may still hold what a test made up."""
         return self.name_of(self._by_first_name[name]) if name in self._by_first_name else name
 
-    def name_beside(self, served: Served, run: Iterable[Served]) -> str:
+    def name_beside(self, served: ServedExchange, run: Iterable[ServedExchange]) -> str:
         """As `name_of`, for a test that the control lacks, but an earlier `run` has."""
         return self._name(served, self._words | _words_in(run))
 
-    def _name(self, served: Served, words: Collection[str]) -> str:
+    def _name(self, served: ServedExchange, words: Collection[str]) -> str:
         method, route, _ = _template(served, words)
         return f"{method} {printable(self._mask(route))[:_MAX_ROUTE_LENGTH]}"
 
-    def _shape_of(self, served: Served) -> _Shape:
+    def _shape_of(self, served: ServedExchange) -> _Shape:
         """`/notes/preview` has the name of `/notes/17`, but is another route."""
         return self.name_of(served), tuple(word == "*" for word in _words(served.route))
 
-    def is_unusual(self, served: Served) -> bool:
+    def is_unusual(self, served: ServedExchange) -> bool:
         return not served.result.is_good and served.result not in self.results.get(self.name_of(served), ())
 
-    def setbacks(self, run: Sequence[Served], control: Sequence[Served]) -> list[Served]:
+    def setbacks(self, run: Sequence[ServedExchange], control: Sequence[ServedExchange]) -> list[ServedExchange]:
         """Return the requests that fail where one test succeeded in its control, although it may provoke errors."""
         found = []
         for name in set(map(self.name_of, run)):
@@ -187,23 +187,25 @@ class Usual:
                 found += refused
         return sorted(found, key=lambda each: each.response.started)
 
-    def _is_setback(self, now: Served, before: Served) -> bool:
+    def _is_setback(self, now: ServedExchange, before: ServedExchange) -> bool:
         """A version may no longer redirect after a write on purpose, so it must have done that once."""
         shape = self._shape_of(now)
         own = (results for (age, form), results in self._accepted.items() if (age, form[0]) == (now.age, shape))
         is_form = now.request.is_write and any(before.result in results for results in own)
         return now.result.fails_after(before.result, is_form=is_form)
 
-    def surplus_errors(self, run: Sequence[Served], control: Sequence[Served]) -> Callable[[Served], bool]:
+    def surplus_errors(
+        self, run: Sequence[ServedExchange], control: Sequence[ServedExchange]
+    ) -> Callable[[ServedExchange], bool]:
         """Return a test for the errors that a run has more often than its control, on routes that succeeded there."""
         surplus = self._errors_in(run) - self._errors_in(control)
         working = {self.name_of(each) for each in control if each.result.is_good}
         return lambda served: self.name_of(served) in working and (self.name_of(served), served.result) in surplus
 
-    def _errors_in(self, run: Sequence[Served]) -> Counter[tuple[str, ResponseStatus]]:
+    def _errors_in(self, run: Sequence[ServedExchange]) -> Counter[tuple[str, ResponseStatus]]:
         return Counter((self.name_of(each), each.result) for each in run if not each.result.is_good)
 
-    def has_failed(self, served: Served) -> bool:
+    def has_failed(self, served: ServedExchange) -> bool:
         """Whether a response is a failure even if no test asserts on it.
 
         A new page may try an optional address that the old version lacks, so only a known route fails by a rejection.
@@ -215,13 +217,13 @@ class Usual:
             return False
         return all(map(served.result.fails_after, self.results[name]))
 
-    def is_unknown_address(self, failed: Served) -> bool:
+    def is_unknown_address(self, failed: ServedExchange) -> bool:
         """Whether neither the rejecting version nor the old one has ever served the route."""
         shape = self._shape_of(failed)
-        is_known = (Age.OLD, shape) in self._served or (failed.age, shape) in self._served
+        is_known = (VersionAge.OLD, shape) in self._served or (failed.age, shape) in self._served
         return failed.result.code in UNKNOWN_ADDRESS and not is_known
 
-    def is_foreign(self, failed: Served) -> bool:
+    def is_foreign(self, failed: ServedExchange) -> bool:
         """Whether the version accepts the route, but only with other fields."""
         shape, names = self._form_of(failed)
         accepted = (key for key, results in self._accepted.items() if results - {failed.result})
@@ -229,13 +231,13 @@ class Usual:
         return bool(own) and names not in own
 
 
-def _template(served: Served, words: Collection[str]) -> tuple[str, str, ResponseStatus]:
+def _template(served: ServedExchange, words: Collection[str]) -> tuple[str, str, ResponseStatus]:
     path, *rest = re.split(r"([? ])", served.route, maxsplit=1)
     known = "/".join(word if word in words else "*" for word in path.split("/"))
     return served.request.method, "".join([known, *rest]), served.result
 
 
-def _words_in(run: Iterable[Served]) -> set[str]:
+def _words_in(run: Iterable[ServedExchange]) -> set[str]:
     return {word for served in run for word in _words(served.route)}
 
 

@@ -14,7 +14,7 @@ from pytest_swarm.release.skew.core.leftovers import Leftovers
 from pytest_swarm.release.skew.core.logged_errors import log_delay
 from pytest_swarm.release.skew.core.router import BeforeDeletion, Router
 from pytest_swarm.release.skew.core.stages import Pair
-from pytest_swarm.release.skew.core.traffic import Served
+from pytest_swarm.release.skew.core.traffic import ServedExchange
 from pytest_swarm.release.skew.replay.explorer import Scope
 from pytest_swarm.release.skew.replay.junit_results import Case
 from pytest_swarm.release.skew.replay.messages import Headers, Request
@@ -22,7 +22,7 @@ from pytest_swarm.release.skew.replay.proxy import serving
 from pytest_swarm.release.skew.replay.replayer import in_time
 from pytest_swarm.release.skew.replay.steps import mask_of
 from pytest_swarm.release.skew.replay.suite import MAX_SECONDS, WHOLE, Suite, SuiteRun
-from pytest_swarm.release.skew.replay.versions import LogLine
+from pytest_swarm.release.skew.replay.versions import ServiceLine
 from pytest_swarm.runtime import clock
 from swarm_loadgen.masking import Mask
 
@@ -38,15 +38,15 @@ class Trial:
     """One run of the test command."""
 
     cases: dict[str, Case]
-    served: Sequence[Served]
-    logs: Sequence[LogLine] = ()
+    served: Sequence[ServedExchange]
+    logs: Sequence[ServiceLine] = ()
     only: Selection = None
 
     def having(self, outcome: Outcome) -> set[str]:
         return {name for name, case in self.cases.items() if case.outcome is outcome}
 
     @functools.cached_property
-    def requests(self) -> dict[str, list[Served]]:
+    def requests(self) -> dict[str, list[ServedExchange]]:
         """The exchanges during each test."""
         return {
             name: [served for served in self.served if case.started <= served.response.started <= case.finished]
@@ -66,7 +66,7 @@ class Trial:
         cases = (dataclasses.replace(each, name=names.get(each.name, each.name)) for each in self.cases.values())
         return dataclasses.replace(self, cases={each.name: each for each in cases})
 
-    def senders_of(self, served: Served) -> frozenset[str]:
+    def senders_of(self, served: ServedExchange) -> frozenset[str]:
         sent = served.response.started
         return frozenset(name for name, case in self.cases.items() if case.started <= sent <= case.finished)
 

@@ -10,7 +10,7 @@ from urllib.parse import urljoin, urlsplit
 
 from pytest_swarm.release.skew.replay.messages import Request, Response
 from pytest_swarm.release.skew.replay.selectors import route_query
-from pytest_swarm.release.skew.replay.steps import Step
+from pytest_swarm.release.skew.replay.steps import ReplayStep
 from pytest_swarm.release.skew.replay.values import members_of
 from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.markup import tags_of
@@ -23,7 +23,7 @@ Label = tuple[str, ...]
 
 
 class Source(NamedTuple):
-    step: Step
+    step: ReplayStep
     label: Label
 
 
@@ -38,7 +38,7 @@ def addresses_in(request: Request, response: Response, origin: str) -> dict[Labe
     return found
 
 
-def sources_of(steps: Sequence[Step], origin: str) -> dict[Step, Source]:
+def sources_of(steps: Sequence[ReplayStep], origin: str) -> dict[ReplayStep, Source]:
     """Return, for each GET, the latest response before it that had its address."""
     offered: dict[str, Source] = {}
     found = {}

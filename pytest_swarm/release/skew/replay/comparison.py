@@ -15,7 +15,7 @@ from pytest_swarm.release.skew.replay.bindings import MARKER
 from pytest_swarm.release.skew.replay.messages import Response
 from pytest_swarm.release.skew.replay.operations import failed_calls
 from pytest_swarm.release.skew.replay.statuses import ResponseStatus, is_login
-from pytest_swarm.release.skew.replay.steps import ASSET_TYPE, Step, has_credentials
+from pytest_swarm.release.skew.replay.steps import ASSET_TYPE, ReplayStep, has_credentials
 from swarm_loadgen import patterns
 from swarm_loadgen.content import Body
 from swarm_loadgen.masking import Mask
@@ -103,7 +103,7 @@ def judge(
     return Judgement(Outcome.CHANGED, str(found)) if is_reported else Judgement(Outcome.PASSED)
 
 
-def without_reference(step: Step, response: Response, failed: Judgement, *, has_own_session: bool) -> Judgement:
+def without_reference(step: ReplayStep, response: Response, failed: Judgement, *, has_own_session: bool) -> Judgement:
     """Judge a rejection that no other version can confirm. It is skipped if time or earlier requests may explain it."""
     status, body = response.status, response.body
     if status in _NOT_UNDERSTOOD:

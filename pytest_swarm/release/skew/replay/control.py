@@ -12,7 +12,7 @@ from pytest_swarm.release.skew.replay.client_values import is_reference, made_up
 from pytest_swarm.release.skew.replay.comparison import Judgement, record_of
 from pytest_swarm.release.skew.replay.fields import Field
 from pytest_swarm.release.skew.replay.replayer import Attempt, Replayer, Routing, Send, Strategy
-from pytest_swarm.release.skew.replay.steps import Step
+from pytest_swarm.release.skew.replay.steps import ReplayStep
 from pytest_swarm.release.skew.replay.values import Ownership, values_of
 
 MAX_STEP_SECONDS = 10.0
@@ -21,17 +21,17 @@ _MAX_ROUNDS = 3
 
 
 @dataclasses.dataclass(frozen=True)
-class Control:
+class ReplayControl:
     attempts: list[Attempt]
     """The last replay of the steps that repeat."""
-    excluded: dict[Step, Judgement] = dataclasses.field(repr=False)
+    excluded: dict[ReplayStep, Judgement] = dataclasses.field(repr=False)
 
     @property
-    def steps(self) -> list[Step]:
+    def steps(self) -> list[ReplayStep]:
         return [each.step for each in self.attempts]
 
 
-def establish_control(replayer: Replayer, steps: Sequence[Step], old: Send, *, can_log_in: bool) -> Control:
+def establish_control(replayer: Replayer, steps: Sequence[ReplayStep], old: Send, *, can_log_in: bool) -> ReplayControl:
     """Choose the replayer's strategy, and drop steps until all that remain repeat."""
     seconds = {each: each.response.finished - each.response.started for each in steps}
     excluded = {
@@ -62,7 +62,7 @@ def establish_control(replayer: Replayer, steps: Sequence[Step], old: Send, *, c
             break
         attempts = replayer.replay([each.step for each in good], routing)
     replayer.stable = {each.step: stable[each.step] for each in good}
-    return Control(good, excluded)
+    return ReplayControl(good, excluded)
 
 
 def _renew(replayer: Replayer, attempts: list[Attempt], routing: Routing) -> list[Attempt]:
@@ -85,7 +85,9 @@ def _renew(replayer: Replayer, attempts: list[Attempt], routing: Routing) -> lis
     return attempts
 
 
-def _without_culprits(candidates: Mapping[Step, list[Field]], broken: Sequence[Attempt]) -> dict[Step, list[Field]]:
+def _without_culprits(
+    candidates: Mapping[ReplayStep, list[Field]], broken: Sequence[Attempt]
+) -> dict[ReplayStep, list[Field]]:
     """Drop the values that name rows which exist: those in the steps that were sent and no longer repeat."""
     keys = {key_of_name(field.value) for fields in candidates.values() for field in fields}
     culprits: set[str] = set()
@@ -118,7 +120,7 @@ def _why_excluded(attempt: Attempt) -> Judgement:
 
 def _with_unique_values(strategy: Strategy, attempts: Sequence[Attempt]) -> Strategy:
     """A rejected write may repeat a name that must be unique."""
-    unique: dict[Step, Sequence[str]] = {}
+    unique: dict[ReplayStep, Sequence[str]] = {}
     claimed: set[str] = set()
     for attempt in attempts:
         is_rejected = attempt.response.status and not attempt.is_good and not attempt.judgement.is_signed_out

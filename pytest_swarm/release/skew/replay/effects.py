@@ -11,7 +11,7 @@ from pytest_swarm.release.skew.replay.addresses import place_of
 from pytest_swarm.release.skew.replay.comparison import Judgement
 from pytest_swarm.release.skew.replay.issued import issued_by
 from pytest_swarm.release.skew.replay.messages import Request, Response
-from pytest_swarm.release.skew.replay.steps import Step
+from pytest_swarm.release.skew.replay.steps import ReplayStep
 from pytest_swarm.release.skew.replay.values import ID_NAME, members_of
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.server_text import safe_location, safe_name
@@ -23,7 +23,7 @@ _EMPTY_FORM = re.compile(r"\b(?:create|new|add|register|sign-?up)\b")
 
 
 def judge_redirect(
-    step: Step, request: Request, response: Response, pages: Sequence[str], mask: Mask, *, is_control: bool
+    step: ReplayStep, request: Request, response: Response, pages: Sequence[str], mask: Mask, *, is_control: bool
 ) -> Judgement | None:
     """Judge a write that now redirects to its form, as Laravel rejects one. `pages` are those read before it."""
     now, before = response.redirect, step.response.redirect
@@ -43,7 +43,9 @@ def judge_redirect(
     return Judgement(Outcome.SKIPPED, detail, is_unproven=True, has_no_effect=True)
 
 
-def judge_effect(step: Step, request: Request, response: Response, mask: Mask, *, is_control: bool) -> Judgement | None:
+def judge_effect(
+    step: ReplayStep, request: Request, response: Response, mask: Mask, *, is_control: bool
+) -> Judgement | None:
     """Judge a write whose response lacks the signs of what it stored in the recording."""
     lost = _lost_sign(step, request, response, mask)
     # Another version may return 200 for what it has created.
@@ -52,7 +54,7 @@ def judge_effect(step: Step, request: Request, response: Response, mask: Mask, *
     return Judgement(Outcome.SKIPPED, f"{lost}, so it may store nothing", has_no_effect=True) if lost else None
 
 
-def _lost_sign(step: Step, request: Request, response: Response, mask: Mask) -> str:
+def _lost_sign(step: ReplayStep, request: Request, response: Response, mask: Mask) -> str:
     recorded, members = members_of(step.response), members_of(response)
     for path, values in recorded.items():
         if len(path) <= 2 and _RESULT.fullmatch(path[-1]) and all(values) and members.get(path) == [False]:

@@ -7,10 +7,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from pytest_swarm.analysis.audits.combinations import Combination, Outcome, worst
 from pytest_swarm.analysis.audits.replay import ExcludedRoute, Notice, ReplayCode, RouteResult
 from pytest_swarm.release.skew.replay.comparison import asks_for_login, record_of
-from pytest_swarm.release.skew.replay.control import Control
+from pytest_swarm.release.skew.replay.control import ReplayControl
 from pytest_swarm.release.skew.replay.replayer import Attempt, Send
 from pytest_swarm.release.skew.replay.statuses import is_login
-from pytest_swarm.release.skew.replay.steps import Step, secrets_of
+from pytest_swarm.release.skew.replay.steps import ReplayStep, secrets_of
 from swarm_loadgen.masking import Mask, request_values
 
 Name = tuple[str, str]
@@ -21,7 +21,7 @@ def notice(code: ReplayCode, **params: str | int) -> Notice:
 
 
 class Matrix:
-    def __init__(self, control: Control, mask: Mask, *, is_disposable: bool = False) -> None:
+    def __init__(self, control: ReplayControl, mask: Mask, *, is_disposable: bool = False) -> None:
         """What is typed into a real site may be personal data. In a disposable stack, only secrets are masked."""
         self._is_disposable = is_disposable
         self._control = control
@@ -100,10 +100,10 @@ class Matrix:
         return self._mask(self.masked(text))
 
 
-def control_problem(control: Control, mask: Mask) -> Notice | None:
+def control_problem(control: ReplayControl, mask: Mask) -> Notice | None:
     """Return why the steps that repeat cannot test a release."""
 
-    def names(steps: Sequence[Step]) -> set[Name]:
+    def names(steps: Sequence[ReplayStep]) -> set[Name]:
         return {each.name for each in steps}
 
     records = {each: record_of(each.response, mask) for each in control.steps}

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from urllib.parse import urlencode, urljoin, urlsplit
 
 from pytest_swarm.release.skew.replay.messages import Request, Response
-from pytest_swarm.release.skew.replay.steps import Step
+from pytest_swarm.release.skew.replay.steps import ReplayStep
 from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.markup import tags_of
 
@@ -22,18 +22,18 @@ _NAME = re.compile(r'[^"\r\n]+')
 class Forms:
     """Knows the page on which the recording saw the form of each write."""
 
-    def __init__(self, steps: Sequence[Step]) -> None:
-        self._pages: dict[Step, tuple[Step, Fields]] = {}
-        latest: dict[str, tuple[Step, Fields]] = {}
+    def __init__(self, steps: Sequence[ReplayStep]) -> None:
+        self._pages: dict[ReplayStep, tuple[ReplayStep, Fields]] = {}
+        latest: dict[str, tuple[ReplayStep, Fields]] = {}
         for step in steps if any(each.is_write for each in steps) else ():
             if step.is_write and (page := latest.get(path_without_ids(step.request.path))):
                 self._pages[step] = page
             latest |= {action: (step, fields) for action, fields in _forms(step.request, step.response).items()}
 
-    def page_of(self, write: Step) -> Step | None:
+    def page_of(self, write: ReplayStep) -> ReplayStep | None:
         return self._pages[write][0] if write in self._pages else None
 
-    def gained(self, write: Step, request: Request, page: Response) -> Fields:
+    def gained(self, write: ReplayStep, request: Request, page: Response) -> Fields:
         """Return the new fields of a write's form in the page that `request` has now returned."""
         fields = _forms(request, page).get(path_without_ids(write.request.path), {})
         return {name: value for name, value in fields.items() if value and name not in self._pages[write][1]}

@@ -43,7 +43,7 @@ def serving(
     choose: Choose, public: str, headers: Headers = (), observe: Observe = lambda *_: None, screen: Screen | None = None
 ) -> Iterator[str]:
     """Run the proxy, and yield its base URL. The application sees the origin `public`."""
-    with _Server(("127.0.0.1", 0), _Handler) as server:
+    with _Server(("127.0.0.1", 0), _ProxyHandler) as server:
         server.origins = Origins(f"http://127.0.0.1:{server.server_address[1]}", public, headers)
         server.choose, server.observe, server.screen, server.connections = choose, observe, screen, set()
         threading.Thread(target=server.serve_forever, args=(_POLL_SECONDS,), name="replay-proxy", daemon=True).start()
@@ -76,7 +76,7 @@ class _Server(socketserver.ThreadingTCPServer):
     connections: set[socket.socket]
 
 
-class _Handler(socketserver.StreamRequestHandler):
+class _ProxyHandler(socketserver.StreamRequestHandler):
     timeout = _IDLE_SECONDS
     disable_nagle_algorithm = True
     server: _Server

@@ -18,7 +18,7 @@ from pytest_swarm.release.skew.replay.explorer import Scope
 from pytest_swarm.release.skew.replay.messages import Request, Response
 from pytest_swarm.release.skew.replay.selectors import route_query
 from pytest_swarm.release.skew.replay.statuses import is_login
-from pytest_swarm.release.skew.replay.steps import Step
+from pytest_swarm.release.skew.replay.steps import ReplayStep
 from swarm_loadgen.markup import tags_of
 
 _MAX_HOPS = 3
@@ -33,13 +33,13 @@ Fetch = Callable[[Request], tuple[Response, Judgement]]
 class Pages:
     """The pages of a recording. `origin` is the one that the application expects."""
 
-    def __init__(self, steps: Sequence[Step], origin: str, scope: Scope) -> None:
+    def __init__(self, steps: Sequence[ReplayStep], origin: str, scope: Scope) -> None:
         self._steps, self._origin, self._scope = steps, origin, scope
         self._moved: dict[str, str] = {}
         """The first page that moved to each new place. A second one has not moved, but is gone."""
 
     def follow(
-        self, step: Step, request: Request, response: Response, fetch: Fetch, *, status_only: bool
+        self, step: ReplayStep, request: Request, response: Response, fetch: Fetch, *, status_only: bool
     ) -> tuple[Outcome, str]:
         """Return the outcome of a read that redirects elsewhere, and a remark. Raises ValueError for an invalid URL."""
         is_alias, is_permanent = bool(redirect_of(step.response)), True  # an alias, such as /latest, may lead anywhere
@@ -65,7 +65,7 @@ class Pages:
                 return Outcome.FAILED, ", which is not the same page"
         return Outcome.FAILED, ", which keeps redirecting"
 
-    def source_of(self, step: Step) -> Source | None:
+    def source_of(self, step: ReplayStep) -> Source | None:
         """Return the response in which the recorded client found the step's address."""
         return self._sources.get(step)
 
@@ -77,13 +77,13 @@ class Pages:
         target = found[label][0]
         return target if self._scope.allows(target) and not is_destructive(Request("GET", target)) else ""
 
-    def before(self, step: Step) -> list[str]:
+    def before(self, step: ReplayStep) -> list[str]:
         """Return the places of the pages that the recording read before a step, in their order."""
         earlier = itertools.takewhile(lambda each: each is not step, self._steps)
         return [place_of(each.request.target) for each in earlier if _is_page(each)]
 
     @functools.cached_property
-    def _sources(self) -> dict[Step, Source]:
+    def _sources(self) -> dict[ReplayStep, Source]:
         return sources_of(self._steps, self._origin)
 
     def _target(self, request: Request, response: Response) -> str:
@@ -103,7 +103,7 @@ class Pages:
         return {_place(each.request.target): _words_of(each.response) for each in self._steps if _is_page(each)}
 
 
-def _is_page(step: Step) -> bool:
+def _is_page(step: ReplayStep) -> bool:
     return step.request.method == "GET" and step.response.status == HTTPStatus.OK
 
 

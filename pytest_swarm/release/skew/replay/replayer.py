@@ -30,7 +30,7 @@ from pytest_swarm.release.skew.replay.messages import Request, Response
 from pytest_swarm.release.skew.replay.new_fields import Forms, with_fields
 from pytest_swarm.release.skew.replay.redirects import Pages
 from pytest_swarm.release.skew.replay.statuses import UNKNOWN_ADDRESS
-from pytest_swarm.release.skew.replay.steps import Step
+from pytest_swarm.release.skew.replay.steps import ReplayStep
 from pytest_swarm.release.skew.replay.values import Ownership, Values, compare, values_of
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.record import ClientRecord
@@ -56,7 +56,7 @@ class Routing:
     alternates: bool = False
     """Whether the two take turns instead, beginning with `writes`."""
 
-    def choose(self, step: Step, position: int) -> Send:
+    def choose(self, step: ReplayStep, position: int) -> Send:
         is_first = position % 2 == 0 if self.alternates else step.is_write
         return self.writes if is_first else self.reads
 
@@ -67,15 +67,15 @@ class Strategy:
 
     keeps_session: bool = False
     """Whether the recorded cookies and tokens are sent, instead of those that the replay's own login receives."""
-    unique: Mapping[Step, Sequence[str]] = dataclasses.field(default_factory=dict, repr=False)
+    unique: Mapping[ReplayStep, Sequence[str]] = dataclasses.field(default_factory=dict, repr=False)
     """The values that a step must not send twice, such as the name of a user that it creates."""
-    needs_session: frozenset[Step] = dataclasses.field(default=frozenset(), repr=False)
+    needs_session: frozenset[ReplayStep] = dataclasses.field(default=frozenset(), repr=False)
     """The steps that did not repeat without the recorded session."""
 
 
 @dataclasses.dataclass(frozen=True, repr=False)
 class Attempt:
-    step: Step
+    step: ReplayStep
     request: Request
     response: Response
     judgement: Judgement
@@ -97,18 +97,18 @@ class Replayer:
     """`expected` has the responses of each step on the old version, beginning with the recorded one."""
 
     def __init__(
-        self, steps: Sequence[Step], mask: Mask, origin: str = "http://localhost", scope: Scope = Scope()
+        self, steps: Sequence[ReplayStep], mask: Mask, origin: str = "http://localhost", scope: Scope = Scope()
     ) -> None:
         self.mask = mask
         self._pages = Pages(steps, origin, scope)
         self._forms = Forms(steps)
         self.strategy = Strategy()
         self.status_only = False
-        self.expected: dict[Step, list[ClientRecord]] = {each: [record_of(each.response, mask)] for each in steps}
-        self.stable: Mapping[Step, Values] = {}
+        self.expected: dict[ReplayStep, list[ClientRecord]] = {each: [record_of(each.response, mask)] for each in steps}
+        self.stable: Mapping[ReplayStep, Values] = {}
         """The values that never changed in the control; empty until that has ended."""
 
-    def replay(self, steps: Sequence[Step], routing: Routing) -> list[Attempt]:
+    def replay(self, steps: Sequence[ReplayStep], routing: Routing) -> list[Attempt]:
         """Send these steps of the recording, in their recorded order."""
         attempts = self._in_live_session(steps, routing)
         # A value may be random, or depend on timing. It is wrong only if it recurs in new rows.
@@ -117,13 +117,13 @@ class Replayer:
             wrong = wrong and wrong & self._wrong_values(self._in_live_session(steps, routing))
         return [_failed(each) if each.step in wrong else each for each in attempts]
 
-    def _wrong_values(self, attempts: Sequence[Attempt]) -> set[Step]:
+    def _wrong_values(self, attempts: Sequence[Attempt]) -> set[ReplayStep]:
         """Return the steps with a wrong value, up to the first missing write, which may explain any later one."""
         good = {each.step: each.judgement for each in attempts if each.is_good}
         complete = itertools.takewhile(lambda each: each in good or not each.is_write, self.stable)
         return {each for each in complete if each in good and good[each].is_wrong_value}
 
-    def _in_live_session(self, steps: Sequence[Step], routing: Routing) -> list[Attempt]:
+    def _in_live_session(self, steps: Sequence[ReplayStep], routing: Routing) -> list[Attempt]:
         attempts = self._pass(steps, routing, keeps_session=self.strategy.keeps_session)
         if not (self.stable and self.strategy.keeps_session):
             return attempts
@@ -141,8 +141,8 @@ class Replayer:
             for each in attempts
         ]
 
-    def _pass(self, steps: Sequence[Step], routing: Routing, *, keeps_session: bool = False) -> list[Attempt]:
-        bindings, attempts, deadline = Bindings(), dict[Step, Attempt](), time.monotonic() + MAX_PASS_SECONDS
+    def _pass(self, steps: Sequence[ReplayStep], routing: Routing, *, keeps_session: bool = False) -> list[Attempt]:
+        bindings, attempts, deadline = Bindings(), dict[ReplayStep, Attempt](), time.monotonic() + MAX_PASS_SECONDS
         wanted, is_logged_in, tokens = set(steps), False, set[Key]()
         for step in self.expected:
             if step not in wanted:
@@ -170,7 +170,7 @@ class Replayer:
                 tokens.update(key_of(each) for each in step.issued if not each.resource)
         return list(attempts.values())
 
-    def judged(self, step: Step, request: Request, send: Send) -> Attempt:
+    def judged(self, step: ReplayStep, request: Request, send: Send) -> Attempt:
         expected = self.expected[step]
 
         def fetch(request: Request) -> tuple[Response, Judgement]:
@@ -195,7 +195,9 @@ class Replayer:
             judgement = found or judgement
         return Attempt(step, request, response, judgement, send)
 
-    def _at_new_address(self, attempt: Attempt, earlier: Mapping[Step, Attempt], routing: Routing) -> Attempt | None:
+    def _at_new_address(
+        self, attempt: Attempt, earlier: Mapping[ReplayStep, Attempt], routing: Routing
+    ) -> Attempt | None:
         """Return the failure of a page at the address that one version now gives it, when the other is sent there."""
         step = attempt.step
         if routing.writes == routing.reads or not attempt.is_good or attempt.request.method != "GET":
@@ -215,7 +217,7 @@ class Replayer:
         return None
 
     def _confirmed(
-        self, step: Step, bindings: Bindings, send: Send, routing: Routing, *, has_own_session: bool
+        self, step: ReplayStep, bindings: Bindings, send: Send, routing: Routing, *, has_own_session: bool
     ) -> Attempt:
         """Send a step. A failure counts only if it recurs, and a rejection only if the other version accepts the step.
 
@@ -239,7 +241,7 @@ class Replayer:
         second = self._attempt(step, bindings, send)
         return second if second.is_good else first
 
-    def _attempt(self, step: Step, bindings: Bindings, send: Send) -> Attempt:
+    def _attempt(self, step: ReplayStep, bindings: Bindings, send: Send) -> Attempt:
         for key in self._names_of(step):
             bindings.renew(key, fresh(key[1]))
         for value in step.idempotency_keys:
@@ -275,7 +277,7 @@ class Replayer:
             ids = [] if uses_recorded_row else map(key_of, step.created)
             bindings.lose([*ids, *self._names_of(step)])
 
-    def _names_of(self, step: Step) -> list[Key]:
+    def _names_of(self, step: ReplayStep) -> list[Key]:
         """Return what a step makes up anew whenever it is sent."""
         return [*((ANYWHERE, each) for each in step.markers), *map(key_of_name, self.strategy.unique.get(step, ()))]
 
@@ -303,5 +305,5 @@ def _failed(attempt: Attempt) -> Attempt:
     return dataclasses.replace(attempt, judgement=attempt.judgement.adding(Outcome.FAILED, ""))
 
 
-def _skipped(step: Step, reason: str) -> Attempt:
+def _skipped(step: ReplayStep, reason: str) -> Attempt:
     return Attempt(step, step.request, Response(0), Judgement(Outcome.SKIPPED, reason))

@@ -46,7 +46,7 @@ Exchange = tuple[Request, Response]
 
 
 @dataclasses.dataclass(frozen=True, eq=False, repr=False)
-class Step:
+class ReplayStep:
     """One recorded request. `route` is its path and selectors as reports show them, without ids and secrets."""
 
     request: Request
@@ -126,7 +126,7 @@ def mask_of(known: Iterable[str], requests: Iterable[Request]) -> Mask:
     return Mask.of([*known, *(secret for request in requests for secret in secrets_of(request))])
 
 
-def steps_of(exchanges: Sequence[Exchange]) -> tuple[list[Step], int]:
+def steps_of(exchanges: Sequence[Exchange]) -> tuple[list[ReplayStep], int]:
     """Return the steps to replay, and the number of routes beyond MAX_ROUTES."""
     steps = list(_all_steps(exchanges))
     routes = list(dict.fromkeys(each.name for each in steps))
@@ -136,7 +136,7 @@ def steps_of(exchanges: Sequence[Exchange]) -> tuple[list[Step], int]:
     return _with_dependencies(steps, _first_of_each(steps, len(allowed))), len(routes) - len(allowed)
 
 
-def around_writes(steps: Sequence[Step]) -> list[Step]:
+def around_writes(steps: Sequence[ReplayStep]) -> list[ReplayStep]:
     """Return the writes, the step after each, the reads of what they created, and all that these depend on."""
     created, named, kept, names = Bindings(), Bindings(), set(), made_up(steps)
     for previous, step in zip([None, *steps], steps, strict=False):
@@ -152,7 +152,7 @@ def around_writes(steps: Sequence[Step]) -> list[Step]:
     return _with_dependencies(steps, kept)
 
 
-def _all_steps(exchanges: Sequence[Exchange]) -> Iterator[Step]:
+def _all_steps(exchanges: Sequence[Exchange]) -> Iterator[ReplayStep]:
     secrets = secrets_of(*(request for request, _ in exchanges))
     # A path is no secret, although headers and cookies repeat it.
     mask = Mask.of([secret for secret in secrets if len(secret) >= _MIN_SECRET_LENGTH and not secret.startswith("/")])
@@ -171,7 +171,7 @@ def _all_steps(exchanges: Sequence[Exchange]) -> Iterator[Step]:
         shown = printable(route_of(request, mask))[:_MAX_ROUTE_LENGTH]
         numbers = namesakes.setdefault(shown, {})
         number = numbers.setdefault(f"{route_of(request, Mask())} {request.operation}", len(numbers) + 1)
-        yield Step(request, response, shown if number == 1 else f"{shown} ({number})", new, public, tuple(keys))
+        yield ReplayStep(request, response, shown if number == 1 else f"{shown} ({number})", new, public, tuple(keys))
 
 
 def route_of(request: Request, mask: Mask) -> str:
@@ -180,7 +180,7 @@ def route_of(request: Request, mask: Mask) -> str:
     return f"{route} {_HASH.sub('*', mask(route_operation(request)))}".strip()
 
 
-def _first_of_each(steps: Sequence[Step], routes: int) -> set[Step]:
+def _first_of_each(steps: Sequence[ReplayStep], routes: int) -> set[ReplayStep]:
     """Keep as many repetitions of each route and status as fit the limit; at least one.
 
     Those with other fields come first: they may be operations that are not recognised as routes.
@@ -196,7 +196,7 @@ def _first_of_each(steps: Sequence[Step], routes: int) -> set[Step]:
     return set(sorted(steps, key=ranks.__getitem__)[:limit])
 
 
-def _with_dependencies(steps: Sequence[Step], kept: set[Step]) -> list[Step]:
+def _with_dependencies(steps: Sequence[ReplayStep], kept: set[ReplayStep]) -> list[ReplayStep]:
     """Add the steps that issued the tokens and ids that the kept ones use."""
     issuers: dict[Key, list[int]] = {}
     everything = Bindings()

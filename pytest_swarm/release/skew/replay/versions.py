@@ -21,7 +21,7 @@ _POLL_SECONDS = 0.1
 
 
 @dataclasses.dataclass(frozen=True)
-class LogLine:
+class ServiceLine:
     time: float
     text: str
     redact: Callable[[str], str] = dataclasses.field(repr=False)

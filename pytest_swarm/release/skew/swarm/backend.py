@@ -19,7 +19,7 @@ from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.release.skew.core.backend import UNNAMED, Copy, CopyFailed
 from pytest_swarm.release.skew.core.plan import Layout
 from pytest_swarm.release.skew.replay.suite import Suite, SuiteRun, run_suite
-from pytest_swarm.release.skew.replay.versions import LogLine, Version, public_origin, upstream_at
+from pytest_swarm.release.skew.replay.versions import ServiceLine, Version, public_origin, upstream_at
 from pytest_swarm.release.skew.swarm.copies import RequestPath, SwarmCopy, find_request_path
 from pytest_swarm.release.skew.swarm.worker_copies import new_workers
 from pytest_swarm.release.stack.release_change import ReleaseSteps
@@ -99,7 +99,7 @@ class SwarmBackend:
         self._steps.rollback()
         self._is_updated = False
 
-    def logs(self, since: float) -> Sequence[LogLine]:
+    def logs(self, since: float) -> Sequence[ServiceLine]:
         """A log that cannot be read is left out. Of an existing swarm, only the release's services are read."""
         release = self._release
         changed = {*release.changes, *release.added}
@@ -124,12 +124,12 @@ class SwarmBackend:
     def watching_migration(self) -> contextlib.AbstractContextManager[None]:
         return self._steps.watching_migration()
 
-    def _read_log(self, since: float, service_id: str, name: str, is_new: bool | None) -> list[LogLine]:
+    def _read_log(self, since: float, service_id: str, name: str, is_new: bool | None) -> list[ServiceLine]:
         swarm = self._release.swarm
         with contextlib.suppress(*api_errors()):
             redact = OutputFilter(swarm.api.inspect_service(service_id)["Spec"], swarm.confidential)
             log = read_lines(swarm.api, f"services/{service_id}", _MAX_LOG_LINES, _LOG_READ_SECONDS, since)
-            return [LogLine(*each, redact, name, is_new) for each in log if each.time >= since]
+            return [ServiceLine(*each, redact, name, is_new) for each in log if each.time >= since]
         return []
 
     def _find_path(self) -> RequestPath | str:

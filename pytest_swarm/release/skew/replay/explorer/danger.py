@@ -6,7 +6,7 @@ import re
 from urllib.parse import urlsplit
 
 from pytest_swarm.release.skew.replay.destructive import DESTRUCTIVE, is_destructive, operation_of, phrases, words
-from pytest_swarm.release.skew.replay.explorer.model import Control, Link
+from pytest_swarm.release.skew.replay.explorer.model import PageControl, PageLink
 from pytest_swarm.release.skew.replay.explorer.routes import target_of
 from pytest_swarm.release.skew.replay.messages import Request
 
@@ -29,12 +29,12 @@ def is_dangerous_request(request: Request) -> bool:
     return is_destructive(request) or (request.is_write and bool(_ACCESS.search(operation_of(request))))
 
 
-def is_dangerous_link(link: Link) -> bool:
+def is_dangerous_link(link: PageLink) -> bool:
     has_warning = DESTRUCTIVE.search(words(link.label, link.hints)) or _WARNING_STYLE.search(words(link.hints))
     return bool(has_warning or _SETS_LANGUAGE.search(link.url)) or is_destructive(Request("GET", target_of(link.url)))
 
 
-def is_dangerous_control(control: Control, page_url: str) -> bool:
+def is_dangerous_control(control: PageControl, page_url: str) -> bool:
     if is_dangerous_text(control.label, control.hints, control.heading) or _WARNING_STYLE.search(words(control.hints)):
         return True
     if control.target and is_dangerous_request(Request(control.method or "POST", target_of(control.target))):
@@ -50,7 +50,7 @@ def route_words(url: str) -> str:
     return words(parts.path, parts.fragment.partition("?")[0])
 
 
-def _asks_for_own_password(control: Control, page: str) -> bool:
+def _asks_for_own_password(control: PageControl, page: str) -> bool:
     """A form with a password is safe only if it creates something, such as another user."""
     passwords = [words(field.name, field.hints) for field in control.fields if field.type == "password"]
     if not passwords:

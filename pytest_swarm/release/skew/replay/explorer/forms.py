@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 
 from pytest_swarm.release.skew.replay.destructive import phrases, words
-from pytest_swarm.release.skew.replay.explorer.model import Control, Link
+from pytest_swarm.release.skew.replay.explorer.model import PageControl, PageLink
 from pytest_swarm.release.skew.replay.explorer.routes import parent_of, route_of
 
 _CREATES = phrases("add|new|create|upload|compose|write|invite")
@@ -25,7 +25,7 @@ QUOTAS = {Lead.SUBMITS: 12, Lead.REVEALS: 2, Lead.CREATES: 12, Lead.EDITS: 3}
 """How many steps of one family are preferred. Further ones are probably the same form for other articles."""
 
 
-def lead_of_link(link: Link) -> Lead | None:
+def lead_of_link(link: PageLink) -> Lead | None:
     """A link to a form says so at the start of its label, or at the end of its address."""
     last = words(route_of(link.url).replace("{id}", "")).removesuffix(" php").removesuffix(" html").rpartition(" ")[2]
     for verbs, lead in ((_CREATES, Lead.CREATES), (_EDITS, Lead.EDITS)):
@@ -34,10 +34,10 @@ def lead_of_link(link: Link) -> Lead | None:
     return None
 
 
-def lead_of_control(control: Control, page_url: str) -> Lead | None:
+def lead_of_control(control: PageControl, page_url: str) -> Lead | None:
     if control.method:
         return Lead.SUBMITS if control.method == "POST" and control.fields else None
-    if lead_of_link(Link(page_url)) is not None:
+    if lead_of_link(PageLink(page_url)) is not None:
         return None  # on a form's own page, "Add" only adds a row to the form
     label = words(control.label)
     return Lead.REVEALS if _CREATES.match(label) or _EDITS.match(label) else None

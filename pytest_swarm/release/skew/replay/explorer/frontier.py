@@ -24,7 +24,7 @@ from pytest_swarm.release.skew.replay.explorer.forms import (
     lead_of_link,
     resource_of,
 )
-from pytest_swarm.release.skew.replay.explorer.model import Control, Link, Scope, Skip, Survey
+from pytest_swarm.release.skew.replay.explorer.model import PageControl, PageLink, Scope, Skip, Survey
 from pytest_swarm.release.skew.replay.explorer.routes import (
     is_plain,
     page_address,
@@ -52,15 +52,15 @@ _DISMISSES = phrases("close|cancel|dismiss|back|clipboard|theme")
 
 
 @dataclass(frozen=True)
-class Step:
+class WalkStep:
     """Open a page, then click the controls in order."""
 
     url: str
-    clicks: tuple[Control, ...] = ()
+    clicks: tuple[PageControl, ...] = ()
     only_required: bool = False
 
 
-def identity(control: Control) -> tuple[str, ...]:
+def identity(control: PageControl) -> tuple[str, ...]:
     """What recognizes a control after a reload, and in the other rows of a list."""
     target = route_of(control.target) if control.target else ""
     if control.method:
@@ -68,7 +68,7 @@ def identity(control: Control) -> tuple[str, ...]:
     return "", target, without_ids(control.label), without_ids(control.shape), without_ids(control.heading)
 
 
-def refusal(link: Link, scope: Scope) -> Skip | None:
+def refusal(link: PageLink, scope: Scope) -> Skip | None:
     """Return why the explorer must not follow a link."""
     target = target_of(link.url)
     if scope.excludes(target):
@@ -87,9 +87,9 @@ class Frontier:
         self._base_url = base_url
         self._scope = scope
         self.skipped: dict[object, Skip] = {}
-        self._pages: list[tuple[_Rank, Step]] = []
-        self._actions: list[tuple[_Rank, Step]] = []
-        self._leads: list[tuple[Lead, int, int, Step]] = []
+        self._pages: list[tuple[_Rank, WalkStep]] = []
+        self._actions: list[tuple[_Rank, WalkStep]] = []
+        self._leads: list[tuple[Lead, int, int, WalkStep]] = []
         """The steps towards a form, each with the rank that it gets if it is no longer preferred."""
         self._families: Counter[tuple[Lead, str]] = Counter()
         self._written: set[str] = set()
@@ -115,7 +115,7 @@ class Frontier:
     def is_empty(self) -> bool:
         return not self._pages and not self._actions and not self._leads
 
-    def add(self, link: Link, *, is_start: bool = False) -> bool:
+    def add(self, link: PageLink, *, is_start: bool = False) -> bool:
         """Queue a link if it is worth opening, and return whether its route is new."""
         url = page_address(link.url, self._base_url)
         if url is None or url in self._urls:
@@ -138,10 +138,10 @@ class Frontier:
         examples[query] += 1
         self._examples[route] = examples
         self._urls.add(url)
-        self._push(rank, Step(url), lead_of_link(link) if is_new and self._scope.allow_writes else None)
+        self._push(rank, WalkStep(url), lead_of_link(link) if is_new and self._scope.allow_writes else None)
         return is_new
 
-    def see(self, survey: Survey, step: Step, before: Survey | None = None) -> bool:
+    def see(self, survey: Survey, step: WalkStep, before: Survey | None = None) -> bool:
         """Queue what a page offers after a step, and return whether any of it is new.
 
         `before` is the page before the step's last click, if that click did not load another page.
@@ -155,7 +155,7 @@ class Frontier:
             self._urls.add(url)
             self._examples.setdefault(route, Counter({query_names(url): 1}))
             self._opened[route] = (self._opened.get(route, (url,))[0], self._writes)
-            step, before = Step(url), Survey()
+            step, before = WalkStep(url), Survey()
         if len(step.clicks) >= MAX_CLICKS:
             return is_new
         present = {identity(control) for control in before.controls}
@@ -169,11 +169,11 @@ class Frontier:
                 is_new |= not self._tries[name]
                 rank = self._rank(control, bool(step.clicks))
                 lead = lead_of_control(control, url) if rank and not self._tries[name] else None
-                self._push(rank, Step(step.url, (*step.clicks, control)), lead)
+                self._push(rank, WalkStep(step.url, (*step.clicks, control)), lead)
                 self._tries[name] += 1
         return is_new
 
-    def finish(self, step: Step, seconds: float, requests: list[str], *, saw_new: bool) -> None:
+    def finish(self, step: WalkStep, seconds: float, requests: list[str], *, saw_new: bool) -> None:
         """Account for a step. `requests` has the method and route of each request that it caused."""
         is_fruitful = saw_new or not self._requested.issuperset(requests)
         self._requested.update(requests)
@@ -184,7 +184,7 @@ class Frontier:
         for kind in _kinds(step):
             self._fruitless[kind] = 0 if is_fruitful else self._fruitless[kind] + 1
 
-    def wrote(self, step: Step, start: str) -> None:
+    def wrote(self, step: WalkStep, start: str) -> None:
         """Note an accepted write, and open the lists again that are most likely to show what it created."""
         self._writes += 1
         self._written.add(resource_of(_destination(step)))
@@ -194,20 +194,20 @@ class Frontier:
         for url in (*(self._opened[each][0] for each in parents if each in self._opened), start):
             if url not in queued:
                 queued.add(url)
-                self._push(1, Step(url))
+                self._push(1, WalkStep(url))
 
-    def retry(self, step: Step) -> None:
+    def retry(self, step: WalkStep) -> None:
         """Submit a rejected form once more, without its optional fields."""
         if not step.only_required:
-            self._push(0, Step(step.url, step.clicks, only_required=True))
+            self._push(0, WalkStep(step.url, step.clicks, only_required=True))
 
-    def fail(self, step: Step) -> None:
+    def fail(self, step: WalkStep) -> None:
         """Open a page that failed once more: all its links depend on it. A click may have had its effect."""
         if not step.clicks and step.url not in self._failed:
             self._failed.add(step.url)
             self._push(2, step)
 
-    def next(self) -> Step | None:
+    def next(self) -> WalkStep | None:
         while self._steps < MAX_STEPS:
             if self.is_empty and not self._sweep():
                 return None
@@ -217,7 +217,7 @@ class Frontier:
                 return step
         return None
 
-    def _next_lead(self) -> Step | None:
+    def _next_lead(self) -> WalkStep | None:
         """Return the most direct step towards a new write, unless an open dialog or a rejected form is waiting."""
         while self._leads and not (self._actions and self._actions[0][0][0] == 0):
             lead, _, rank, step = heapq.heappop(self._leads)
@@ -230,7 +230,7 @@ class Frontier:
             self._push(rank, step)
         return None
 
-    def _queue(self) -> list[tuple[_Rank, Step]]:
+    def _queue(self) -> list[tuple[_Rank, WalkStep]]:
         if not self._pages or not self._actions:
             return self._pages or self._actions
         page_rank, action_rank = self._pages[0][0][0], self._actions[0][0][0]
@@ -239,13 +239,13 @@ class Frontier:
         is_pages_turn = self._page_seconds * (1 + page_rank) <= self._action_seconds * (1 + action_rank)
         return self._pages if is_pages_turn else self._actions
 
-    def _push(self, rank: int, step: Step, lead: Lead | None = None) -> None:
+    def _push(self, rank: int, step: WalkStep, lead: Lead | None = None) -> None:
         if lead is None:
             heapq.heappush(self._actions if step.clicks else self._pages, ((rank, next(self._order)), step))
         else:
             heapq.heappush(self._leads, (lead, next(self._order), rank, step))
 
-    def _rank(self, control: Control, is_revealed: bool) -> int:
+    def _rank(self, control: PageControl, is_revealed: bool) -> int:
         """Rank 0 is a form in a dialog that has just opened. Buttons that every page has come last."""
         if control.method == "POST" or _CREATES.search(words(control.label)):
             return 0 if is_revealed and (control.fields or control.method) else 1
@@ -256,19 +256,19 @@ class Frontier:
             self._sweeps += 1
             for route, (url, writes) in self._opened.items():
                 if writes < self._writes and self._siblings[parent_of(route)] < 2 * SIBLINGS:
-                    self._push(1, Step(url))
+                    self._push(1, WalkStep(url))
         return not self.is_empty
 
 
-def _destination(step: Step) -> str:
+def _destination(step: WalkStep) -> str:
     return step.clicks[-1].target or step.url if step.clicks else step.url
 
 
-def _dismisses(control: Control) -> bool:
+def _dismisses(control: PageControl) -> bool:
     return not control.method and bool(_DISMISSES.search(words(control.label, control.hints)))
 
 
-def _kinds(step: Step) -> list[tuple[str, ...]]:
+def _kinds(step: WalkStep) -> list[tuple[str, ...]]:
     """A button is like the same button on other pages, and like its neighbors in a list. Every POST form is tried."""
     if not step.clicks or (control := step.clicks[-1]).method == "POST" or _CREATES.search(words(control.label)):
         return []

@@ -21,7 +21,7 @@ PHASE_HEADER = "swarm-rollout-phase"
 _MEDIA = ("image", "font", "audio", "video", "track", "manifest", "report")
 
 
-class Phase(enum.StrEnum):
+class WalkPhase(enum.StrEnum):
     """What the explorer is doing. The browser sends it with each request."""
 
     BROWSING = "browsing"
@@ -46,9 +46,11 @@ class Gate:
             return None
         if reason := self._refusal(request, phase):
             self.skipped[request.method, request.path] = reason
-            self.has_blocked_login |= phase == Phase.LOGGING_IN and (request.is_navigation or self._login_page is None)
+            self.has_blocked_login |= phase == WalkPhase.LOGGING_IN and (
+                request.is_navigation or self._login_page is None
+            )
             return None
-        kept = request.headers if phase == Phase.GUESSING else without(request.headers, [PHASE_HEADER])
+        kept = request.headers if phase == WalkPhase.GUESSING else without(request.headers, [PHASE_HEADER])
         return dataclasses.replace(request, headers=kept)
 
     def _refusal(self, request: Request, phase: str) -> Skip | None:
@@ -58,13 +60,13 @@ class Gate:
         is_script = request.method == "GET" and request.path.endswith((".js", ".mjs", ".css"))  # such as delete.js
         if is_destructive(request) and not is_script and (request.method, request.target) != ("GET", self._start):
             return Skip.DANGEROUS
-        if request.is_write and phase == Phase.LOGGING_IN and self._is_login(request):
+        if request.is_write and phase == WalkPhase.LOGGING_IN and self._is_login(request):
             return None
         if scope.allow_writes:
             return Skip.DANGEROUS if request.is_write and is_dangerous_request(request) else None
         # A login with GET would be repeated as a read.
         values = (each.value for each in fields_of(request) if not each.is_in_path)
-        has_password = phase == Phase.LOGGING_IN and self._login is not None and self._login.password in values
+        has_password = phase == WalkPhase.LOGGING_IN and self._login is not None and self._login.password in values
         if request.is_write or has_password or request.header("upgrade"):
             return Skip.WRITE
         is_allowed = not request.is_navigation or scope.allows(request.target) or self._leads_in(request, phase)
@@ -72,8 +74,8 @@ class Gate:
 
     def _leads_in(self, request: Request, phase: str) -> bool:
         """Whether a page is the start or one of its redirects, the login form, or where the login leads."""
-        is_start = phase == Phase.ENTERING and request.header("sec-fetch-site") == "none"  # no script caused it
-        is_landing = phase == Phase.LOGGING_IN and request.header("referer") == self._login_page
+        is_start = phase == WalkPhase.ENTERING and request.header("sec-fetch-site") == "none"  # no script caused it
+        is_landing = phase == WalkPhase.LOGGING_IN and request.header("referer") == self._login_page
         return is_start or is_landing or names_login(request.path)
 
     def _is_login(self, request: Request) -> bool:

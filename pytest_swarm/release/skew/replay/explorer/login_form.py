@@ -7,7 +7,7 @@ from urllib.parse import unquote_plus
 
 from pytest_swarm.release.skew.replay.destructive import DESTRUCTIVE, phrases, words
 from pytest_swarm.release.skew.replay.explorer.danger import route_words
-from pytest_swarm.release.skew.replay.explorer.model import Control, Field, Link, Login, Survey
+from pytest_swarm.release.skew.replay.explorer.model import FormField, Login, PageControl, PageLink, Survey
 
 COMMON_PATHS = (
     *("/login", "/accounts/login/", "/admin/", "/signin", "/users/sign_in", "/user/login", "/auth/login"),
@@ -26,13 +26,13 @@ MAX_REASON_LENGTH = 200
 ON_REAL_SITES = "without --allow-writes, the login must be one form and one POST; else pass --header 'Cookie: ...'"
 
 
-def password_form(survey: Survey) -> Control | None:
+def password_form(survey: Survey) -> PageControl | None:
     """Return the button that submits the login form. A password field alone does not make one."""
     forms = [each for each in survey.controls if len(_passwords(each)) == 1 and len(_texts(each)) <= 2]
     return _best([each for each in forms if "new password" not in words(_passwords(each)[0].hints)], survey)
 
 
-def user_form(survey: Survey) -> Control | None:
+def user_form(survey: Survey) -> PageControl | None:
     """Return the button of a two-step login's first step, which asks only for the user."""
     forms = [each for each in survey.controls if len(_texts(each)) == 1 and not _passwords(each)]
     return _best([each for each in forms if _is_user(_texts(each)[0])], survey)
@@ -42,18 +42,18 @@ def names_login(url: str) -> bool:
     return bool(_LOGIN.search(route_words(url)))
 
 
-def login_links(survey: Survey) -> list[Link]:
+def login_links(survey: Survey) -> list[PageLink]:
     """A link to a path such as /login works without its handler, and without its query, which says where to return."""
     links = []
     for link in survey.links:
         if link.is_anchor and names_login(link.url):
-            links.append(Link(link.url.partition("?")[0], link.label))
+            links.append(PageLink(link.url.partition("?")[0], link.label))
         elif link.is_anchor and _LOGIN.search(words(link.label)):
             links.append(link)
     return links
 
 
-def opener(survey: Survey) -> Control | None:
+def opener(survey: Survey) -> PageControl | None:
     """Return a button that may reveal the login form."""
     buttons = (each for each in survey.controls if not each.method)
     return next(
@@ -61,7 +61,7 @@ def opener(survey: Survey) -> Control | None:
     )
 
 
-def credentials(form: Control, login: Login) -> dict[int, str]:
+def credentials(form: PageControl, login: Login) -> dict[int, str]:
     users = sorted(_texts(form), key=lambda field: not _is_user(field))
     return {field.index: login.user for field in users[:1]} | {each.index: login.password for each in _passwords(form)}
 
@@ -87,12 +87,12 @@ def failure(before: Survey, after: Survey, status: int | None, login: Login) -> 
     return "the login form appeared again: check the user and the password"
 
 
-def is_same_form(form: Control, other: Control | None) -> bool:
+def is_same_form(form: PageControl, other: PageControl | None) -> bool:
     return other is not None and [each.name for each in _passwords(form)] == [each.name for each in _passwords(other)]
 
 
-def _best(forms: list[Control], survey: Survey) -> Control | None:
-    def evidence(form: Control) -> int:
+def _best(forms: list[PageControl], survey: Survey) -> PageControl | None:
+    def evidence(form: PageControl) -> int:
         """Return how clearly the form says that it logs in; 0 if it does not, or if it names another purpose."""
         label, target = words(form.label), route_words(form.target)
         if DESTRUCTIVE.search(words(label, target, form.heading)) or _OTHER_PURPOSE.search(label):
@@ -112,13 +112,13 @@ def _best(forms: list[Control], survey: Survey) -> Control | None:
     return max(filter(evidence, forms), key=evidence, default=None)
 
 
-def _is_user(field: Field) -> bool:
+def _is_user(field: FormField) -> bool:
     return field.type == "email" or bool(_USER.search(words(field.name, field.hints)))
 
 
-def _passwords(form: Control) -> list[Field]:
+def _passwords(form: PageControl) -> list[FormField]:
     return [field for field in form.fields if field.type == "password"]
 
 
-def _texts(form: Control) -> list[Field]:
+def _texts(form: PageControl) -> list[FormField]:
     return [field for field in form.fields if field.type in _TEXT_TYPES]

@@ -93,7 +93,7 @@ class Update(msgspec.Struct, frozen=True):
     """The last line has no counts, and may have an error."""
 
 
-class Field(msgspec.Struct, frozen=True):
+class FormField(msgspec.Struct, frozen=True):
     """An editable field of a form."""
 
     index: int = 0
@@ -112,7 +112,7 @@ class Field(msgspec.Struct, frozen=True):
     max_length: int = -1
 
 
-class Control(msgspec.Struct, frozen=True):
+class PageControl(msgspec.Struct, frozen=True):
     """Something visible to click, with the fields that belong to it."""
 
     index: int = 0
@@ -127,10 +127,10 @@ class Control(msgspec.Struct, frozen=True):
     """The method of the form that it submits; empty if it submits none."""
     heading: str = ""
     """The title of the dialog that it is in."""
-    fields: tuple[Field, ...] = ()
+    fields: tuple[FormField, ...] = ()
 
 
-class Link(msgspec.Struct, frozen=True):
+class PageLink(msgspec.Struct, frozen=True):
     url: str
     label: str = ""
     hints: str = ""
@@ -145,8 +145,8 @@ class Survey(msgspec.Struct, frozen=True):
     """What a page offers at one moment."""
 
     url: str = ""
-    links: tuple[Link, ...] = ()
-    controls: tuple[Control, ...] = ()
+    links: tuple[PageLink, ...] = ()
+    controls: tuple[PageControl, ...] = ()
     alerts: tuple[str, ...] = ()
     text: str = ""
     """The title and the first words."""

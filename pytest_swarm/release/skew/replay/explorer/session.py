@@ -10,8 +10,8 @@ from playwright.async_api import Error
 
 from pytest_swarm.release.skew.replay.explorer import login_form
 from pytest_swarm.release.skew.replay.explorer.frontier import identity, refusal
-from pytest_swarm.release.skew.replay.explorer.gate import Phase
-from pytest_swarm.release.skew.replay.explorer.model import Control, Job, Login, Survey
+from pytest_swarm.release.skew.replay.explorer.gate import WalkPhase
+from pytest_swarm.release.skew.replay.explorer.model import Job, Login, PageControl, Survey
 from pytest_swarm.release.skew.replay.explorer.routes import page_address, route_of
 from pytest_swarm.release.skew.replay.explorer.tab import Tab
 from swarm_loadgen.masking import Mask
@@ -23,12 +23,12 @@ OUTCOME_SECONDS = 2.0
 """How long a login form may stay after its submission, as while a script prepares the next page."""
 
 
-class Session:
+class LoginSession:
     """Without `allow_writes`, it guesses no path, presses no other button, and submits one form, once."""
 
     def __init__(self, tab: Tab, job: Job, login: Login) -> None:
         self._tab, self._base_url, self._scope, self._login = tab, job.base_url, job.scope, login
-        self._form: Control | None = None
+        self._form: PageControl | None = None
         self._form_url = ""
         self._logins = 0
         self._public_routes: set[str] = set()
@@ -39,7 +39,7 @@ class Session:
     async def log_in(self, start: str) -> str:
         """Find the login form and submit it once. Return why that failed, or an empty string."""
         self._logins += 1
-        first = await self.open(start, Phase.ENTERING)
+        first = await self.open(start, WalkPhase.ENTERING)
         links, others = (
             [link.url for link in found if page_address(link.url, self._base_url) and not refusal(link, self._scope)]
             for found in (login_form.login_links(first), first.links)
@@ -48,13 +48,13 @@ class Session:
         # A page for members, such as the account, redirects to the form.
         for url in dict.fromkeys([start, *links[:MAX_LOGIN_LINKS], *guesses, *others[:MAX_LOGIN_LINKS]]):
             if url in guesses and url not in (start, *links):
-                survey = await self.open(url, Phase.GUESSING)
+                survey = await self.open(url, WalkPhase.GUESSING)
                 finders = (login_form.password_form, login_form.user_form, login_form.opener)
                 if not self._tab.headers and not any(find(survey) for find in finders):
                     continue
                 await self._tab.context.clear_cookies()  # the recording must see them being set
             if url != start:
-                await self.open(url, Phase.BROWSING)
+                await self.open(url, WalkPhase.BROWSING)
             if self._tab.wants_basic_auth:
                 return "the application rejected the user and password of HTTP basic authentication"
             form_url = self._tab.survey.url
@@ -67,7 +67,7 @@ class Session:
         advice = "start at the form" if self._scope.allow_writes else f"start at the form; {login_form.ON_REAL_SITES}"
         return f"no login form was found, starting from {seen}: {advice}"
 
-    async def open(self, url: str, phase: Phase) -> Survey:
+    async def open(self, url: str, phase: WalkPhase) -> Survey:
         """Open a page, with HTTP basic authentication if the application asks for it."""
         try:
             await self._tab.open(url, phase)
@@ -98,10 +98,10 @@ class Session:
     async def renew(self, url: str) -> str:
         """Log in again if the login form is offered, and open `url`. Return why that failed, or an empty string."""
         self._logins += 1
-        await self.open(self._form_url, Phase.BROWSING)
+        await self.open(self._form_url, WalkPhase.BROWSING)
         failure = await self._submit()
         self._shows_login_link |= failure is None
-        if self.is_signed_out(await self.open(url, Phase.BROWSING), url):
+        if self.is_signed_out(await self.open(url, WalkPhase.BROWSING), url):
             self._public_routes.add(route_of(url))
         return failure or ""
 
@@ -128,8 +128,8 @@ class Session:
             await asyncio.sleep(0.1)
             after = await self._tab.settle()
 
-    async def _send(self, form: Control) -> Survey:
+    async def _send(self, form: PageControl) -> Survey:
         filled = await self._tab.fill(login_form.credentials(form, self._login))
         # The button may have been disabled while the fields were empty.
         find = login_form.password_form if form is self._form else login_form.user_form
-        return await self._tab.click(button, Phase.LOGGING_IN) if (button := find(filled)) else filled
+        return await self._tab.click(button, WalkPhase.LOGGING_IN) if (button := find(filled)) else filled

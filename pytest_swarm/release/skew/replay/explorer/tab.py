@@ -12,8 +12,8 @@ import msgspec
 from playwright.async_api import BrowserContext, Dialog, Error, Page, Request, Response
 
 from pytest_swarm.release.skew.replay.explorer.danger import is_dangerous_text
-from pytest_swarm.release.skew.replay.explorer.gate import PHASE_HEADER, Phase
-from pytest_swarm.release.skew.replay.explorer.model import Control, Job, Survey
+from pytest_swarm.release.skew.replay.explorer.gate import PHASE_HEADER, WalkPhase
+from pytest_swarm.release.skew.replay.explorer.model import Job, PageControl, Survey
 from pytest_swarm.release.skew.replay.explorer.routes import is_same_origin, route_of
 from pytest_swarm.release.skew.replay.markers import new_marker
 from swarm_loadgen.config import SAFE_METHODS
@@ -38,7 +38,7 @@ MAX_WAITS = 3
 
 
 @dataclass(frozen=True)
-class Exchange:
+class TabExchange:
     method: str
     route: str
     status: int
@@ -63,15 +63,15 @@ class Tab:
         """The routes of streams and long polls, which are waited for only once."""
         self._started = self._pages = 0
         self._has_shown = False
-        self.exchanges: list[Exchange] = []
+        self.exchanges: list[TabExchange] = []
         """The responses to the latest `open`, `fill` or `click`."""
         self.survey = Survey()
 
-    async def _begin(self, phase: Phase) -> None:
+    async def _begin(self, phase: WalkPhase) -> None:
         self.exchanges, self.wants_basic_auth = [], False
         await self.context.set_extra_http_headers({**self.headers, PHASE_HEADER: phase})
 
-    async def open(self, url: str, phase: Phase) -> Survey:
+    async def open(self, url: str, phase: WalkPhase) -> Survey:
         page = self._page or await self._new_page()
         await self._begin(phase)
         self.survey = Survey()
@@ -100,7 +100,7 @@ class Tab:
             await asyncio.sleep(0.02)
         return await self.settle()
 
-    async def click(self, control: Control, phase: Phase = Phase.BROWSING) -> Survey:
+    async def click(self, control: PageControl, phase: WalkPhase = WalkPhase.BROWSING) -> Survey:
         await self._begin(phase)
         await self._call("click", control.index)
         return await self.settle()
@@ -192,7 +192,7 @@ class Tab:
         is_dropped = request.resource_type == "document" and response.status == 204
         if request.resource_type in ("document", "xhr", "fetch") and not is_dropped:
             is_page = request.resource_type == "document" and request.frame.parent_frame is None
-            self.exchanges.append(Exchange(request.method, route_of(request.url), response.status, is_page))
+            self.exchanges.append(TabExchange(request.method, route_of(request.url), response.status, is_page))
             if is_page:  # the requests of the page before it may never report their end
                 self._pages += 1
                 self._in_flight = {each: until for each, until in self._in_flight.items() if each is request}

@@ -7,7 +7,7 @@ from datetime import date
 
 from pytest_swarm.release.skew.replay.destructive import phrases, words
 from pytest_swarm.release.skew.replay.explorer.danger import is_dangerous_text
-from pytest_swarm.release.skew.replay.explorer.model import Field
+from pytest_swarm.release.skew.replay.explorer.model import FormField
 
 _BY_TYPE = {
     "email": "{marker}@example.com",
@@ -40,7 +40,7 @@ _BY_NAME = (
 )
 
 
-def entries(fields: Sequence[Field], marker: str, today: date, user: str, *, only_required: bool) -> dict[int, str]:
+def entries(fields: Sequence[FormField], marker: str, today: date, user: str, *, only_required: bool) -> dict[int, str]:
     """Return the value for each field's index. Fields that have a value keep it, so settings and names stay valid."""
     if user and any(field.value.casefold() == user.casefold() for field in fields if _names_account(field)):
         return {}  # this form edits the explorer's own account
@@ -49,7 +49,7 @@ def entries(fields: Sequence[Field], marker: str, today: date, user: str, *, onl
     return {index: value for index, value in values.items() if value}
 
 
-def value_for(field: Field, marker: str, today: date) -> str:
+def value_for(field: FormField, marker: str, today: date) -> str:
     """Return a plausible value, or an empty string to leave the field alone."""
     if field.type in ("select", "radio", "checkbox"):
         return _choice(field)
@@ -62,14 +62,14 @@ def value_for(field: Field, marker: str, today: date) -> str:
     return value[: field.max_length] if field.max_length > 0 else value
 
 
-def _choice(field: Field) -> str:
+def _choice(field: FormField) -> str:
     is_switch = field.type == "checkbox" and len(field.options) == 1
     if (is_switch and not field.is_required) or is_dangerous_text(field.name):
         return ""
     return next((value for value, text in field.options if value and not is_dangerous_text(value, text)), "")
 
 
-def _names_account(field: Field) -> bool:
+def _names_account(field: FormField) -> bool:
     return field.type == "email" or bool(
         phrases("user ?name|user|login|e ?mail").search(words(field.name, field.hints))
     )

@@ -12,11 +12,19 @@ import msgspec
 from playwright.async_api import BrowserContext, Error
 
 from pytest_swarm.release.skew.replay.explorer.danger import is_dangerous_control
-from pytest_swarm.release.skew.replay.explorer.frontier import Frontier, Step, identity
-from pytest_swarm.release.skew.replay.explorer.gate import Phase
-from pytest_swarm.release.skew.replay.explorer.model import Control, Exploration, Job, Link, Skip, Survey, Update
+from pytest_swarm.release.skew.replay.explorer.frontier import Frontier, WalkStep, identity
+from pytest_swarm.release.skew.replay.explorer.gate import WalkPhase
+from pytest_swarm.release.skew.replay.explorer.model import (
+    Exploration,
+    Job,
+    PageControl,
+    PageLink,
+    Skip,
+    Survey,
+    Update,
+)
 from pytest_swarm.release.skew.replay.explorer.routes import route_of
-from pytest_swarm.release.skew.replay.explorer.session import Session
+from pytest_swarm.release.skew.replay.explorer.session import LoginSession
 from pytest_swarm.release.skew.replay.explorer.tab import Tab
 from pytest_swarm.release.skew.replay.explorer.values import entries
 from pytest_swarm.release.skew.replay.markers import new_marker
@@ -33,7 +41,7 @@ class Walk:
         self._job, self._report = job, report
         self._start = f"{job.base_url}/{job.start.removeprefix('/')}"
         self._tab = Tab(context, job)
-        self._session = Session(self._tab, job, job.login) if job.login else None
+        self._session = LoginSession(self._tab, job, job.login) if job.login else None
         self._frontier = Frontier(job.base_url, job.scope)
         self._written: set[str] = set()
         self._actions = self._failures = 0
@@ -41,9 +49,9 @@ class Walk:
 
     async def run(self) -> None:
         await self._log_in()
-        self._frontier.add(Link(self._start), is_start=True)
+        self._frontier.add(PageLink(self._start), is_start=True)
         if self._job.scope.allow_writes:
-            self._frontier.add(Link(f"{self._job.base_url}/"))
+            self._frontier.add(PageLink(f"{self._job.base_url}/"))
         failures = 0
         while failures < MAX_FAILURES and (step := self._frontier.next()):
             self._publish(route_of(step.url))
@@ -78,10 +86,10 @@ class Walk:
         if self._login_failure:
             self._session = None  # further attempts could lock the account; the public pages remain
         else:
-            self._frontier.see(self._tab.survey, Step(self._start))
+            self._frontier.see(self._tab.survey, WalkStep(self._start))
 
     async def _open(self, url: str) -> Survey:
-        phase = Phase.ENTERING if url == self._start else Phase.BROWSING
+        phase = WalkPhase.ENTERING if url == self._start else WalkPhase.BROWSING
         if self._session is None:
             return await self._tab.open(url, phase)
         survey = await self._session.open(url, phase)
@@ -91,10 +99,10 @@ class Walk:
             self._login_failure, self._session = f"the session ended, and at the next login {failure}", None
         return self._tab.survey
 
-    async def _visit(self, step: Step) -> bool:
+    async def _visit(self, step: WalkStep) -> bool:
         return self._frontier.see(await self._open(step.url), step)
 
-    async def _act(self, step: Step) -> bool:
+    async def _act(self, step: WalkStep) -> bool:
         control = await self._reach(step)
         if control is None:
             return False
@@ -121,7 +129,7 @@ class Walk:
             self._frontier.retry(step)
         return self._frontier.see(after, step, None if has_loaded else before)
 
-    async def _reach(self, step: Step) -> Control | None:
+    async def _reach(self, step: WalkStep) -> PageControl | None:
         """Bring the step's last control into view. The page is loaded only if the control is not there already."""
         survey = self._tab.survey
         is_there = survey.url == step.url and not step.only_required
@@ -136,7 +144,7 @@ class Walk:
         return _find(survey, step.clicks[-1])
 
 
-def _find(survey: Survey, wanted: Control) -> Control | None:
+def _find(survey: Survey, wanted: PageControl) -> PageControl | None:
     name = identity(wanted)
     found = (each for each in survey.controls if identity(each) == name)
     return next((each for each in found if not is_dangerous_control(each, survey.url)), None)

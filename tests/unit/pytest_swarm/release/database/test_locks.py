@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_swarm.release.database.locks import Session, Wait, waits_for_migration, without_values
+from pytest_swarm.release.database.locks import BlockedQuery, ServerSession, waits_for_migration, without_values
 
-REPORT = Session(1, "select sum(cents) from invoices", 25, 25)
-CHANGE = Session(2, "alter table invoices add batch int", 9, 9, True, [1])
-READ = Session(3, 'select * from users join "invoices" using (id)', 8, 8, True, [2])
+REPORT = ServerSession(1, "select sum(cents) from invoices", 25, 25)
+CHANGE = ServerSession(2, "alter table invoices add batch int", 9, 9, True, [1])
+READ = ServerSession(3, 'select * from users join "invoices" using (id)', 8, 8, True, [2])
 
 
 def test_a_queue_is_followed_to_the_schema_change() -> None:
     (found,) = waits_for_migration([REPORT, CHANGE, READ], 10)
-    assert found == Wait(8, "invoices", CHANGE.statement, REPORT.statement)
+    assert found == BlockedQuery(8, "invoices", CHANGE.statement, REPORT.statement)
 
 
 @pytest.mark.parametrize(

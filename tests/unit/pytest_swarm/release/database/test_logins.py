@@ -1,7 +1,7 @@
 """The accounts that a stack declares for its database."""
 
 from pytest_swarm.release.database.catalog import client_command
-from pytest_swarm.release.database.logins import MYSQL, POSTGRES, Login, declared_ports, logins_for
+from pytest_swarm.release.database.logins import MYSQL, POSTGRES, DatabaseLogin, declared_ports, logins_for
 
 
 def test_the_administrator_comes_first_and_the_application_s_accounts_follow() -> None:
@@ -10,22 +10,26 @@ def test_the_administrator_comes_first_and_the_application_s_accounts_follow() -
     unrelated = {"SMTP_USER": "mail", "SMTP_PASSWORD": "m", "WORDPRESS_DB_USER": "wp", "WORDPRESS_DB_PASSWORD": "w"}
 
     assert logins_for(MYSQL, own, [application, unrelated]) == [
-        Login("root", "r"),
-        Login("u", "p"),
-        Login("ann", "p@ss", "shop"),
-        Login("wp", "w"),
+        DatabaseLogin("root", "r"),
+        DatabaseLogin("u", "p"),
+        DatabaseLogin("ann", "p@ss", "shop"),
+        DatabaseLogin("wp", "w"),
     ]
 
 
 def test_without_variables_the_sessions_and_the_healthcheck_name_the_user() -> None:
     hints = "postgres: checkpointer\npostgres: app shop 10.0.1.4(5123) idle\nCMD pg_isready -U probe"
 
-    assert logins_for(POSTGRES, {}, [], hints) == [Login("postgres"), Login("app", "", "shop"), Login("probe")]
+    assert logins_for(POSTGRES, {}, [], hints) == [
+        DatabaseLogin("postgres"),
+        DatabaseLogin("app", "", "shop"),
+        DatabaseLogin("probe"),
+    ]
 
 
 def test_a_password_is_never_an_argument() -> None:
     for dialect in (POSTGRES, MYSQL):
-        arguments, environment = client_command(dialect, "client", Login("ann", "hunter2"), 1234, "SELECT 1")
+        arguments, environment = client_command(dialect, "client", DatabaseLogin("ann", "hunter2"), 1234, "SELECT 1")
         assert "hunter2" not in " ".join(arguments)
         assert "hunter2" in environment.values()
 

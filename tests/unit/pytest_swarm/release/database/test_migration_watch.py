@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_swarm.release.database import migration_watch
-from pytest_swarm.release.database.locks import Session
+from pytest_swarm.release.database.locks import ServerSession
 from pytest_swarm.runtime.waiting import pending_waits
 
 
@@ -16,9 +16,9 @@ def start_of(monkeypatch: pytest.MonkeyPatch, now: float, seconds: float, cycle:
     times = [now]
     monkeypatch.setattr(migration_watch, "time", SimpleNamespace(monotonic=lambda: sum(times), sleep=times.append))
 
-    def queries() -> list[Session]:
+    def queries() -> list[ServerSession]:
         age = sum(times) % cycle
-        return [Session(1, "report", age, age)] if age < seconds else []
+        return [ServerSession(1, "report", age, age)] if age < seconds else []
 
     watch = migration_watch.MigrationWatch("db", SimpleNamespace(queries=queries))
     watch.await_long_query()
@@ -43,7 +43,7 @@ def test_the_wait_says_what_it_is_for(monkeypatch: pytest.MonkeyPatch) -> None:
     fake_time = SimpleNamespace(monotonic=lambda: 0.0, sleep=lambda _: shown.extend(pending_waits().values()))
     monkeypatch.setattr(migration_watch, "time", fake_time)
     ages = iter([20, 1])
-    probe = SimpleNamespace(queries=lambda: [Session(1, "report", next(ages), 0)])
+    probe = SimpleNamespace(queries=lambda: [ServerSession(1, "report", next(ages), 0)])
 
     migration_watch.MigrationWatch("db", probe).await_long_query()
 

@@ -22,9 +22,9 @@ from pytest_swarm.cluster.logs.statement_lines import without_statements
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, evaluate
 from pytest_swarm.release.database.comparison import Column, Table
 from pytest_swarm.release.database.sql.fullest import until_fullest
-from pytest_swarm.release.database.sql.judge import Baseline, implied_schemas
-from pytest_swarm.release.database.sql.log_formats import END, Entry, mysql_entries, postgres_entries
-from pytest_swarm.release.database.sql.recording import Recording
+from pytest_swarm.release.database.sql.judge import SqlBaseline, implied_schemas
+from pytest_swarm.release.database.sql.log_formats import END, LoggedQuery, mysql_entries, postgres_entries
+from pytest_swarm.release.database.sql.recording import SqlRecording
 from pytest_swarm.release.database.sql.scripts import NO_ROW, Error, Script
 from pytest_swarm.release.database.sql.shapes import Shape, statements_in
 from pytest_swarm.release.verdict.known_problems import accept
@@ -38,11 +38,13 @@ DROPPED = SchemaChange(kind="column-dropped", service="db", database="shop", tab
 WORKING = StatementsAudit(judged=5, tables=4, tables_written=1, is_replayed=True, is_migrated=True)
 
 
-def recorded(*queries: str, database: str = "test", host: str = "tests") -> Recording:
+def recorded(*queries: str, database: str = "test", host: str = "tests") -> SqlRecording:
     """A query may begin with its session, as in `2> BEGIN`."""
-    recording = Recording("postgres", {"shop": TABLES})
+    recording = SqlRecording("postgres", {"shop": TABLES})
     parts = (query.rpartition("> ") for query in queries)
-    recording.read((Entry(session, host, database, text) for session, _, text in parts), lambda host: host == "worker")
+    recording.read(
+        (LoggedQuery(session, host, database, text) for session, _, text in parts), lambda host: host == "worker"
+    )
     return recording
 
 
@@ -50,9 +52,9 @@ def replayed(*queries: str) -> list[str]:
     return [step.text for *_, steps in recorded(*queries).transactions() for step in steps if step.is_judged]
 
 
-def baseline(*queries: str) -> Baseline:
+def baseline(*queries: str) -> SqlBaseline:
     shapes = (step.shape for *_, steps in recorded(*queries).transactions() for step in steps)
-    return Baseline("db", "shop", TABLES, collections.Counter(shapes), {})
+    return SqlBaseline("db", "shop", TABLES, collections.Counter(shapes), {})
 
 
 def result_of(audits: Audits) -> Result:
@@ -96,7 +98,7 @@ def test_parameters_join_the_statement_of_their_session() -> None:
 
 def test_the_general_log_has_hosts_databases_and_bytes() -> None:
     log = f"7\t[u] @  [h]\tConnect\tu@h on shop using TCP/IP\n7\tu[u] @  [h]\tExecute\tSELECT\\n'\\\\xFF'\n{END}\n"
-    assert list(mysql_entries([log.encode()])) == [Entry("7", "h", "shop", "SELECT\n'\udcff'")]
+    assert list(mysql_entries([log.encode()])) == [LoggedQuery("7", "h", "shop", "SELECT\n'\udcff'")]
     # In a bound string, MariaDB puts another backslash before an invalid byte.
     assert next(mysql_entries([b"7\t[h]\tExecute\t" + rb"'\\\\xFF'"])).query == "'\\\udcff'"
 

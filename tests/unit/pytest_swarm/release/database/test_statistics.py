@@ -7,15 +7,15 @@ import dataclasses
 import pytest
 
 from pytest_swarm.analysis.audits.schema import TableUse
-from pytest_swarm.release.database.statistics import Connection, Sample, TableCounts, sample_of, use_of
+from pytest_swarm.release.database.statistics import Connection, TableCounts, UseSample, sample_of, use_of
 
 
-def sample(time: float, reads: int = 0, writes: int = 0, *idle_since: float | None) -> Sample:
+def sample(time: float, reads: int = 0, writes: int = 0, *idle_since: float | None) -> UseSample:
     connections = {
         pid: Connection(None, None, None) if since is None else Connection(1, True, since)
         for pid, since in enumerate(idle_since)
     }
-    return Sample(time, {"t": TableCounts(reads, writes)}, connections)
+    return UseSample(time, {"t": TableCounts(reads, writes)}, connections)
 
 
 @pytest.mark.parametrize(
@@ -35,7 +35,7 @@ def sample(time: float, reads: int = 0, writes: int = 0, *idle_since: float | No
     ],
 )
 def test_a_claim_needs_counts_that_belong_to_the_period(
-    during: list[Sample], later: list[Sample], expected: tuple[bool | None, bool | None]
+    during: list[UseSample], later: list[UseSample], expected: tuple[bool | None, bool | None]
 ) -> None:
     use = use_of("t", during, 110, later)
 

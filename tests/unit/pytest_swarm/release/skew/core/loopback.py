@@ -14,7 +14,7 @@ from pytest_swarm.release.skew.core.check import Check
 from pytest_swarm.release.skew.core.control import Resources, Visit, establish
 from pytest_swarm.release.skew.core.plan import Choices, Layout
 from pytest_swarm.release.skew.core.stages import Stages
-from pytest_swarm.release.skew.replay.versions import LogLine, Version
+from pytest_swarm.release.skew.replay.versions import ServiceLine, Version
 from pytest_swarm.runtime.progress import Progress
 
 WORKLOAD = parse_settings({"rate": 20})
@@ -44,7 +44,7 @@ class Loopback:
     watching_migration = counting_table_use = contextlib.nullcontext
 
     def __init__(
-        self, layout: Layout, start_task: Callable, log: list[LogLine], on_step: Callable[[str], None]
+        self, layout: Layout, start_task: Callable, log: list[ServiceLine], on_step: Callable[[str], None]
     ) -> None:
         self.layout, self.confidential, self.steps = layout, set(), []
         self._start_task, self._log, self._on_step = start_task, log, on_step
@@ -78,7 +78,7 @@ class Loopback:
     def rollback(self) -> None:
         self._step("rollback", 1)
 
-    def logs(self, since: float) -> list[LogLine]:
+    def logs(self, since: float) -> list[ServiceLine]:
         return [each for each in self._log if each.time >= since]
 
     def _step(self, name: str, version: int | None) -> None:

@@ -22,7 +22,7 @@ from pytest_swarm.release.skew.replay.junit_results import Case
 from pytest_swarm.release.skew.replay.recording import Sources
 from pytest_swarm.release.skew.replay.suite import Suite, SuiteRun
 from pytest_swarm.release.skew.replay.transport import Upstream
-from pytest_swarm.release.skew.replay.versions import LogLine, Version
+from pytest_swarm.release.skew.replay.versions import ServiceLine, Version
 from pytest_swarm.runtime.progress import Progress
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
 from tests.unit.pytest_swarm.release.skew.core.loopback import WORKLOAD, Loopback, check_release
@@ -36,7 +36,7 @@ JSON = {"Content-Type": "application/json"}
 class Stack:
     fault: str
     notes: list[dict] = dataclasses.field(default_factory=list)
-    log: list[LogLine] = dataclasses.field(default_factory=list)
+    log: list[ServiceLine] = dataclasses.field(default_factory=list)
     services: int = 1
     """The version of the stack's own worker and back end."""
     is_migrated: bool = False
@@ -76,7 +76,7 @@ class Task:
         return self.create() if request.method == "POST" else self.read(request.path)
 
     def log(self, service: str, version: int | None, line: str) -> None:
-        self.stack.log.append(LogLine(time.time(), line, str, service, version and version == 2))
+        self.stack.log.append(ServiceLine(time.time(), line, str, service, version and version == 2))
 
     def create(self) -> Reply:
         stack, fault = self.stack, self.stack.fault

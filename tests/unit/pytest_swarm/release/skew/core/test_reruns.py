@@ -16,7 +16,7 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.combinations import Combination, Outcome
 from pytest_swarm.analysis.audits.skew import Method
 from pytest_swarm.release.skew.core.backend import CopyFailed
-from pytest_swarm.release.skew.core.evidence import Evidence, Kind, Symptom
+from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, SymptomKind
 from pytest_swarm.release.skew.core.tally import Tally
 from pytest_swarm.release.skew.replay.junit_results import Case
 from pytest_swarm.release.skew.replay.recording import NothingRecorded
@@ -145,10 +145,10 @@ def test_a_flaky_test_is_named_and_raises_no_alarm(check: Callable[..., Audits],
 
 
 def test_a_test_that_fails_one_time_in_five_almost_never_counts() -> None:
-    chance, symptom, alarms = random.Random(1), Symptom(Kind.TEST, "flaky"), 0
+    chance, symptom, alarms = random.Random(1), Symptom(SymptomKind.TEST, "flaky"), 0
 
     def run(*_: object) -> dict:
-        return {symptom: Evidence()} if chance.random() < 0.2 else {}
+        return {symptom: Occurrence()} if chance.random() < 0.2 else {}
 
     for _ in range(2000):
         tally = Tally({each for _ in range(5) for each in run()})

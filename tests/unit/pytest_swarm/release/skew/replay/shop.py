@@ -14,7 +14,7 @@ from urllib.parse import parse_qsl
 import requests
 
 from pytest_swarm.release.skew.replay.transport import Upstream
-from pytest_swarm.release.skew.replay.versions import LogLine, Version
+from pytest_swarm.release.skew.replay.versions import ServiceLine, Version
 from tests.unit.pytest_swarm.function_server import Received, Reply, function_server
 
 PASSWORD = "otter-swims-far"
@@ -34,7 +34,7 @@ class Database:
     writes: int = 0
     builder: Task | None = None
     first: Task | None = None
-    log: list[LogLine] = dataclasses.field(default_factory=list)
+    log: list[ServiceLine] = dataclasses.field(default_factory=list)
 
 
 class Task:
@@ -116,7 +116,7 @@ class Task:
         return 302, {"Location": "/orders"}, ""
 
     def crash(self, line: str) -> Reply:
-        self.database.log.append(LogLine(time.time(), line, str, "web", self.version == 2))
+        self.database.log.append(ServiceLine(time.time(), line, str, "web", self.version == 2))
         return 500, PAGE, "<h1>Server Error</h1>"
 
 

@@ -7,11 +7,11 @@ from pytest_swarm.release.skew.replay.explorer.danger import (
     is_dangerous_link,
     is_dangerous_request,
 )
-from pytest_swarm.release.skew.replay.explorer.model import Control, Field, Link
+from pytest_swarm.release.skew.replay.explorer.model import FormField, PageControl, PageLink
 from pytest_swarm.release.skew.replay.messages import Request
 
 SITE = "http://127.0.0.1:8000"
-NAME, PASSWORD = Field(name="name"), Field(type="password", name="password")
+NAME, PASSWORD = FormField(name="name"), FormField(type="password", name="password")
 
 
 @pytest.mark.parametrize(
@@ -53,22 +53,22 @@ def test_a_request_is_judged_by_what_it_names(method: str, path: str, body: str,
     ],
 )
 def test_a_link_is_judged_by_its_text_too(path: str, label: str, is_dangerous: bool) -> None:
-    assert is_dangerous_link(Link(SITE + path, label)) is is_dangerous
+    assert is_dangerous_link(PageLink(SITE + path, label)) is is_dangerous
 
 
 @pytest.mark.parametrize(
     ("control", "page", "is_dangerous"),
     [
-        (Control(label="Ann", method="POST", target=f"{SITE}/logout"), "/", True),
-        (Control(hints="icon-trash"), "/", True),
-        (Control(label="OK", heading="Delete this note?"), "/", True),
-        (Control(label="Yes", hints="btn btn-danger"), "/", True),
-        (Control(label="Save", fields=(NAME,)), "/#/settings/2fa", True),
-        (Control(label="Save", method="POST", fields=(PASSWORD,)), "/profile", True),
-        (Control(label="Add", method="POST", fields=(Field(type="password", name="old"),)), "/keys", True),
-        (Control(label="Save", method="POST", fields=(NAME, PASSWORD)), "/admin/user/add/", False),
-        (Control(label="Save", method="POST", target=f"{SITE}/notes", fields=(NAME,)), "/", False),
+        (PageControl(label="Ann", method="POST", target=f"{SITE}/logout"), "/", True),
+        (PageControl(hints="icon-trash"), "/", True),
+        (PageControl(label="OK", heading="Delete this note?"), "/", True),
+        (PageControl(label="Yes", hints="btn btn-danger"), "/", True),
+        (PageControl(label="Save", fields=(NAME,)), "/#/settings/2fa", True),
+        (PageControl(label="Save", method="POST", fields=(PASSWORD,)), "/profile", True),
+        (PageControl(label="Add", method="POST", fields=(FormField(type="password", name="old"),)), "/keys", True),
+        (PageControl(label="Save", method="POST", fields=(NAME, PASSWORD)), "/admin/user/add/", False),
+        (PageControl(label="Save", method="POST", target=f"{SITE}/notes", fields=(NAME,)), "/", False),
     ],
 )
-def test_a_button_is_judged_by_its_form_and_dialog_too(control: Control, page: str, is_dangerous: bool) -> None:
+def test_a_button_is_judged_by_its_form_and_dialog_too(control: PageControl, page: str, is_dangerous: bool) -> None:
     assert is_dangerous_control(control, SITE + page) is is_dangerous

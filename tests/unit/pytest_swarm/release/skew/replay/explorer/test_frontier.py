@@ -2,16 +2,16 @@
 
 from collections import Counter
 
-from pytest_swarm.release.skew.replay.explorer.frontier import FRUITLESS_CLICKS, Frontier, Step
-from pytest_swarm.release.skew.replay.explorer.model import Control, Field, Link, Scope, Skip, Survey
+from pytest_swarm.release.skew.replay.explorer.frontier import FRUITLESS_CLICKS, Frontier, WalkStep
+from pytest_swarm.release.skew.replay.explorer.model import FormField, PageControl, PageLink, Scope, Skip, Survey
 
 SITE = "http://127.0.0.1:8000"
-FORM = Control(label="Save", method="POST", target=f"{SITE}/notes")
+FORM = PageControl(label="Save", method="POST", target=f"{SITE}/notes")
 
 
-def seen(*paths: str, controls: tuple[Control, ...] = (), allow_writes: bool = True) -> Frontier:
+def seen(*paths: str, controls: tuple[PageControl, ...] = (), allow_writes: bool = True) -> Frontier:
     frontier = Frontier(SITE, Scope(allow_writes))
-    frontier.see(Survey(f"{SITE}/", tuple(Link(SITE + path) for path in paths), controls), Step(f"{SITE}/"))
+    frontier.see(Survey(f"{SITE}/", tuple(PageLink(SITE + path) for path in paths), controls), WalkStep(f"{SITE}/"))
     return frontier
 
 
@@ -40,9 +40,9 @@ def test_a_form_is_submitted_early_on_a_large_site() -> None:
 
 def test_without_writes_only_plain_links_are_followed_and_the_rest_is_counted() -> None:
     links = ("/orders/7", "/o?x=1", "/o;x=1", "/confirm/31365bce-8da9-4729-8ff3-aaa71d56b712", "/logout")
-    frontier = seen(*links, controls=(FORM, Control(label="More")), allow_writes=False)
-    frontier.add(Link(f"{SITE}/handled", has_handler=True))
-    frontier.add(Link(f"{SITE}/printed", is_anchor=False))
+    frontier = seen(*links, controls=(FORM, PageControl(label="More")), allow_writes=False)
+    frontier.add(PageLink(f"{SITE}/handled", has_handler=True))
+    frontier.add(PageLink(f"{SITE}/printed", is_anchor=False))
 
     assert drain(frontier) == ["/orders/7"]
     assert Counter(frontier.skipped.values()) == {Skip.NOT_PLAIN: 5, Skip.DANGEROUS: 1, Skip.CONTROL: 2}
@@ -51,7 +51,7 @@ def test_without_writes_only_plain_links_are_followed_and_the_rest_is_counted() 
 def test_patterns_include_and_exclude_links_but_never_a_destructive_one() -> None:
     frontier = Frontier(SITE, Scope(include=("/wiki*",), exclude=("/wiki/private/*", "/shop")))
     for path in ("/wiki?page=a", "/wiki?page=logout", "/wiki/private/a", "/shop", "/blog?page=a"):
-        frontier.add(Link(SITE + path))
+        frontier.add(PageLink(SITE + path))
     assert drain(frontier) == ["/wiki?page=a"]
 
 
@@ -64,27 +64,27 @@ def test_pages_that_a_query_selects_are_routes_of_their_own() -> None:
 
 
 def test_similar_buttons_that_lead_nowhere_are_given_up() -> None:
-    days = tuple(Control(label=day, shape="td day") for day in ("Mo", "Tu", "We", "Th", "Fr", "Sa"))
+    days = tuple(PageControl(label=day, shape="td day") for day in ("Mo", "Tu", "We", "Th", "Fr", "Sa"))
     assert len(drain(seen(controls=days))) == FRUITLESS_CLICKS
 
 
 def test_a_dialog_is_submitted_while_it_is_open() -> None:
-    button = Control(label="Add")
-    frontier, step = seen("/about"), Step(f"{SITE}/", (button,))
+    button = PageControl(label="Add")
+    frontier, step = seen("/about"), WalkStep(f"{SITE}/", (button,))
     frontier.see(Survey(step.url, controls=(button, FORM)), step, Survey(step.url, controls=(button,)))
-    assert frontier.next() == Step(step.url, (button, FORM))
+    assert frontier.next() == WalkStep(step.url, (button, FORM))
 
 
 def test_pages_are_opened_again_after_a_write() -> None:
     frontier = seen("/list")
     assert drain(frontier) == ["/list"]
-    frontier.wrote(Step(f"{SITE}/new", (FORM,)), f"{SITE}/")
+    frontier.wrote(WalkStep(f"{SITE}/new", (FORM,)), f"{SITE}/")
     assert drain(frontier) == ["/", "/list"]
 
 
 def test_a_page_that_fails_is_opened_once_more() -> None:
     frontier = Frontier("http://127.0.0.1:1", Scope(allow_writes=True))
-    frontier.add(Link("http://127.0.0.1:1/admin/"))
+    frontier.add(PageLink("http://127.0.0.1:1/admin/"))
 
     opened = []
     while step := frontier.next():
@@ -94,8 +94,8 @@ def test_a_page_that_fails_is_opened_once_more() -> None:
     assert opened == ["http://127.0.0.1:1/admin/"] * 2
 
 
-def form_for(path: str) -> Control:
-    return Control(label=f"Save {path}", method="POST", target=SITE + path, fields=(Field(name="title"),))
+def form_for(path: str) -> PageControl:
+    return PageControl(label=f"Save {path}", method="POST", target=SITE + path, fields=(FormField(name="title"),))
 
 
 def test_forms_come_before_further_lists_unless_nothing_may_be_written() -> None:
@@ -105,18 +105,18 @@ def test_forms_come_before_further_lists_unless_nothing_may_be_written() -> None
 
 
 def test_a_link_or_a_button_may_name_a_form_only_in_its_label() -> None:
-    frontier = seen("/news", controls=(Control(label="More"), Control(label="Add a bill")))
-    frontier.add(Link(f"{SITE}/editor", "New story"))
+    frontier = seen("/news", controls=(PageControl(label="More"), PageControl(label="Add a bill")))
+    frontier.add(PageLink(f"{SITE}/editor", "New story"))
     assert drain(frontier)[:3] == ["Add a bill", "/editor", "/news"]
 
 
 def test_a_form_is_submitted_at_once_and_then_its_resource_waits() -> None:
     frontier, form = seen("/about", "/notes/new", "/notes/7/edit", "/tags/7/edit"), form_for("/notes")
-    opening = Step(f"{SITE}/notes/new")
+    opening = WalkStep(f"{SITE}/notes/new")
     assert frontier.next() == opening
     frontier.see(Survey(opening.url, controls=(form,)), opening)
-    assert frontier.next() == Step(opening.url, (form,))
-    frontier.wrote(Step(opening.url, (form,)), f"{SITE}/")
+    assert frontier.next() == WalkStep(opening.url, (form,))
+    frontier.wrote(WalkStep(opening.url, (form,)), f"{SITE}/")
     assert drain(frontier)[:3] == ["/tags/7/edit", "/about", "/notes/7/edit"]
 
 

@@ -12,7 +12,7 @@ import pytest
 
 from pytest_swarm.release.skew.replay import proxy
 from pytest_swarm.release.skew.replay.explorer import Login, Scope
-from pytest_swarm.release.skew.replay.explorer.gate import PHASE_HEADER, Gate, Phase
+from pytest_swarm.release.skew.replay.explorer.gate import PHASE_HEADER, Gate, WalkPhase
 from pytest_swarm.release.skew.replay.explorer.model import Skip
 from pytest_swarm.release.skew.replay.messages import Request
 from pytest_swarm.release.skew.replay.recording import NothingRecorded, Recorder, Sources, visit
@@ -25,7 +25,7 @@ PAGE = {"Sec-Fetch-Mode": "navigate"}
 QUERY = b'{"query": "query Menu { menu }"}'
 
 
-def request(line: str, headers: dict[str, str], body: bytes = b"", phase: Phase = Phase.BROWSING) -> Request:
+def request(line: str, headers: dict[str, str], body: bytes = b"", phase: WalkPhase = WalkPhase.BROWSING) -> Request:
     return Request(*line.split(), headers=(*headers.items(), (PHASE_HEADER, phase)), body=body)
 
 
@@ -63,7 +63,7 @@ def test_only_what_a_visitor_causes_passes(line: str, headers: dict[str, str], b
 def test_the_login_passes_once_and_only_with_the_password() -> None:
     gate = Gate(Scope(), ANN)
     sent = [("POST /track", b"user=ann"), *[("POST /session", b"user=ann&pw=otter-swims")] * 2]
-    assert [bool(gate(request(line, {}, body, Phase.LOGGING_IN))) for line, body in sent] == [False, True, False]
+    assert [bool(gate(request(line, {}, body, WalkPhase.LOGGING_IN))) for line, body in sent] == [False, True, False]
 
 
 def test_a_query_passes_only_on_entry_and_during_the_login() -> None:
@@ -71,21 +71,23 @@ def test_a_query_passes_only_on_entry_and_during_the_login() -> None:
     typed, from_login = {**PAGE, "Sec-Fetch-Site": "none"}, {**PAGE, "Referer": "/login"}
 
     assert gate(request("GET /leave/", typed))
-    assert gate(request("GET /wiki?title=Home", typed, phase=Phase.ENTERING))
-    assert not gate(request("GET /cart?add=7", PAGE, phase=Phase.ENTERING))
+    assert gate(request("GET /wiki?title=Home", typed, phase=WalkPhase.ENTERING))
+    assert not gate(request("GET /cart?add=7", PAGE, phase=WalkPhase.ENTERING))
     assert not gate(request("GET /cart?add=7", typed))
     assert gate(request("GET /login?next=/account", typed))
-    assert not gate(request("GET /login?p=otter-swims", from_login, phase=Phase.LOGGING_IN))
+    assert not gate(request("GET /login?p=otter-swims", from_login, phase=WalkPhase.LOGGING_IN))
     assert gate.has_blocked_login
-    assert gate(request("POST /session", from_login, b"p=otter-swims", Phase.LOGGING_IN))
-    assert gate(request("GET /home?welcome=1", from_login, phase=Phase.LOGGING_IN))
+    assert gate(request("POST /session", from_login, b"p=otter-swims", WalkPhase.LOGGING_IN))
+    assert gate(request("GET /home?welcome=1", from_login, phase=WalkPhase.LOGGING_IN))
     assert not gate.has_blocked_login
-    assert not gate(request("GET /cart?add=7", {**PAGE, "Referer": "/home"}, phase=Phase.LOGGING_IN))
+    assert not gate(request("GET /cart?add=7", {**PAGE, "Referer": "/home"}, phase=WalkPhase.LOGGING_IN))
 
 
 @pytest.mark.parametrize("allow_writes", [False, True])
 def test_a_password_does_not_make_a_deletion_a_login(allow_writes: bool) -> None:
-    assert Gate(Scope(allow_writes), ANN)(request("POST /me/delete", {}, b"p=otter-swims", Phase.LOGGING_IN)) is None
+    assert (
+        Gate(Scope(allow_writes), ANN)(request("POST /me/delete", {}, b"p=otter-swims", WalkPhase.LOGGING_IN)) is None
+    )
 
 
 TRAPS = (

@@ -11,19 +11,19 @@ from pytest_swarm.release.skew.replay.explorer.login_form import (
     password_form,
     user_form,
 )
-from pytest_swarm.release.skew.replay.explorer.model import Control, Field, Link, Survey
+from pytest_swarm.release.skew.replay.explorer.model import FormField, PageControl, PageLink, Survey
 
 LOGIN = Login("ann", 's3 "é"')
-EMAIL, PASSWORD = Field(1, "email", "email"), Field(2, "password", "password")
-FORM = Control(label="Log in", method="POST", fields=(EMAIL, PASSWORD))
+EMAIL, PASSWORD = FormField(1, "email", "email"), FormField(2, "password", "password")
+FORM = PageControl(label="Log in", method="POST", fields=(EMAIL, PASSWORD))
 PAGE = Survey("http://127.0.0.1/login", controls=(FORM,))
 
 
 def test_the_login_form_is_chosen_among_others() -> None:
     others = (
-        Control(label="Sign up", method="POST", fields=(EMAIL, PASSWORD)),
-        Control(label="Email me a link", method="POST", fields=(EMAIL,)),
-        Control(label="Show password", fields=FORM.fields),
+        PageControl(label="Sign up", method="POST", fields=(EMAIL, PASSWORD)),
+        PageControl(label="Email me a link", method="POST", fields=(EMAIL,)),
+        PageControl(label="Show password", fields=FORM.fields),
     )
     assert password_form(Survey(controls=(*others, FORM))) is FORM
     assert password_form(Survey(controls=others)) is None
@@ -45,7 +45,7 @@ def test_the_login_form_is_chosen_among_others() -> None:
     ],
 )
 def test_a_form_with_a_password_must_say_that_it_logs_in(label: str, action: str, page: str, is_login: bool) -> None:
-    form = Control(label=label, method="POST", target=f"http://127.0.0.1{action}", fields=FORM.fields)
+    form = PageControl(label=label, method="POST", target=f"http://127.0.0.1{action}", fields=FORM.fields)
     assert (password_form(Survey(f"http://127.0.0.1{page}", controls=(form,))) is form) is is_login
 
 
@@ -53,17 +53,17 @@ def test_a_form_with_a_password_must_say_that_it_logs_in(label: str, action: str
     ("label", "is_login"), [("Log in", True), ("Continue", True), ("Turn off two-step sign-in", False), ("OK", False)]
 )
 def test_a_form_without_a_user_needs_a_clear_label(label: str, is_login: bool) -> None:
-    form = Control(label=label, method="POST", target="http://127.0.0.1/sign-in/mfa", fields=(PASSWORD,))
+    form = PageControl(label=label, method="POST", target="http://127.0.0.1/sign-in/mfa", fields=(PASSWORD,))
     assert (password_form(Survey("http://127.0.0.1/", controls=(form,))) is form) is is_login
 
 
 def test_a_link_to_the_login_is_followed_without_its_query_and_handler() -> None:
-    link = Link("http://127.0.0.1/user/login?redirect_to=%2f", has_handler=True)
-    assert login_links(Survey(links=(link,))) == [Link("http://127.0.0.1/user/login")]
+    link = PageLink("http://127.0.0.1/user/login?redirect_to=%2f", has_handler=True)
+    assert login_links(Survey(links=(link,))) == [PageLink("http://127.0.0.1/user/login")]
 
 
 def test_a_lone_address_field_is_a_first_step_only_on_a_login_page() -> None:
-    form = Control(label="Continue", method="POST", fields=(EMAIL,))
+    form = PageControl(label="Continue", method="POST", fields=(EMAIL,))
     assert user_form(Survey(PAGE.url, controls=(form,))) is form
     assert user_form(Survey("http://127.0.0.1/news", controls=(form,))) is None
 
@@ -80,7 +80,7 @@ def test_a_lone_address_field_is_a_first_step_only_on_a_login_page() -> None:
             'the application responded "*** is wrong"',
         ),
         (
-            Survey(controls=(Control(fields=(Field(hints="one-time-code"),)),)),
+            Survey(controls=(PageControl(fields=(FormField(hints="one-time-code"),)),)),
             302,
             "the application asks for a second factor: use an account without one",
         ),
