@@ -20,7 +20,8 @@ _BOUND = re.compile(rf"CHECK {_OPERAND} (?P<side>[<>])(?P<inclusive>=?) (?P<limi
 
 def is_implied(new: str, old: str) -> bool:
     """Recognises the same condition, a longer list of values, and a looser bound. Any other counts as stricter."""
-    new, old = _plain(new), _plain(old)
+    new = _plain(new)
+    old = _plain(old)
     if (after := _LIST.fullmatch(new)) and (before := _LIST.fullmatch(old)):
         values = [set(re.findall(_VALUE, each["values"])) for each in (before, after)]
         return before["operand"] == after["operand"] and values[0] <= values[1]

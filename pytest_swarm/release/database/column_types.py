@@ -32,7 +32,8 @@ def type_change(old: str, new: str) -> Literal["type-narrowed", "type-changed"] 
         return None
     if old.endswith("[]") != new.endswith("[]"):
         return "type-changed"
-    before, after = _range_of(old.removesuffix("[]")), _range_of(new.removesuffix("[]"))
+    before = _range_of(old.removesuffix("[]"))
+    after = _range_of(new.removesuffix("[]"))
     if (before.family, after.family) == ("enum", "string"):
         before = _Range("string", (max(map(len, before.labels), default=0),))
     if before.family != after.family:
@@ -43,7 +44,8 @@ def type_change(old: str, new: str) -> Literal["type-narrowed", "type-changed"] 
 
 def loses_characters(old: str, new: str) -> bool:
     """Whether the new character set lacks characters of the old one. A type that is not text has none."""
-    before, after = _REPERTOIRES.get(old, 1), _REPERTOIRES.get(new, 1)
+    before = _REPERTOIRES.get(old, 1)
+    after = _REPERTOIRES.get(new, 1)
     return bool(old and new) and old != new and (after < before or after == before == 1)
 
 

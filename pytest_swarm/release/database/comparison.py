@@ -11,7 +11,8 @@ from pytest_swarm.analysis.audits.schema import SchemaChange
 from pytest_swarm.release.database.check_constraints import is_implied
 from pytest_swarm.release.database.column_types import loses_characters, type_change
 
-UNIQUE, CHECK = "unique", "check"
+UNIQUE = "unique"
+CHECK = "check"
 _REJECTS_NULL = re.compile(r"NULLS NOT DISTINCT|^CHECK \(+\S+ IS NOT NULL\)+$", re.IGNORECASE)
 
 

@@ -118,7 +118,8 @@ class Container:
 
     def follow(self) -> Generator[bytes]:
         """Return the container's output from now until it stops. Unlike its log, this is never rotated."""
-        url, options = self._url(f"containers/{self.id}/attach"), {"stream": 1, "stdout": 1, "stderr": 1}
+        url = self._url(f"containers/{self.id}/attach")
+        options = {"stream": 1, "stdout": 1, "stderr": 1}
         response = self.api.post(url, params=options, stream=True, timeout=_RUN_SECONDS)
         response.raise_for_status()
         self.api._disable_socket_timeout(self.api._get_raw_response_socket(response))
@@ -166,13 +167,15 @@ class Container:
     @contextlib.contextmanager
     def _start(self, run: str) -> Iterator[Any]:
         # docker-py reads the bare socket, and so loses output that arrives together with the headers.
-        url, body = self._url(f"exec/{run}/start"), {"Detach": False, "Tty": False}
+        url = self._url(f"exec/{run}/start")
+        body = {"Detach": False, "Tty": False}
         with self.api.post(url, json=body, stream=True, timeout=_RUN_SECONDS) as response:
             response.raise_for_status()
             yield response
 
     def _output(self, run: str, frames: Iterator[tuple[int, bytes]]) -> Output:
-        text, errors = bytearray(), bytearray()
+        text = bytearray()
+        errors = bytearray()
         for stream, data in frames:
             (text if stream == _STDOUT else errors).extend(data)
             if len(text) + len(errors) > _MAX_OUTPUT_BYTES:

@@ -95,7 +95,8 @@ def waits_for_migration(sessions: Sequence[ServerSession], elapsed: float) -> It
     for session in sessions:
         if not session.is_waiting or _DDL.search(session.statement) or not MIN_WAIT_SECONDS <= session.seconds <= limit:
             continue
-        holder, tables = _holder(session, sessions), _tables(session)
+        holder = _holder(session, sessions)
+        tables = _tables(session)
         if holder is None:
             yield BlockedQuery(session.seconds, "".join(tables[:1]))
         elif holder.transaction_seconds <= limit:

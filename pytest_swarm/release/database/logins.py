@@ -7,7 +7,8 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from urllib.parse import unquote
 
-POSTGRES, MYSQL = "postgres", "mysql"
+POSTGRES = "postgres"
+MYSQL = "mysql"
 
 _MAX_LOGINS = 8
 _SCHEMES = {POSTGRES: r"postgres\w*|postgis|pgsql|psql", MYSQL: r"mysql\w*|mariadb"}

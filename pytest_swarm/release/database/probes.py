@@ -75,7 +75,8 @@ class ServerProbe:
         return self._sessions_by(self._queries[-1])
 
     def _sessions_by(self, query: str) -> list[locks.ServerSession]:
-        rows, dialect = self._rows(query), self._server.dialect
+        rows = self._rows(query)
+        dialect = self._server.dialect
         self._queries = (query,)
         return [locks.ServerSession(key, locks.without_values(text, dialect), *rest) for key, text, *rest in rows]
 
@@ -109,7 +110,8 @@ class SqliteProbe:
         while self._programs:
             output = self._container.run([*self._programs[0], *self._paths])
             if not output.status:
-                before, self._locked = self._locked, set(output.text.splitlines())
+                before = self._locked
+                self._locked = set(output.text.splitlines())
                 return [locks.BlockedQuery(elapsed, catalog.name_of(path)) for path in sorted(before & self._locked)]
             del self._programs[0]
         raise Unreadable("its image has neither perl nor python to look at SQLite's locks")

@@ -59,7 +59,8 @@ def vanished_rows(service: str, before: Sequence[Counts], after: Sequence[Counts
 
     One that also shrank without the migration is a queue. One that is gone is left to the comparison of the schemas.
     """
-    old, new = before[-1], after[0]
+    old = before[-1]
+    new = after[0]
     queues = {*_shrunk(before[0], old), *_shrunk(new, after[-1])}
     added, gone = ([counts[key] for key in counts if key not in other] for counts, other in ((new, old), (old, new)))
     for key, (had, has) in sorted(_shrunk(old, new).items()):

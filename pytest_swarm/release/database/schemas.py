@@ -112,7 +112,8 @@ class Schemas:
         watches = self._watches = {name: MigrationWatch(name, each) for name, each in probes.items()}
         _gather({name: each.await_long_query for name, each in watches.items()}, QUERY_SECONDS + _COUNT_SECONDS)
         counted, uncounted = _gather({name: each.count_before for name, each in watches.items()})
-        self._vanished, self._unwatched = [], problems | uncounted
+        self._vanished = []
+        self._unwatched = problems | uncounted
         try:
             with contextlib.ExitStack() as sampling:
                 for watch in watches.values():
@@ -324,7 +325,8 @@ def _gather(
     """Run jobs side by side, and return their results and problems. One that hangs is left behind with its thread."""
     results: dict[_Key, _Value] = {}
     problems = dict.fromkeys(jobs, f"it was not read within {seconds:g} s")
-    slots, deadline = threading.Semaphore(_MAX_THREADS), time.monotonic() + seconds
+    slots = threading.Semaphore(_MAX_THREADS)
+    deadline = time.monotonic() + seconds
 
     def run(key: _Key) -> None:
         with slots:

@@ -87,11 +87,13 @@ def log_in(
     confidential: Collection[str],
 ) -> tuple[DatabaseServer, Snapshot]:
     """Find an account that can read the schema of the server with these `processes`. Raises Unreadable."""
-    dialect, titles = _DIALECTS[processes[0][0]], [title for _, title in processes]
+    dialect = _DIALECTS[processes[0][0]]
+    titles = [title for _, title in processes]
     client = _find_client(container, dialect, titles)
     healthcheck = (container.details["Config"].get("Healthcheck") or {}).get("Test") or ()
     hints = "\n".join([*titles, " ".join(healthcheck)])
-    own, others = _environment(container), [_environment(each) for each in neighbours if each is not container]
+    own = _environment(container)
+    others = [_environment(each) for each in neighbours if each is not container]
     logins = logins_for(dialect, own, others, hints)
     ports: list[int] = []
 

@@ -47,7 +47,8 @@ def rows_in(connection: sqlite3.Connection) -> list[tuple[str, str, int | None]]
     rows = []
     for name in sorted(tables.keys() - internal):
         columns = sorted(each for (each,) in connection.execute("SELECT name FROM pragma_table_info(?)", [name]))
-        quoted, count = name.replace('"', '""'), None
+        quoted = name.replace('"', '""')
+        count = None
         with contextlib.suppress(sqlite3.OperationalError):  # it may need a collation that only the application has
             query = f'SELECT count(*) FROM (SELECT 1 FROM "{quoted}" NOT INDEXED LIMIT {MAX_ROWS})'
             (count,) = connection.execute(query).fetchone()
@@ -92,9 +93,11 @@ def _unique(name: str, columns: Sequence[str]) -> Constraint:
 
 def _checks(table: str, words: Sequence[str], columns: Collection[str]) -> Iterator[Constraint]:
     for start in (index for index in range(len(words) - 1) if list(words[index : index + 2]) == ["check", "("]):
-        depth, end = 1, start + 2
+        depth = 1
+        end = start + 2
         while depth and end < len(words):
-            depth, end = depth + (words[end] == "(") - (words[end] == ")"), end + 1
+            depth += {"(": 1, ")": -1}.get(words[end], 0)
+            end += 1
         name = words[start - 1] if words[start - 2] == "constraint" else f"{table}_check"
         yield _written(name, CHECK, "CHECK", words[start + 1 : end], columns)
 

@@ -116,7 +116,8 @@ def use_of(table: str, during: Sequence[UseSample], ended: float, later: Sequenc
     counts = [each.tables.get(table, TableCounts()) for each in (*during, *later)]
     if any(new.reads < old.reads or new.writes < old.writes for old, new in itertools.pairwise(counts)):
         return TableUse(reason="the server's statistics were reset")
-    first, last = counts[0], counts[len(during) - 1]
+    first = counts[0]
+    last = counts[len(during) - 1]
     complete = first_complete([*during, *later], ended)
     clean = _clean_intervals(during)
 
@@ -127,7 +128,8 @@ def use_of(table: str, during: Sequence[UseSample], ended: float, later: Sequenc
             return None, _EARLY
         return (None, _LATE) if complete is None or counts[complete][kind] > first[kind] else (False, "")
 
-    (read, why_read), (written, why_written) = judge(0), judge(1)
+    (read, why_read) = judge(0)
+    (written, why_written) = judge(1)
     if last.opens > first.opens and not read:
         return TableUse(written=written or None, reason=_NO_ROWS)
     return TableUse(read=read, written=written, reason=why_read or why_written)

@@ -75,7 +75,8 @@ def accept(audits: Audits, entries: Sequence[KnownProblem]) -> Audits:
 
 def _accept_statements(audits: Audits, sql: StatementsAudit, entries: Sequence[KnownProblem]) -> Audits:
     """The other entries are not reported as unused, because no request was sent."""
-    own, failed = {each.key: each for each in entries if each.subject is Subject.SQL}, sql.failures
+    own = {each.key: each for each in entries if each.subject is Subject.SQL}
+    failed = sql.failures
     errors = {key: tuple(dict.fromkeys(failure.error for failure in failed if failure.entry.key == key)) for key in own}
     accepted = (
         Accepted(entry=own[key], covers=found, combinations=(Combination.OLD,), outlasts_rollback=True)
@@ -89,7 +90,8 @@ def _accept_statements(audits: Audits, sql: StatementsAudit, entries: Sequence[K
 
 def _accept_restart(audits: Audits, entries: Sequence[KnownProblem]) -> Audits:
     entry = next((each for each in entries if each.key == FAILED_RESTART.key), None)
-    services, record = audits.services, audits.acceptance
+    services = audits.services
+    record = audits.acceptance
     if not (entry and record and services and services.restart and services.restart.failure):
         return audits
     accepted = Accepted(entry=entry, covers=(entry.name,), combinations=(Combination.OLD_RESTARTED,))
@@ -108,7 +110,8 @@ def entries_for(problem: SkewProblem, skew: SkewAudit, replay: ReplayAudit) -> l
 def _entry_for(failure: _Failure) -> KnownProblem:
     name = failure.name
     if failure.subject is Subject.ASSETS:  # bundlers rename whole files, and not every hash looks like one
-        folder, extension = path_without_ids(posixpath.dirname(name)), posixpath.splitext(name)[1]
+        folder = path_without_ids(posixpath.dirname(name))
+        extension = posixpath.splitext(name)[1]
         name = posixpath.join(folder, f"*{extension}" if extension[1:].isalpha() else "*")
     return KnownProblem(failure.problem.cause, failure.subject, name)
 
@@ -121,7 +124,8 @@ def _failures(skew: SkewAudit, replay: ReplayAudit) -> list[_Failure]:
         for route in replay.failures
         if _route(route) in problem.routes and route.combination in problem.combinations
     }
-    found, known = list(routes), {f"{each.method} {each.route}" for each in replay.routes}
+    found = list(routes)
+    known = {f"{each.method} {each.route}" for each in replay.routes}
     errors = [error for problem in skew.problems for error in problem.errors]
     for problem in skew.problems:
         names = {each.name for each in problem.tests}

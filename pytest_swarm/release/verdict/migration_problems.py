@@ -27,9 +27,11 @@ def with_lock(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
     limit = next((each.allowed for each in run.verdicts if each.key == LOCK_KEY), LOCK_SECONDS)
     if not (routes := [each for each in blocked or () if each.seconds > min(limit, LOCK_SECONDS)]):
         return list(drafts)
-    lock, title = routes[0].lock, f"The migration blocks requests for {routes[0].seconds:.1f} s"
+    lock = routes[0].lock
+    title = f"The migration blocks requests for {routes[0].seconds:.1f} s"
     draft = Draft(Rank.RELEASE, "migration-lock", title, _QUEUE_FIX if lock.behind else _HOLD_FIX)
-    draft.steps, draft.keys = {Step.ROLLOUT}, {LOCK_KEY}
+    draft.steps = {Step.ROLLOUT}
+    draft.keys = {LOCK_KEY}
     draft.add("waits", *(f"{each} while the migration ran" for each in routes))
     draft.add("lock", lock.statement and f"{lock.service}: {lock.statement}")
     draft.add("behind", lock.behind)

@@ -51,7 +51,8 @@ def statement_drafts(audit: StatementsAudit | None) -> Iterator[Draft]:
         groups.setdefault(failure.change or failure.error, []).append(failure)
     for failures in sorted(groups.values(), key=len, reverse=True):
         failures.sort(key=lambda each: len(each.statement))
-        first, statements = failures[0], list(dict.fromkeys(each.statement for each in failures))
+        first = failures[0]
+        statements = list(dict.fromkeys(each.statement for each in failures))
         title = f"The migration breaks the old version's SQL: {first.change or first.error}"
         draft = Draft(Rank.RELEASE, "migration", title, _FIX, age="old", steps=set(Step), keys={KEY})
         draft.known_changes = [first.change] if first.change else []

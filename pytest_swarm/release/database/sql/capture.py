@@ -54,7 +54,8 @@ class PostgresLog:
             fixed.append("logging_collector")
         if fixed:
             raise Unreadable(f"it starts with its own {' and '.join(fixed)}: remove that in a second Compose file")
-        self._server, self._before = server, {name: current[name] for name in wanted}
+        self._server = server
+        self._before = {name: current[name] for name in wanted}
         self._is_complete = False
         self._set(wanted)
         output = server.container.follow()
@@ -86,7 +87,8 @@ class MysqlLog:
     """Logs to a table, which is read only if it is needed. Everything raises `read_errors`."""
 
     def __init__(self, server: DatabaseServer, reader: Reader) -> None:
-        self._server, self._reader = server, reader
+        self._server = server
+        self._reader = reader
         start = "SET GLOBAL log_output = 'TABLE'", "SET GLOBAL general_log = 1"
         _administer(server, "SET GLOBAL general_log = 0", "TRUNCATE mysql.general_log", *start)
 

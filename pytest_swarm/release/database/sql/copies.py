@@ -31,7 +31,8 @@ WHERE trigger_schema = DATABASE() ORDER BY action_order
 """
 _OF_THE_ROW = re.compile(r"\b(?:old|new)`?\.`?(\w+)")
 _DEFINER = re.compile(r" DEFINER=\S+")
-_ESCAPE, _ESCAPES = re.compile(r"\\(.)"), {"n": "\n", "t": "\t", "0": "\0"}
+_ESCAPE = re.compile(r"\\(.)")
+_ESCAPES = {"n": "\n", "t": "\t", "0": "\0"}
 
 
 @contextlib.contextmanager

@@ -130,7 +130,8 @@ class SqlBaseline:
 
     def _qualifiers(self, shape: Shape, change: SchemaChange, columns: Collection[str]) -> set[str]:
         """Return what precedes these columns in the shape, unless it is another table."""
-        others, wanted = self._bare_tables - {bare(change.table)}, set(map(str.lower, columns))
+        others = self._bare_tables - {bare(change.table)}
+        wanted = set(map(str.lower, columns))
         return {qualifier for qualifier, name in shape.names() if name in wanted} - others
 
     def _names(self, shape: Shape, change: SchemaChange, columns: Collection[str]) -> bool:

@@ -21,8 +21,10 @@ _POSTGRES_ENTRY = re.compile(
     r"(?:LOG:  (?:00000: )?(?:statement|(execute) .*?)|DETAIL:  ([pP])arameters): "
 )
 _PARAMETER = re.compile(r"(\$\d+) = (NULL|'(?:[^']++|'')*')")
-_POSTGRES_BREAK, _MYSQL_BREAK = re.compile(rb"\n(?=[^\t])"), re.compile(rb"\n")
-_CLIENT_ESCAPE, _CLIENT_ESCAPES = re.compile(rb"\\(.)"), {b"n": b"\n", b"t": b"\t", b"0": b"\0"}
+_POSTGRES_BREAK = re.compile(rb"\n(?=[^\t])")
+_MYSQL_BREAK = re.compile(rb"\n")
+_CLIENT_ESCAPE = re.compile(rb"\\(.)")
+_CLIENT_ESCAPES = {b"n": b"\n", b"t": b"\t", b"0": b"\0"}
 _BYTE_ESCAPE = re.compile(rb"\\x([89A-F][0-9A-F])")
 _MYSQL_FIELDS = 4
 _CONNECTED = re.compile(r" on (.*?)(?: using [\w/ ]+)?$")

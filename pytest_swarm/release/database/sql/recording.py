@@ -22,7 +22,8 @@ from pytest_swarm.release.database.sql.scripts import ScriptStep, Transaction
 from pytest_swarm.release.database.sql.shapes import Shape, Statement, statements_in
 from pytest_swarm.release.database.sql.suite_setup import Sent, classified
 
-_MAX_BYTES, _SHAPE_BYTES = 96 << 20, 2000
+_MAX_BYTES = 96 << 20
+_SHAPE_BYTES = 2000
 """An estimate of the memory, beyond which no new shape is kept."""
 _MAX_SETTINGS = _STEPS_PER_ROW = 100
 _OF_THE_SESSION = (SqlKind.BEGIN, SqlKind.COMMIT, SqlKind.ROLLBACK, SqlKind.SAVEPOINT, SqlKind.SETTING)

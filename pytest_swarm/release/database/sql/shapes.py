@@ -28,14 +28,16 @@ CACHED_CHARACTERS = 8000
 
 def _lexer(starts: str, plain: str, tokens: str) -> re.Pattern[str]:
     """Match a stretch of plain text, and the value, comment or semicolon after it. Few long matches are fast."""
-    quote, words = starts[0], f"[^{starts}'0-9;/-]*+"
+    quote = starts[0]
+    words = f"[^{starts}'0-9;/-]*+"
     names = f"(?:{quote}[^{quote}]*+{quote}{words})*"
     text = rf"{words}{names}(?:(?:{plain}|(?<=\w)\d++|/(?!\*)|-(?![-\d])){words}{names})*"
     return re.compile(rf"({text})({tokens}|{_NUMBER}|--[^\n]*|/\*.*?(?:\*/|\Z)|;|\Z)", re.DOTALL)
 
 
 def _mysql_lexers(suffix: str, string: str) -> dict[str, re.Pattern[str]]:
-    single, double = string.format("'"), string.format('"')
+    single = string.format("'")
+    double = string.format('"')
     return {
         MYSQL + suffix: _lexer('`"#', "`[^`]*+`?", rf"{single}|{double}|#[^\n]*"),
         ANSI + suffix: _lexer('`"#', '`[^`]*+`?|"[^"]*+"?', rf"{single}|#[^\n]*"),

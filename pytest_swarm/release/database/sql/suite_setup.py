@@ -76,7 +76,9 @@ class _SetupSession:
     mode: str = ""
 
     def end_span(self, *, is_setup: bool) -> None:
-        self.span.is_setup, self.span, self.is_building = is_setup, _Span(), False
+        self.span.is_setup = is_setup
+        self.span = _Span()
+        self.is_building = False
 
 
 def _syntax_of(dialect: str, mode: str) -> str:
@@ -88,7 +90,8 @@ def classified(entries: Iterable[LoggedQuery], dialect: str) -> Iterator[tuple[S
     """Yield each statement in order, and whether it is part of a migration."""
     sessions: dict[str, _SetupSession] = {}
     waiting: collections.deque[tuple[Sent, _Span]] = collections.deque()
-    size, certain = 0, _Span(is_setup=True)
+    size = 0
+    certain = _Span(is_setup=True)
     for entry in entries:
         session = sessions.pop(entry.session) if entry.session in sessions else _SetupSession(entry.database)
         sessions[entry.session] = session  # the idlest comes first

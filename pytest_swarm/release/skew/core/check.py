@@ -59,7 +59,9 @@ class Check:
 
     def run(self) -> None:
         """Raises OperationFailed and DeadlineExceeded, and StartOver if it has a fresh stack."""
-        stages, control, started = self._stages, self._control, clock.now()
+        stages = self._stages
+        control = self._control
+        started = clock.now()
         control.tally.all_new = Combination.UPDATED if self._is_due(Combination.UPDATED) else Combination.NEW
         # A fresh stack would lack what a load or a replay has written.
         if control.reruns and (control.replays or not control.reruns.reference.fresh):
@@ -97,7 +99,8 @@ class Check:
         return bool(self._control.tally.has_failed or self._coverage.missing_assets or self._coverage.restart_failure)
 
     def _require_repeatable_tests(self) -> None:
-        control, reference = self._control, self._control.reference
+        control = self._control
+        reference = self._control.reference
         can_replay = not control.has_tried_replay and self._choices.method is None and not self._has_failed()
         if can_replay and reference and reference.fresh and reference.not_repeating:
             raise StartOver(frozenset(reference.not_repeating))
@@ -113,7 +116,8 @@ class Check:
         return (combination in self._control.combinations or is_limited) and combination in self._choices.combinations
 
     def _visit(self, combination: Combination) -> None:
-        coverage, name = self._coverage, combination
+        coverage = self._coverage
+        name = combination
         if combination is Combination.UPDATED and coverage.alone and Combination.NEW not in coverage.ran:
             name = Combination.NEW  # it runs only now
             self._control.tally.all_new = name
@@ -177,7 +181,9 @@ class Check:
         return pair
 
     def _run_methods(self, name: Combination, pair: Pair) -> None:
-        control, stored, writer = self._control, self._control.stored, _WRITERS.get(name)
+        control = self._control
+        stored = self._control.stored
+        writer = _WRITERS.get(name)
         found = stored.read_old(name, pair) if stored else {}
         if writer and control.reruns:
             control.reruns.trials.before_deletion[name] = self._before_deletion(writer, pair)
@@ -207,7 +213,9 @@ class Check:
         return read
 
     def _learn_intent(self, pair: Pair) -> None:
-        intent, reference, replays = self._control.intent, self._control.reference, self._control.replays
+        intent = self._control.intent
+        reference = self._control.reference
+        replays = self._control.replays
         if intent:
             intent.trials.before_deletion[Combination.NEW] = self._before_deletion(VersionAge.NEW, pair)
             intent.run_on_new(pair)
@@ -217,7 +225,9 @@ class Check:
             self._coverage.fixed_tests = len(fixed)
 
     def _test_clients(self, intent: Intent) -> None:
-        control, coverage, started = self._control, self._coverage, time.monotonic()
+        control = self._control
+        coverage = self._coverage
+        started = time.monotonic()
         assert control.reference is not None
         has_changes = Combination.NEW in coverage.ran and (intent.outdated or intent.changed())
         if not has_changes:

@@ -32,7 +32,9 @@ class Clients:
 
     def replay_outdated(self) -> None:
         """An outdated test stops at its assertion. Replay the requests that the new version has not accepted yet."""
-        reference, baseline, (old, new) = self._reference, self._reference.baseline, self._pair
+        reference = self._reference
+        baseline = self._reference.baseline
+        (old, new) = self._pair
         recorded = reference.recorded
         own = [each for each in recorded.served if not recorded.senders_of(each).isdisjoint(self._intent.outdated)]
         unsent = {
@@ -44,7 +46,8 @@ class Clients:
         }
         if not unsent:
             return
-        mask, steps = reference.trials.mask(), steps_of([(each.request, each.response) for each in own])[0]
+        mask = reference.trials.mask()
+        steps = steps_of([(each.request, each.response) for each in own])[0]
         replayer = Replayer(steps, mask, reference.trials.backend.origin, reference.trials.scope)
         replayer.status_only = True
         control = establish_control(replayer, steps, old.send, can_log_in=True)
@@ -66,7 +69,8 @@ class Clients:
 
     def run_new_tests(self) -> None:
         """Run the new and changed tests on the old version. Only their requests and jobs count there."""
-        trials, names = self._intent.trials, self._intent.changed()
+        trials = self._intent.trials
+        names = self._intent.changed()
         if not names:
             return
         self._judge_jobs(names)
@@ -87,7 +91,9 @@ class Clients:
 
     def _judge_jobs(self, names: Collection[str]) -> None:
         """A new feature may queue a job that the old workers cannot run."""
-        intent, tally, workers = self._intent, self._tally, self._intent.trials.backend.layout.workers
+        intent = self._intent
+        tally = self._tally
+        workers = self._intent.trials.backend.layout.workers
 
         def errors(trial: Trial) -> Symptoms:
             found = intent.examine(trial, intent.on_new).symptoms(())
@@ -103,7 +109,8 @@ class Clients:
             repeated = self._intent.trials.run(routing, self._pair, trial.only and tests_of(doubtful))
             return self._setbacks(repeated, control, names)
 
-        found, unjudged = self._setbacks(trial, control, names), self._reference.unjudged(routing)
+        found = self._setbacks(trial, control, names)
+        unjudged = self._reference.unjudged(routing)
         if routing is Combination.OLD or (routing is Combination.OLD_WRITES and not unjudged):
             self.rejected |= {each.name: one.message for each, one in found.items() if one.is_rejection}
         errors = {each: one for each, one in found.items() if not one.is_rejection}
@@ -112,7 +119,9 @@ class Clients:
 
     def _setbacks(self, trial: Trial, control: Trial, names: Collection[str]) -> Symptoms:
         """Return the first request of each test that the new version accepts, and an old route does not."""
-        examination, baseline, found = self._intent.examine(trial, control), self._reference.baseline, {}
+        examination = self._intent.examine(trial, control)
+        baseline = self._reference.baseline
+        found = {}
         baseline.note_served(trial.served)
         for name in sorted(names):
             for served in examination.setbacks(name):

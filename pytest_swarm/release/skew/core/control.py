@@ -109,7 +109,8 @@ class SkewControl:
 @contextlib.contextmanager
 def recording(stages: Stages, workload: LoadSettings, recorder: Recorder) -> Iterator[str]:
     """Yield the base URL of a proxy that records the requests to the old version."""
-    old, headers = stages.live(), tuple(workload.headers.items())
+    old = stages.live()
+    headers = tuple(workload.headers.items())
     stages.start_early(Combination.SECOND_TASK)
     with serving(lambda _: old.upstream, stages.backend.origin, headers, recorder, recorder.screen) as base_url:
         yield base_url
@@ -117,11 +118,14 @@ def recording(stages: Stages, workload: LoadSettings, recorder: Recorder) -> Ite
 
 def record(stages: Stages, sources: Sources, workload: LoadSettings, progress: Progress) -> Visit:
     """Record what the sources send. Raises NothingRecorded."""
-    recorder, started = Recorder(sources.scope), time.monotonic()
+    recorder = Recorder(sources.scope)
+    started = time.monotonic()
 
     def run_tests(suite: Suite, base_url: str) -> SuiteRun:
         """The requests of the other sources belong to no test."""
-        begin, run, end = clock.now(), stages.backend.run_tests(suite, base_url), clock.now()
+        begin = clock.now()
+        run = stages.backend.run_tests(suite, base_url)
+        end = clock.now()
         cases = [
             dataclasses.replace(each, started=max(each.started, begin), finished=min(each.finished, end))
             for each in run.cases
@@ -144,22 +148,28 @@ def establish(
     resources: Resources | None = None,
 ) -> SkewControl:
     """Run the controls. `rate` is that of the load, if the user has chosen it. Raises NothingRecorded."""
-    backend, old, tally, started = stages.backend, stages.live(), Tally(has_accepted=bool(choices.accept)), clock.now()
+    backend = stages.backend
+    old = stages.live()
+    tally = Tally(has_accepted=bool(choices.accept))
+    started = clock.now()
     replayer, notices = _replayer(visited.recorder, stages)
-    replayer.status_only, steps = workload.status_only, list(replayer.expected)
+    replayer.status_only = workload.status_only
+    steps = list(replayer.expected)
     reads = (step for step in steps if not step.is_write and not is_destructive(step.request))
     if read := next((step for step in reads if 0 < step.response.status < 400), None):
         stages.probe = Probe(read.request, read.response.status)
     combinations = plan(backend.layout, choices, has_writes=any(each.is_write for each in steps))
     reference = _reference(stages, visited, workload, tally, replayer.mask, resources or Resources())
     intent = Intent(reference, tally) if reference and visited.sources.old_folder else None
-    reruns, reason = None, "tests are repeated only in a disposable stack" if visited.tests and not reference else ""
+    reruns = None
+    reason = "tests are repeated only in a disposable stack" if visited.tests and not reference else ""
     if reference and choices.method is not Method.REPLAY:
         reason = why_not_rerun(reference, old, choices, combinations, progress)
         if not reason:
             reason = why_also_replay(reference, old, choices)
             reruns = Reruns(reference, intent, tally, replayer.mask) if reference.counted else None
-    replays, is_asked = None, visited.sources.explore_seconds or visited.sources.has_visits
+    replays = None
+    is_asked = visited.sources.explore_seconds or visited.sources.has_visits
     if needs_replay := bool(reruns is None or reason or is_asked):
         progress("replaying the recording on the old version")
         try:
@@ -225,7 +235,8 @@ def _served_assets(recorded: Sequence[Request], old: Send, mask: Mask, notices: 
 
 def _replayer(recorder: Recorder, stages: Stages) -> tuple[Replayer, list[Notice]]:
     """Return a replayer of the recording's steps, and notes on what they leave out."""
-    recorded, limits = recorder.exchanges, list(recorder.limits)
+    recorded = recorder.exchanges
+    limits = list(recorder.limits)
     exchanges = [each for each in recorded if recorder.scope.allow_writes or not each[0].is_write]
     if not recorded:
         raise NothingRecorded("no request was recorded: send requests to the recording's base URL")
@@ -245,8 +256,10 @@ def _reference(
 ) -> Reference | None:
     if (run := visited.tests) is None or not stages.backend.layout.is_disposable:
         return None
-    sources, exchanges = visited.sources, visited.recorder.exchanges
-    suite, headers = Suite(sources.command, sources.old_folder, is_quiet=True), tuple(workload.headers.items())
+    sources = visited.sources
+    exchanges = visited.recorder.exchanges
+    suite = Suite(sources.command, sources.old_folder, is_quiet=True)
+    headers = tuple(workload.headers.items())
     served = [
         ServedExchange(VersionAge.OLD, request, response, fields_in(response.document))
         for request, response in exchanges

@@ -41,7 +41,8 @@ class Intent:
         """This also lets new features write data that the old version must survive."""
         trial = self.trials.run(Combination.NEW, pair, with_logs=True)
         self.trials.old_names = _old_names(self._reference.recorded, trial, self._reference.baseline)
-        self._pair, self.on_new = pair, trial.renamed(self.trials.old_names)
+        self._pair = pair
+        self.on_new = trial.renamed(self.trials.old_names)
         self._reference.baseline.note_served(self.on_new.served)
 
     def differing(self) -> Selection:
@@ -57,13 +58,15 @@ class Intent:
 
     def changed(self) -> set[str]:
         """Return the tests that pass on the new version, and are new or send other requests."""
-        recorded, new = self._reference.recorded, self.on_new
+        recorded = self._reference.recorded
+        new = self.on_new
         added = {name for name in new.cases.keys() - recorded.cases.keys() if new.requests[name]}
         return (added | self._beyond(new, recorded)) & new.having(Outcome.PASSED) - recorded.having(Outcome.FAILED)
 
     def review(self, combination: Combination, pair: Pair, trial: Trial, found: Symptoms) -> dict[Symptom, Occurrence]:
         """Waive the assertions of outdated tests against the new version. Their requests count instead."""
-        reference, kept = self._reference, dict(found)
+        reference = self._reference
+        kept = dict(found)
         unjudged = {symptom.name for symptom in reference.unjudged(combination)}
         failing = {name for name in reference.counted if Symptom.test(name) in found} - unjudged
         if combination in _ALL_OLD or not failing:
@@ -122,7 +125,8 @@ class Intent:
         if self._pair is None:  # --combinations has left out `new`
             self.run_on_new(pair)
         pair = (self._pair or pair) if combination is Combination.NEW_WEB else pair
-        removed, old = self._removed(), self._reference.trials
+        removed = self._removed()
+        old = self._reference.trials
         alone = old.run(Combination.NEW, pair, names)
         names -= alone.having(Outcome.PASSED)
         # Later, mixed versions may have damaged the data since the new forms passed.
@@ -142,8 +146,10 @@ class Intent:
 
     def _removed(self) -> set[str]:
         """A test is also missing if its file no longer loads, if it fails under another name, or if the run ended."""
-        new, old = self.on_new, self._reference.recorded
-        failed, names = new.having(Outcome.FAILED), list(old.cases)
+        new = self.on_new
+        old = self._reference.recorded
+        failed = new.having(Outcome.FAILED)
+        names = list(old.cases)
         if failed - old.cases.keys():
             return set()
         last = next(reversed(new.cases))
@@ -158,18 +164,23 @@ class Intent:
         If both forms fail, the one of the version that serves the reads counts, unless it fails at the same place on
         the other version alone.
         """
-        new, changed = self.trials.run(combination, pair, names, with_logs=True), self.changed()
+        new = self.trials.run(combination, pair, names, with_logs=True)
+        changed = self.changed()
         of_new = self.examine(new, self.on_new).symptoms(())
         unchanged = (symptom for symptom in of_new if not of_new[symptom].tests & changed)
         routes = {symptom: of_new[symptom] for symptom in unchanged if symptom.kind is SymptomKind.ROUTE}
         failing = set() if combination.alternates else new.having(Outcome.FAILED).intersection(names)
         alone: Mapping[str, Case | None]
         if combination.choose(*VersionAge)[1] is VersionAge.OLD:
-            own, symptoms, alone = old, found, self.outdated
+            own = old
+            symptoms = found
+            alone = self.outdated
         else:
             # The old version may have ignored a part of a new request.
             to_old = dataclasses.replace(new, served=[each for each in new.served if each.age is VersionAge.OLD])
-            own, symptoms, failing = new, of_new, failing - self._beyond(to_old, self._reference.recorded)
+            own = new
+            symptoms = of_new
+            failing = failing - self._beyond(to_old, self._reference.recorded)
             has_old = failing and pair.old is not pair.new
             alone = self.trials.run(Combination.OLD, pair, failing).cases if has_old else {}
         real = (

@@ -23,7 +23,8 @@ def why_not_rerun(
     reference: Reference, old: Version, choices: Choices, combinations: Sequence[Combination], progress: Progress
 ) -> str:
     """Return "" if the tests are to be rerun. A slow suite is first reduced to a subset that covers its routes."""
-    trials, recorded = reference.trials, reference.recorded
+    trials = reference.trials
+    recorded = reference.recorded
     assert trials.first is not None
     runs = max(1, sum(each in choices.combinations and each not in _MOSTLY_COVERED for each in combinations))
     runs += 0 if reference.fresh else _RUNS_IN_ADVANCE

@@ -81,7 +81,9 @@ class Reference:
         """Return the symptoms that also occur on the fresh stack, where a second old task takes the new one's place."""
         if self.fresh is None or self.unavailable:
             return set()
-        is_new, only, seen = self._stages is None, tests_of(found), set[Symptom]()
+        is_new = self._stages is None
+        only = tests_of(found)
+        seen = set[Symptom]()
         try:
             stages = self._stages = self._stages or self.fresh()
             trials = dataclasses.replace(self.trials, backend=stages.backend, before_deletion={})
@@ -118,7 +120,8 @@ class Reference:
         """Take a run as usual, and return the suspects that it shares."""
         if trial.only is None:
             self.baseline.learn_variation(trial.requests)
-        found, passed = self._symptoms(trial), trial.having(Outcome.PASSED)
+        found = self._symptoms(trial)
+        passed = trial.having(Outcome.PASSED)
         self.baseline.add_control(trial.served)
         self._excuse(trial)
         for name in () if is_first else self._selected(trial):

@@ -64,7 +64,9 @@ class Replays:
 
     def compare_tasks(self, pair: Pair) -> Symptoms:
         """Replay across two tasks of the old version, and return what fails on the second one alone."""
-        steps, replay, (old, twin) = self.control.steps, self._replayer.replay, pair
+        steps = self.control.steps
+        replay = self._replayer.replay
+        (old, twin) = pair
         attempts = [
             *replay(steps, Routing(old.send, twin.send)),
             *replay(around_writes(steps), Routing(twin.send, old.send)),
@@ -138,7 +140,8 @@ class Replays:
 
     def _symptoms(self, attempts: Sequence[Attempt], combination: Combination, pair: Pair, started: float) -> Symptoms:
         """Return the errors in the logs, and the failed routes, which the replayer has already confirmed."""
-        is_judged, redact = self._stages.backend.layout.is_disposable, self.matrix.redact
+        is_judged = self._stages.backend.layout.is_disposable
+        redact = self.matrix.redact
         logs: Sequence[ServiceLine] = ()
         if is_judged or any(each.judgement.outcome is Outcome.FAILED for each in attempts):
             time.sleep(log_delay(combination, self._stages.backend.layout))
@@ -149,7 +152,8 @@ class Replays:
         found = dict(logged_errors(logs, redact)) if is_judged else {}
         last_write: Attempt | None = None
         for attempt in attempts:
-            symptom, response = Symptom.route(" ".join(attempt.step.name)), attempt.response
+            symptom = Symptom.route(" ".join(attempt.step.name))
+            response = attempt.response
             if attempt.judgement.outcome is Outcome.FAILED and attempt.receiver and symptom not in found:
                 is_other = last_write is not None and last_write.receiver != attempt.receiver
                 is_gone = response.status in UNKNOWN_ADDRESS and combination is Combination.NEW

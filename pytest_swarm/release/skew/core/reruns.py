@@ -31,7 +31,8 @@ class Reruns:
 
     def __init__(self, reference: Reference, intent: Intent | None, tally: Tally, mask: Mask) -> None:
         self.reference = reference
-        self.trials, self.baseline = reference.trials, reference.baseline
+        self.trials = reference.trials
+        self.baseline = reference.baseline
         self._intent = intent
         self._tally = tally
         self._mask = mask
@@ -52,13 +53,15 @@ class Reruns:
 
     def reads(self) -> list[Read]:
         """Return the exchanges of the control. A test that fails there may have read what it should not."""
-        failing, trials = self.reference.recorded.having(Outcome.FAILED), self.reference.on_own_stack
+        failing = self.reference.recorded.having(Outcome.FAILED)
+        trials = self.reference.on_own_stack
         exchanges = (served for trial in trials for served in trial.served if not trial.senders_of(served) & failing)
         return [Read.of(self.baseline.name_of(each), each.request, each.response) for each in exchanges]
 
     def run(self, combination: Combination, pair: Pair, limit: int = ALONE_TIMES) -> None:
         """Judge one combination. A failure is observed at most `limit` times, apart from the references."""
-        only, passed = self._selection(combination), self._passed.setdefault(combination, set())
+        only = self._selection(combination)
+        passed = self._passed.setdefault(combination, set())
         self._ran.add(combination)
         if combination is Combination.NEW and self._intent:
             passed |= self._seen_in(self._intent.on_new)
@@ -85,7 +88,8 @@ class Reruns:
         return cells | dict.fromkeys(self._tally.failures.get(symptom, ()), Outcome.FAILED)
 
     def why_not_judged(self, symptom: Symptom) -> str:
-        reference, is_excused = self.reference, symptom in self._tally.excused
+        reference = self.reference
+        is_excused = symptom in self._tally.excused
         if symptom.kind is SymptomKind.ROUTE and (is_excused or self.baseline.has_errors(symptom.name)):
             return "fails on the old version, too"
         if is_excused:
@@ -98,10 +102,12 @@ class Reruns:
         return _BETWEEN_TASKS if symptom in reference.between_tasks else ""
 
     def tests(self, ran: list[Combination]) -> Iterator[TestResult]:
-        tally, subset = self._tally, self.trials.subset
+        tally = self._tally
+        subset = self.trials.subset
         known = [each for each in self.reference.recorded.cases if subset is None or each in subset]
         for name in dict.fromkeys([*known, *(each.name for each in tally.failures if each.kind is SymptomKind.TEST)]):
-            symptom, history = Symptom.test(name), self.reference.history[name]
+            symptom = Symptom.test(name)
+            history = self.reference.history[name]
             cells = self.cells(symptom, ran)
             has_recovered = Outcome.FAILED in history and Outcome.PASSED in history[history.index(Outcome.FAILED) :]
             is_erratic = symptom in tally.ignored or (
@@ -122,7 +128,8 @@ class Reruns:
         return " ".join(printable(self._mask(name)).split())
 
     def _selection(self, combination: Combination) -> Selection:
-        reference, failures = self.reference, self._tally.failures
+        reference = self.reference
+        failures = self._tally.failures
         requests = {each: reference.recorded.requests[each] for each in reference.counted}
         chosen: Selection = None
         if not (reference.is_complete or self.repeats_restart(combination)):
@@ -143,7 +150,8 @@ class Reruns:
         return None if chosen is None or failed is None else {*chosen, *failed}
 
     def _judge(self, combination: Combination, pair: Pair, only: Selection, limit: int) -> Trial:
-        tally, was_ordered = self._tally, self.trials.is_ordered
+        tally = self._tally
+        was_ordered = self.trials.is_ordered
         trial, first = self._observe(combination, pair, only)
         fresh = self._doubtful(combination, first) if trial.only is not None else {}
         if fresh and combination.alternates:  # other tests would also change which version gets which request

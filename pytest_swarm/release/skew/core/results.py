@@ -61,7 +61,8 @@ class Coverage:
 
 
 def audits_of(control: SkewControl, coverage: Coverage, layout: Layout) -> Audits:
-    reruns, tally = control.reruns, control.tally
+    reruns = control.reruns
+    tally = control.tally
     # The name of a test may hold a secret.
     failures = {
         each._replace(name=reruns.shown(each.name)) if reruns and each.kind is SymptomKind.TEST else each: occurrences
@@ -72,7 +73,8 @@ def audits_of(control: SkewControl, coverage: Coverage, layout: Layout) -> Audit
         for combination in Combination
         if any(combination in own for own in (coverage.ran, *failures.values()))
     ]
-    effort, clients = reruns.trials.effort if reruns else Effort(), coverage.clients
+    effort = reruns.trials.effort if reruns else Effort()
+    clients = coverage.clients
     rows, excluded = _rows(control, coverage.ran)
     results = tuple(reruns.tests(coverage.ran)) if reruns else ()
     cells = {Symptom.route(f"{each.method} {each.route}"): each.cells for each in rows}
@@ -176,10 +178,13 @@ def _rows(control: SkewControl, ran: list[Combination]) -> tuple[list[RouteResul
     if control.replays:
         return control.replays.matrix.routes(), control.replays.matrix.excluded()
     assert control.reruns is not None
-    rows, excluded = [], []
+    rows = []
+    excluded = []
     for name in control.reruns.baseline.results:
-        symptom, (method, _, route) = Symptom.route(name), name.partition(" ")
-        cells, reason = control.reruns.cells(symptom, ran), control.reruns.why_not_judged(symptom)
+        symptom = Symptom.route(name)
+        (method, _, route) = name.partition(" ")
+        cells = control.reruns.cells(symptom, ran)
+        reason = control.reruns.why_not_judged(symptom)
         if reason and ran and worst(*cells.values()) is Outcome.SKIPPED:
             excluded.append(ExcludedRoute(method=method, route=route, reason=reason))
         else:

@@ -50,7 +50,8 @@ class Router:
             is_first = self._turns % 2 == 0 if self._combination.alternates else request.is_write
             self._turns += 0 if is_file else 1
         if self._before_deletion and not is_file and is_destructive(request):
-            recent, self._last_deletion = self.served[self._last_deletion :], len(self.served)
+            recent = self.served[self._last_deletion :]
+            self._last_deletion = len(self.served)
             self._before_deletion(request, recent)
         in_turn = self._first if is_first else self._second
         self._current.age = self._owner_of(request) if is_file else in_turn

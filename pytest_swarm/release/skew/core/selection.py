@@ -13,7 +13,8 @@ Requests = Mapping[str, Sequence[ServedExchange]]
 
 def covering(features: Mapping[str, Set[Hashable]]) -> set[str]:
     """Return few tests that together have all features."""
-    chosen, left = set(), {name: set(own) for name, own in features.items() if own}
+    chosen = set()
+    left = {name: set(own) for name, own in features.items() if own}
     while left:
         chosen.add(best := max(left, key=lambda name: len(left[name])))
         left = {name: rest for name, own in left.items() if (rest := own - left[best])}

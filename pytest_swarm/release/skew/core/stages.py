@@ -31,7 +31,8 @@ class _CopyRole(NamedTuple):
     is_twin: bool = False
 
 
-_TWIN, _NEW = _CopyRole(is_new=False, is_twin=True), _CopyRole(is_new=True)
+_TWIN = _CopyRole(is_new=False, is_twin=True)
+_NEW = _CopyRole(is_new=True)
 
 
 class Stages:
@@ -79,7 +80,8 @@ class Stages:
     def select(self, combination: Combination) -> Pair:
         """Return the versions of a combination, when they respond. Raises CopyFailed, and as `advance` does."""
         self.advance(stage_of(combination))
-        live, role = self.live(), self._role_of(combination)
+        live = self.live()
+        role = self._role_of(combination)
         if combination is Combination.BOTH_WORKERS and self._new_workers is None:
             (workers := contextlib.ExitStack()).enter_context(self.backend.overlapping_workers())
             self._new_workers = workers
@@ -128,7 +130,8 @@ class Stages:
             self._copies.popitem()[1].close()
 
     def _stop_new_workers(self) -> None:
-        workers, self._new_workers = self._new_workers, None
+        workers = self._new_workers
+        self._new_workers = None
         if workers is not None:
             workers.close()
 

@@ -24,7 +24,8 @@ from pytest_swarm.release.skew.replay.steps import mask_of
 from pytest_swarm.release.skew.replay.versions import ServiceLine, Version
 from pytest_swarm.runtime import clock
 
-_CHOOSING_SECONDS, _CONFIRMING_SECONDS = 10.0, 40.0
+_CHOOSING_SECONDS = 10.0
+_CONFIRMING_SECONDS = 40.0
 _DELETION_SECONDS = 1.0
 """A test waits for its deletion meanwhile."""
 _READERS = {
@@ -90,7 +91,8 @@ class StoredData:
         if (reader := _READERS.get(combination)) is None:
             return {}
         failures: dict[str, _FailedRead] = {}
-        started, self._transient = clock.now(), []
+        started = clock.now()
+        self._transient = []
         for read in in_time(each for each in self._stable if each.name not in failures):
             if combination is Combination.OLD:
                 failure = self._since_migration(read, pair)
@@ -117,7 +119,8 @@ class StoredData:
     def before_deletion(self, deletion: Request, recent: Sequence[Read], writer: VersionAge, pair: Pair) -> None:
         """Let the other version read what `writer` has stored. It may lack a route, so a rejection is no failure."""
         self._sent += [each.request for each in recent]
-        found, parents = self._hidden[writer], [each for each in self._stable if each.is_parent_of(deletion)]
+        found = self._hidden[writer]
+        parents = [each for each in self._stable if each.is_parent_of(deletion)]
         reads = {each.name: each for each in [*reversed(parents), *recent] if each.is_repeatable}
         for read in in_time(reversed(reads.values()), _DELETION_SECONDS):
             if read.name not in found and read.name not in self._local:
@@ -153,7 +156,8 @@ class StoredData:
         self, read: Read, reader: VersionAge, pair: Pair, *, counts_rejections: bool = True
     ) -> _FailedRead | None:
         """Return a failure that recurs."""
-        failure, mask = None, mask_of(self._backend.confidential, [read.request])
+        failure = None
+        mask = mask_of(self._backend.confidential, [read.request])
         for _ in in_time(range(ALONE_TIMES), _CONFIRMING_SECONDS):
             response = pair.of(reader).send(read.request)
             if (judgement := read.failure(response, mask, status_only=self._status_only)) is None:
@@ -190,7 +194,8 @@ def _stable_on(version: Version, reads: Iterable[Read]) -> tuple[list[Read], set
 
     Two passes also reveal a read that another one invalidates, such as that of a single-use link.
     """
-    reads, ended = list(reads), set[str]()
+    reads = list(reads)
+    ended = set[str]()
     deleted = {deleted_path(each.request) for each in reads if is_destructive(each.request)}
 
     def repeat(candidates: Iterable[Read]) -> Iterator[Read]:

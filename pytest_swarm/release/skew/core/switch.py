@@ -56,7 +56,8 @@ class Switch:
         return occurs(combination, self._layout)
 
     def describe(self, combination: Combination | None) -> str:
-        old, new = self._layout.old, self._layout.new
+        old = self._layout.old
+        new = self._layout.new
         return combination.describe(old, new) if combination else f"on {old} alone"
 
     def last_requests(self) -> list[str]:

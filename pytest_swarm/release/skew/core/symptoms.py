@@ -41,7 +41,8 @@ class Examination:
 
     def setbacks(self, test: str) -> list[ServedExchange]:
         """Return the requests of a test that succeeded in the control, and do not now."""
-        own, baseline = self._trial.requests.get(test, []), self._baseline
+        own = self._trial.requests.get(test, [])
+        baseline = self._baseline
         if own and not (self._trial.is_exact and self._control.is_exact):
             return list(filter(baseline.surplus_errors(self._trial.served, self._control.served), own))
         return baseline.setbacks(own, self._control.requests.get(test, []))
@@ -60,7 +61,8 @@ class Examination:
         return found
 
     def _of_test(self, case: Case) -> Occurrence:
-        own, setbacks = self._trial.requests.get(case.name, []), self.setbacks(case.name)
+        own = self._trial.requests.get(case.name, [])
+        setbacks = self.setbacks(case.name)
         error = next((each for each in own if self._baseline.is_unusual(each) or each in setbacks), None)
         if not self._trial.is_exact and error is None:
             own = []  # ordinary requests of another test would mislead

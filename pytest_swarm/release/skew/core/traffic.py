@@ -84,7 +84,8 @@ class RouteBaseline:
         self._accepted: dict[tuple[VersionAge, _Form], set[ResponseStatus]] = defaultdict(set)
         self._accepted_parts: dict[VersionAge, set[_Part]] = defaultdict(set)
         self._returned: dict[tuple[VersionAge, str], set[Fields]] = defaultdict(set)
-        control, self._control = self._control, []
+        control = self._control
+        self._control = []
         self.add_control(control)
 
     def add_control(self, run: Sequence[ServedExchange]) -> None:
@@ -123,7 +124,8 @@ class RouteBaseline:
         """Return what distinguishes these requests: routes, fields, values and the names of headers."""
         parts: set[_Part] = set()
         for served in run:
-            form, headers = self._form_of(served), ((name.lower(), "") for name, _ in served.request.headers)
+            form = self._form_of(served)
+            headers = ((name.lower(), "") for name, _ in served.request.headers)
             own = (("", served.request.media_type), *headers, *served.sent)
             parts.update((form, name, value) for name, value in own)
         return parts

@@ -26,7 +26,8 @@ from pytest_swarm.release.skew.replay.versions import ServiceLine
 from pytest_swarm.runtime import clock
 from swarm_loadgen.masking import Mask
 
-_SPARE_SECONDS, _SLOWDOWN = 120.0, 4
+_SPARE_SECONDS = 120.0
+_SLOWDOWN = 4
 """A failing test often waits for its whole timeout."""
 
 Selection = Collection[str] | None
@@ -80,7 +81,9 @@ class Effort:
     seconds: float = 0.0
 
     def add(self, run: SuiteRun) -> None:
-        self.runs, self.tests, self.seconds = self.runs + 1, self.tests + len(run.cases), self.seconds + run.seconds
+        self.runs += 1
+        self.tests += len(run.cases)
+        self.seconds += run.seconds
 
 
 @dataclasses.dataclass(repr=False)
@@ -111,7 +114,8 @@ class Trials:
         """Run all tests unless the runner can select them."""
         if not (self.can_select and only and set(only) < self._known().keys() - {WHOLE}):
             only = None
-        router, started = Router(combination, pair, self.before_deletion.get(combination)), clock.now()
+        router = Router(combination, pair, self.before_deletion.get(combination))
+        started = clock.now()
         with serving(router.choose, self.backend.origin, self.headers, router.observe) as base_url:
             run = self.backend.run_tests(self._suite(only or self.subset), base_url)
         self.first = self.first or run

@@ -63,10 +63,12 @@ def _addresses(response: Response) -> Iterator[tuple[Label, str]]:
         yield LOCATION, location
     for path, values in members_of(response).items():
         yield from ((("json", *path), each) for each in values if str(each).startswith(("/", "http://", "https://")))
-    link, text = None, ""
+    link = None
+    text = ""
     for tag in tags_of(response.html):
         if tag.name == "a":
-            link, text = tag.attributes.get("href"), tag.attributes.get("aria-label", "")
+            link = tag.attributes.get("href")
+            text = tag.attributes.get("aria-label", "")
         elif tag.name == "/a" and link and text.strip():
             yield ("link", *text.split()), link
         text += tag.text[:100] if len(text) < 100 else ""

@@ -89,7 +89,8 @@ def with_routes(
 
 def _with_markers(attempt: Attempt, marker: str) -> Request:
     """Replace the markers that the step itself introduced. Others refer to what earlier steps created."""
-    request, recorded = attempt.request, attempt.step.request.body.decode("latin-1")
+    request = attempt.request
+    recorded = attempt.step.request.body.decode("latin-1")
     is_own = iter([each in attempt.step.markers for each in MARKER.findall(recorded)])
     body = MARKER.sub(lambda found: marker if next(is_own, False) else found[0], request.body.decode("latin-1"))
     return dataclasses.replace(request, body=body.encode("latin-1"))

@@ -19,7 +19,9 @@ from swarm_loadgen.patterns import is_session_cookie
 
 Key = tuple[str, str]
 """A resource and a recorded value. The resource is ANYWHERE or WHOLE_FIELD for values that are not short ids."""
-ANYWHERE, WHOLE_FIELD, IDEMPOTENCY = "", "=", "#"
+ANYWHERE = ""
+WHOLE_FIELD = "="
+IDEMPOTENCY = "#"
 MARKER = re.compile(r"zqx[a-z]{6}")
 """Only lowercase letters, so that a marker is valid in names, slugs, e-mail addresses and URLs."""
 UUID = re.compile(r"(?i:[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12})|0[0-9A-HJKMNP-TV-Z]{25}")
@@ -80,14 +82,16 @@ class Bindings:
 
         A token may be valid only for its form, and rows come and go. Position decides only if that form is not found.
         """
-        by_place, by_form = defaultdict(list), defaultdict(list)
+        by_place = defaultdict(list)
+        by_form = defaultdict(list)
         for issued in replayed:
             by_place[issued.place].append(issued.value)
             by_form[issued.place, issued.form].append(issued.value)
         for issued in recorded:
             if values := by_place[issued.place]:
                 self.bind(key_of(issued), _take(values))
-        before, now = _session_cookies(recorded), _session_cookies(replayed)
+        before = _session_cookies(recorded)
+        now = _session_cookies(replayed)
         if added := "; ".join(cookie for name, cookie in now.items() if name not in before):
             self._renamed |= {cookie: added for name, cookie in before.items() if name not in now}
         tokens = [each for each in recorded if any(each.form)]
@@ -194,7 +198,8 @@ class _Subjects(NamedTuple):
 
 def _subjects_of(request: Request) -> _Subjects:
     """These are in the path, or in the name of a procedure and the fields of GraphQL that take arguments."""
-    procedure, names = procedure_of(request), request.path.split("/")
+    procedure = procedure_of(request)
+    names = request.path.split("/")
     if procedure:
         fields = re.findall(r"\b(\w+)\s*\(", unquote(request.target) + request.body.decode("latin-1"))
         names = [word for name in (*fields, procedure) for word in reversed(words(name).split())] + names

@@ -44,7 +44,8 @@ def made_up(steps: Sequence[S]) -> dict[S, list[Field]]:
     found: dict[S, list[Field]] = {}
     earlier: list[str] = []
     for step in steps:
-        request, response = step.request, step.response
+        request = step.request
+        response = step.response
         if response.status >= HTTPStatus.BAD_REQUEST:
             continue
         if request.is_write:

@@ -105,10 +105,12 @@ def judge(
 
 def without_reference(step: ReplayStep, response: Response, failed: Judgement, *, has_own_session: bool) -> Judgement:
     """Judge a rejection that no other version can confirm. It is skipped if time or earlier requests may explain it."""
-    status, body = response.status, response.body
+    status = response.status
+    body = response.body
     if status in _NOT_UNDERSTOOD:
         return failed
-    record, is_json = record_of(response, Mask()), "json" in response.media_type
+    record = record_of(response, Mask())
+    is_json = "json" in response.media_type
     # A form shows its message anywhere in the page.
     lines = () if is_json else text_of(body.decode(errors="replace")).splitlines()
     if reports_quota(record) or any(patterns.QUOTA in patterns.classify_message(each) for each in lines):

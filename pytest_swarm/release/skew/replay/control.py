@@ -39,7 +39,8 @@ def establish_control(replayer: Replayer, steps: Sequence[ReplayStep], old: Send
         for step, each in seconds.items()
         if each > MAX_STEP_SECONDS
     }
-    steps, routing = [each for each in steps if each not in excluded], Routing(old, old)
+    steps = [each for each in steps if each not in excluded]
+    routing = Routing(old, old)
     replayer.strategy = Strategy(keeps_session=not can_log_in)
     attempts = replayer.replay(steps, routing)
     for improve in (_with_unique_values, _with_recorded_session):
@@ -67,7 +68,8 @@ def establish_control(replayer: Replayer, steps: Sequence[ReplayStep], old: Send
 
 def _renew(replayer: Replayer, attempts: list[Attempt], routing: Routing) -> list[Attempt]:
     """Renew what the client made up, so that each pass creates its own rows, unless a step then stops repeating."""
-    steps, previous = [each.step for each in attempts], replayer.strategy
+    steps = [each.step for each in attempts]
+    previous = replayer.strategy
     repeating = {each.step for each in attempts if _repeats(each)}
     candidates = {step: fields for step, fields in made_up(steps).items() if step not in previous.unique}
     for _ in range(_MAX_ROUNDS):
@@ -108,7 +110,8 @@ def _count_good(attempts: Sequence[Attempt]) -> int:
 
 def _repeats(attempt: Attempt) -> bool:
     """A page that now redirects has lost its session, and must not become the baseline."""
-    now, recorded = attempt.response.status, attempt.step.response.status
+    now = attempt.response.status
+    recorded = attempt.step.response.status
     return attempt.is_good and now // 100 == recorded // 100 and now < HTTPStatus.INTERNAL_SERVER_ERROR
 
 

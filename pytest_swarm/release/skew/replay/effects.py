@@ -26,7 +26,8 @@ def judge_redirect(
     step: ReplayStep, request: Request, response: Response, pages: Sequence[str], mask: Mask, *, is_control: bool
 ) -> Judgement | None:
     """Judge a write that now redirects to its form, as Laravel rejects one. `pages` are those read before it."""
-    now, before = response.redirect, step.response.redirect
+    now = response.redirect
+    before = step.response.redirect
     if not now or not before:
         return None
     forms = [place_of(referer)] if (referer := request.header("referer")) else [*pages[-1:]]
@@ -55,8 +56,8 @@ def judge_effect(
 
 
 def _lost_sign(step: ReplayStep, request: Request, response: Response, mask: Mask) -> str:
-    recorded, members = members_of(step.response), members_of(response)
-    for path, values in recorded.items():
+    members = members_of(response)
+    for path, values in members_of(step.response).items():
         if len(path) <= 2 and _RESULT.fullmatch(path[-1]) and all(values) and members.get(path) == [False]:
             return f'reports nothing in "{safe_name(path[-1], mask)}"'
     names = {each.place[-1] for each in step.created if each.place[0] == "json"}

@@ -140,7 +140,9 @@ def _flat(batch: list[Any], depth: int) -> Iterator[dict[str, Any]]:
 def _in_page(page: str, address: str) -> Iterator[Issued]:
     tags = [*tags_of(page)]
     forms = {each.attributes.get("id"): each for each in tags if each.name == "form"}
-    form, fields, overrides = None, [], {}
+    form = None
+    fields = []
+    overrides = {}
     for tag in tags:
         form = tag if tag.name == "form" else form
         if name := tag.attributes.get("name") or tag.attributes.get("id"):

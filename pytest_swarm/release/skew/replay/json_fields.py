@@ -6,7 +6,9 @@ import itertools
 from collections.abc import Collection, Iterator
 from typing import Any
 
-_MAX_DEPTH, _MAX_ITEMS, _MAX_FIELDS = 5, 3, 300
+_MAX_DEPTH = 5
+_MAX_ITEMS = 3
+_MAX_FIELDS = 300
 
 Path = tuple[str, ...]
 Fields = frozenset[Path]

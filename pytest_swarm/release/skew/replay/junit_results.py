@@ -39,11 +39,13 @@ class Case:
 
 def reported(records: Iterable[bytes], documents: Iterable[tuple[float, bytes]]) -> list[Case]:
     """Return the tests that the hooks have recorded, and all others in the JUnit files, given with their times."""
-    recorded, known = [], set()
+    recorded = []
+    known = set()
     for line in records:
         with contextlib.suppress(ValueError):  # a killed runner may leave half a line
             record = json.loads(line)
-            times, message = record["times"] or [0.0], without_colours(record.get("message", ""))
+            times = record["times"] or [0.0]
+            message = without_colours(record.get("message", ""))
             case = Case(record["name"], Outcome(record["outcome"]), message, min(times), max(times))
             place = place_in(record.get("trace", ""))
             recorded.append(dataclasses.replace(case, place=place, selectors=tuple(record["selectors"])))

@@ -41,7 +41,8 @@ class Matrix:
         self.combinations.append(combination)
         self.remember(attempts)
         for attempt in attempts:
-            step, judgement = attempt.step, attempt.judgement
+            step = attempt.step
+            judgement = attempt.judgement
             cells = self._cells[step.name]
             cells[combination] = worst(cells.get(combination, Outcome.SKIPPED), judgement.outcome)
             if judgement.outcome is Outcome.CHANGED and attempt.receiver:

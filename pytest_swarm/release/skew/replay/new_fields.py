@@ -57,7 +57,8 @@ def _forms(request: Request, page: Response) -> dict[str, dict[str, str]]:
     fields: dict[str, str] = {}
     select = ""
     for tag in tags_of(page.html):
-        has, name = tag.attributes, tag.attributes.get("name", "")
+        has = tag.attributes
+        name = tag.attributes.get("name", "")
         if tag.name in ("form", "/form"):
             fields = {}
             with contextlib.suppress(ValueError):

@@ -15,7 +15,8 @@ from importlib.machinery import ModuleSpec, PathFinder
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
-WORKING_TREE, EXPORT = "SWARM_ROLLOUT_WORKING_TREE", "SWARM_ROLLOUT_EXPORT"
+WORKING_TREE = "SWARM_ROLLOUT_WORKING_TREE"
+EXPORT = "SWARM_ROLLOUT_EXPORT"
 
 
 def _exported(path: str) -> str:

@@ -46,7 +46,8 @@ def failed_calls(batch: Any, depth: int = _MAX_DEPTH) -> Iterator[Any]:
     elif isinstance(batch, dict) and "json" in batch and depth:
         yield from failed_calls(batch["json"], depth - 1)
     elif isinstance(batch, dict) and _RESULT_KEYS.issuperset(batch):
-        error, data = batch.get("error") or batch.get("errors"), batch.get("result") or batch.get("data")
+        error = batch.get("error") or batch.get("errors")
+        data = batch.get("result") or batch.get("data")
         if isinstance(error, dict | list) and error and not (any(data.values()) if isinstance(data, dict) else data):
             yield error.get("json", error) if isinstance(error, dict) else error
 

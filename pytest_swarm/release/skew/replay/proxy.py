@@ -45,7 +45,10 @@ def serving(
     """Run the proxy, and yield its base URL. The application sees the origin `public`."""
     with _Server(("127.0.0.1", 0), _ProxyHandler) as server:
         server.origins = Origins(f"http://127.0.0.1:{server.server_address[1]}", public, headers)
-        server.choose, server.observe, server.screen, server.connections = choose, observe, screen, set()
+        server.choose = choose
+        server.observe = observe
+        server.screen = screen
+        server.connections = set()
         threading.Thread(target=server.serve_forever, args=(_POLL_SECONDS,), name="replay-proxy", daemon=True).start()
         _running[server.origins.proxy] = server
         try:
@@ -124,7 +127,9 @@ class _ProxyHandler(socketserver.StreamRequestHandler):
             self._respond(HTTPStatus.NO_CONTENT, (), ())
 
     def _forward(self, received: Request, request: Request) -> None:
-        upstream, origins, started = self.server.choose(request), self.server.origins.seen_by(received), clock.now()
+        upstream = self.server.choose(request)
+        origins = self.server.origins.seen_by(received)
+        started = clock.now()
         with contextlib.ExitStack() as stack:
             try:
                 if request.header("upgrade").lower() == "websocket":

@@ -103,7 +103,8 @@ class _Results:
         }
         failed = next((each for each in reports if each.failed), None)
         if failed is not None:
-            crash, text = getattr(failed.longrepr, "reprcrash", None), str(failed.longrepr)
+            crash = getattr(failed.longrepr, "reprcrash", None)
+            text = str(failed.longrepr)
             errors = [line[1:].strip() for line in text.splitlines() if line.startswith("E ")]
             message = crash.message if crash else "\n".join(errors) or text
             record.update(outcome="failed", message=message, trace=getattr(failed, "swarm_trace", text))

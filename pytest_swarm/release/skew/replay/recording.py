@@ -121,7 +121,8 @@ def visit(
     sources: Sources, base_url: str, recorder: Recorder, progress: Progress, run_tests: RunSuite = run_suite
 ) -> SuiteRun | None:
     """Let each source send its requests to the proxy, and return the results of the tests. Raises NothingRecorded."""
-    recorder.scope, recorder.is_explicit = sources.scope, True
+    recorder.scope = sources.scope
+    recorder.is_explicit = True
     for path in sources.paths:
         _get(base_url, path, recorder)
     recorder.is_explicit = False
@@ -136,7 +137,8 @@ def visit(
 
 def _get(base_url: str, path: str, recorder: Recorder) -> None:
     """Request a path, and follow its redirects within the site."""
-    proxy, url = urlsplit(base_url), base_url + path
+    proxy = urlsplit(base_url)
+    url = base_url + path
     headers = (("Host", proxy.netloc), ("User-Agent", "swarm-rollout"))
     for _ in range(_MAX_REDIRECTS):
         response = send(Upstream("127.0.0.1", proxy.port or 0), Request("GET", target_of(url), headers=headers))
@@ -154,7 +156,8 @@ def _get(base_url: str, path: str, recorder: Recorder) -> None:
 
 def _run_tests(sources: Sources, base_url: str, recorder: Recorder, run_tests: RunSuite) -> SuiteRun:
     recorder.on_request = sources.on_request
-    before, run = len(recorder.exchanges), run_tests(Suite(sources.command, sources.old_folder), base_url)
+    before = len(recorder.exchanges)
+    run = run_tests(Suite(sources.command, sources.old_folder), base_url)
     if len(recorder.exchanges) == before:
         raise NoRequest(run)
     if run.status is None:
@@ -180,7 +183,8 @@ def why_silent(run: SuiteRun) -> Message:
 
 
 def _explore(sources: Sources, base_url: str, recorder: Recorder, progress: Callable[[str], None]) -> None:
-    seconds, began = sources.explore_seconds, time.monotonic()
+    seconds = sources.explore_seconds
+    began = time.monotonic()
     # The gate stays until the proxy closes: a request of the browser may still be on its way.
     gate = recorder.gate = Gate(sources.scope, sources.login, sources.start)
     found = explorer.explore(base_url, sources.start, sources.login, sources.scope, seconds, progress)

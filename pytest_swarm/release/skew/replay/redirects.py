@@ -34,7 +34,9 @@ class Pages:
     """The pages of a recording. `origin` is the one that the application expects."""
 
     def __init__(self, steps: Sequence[ReplayStep], origin: str, scope: Scope) -> None:
-        self._steps, self._origin, self._scope = steps, origin, scope
+        self._steps = steps
+        self._origin = origin
+        self._scope = scope
         self._moved: dict[str, str] = {}
         """The first page that moved to each new place. A second one has not moved, but is gone."""
 
@@ -42,7 +44,8 @@ class Pages:
         self, step: ReplayStep, request: Request, response: Response, fetch: Fetch, *, status_only: bool
     ) -> tuple[Outcome, str]:
         """Return the outcome of a read that redirects elsewhere, and a remark. Raises ValueError for an invalid URL."""
-        is_alias, is_permanent = bool(redirect_of(step.response)), True  # an alias, such as /latest, may lead anywhere
+        is_alias = bool(redirect_of(step.response))  # an alias, such as /latest, may lead anywhere
+        is_permanent = True
         old = _place(request.target), _place(self._target(request, step.response))
         for _ in range(_MAX_HOPS):
             request = dataclasses.replace(request, target=self._target(request, response))

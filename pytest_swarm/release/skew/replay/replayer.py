@@ -132,7 +132,8 @@ class Replayer:
         if not any(each.is_refused and not each.is_good for each in after_login):
             return attempts
         own = self._pass([each for each in steps if each not in self.strategy.needs_session], routing)
-        before, again = {each.step: each for each in attempts}, {each.step: each for each in own}
+        before = {each.step: each for each in attempts}
+        again = {each.step: each for each in own}
         if not any(each.is_good and before[each.step].is_refused and not before[each.step].is_good for each in own):
             return attempts
         ended = "needs the recorded session, which has ended"
@@ -142,8 +143,12 @@ class Replayer:
         ]
 
     def _pass(self, steps: Sequence[ReplayStep], routing: Routing, *, keeps_session: bool = False) -> list[Attempt]:
-        bindings, attempts, deadline = Bindings(), dict[ReplayStep, Attempt](), time.monotonic() + MAX_PASS_SECONDS
-        wanted, is_logged_in, tokens = set(steps), False, set[Key]()
+        bindings = Bindings()
+        attempts = dict[ReplayStep, Attempt]()
+        deadline = time.monotonic() + MAX_PASS_SECONDS
+        wanted = set(steps)
+        is_logged_in = False
+        tokens = set[Key]()
         for step in self.expected:
             if step not in wanted:
                 attempt = _skipped(step, "")
@@ -155,7 +160,8 @@ class Replayer:
                 # A recording may also use a session that none of its logins has started.
                 uses_login = is_logged_in and (not tokens or any(keys_in(step.request, tokens)))
                 has_own_session = (uses_login or step.is_login) and not keeps_session
-                send, page = routing.choose(step, len(attempts)), attempts.get(self._forms.page_of(step) or step)
+                send = routing.choose(step, len(attempts))
+                page = attempts.get(self._forms.page_of(step) or step)
                 bindings.gained = self._forms.gained(step, page.request, page.response) if page else {}
                 attempt = self._confirmed(step, bindings, send, routing, has_own_session=has_own_session)
             if step in wanted:
@@ -188,7 +194,8 @@ class Replayer:
                 judgement = judgement.adding(Outcome.FAILED, ", which is not a valid URL")
         is_accepted = judgement.outcome in (Outcome.PASSED, Outcome.CHANGED) and step.response.status < 400
         if step.is_write and is_accepted:
-            pages, is_control = self._pages.before(step) if response.redirect else (), not self.stable
+            pages = self._pages.before(step) if response.redirect else ()
+            is_control = not self.stable
             found = judge_redirect(step, request, response, pages, self.mask, is_control=is_control)
             if not (found or step.is_login or self.status_only):
                 found = judge_effect(step, request, response, self.mask, is_control=is_control)
@@ -226,7 +233,8 @@ class Replayer:
         first = self._attempt(step, bindings, send)
         if first.judgement.outcome is not Outcome.FAILED or not routing.other or not first.response.status:
             return first
-        other, judgement = routing.other.get(send, send), first.judgement
+        other = routing.other.get(send, send)
+        judgement = first.judgement
         is_rejection = first.response.status < HTTPStatus.INTERNAL_SERVER_ERROR
         if is_rejection and other == send:
             judgement = without_reference(step, first.response, judgement, has_own_session=has_own_session)
@@ -253,7 +261,9 @@ class Replayer:
         return self._by_values(attempt, bindings) if is_comparable and not self.status_only else attempt
 
     def _by_values(self, attempt: Attempt, bindings: Bindings) -> Attempt:
-        step, request, judgement = attempt.step, attempt.request, attempt.judgement
+        step = attempt.step
+        request = attempt.request
+        judgement = attempt.judgement
         ids = bindings.own_ids(self._created.intersection(bindings.used_by(step.request)))
         if step.created:
             ids |= {each.value for each in issued_by(request, attempt.response) if each.resource}
@@ -267,7 +277,8 @@ class Replayer:
         return dataclasses.replace(attempt, judgement=judgement, values=values)
 
     def _learn(self, attempt: Attempt, bindings: Bindings, *, keeps_session: bool) -> None:
-        step, judgement = attempt.step, attempt.judgement
+        step = attempt.step
+        judgement = attempt.judgement
         followed = [each for each in step.issued if each.resource or not keeps_session]
         if followed and (attempt.is_good or judgement.has_no_effect):
             bindings.learn(followed, issued_by(attempt.request, attempt.response))

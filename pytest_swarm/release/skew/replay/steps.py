@@ -138,7 +138,10 @@ def steps_of(exchanges: Sequence[Exchange]) -> tuple[list[ReplayStep], int]:
 
 def around_writes(steps: Sequence[ReplayStep]) -> list[ReplayStep]:
     """Return the writes, the step after each, the reads of what they created, and all that these depend on."""
-    created, named, kept, names = Bindings(), Bindings(), set(), made_up(steps)
+    created = Bindings()
+    named = Bindings()
+    kept = set()
+    names = made_up(steps)
     for previous, step in zip([None, *steps], steps, strict=False):
         for field in names.get(step, ()):
             named.bind(key_of_name(field.value), field.value)
@@ -186,7 +189,8 @@ def _first_of_each(steps: Sequence[ReplayStep], routes: int) -> set[ReplayStep]:
     Those with other fields come first: they may be operations that are not recognised as routes.
     """
     seen: Counter[tuple[str, str, int]] = Counter()
-    variants, ranks = set(), {}
+    variants = set()
+    ranks = {}
     for step in steps:
         seen[key := (*step.name, step.response.status)] += 1
         names = frozenset(each.name for each in fields_of(step.request) if not each.is_in_path)

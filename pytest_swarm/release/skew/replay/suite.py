@@ -23,8 +23,10 @@ from pytest_swarm.runtime.host.folders import scratch_folder
 MAX_SECONDS = 900.0
 WHOLE = "the test command"
 """The name of the test that stands for the command's exit status."""
-REPORT, HOOKS, OUTPUT = "junit.xml", "hooks", "output"
-"""The contents of a run's folder."""
+# The contents of a run's folder.
+REPORT = "junit.xml"
+HOOKS = "hooks"
+OUTPUT = "output"
 _MAX_REPORT_BYTES = 50 * 1024 * 1024
 _POLL_SECONDS = 0.02  # much less than a runner needs to start
 _OUTPUT_BYTES = 64 * 1024
@@ -66,7 +68,8 @@ RunSuite = Callable[[Suite, str], SuiteRun]
 def run_suite(suite: Suite, base_url: str, environment: Mapping[str, str] | None = None) -> SuiteRun:
     """Run a shell command. Its output goes to standard error, since standard output is reserved for the verdict."""
     with scratch_folder() as own:
-        command, folder = suite.command, suite.folder or Path.cwd()
+        command = suite.command
+        folder = suite.folder or Path.cwd()
         added = {**(environment or {}), **_export_variables(folder, own)}
         added |= variables(command, base_url, own, folder, {**os.environ, **added})
         results = Results(suite, own, [folder / each for each in _OWN_REPORT.findall(command)])
@@ -92,11 +95,13 @@ def _shell(command: str) -> list[str]:
 
 def _export_variables(folder: Path, scratch: Path) -> dict[str, str]:
     """Let an export of the old version use the working tree's environment, but not the code installed there."""
-    export, working_tree = folder, Path.cwd()
+    export = folder
+    working_tree = Path.cwd()
     if export == working_tree:
         return {}
     while export.parent.name == working_tree.parent.name != "":  # their roots have the same name
-        export, working_tree = export.parent, working_tree.parent
+        export = export.parent
+        working_tree = working_tree.parent
     shutil.copy(old_imports.__file__, scratch / "sitecustomize.py")
     paths = os.pathsep.join(filter(None, [str(scratch), str(folder / "src"), os.environ.get("PYTHONPATH")]))
     roots = {old_imports.WORKING_TREE: str(working_tree), old_imports.EXPORT: str(export)}
@@ -105,7 +110,8 @@ def _export_variables(folder: Path, scratch: Path) -> dict[str, str]:
 
 def variables(command: str, base_url: str, own: PurePath, folder: Path, inherited: Mapping[str, str]) -> dict[str, str]:
     """Return what to add to the environment of a command that sees its run's folder at `own`."""
-    report, given = own / REPORT, inherited.get("PYTEST_ADDOPTS", "")
+    report = own / REPORT
+    given = inherited.get("PYTEST_ADDOPTS", "")
     options = [] if "no:junitxml" in given + command else [f"--junitxml={report}"]
     # A command that replaces PYTHONPATH hides our hook, and its tests must still not reach their own site.
     if base_url and ("--base-url" in given or _mentions_base_url(folder)):
@@ -134,10 +140,13 @@ class Results:
 
     def __init__(self, suite: Suite, own: Path, reports: Sequence[Path] = ()) -> None:
         runner_hooks.install(own / HOOKS, suite.only)
-        self._suite, self._own, self._reports = suite, own, [own / REPORT, *reports]
+        self._suite = suite
+        self._own = own
+        self._reports = [own / REPORT, *reports]
         self._seen = {file: _time_and_size(file) for file in self._files()}
         self._documents: list[tuple[float, bytes]] = []
-        self._started, self._shown = time.monotonic(), 0
+        self._started = time.monotonic()
+        self._shown = 0
 
     def read(self) -> None:
         """Keep every version of the JUnit files, because each runner of a command overwrites the previous one's."""

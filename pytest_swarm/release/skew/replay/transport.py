@@ -69,7 +69,8 @@ def exchange(upstream: Upstream, request: Request) -> Iterator[tuple[Response, I
         headers += (("Host", upstream.host),)
     if request.body or request.method in ("POST", "PUT", "PATCH"):
         headers += (("Content-Length", str(len(request.body))),)
-    protocol, started = h11.Connection(h11.CLIENT, MAX_HEAD_BYTES), clock.now()
+    protocol = h11.Connection(h11.CLIENT, MAX_HEAD_BYTES)
+    started = clock.now()
     head = h11.Request(method=request.method, target=request.target, headers=encoded(headers))
     with upstream.connect() as connection, connection.makefile("rb") as file:
         connection.sendall(protocol.send(head) + request.body)
@@ -82,7 +83,8 @@ def exchange(upstream: Upstream, request: Request) -> Iterator[tuple[Response, I
 
 def _read_head(file: io.BufferedReader) -> bytes:
     """Read the head of a response, without the malformed and repeated lines that browsers ignore and h11 rejects."""
-    lines, left = [file.readline(MAX_HEAD_BYTES)], MAX_HEAD_BYTES
+    lines = [file.readline(MAX_HEAD_BYTES)]
+    left = MAX_HEAD_BYTES
     while (line := file.readline(left)).strip(b"\r\n"):
         left -= len(line)
         if line[:1].isspace():
@@ -94,7 +96,8 @@ def _read_head(file: io.BufferedReader) -> bytes:
 
 def read_body(source: Iterator[bytes], limit: int) -> bytes:
     """Read until the body ends or exceeds `limit`. Raises one of ERRORS if it is truncated or takes too long."""
-    deadline, body = time.monotonic() + TIMEOUT_SECONDS, bytearray()
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    body = bytearray()
     while len(body) <= limit and (chunk := next(source, None)) is not None:
         body += chunk
         if time.monotonic() > deadline:

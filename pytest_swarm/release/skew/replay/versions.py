@@ -77,7 +77,8 @@ def upstream_at(host: str, port: int, workload: LoadSettings) -> Upstream:
         return Upstream(host, port)
     context = ssl.create_default_context(cadata=request.cacert or None)
     if not request.is_verified:
-        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
     return Upstream(host, port, context, request.server_name)
 
 

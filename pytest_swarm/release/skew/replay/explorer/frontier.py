@@ -120,9 +120,11 @@ class Frontier:
         url = page_address(link.url, self._base_url)
         if url is None or url in self._urls:
             return False
-        route, query = route_of(url), query_names(url)
+        route = route_of(url)
+        query = query_names(url)
         examples = self._examples.get(route, Counter())
-        is_new, parent = not examples, parent_of(route)
+        is_new = not examples
+        parent = parent_of(route)
         is_similar = (
             examples[query] >= (1 if query else EXAMPLES_PER_ROUTE)
             or (query and len(examples) > QUERIES_PER_ROUTE)
@@ -155,7 +157,8 @@ class Frontier:
             self._urls.add(url)
             self._examples.setdefault(route, Counter({query_names(url): 1}))
             self._opened[route] = (self._opened.get(route, (url,))[0], self._writes)
-            step, before = WalkStep(url), Survey()
+            step = WalkStep(url)
+            before = Survey()
         if len(step.clicks) >= MAX_CLICKS:
             return is_new
         present = {identity(control) for control in before.controls}
@@ -233,7 +236,8 @@ class Frontier:
     def _queue(self) -> list[tuple[_Rank, WalkStep]]:
         if not self._pages or not self._actions:
             return self._pages or self._actions
-        page_rank, action_rank = self._pages[0][0][0], self._actions[0][0][0]
+        page_rank = self._pages[0][0][0]
+        action_rank = self._actions[0][0][0]
         if action_rank == 0:
             return self._actions
         is_pages_turn = self._page_seconds * (1 + page_rank) <= self._action_seconds * (1 + action_rank)

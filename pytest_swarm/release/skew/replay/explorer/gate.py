@@ -34,7 +34,9 @@ class WalkPhase(enum.StrEnum):
 
 class Gate:
     def __init__(self, scope: Scope, login: Login | None, start: str = "/") -> None:
-        self._scope, self._login, self._start = scope, login, start
+        self._scope = scope
+        self._login = login
+        self._start = start
         self._login_page: str | None = None
         self.has_blocked_login = False
         self._logins = itertools.count()  # atomic, unlike an integer
@@ -79,12 +81,14 @@ class Gate:
         return is_start or is_landing or names_login(request.path)
 
     def _is_login(self, request: Request) -> bool:
-        login, body = self._login, request.body.decode(errors="replace")
+        login = self._login
+        body = request.body.decode(errors="replace")
         if login is not None and self._scope.allow_writes:  # a login may take two steps
             return carries(body, login.password) or carries(body, login.user)
         if login is None or not carries(body, login.password) or next(self._logins):
             return False
-        self._login_page, self.has_blocked_login = request.header("referer"), False
+        self._login_page = request.header("referer")
+        self.has_blocked_login = False
         return True
 
 

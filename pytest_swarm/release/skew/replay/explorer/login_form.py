@@ -94,7 +94,8 @@ def is_same_form(form: PageControl, other: PageControl | None) -> bool:
 def _best(forms: list[PageControl], survey: Survey) -> PageControl | None:
     def evidence(form: PageControl) -> int:
         """Return how clearly the form says that it logs in; 0 if it does not, or if it names another purpose."""
-        label, target = words(form.label), route_words(form.target)
+        label = words(form.label)
+        target = route_words(form.target)
         if DESTRUCTIVE.search(words(label, target, form.heading)) or _OTHER_PURPOSE.search(label):
             return 0
         if _LOGIN.fullmatch(label) or (_LOGIN.match(label) and _texts(form)):

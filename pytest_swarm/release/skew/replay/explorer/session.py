@@ -27,7 +27,10 @@ class LoginSession:
     """Without `allow_writes`, it guesses no path, presses no other button, and submits one form, once."""
 
     def __init__(self, tab: Tab, job: Job, login: Login) -> None:
-        self._tab, self._base_url, self._scope, self._login = tab, job.base_url, job.scope, login
+        self._tab = tab
+        self._base_url = job.base_url
+        self._scope = job.scope
+        self._login = login
         self._form: PageControl | None = None
         self._form_url = ""
         self._logins = 0
@@ -107,7 +110,8 @@ class LoginSession:
 
     async def _submit(self) -> str | None:
         """Submit the login form of the current page. Return None if there is none, else as `log_in`."""
-        survey, may_press = self._tab.survey, self._scope.allow_writes
+        survey = self._tab.survey
+        may_press = self._scope.allow_writes
         if may_press and login_form.password_form(survey) is None and (button := login_form.opener(survey)):
             survey = await self._tab.click(button)
         if may_press and login_form.password_form(survey) is None and (first := login_form.user_form(survey)):

@@ -51,7 +51,8 @@ class TabExchange:
 
 class Tab:
     def __init__(self, context: BrowserContext, job: Job) -> None:
-        self.context, self._job = context, job
+        self.context = context
+        self._job = job
         self.headers: dict[str, str] = {}
         self.wants_basic_auth = False
         self.other_origins: set[str] = set()
@@ -68,7 +69,8 @@ class Tab:
         self.survey = Survey()
 
     async def _begin(self, phase: WalkPhase) -> None:
-        self.exchanges, self.wants_basic_auth = [], False
+        self.exchanges = []
+        self.wants_basic_auth = False
         await self.context.set_extra_http_headers({**self.headers, PHASE_HEADER: phase})
 
     async def open(self, url: str, phase: WalkPhase) -> Survey:
@@ -93,7 +95,8 @@ class Tab:
         return await self.settle()
 
     async def fill(self, entries: dict[int, str], *, may_upload: bool = False) -> Survey:
-        self.exchanges, started = [], self._started
+        self.exchanges = []
+        started = self._started
         await self._call("fill", list(entries.items()))
         deadline = time.monotonic() + UPLOAD_SECONDS
         while may_upload and started == self._started and time.monotonic() < deadline:
@@ -128,7 +131,9 @@ class Tab:
     async def _wait_for_rest(self) -> bool:
         """Wait until no request is in flight and the document has stopped changing. Return False at the limit."""
         began = active_at = time.monotonic()
-        rounds, is_blank, is_at_rest = 0, not self._has_shown, False
+        rounds = 0
+        is_blank = not self._has_shown
+        is_at_rest = False
         while not is_at_rest and (now := time.monotonic()) < began + (START_SECONDS if is_blank else SETTLE_SECONDS):
             if any(now < until for until in self._in_flight.values()):
                 active_at = now
@@ -150,7 +155,9 @@ class Tab:
 
     async def discard(self) -> None:
         """Give up a page that hangs or has crashed. The next `open` takes a new one."""
-        page, self._page, self.survey = self._page, None, Survey()
+        page = self._page
+        self._page = None
+        self.survey = Survey()
         if page is not None:
             with contextlib.suppress(Error, TimeoutError):
                 async with asyncio.timeout(3):

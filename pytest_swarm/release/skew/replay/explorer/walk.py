@@ -38,7 +38,8 @@ _STEP_ERRORS = (Error, TimeoutError, msgspec.DecodeError)
 
 class Walk:
     def __init__(self, job: Job, context: BrowserContext, report: Callable[[Update], None]) -> None:
-        self._job, self._report = job, report
+        self._job = job
+        self._report = report
         self._start = f"{job.base_url}/{job.start.removeprefix('/')}"
         self._tab = Tab(context, job)
         self._session = LoginSession(self._tab, job, job.login) if job.login else None
@@ -55,7 +56,8 @@ class Walk:
         failures = 0
         while failures < MAX_FAILURES and (step := self._frontier.next()):
             self._publish(route_of(step.url))
-            began, saw_new = time.monotonic(), False
+            began = time.monotonic()
+            saw_new = False
             try:
                 async with asyncio.timeout(STEP_SECONDS):
                     saw_new = await (self._act(step) if step.clicks else self._visit(step))
@@ -71,7 +73,8 @@ class Walk:
 
     def _publish(self, route: str, *, is_complete: bool = False) -> None:
         skipped = Counter([*self._frontier.skipped.values(), *(Skip.OTHER_ORIGIN for _ in self._tab.other_origins)])
-        pages, failure = self._frontier.pages, self._login_failure
+        pages = self._frontier.pages
+        failure = self._login_failure
         self._report(Update(Exploration(pages, self._actions, is_complete, failure, self._failures, skipped), route))
 
     async def _log_in(self) -> None:
@@ -96,7 +99,8 @@ class Walk:
         if not self._session.is_signed_out(survey, url):
             return survey
         if failure := await self._session.renew(url):
-            self._login_failure, self._session = f"the session ended, and at the next login {failure}", None
+            self._login_failure = f"the session ended, and at the next login {failure}"
+            self._session = None
         return self._tab.survey
 
     async def _visit(self, step: WalkStep) -> bool:
@@ -106,7 +110,8 @@ class Walk:
         control = await self._reach(step)
         if control is None:
             return False
-        before, user = self._tab.survey, self._job.login.user if self._job.login else ""
+        before = self._tab.survey
+        user = self._job.login.user if self._job.login else ""
         values = entries(control.fields, new_marker(), date.today(), user, only_required=step.only_required)
         has_optional = any(field.index in values and not field.is_required for field in control.fields)
         # An uploader sends a file as soon as it is chosen. Its button would then submit an empty form.
