@@ -12,11 +12,13 @@ from collections.abc import Iterable, Sequence
 from typing import Any
 
 from pytest_swarm.release.database.comparison import Column, Constraint, Snapshot, Table
-from pytest_swarm.release.database.logins import POSTGRES, Login
+from pytest_swarm.release.database.logins import POSTGRES, DatabaseLogin
 from swarm_loadgen.masking import printable
 
 _END = '["end"]'
 _SECONDS = 5
+_LITERAL = re.compile(r"(?!NULL$|CURRENT_)[\w.-]*|'[^']*'", re.IGNORECASE)
+"""A default that is the same in every row. MariaDB quotes a string, and MySQL does not."""
 
 POSTGRES_DATABASES = """
 SELECT json_build_array(datname) FROM pg_database
@@ -70,7 +72,7 @@ SELECT JSON_ARRAY('column', c.table_schema, c.table_name, c.column_name, CAST(c.
   COALESCE(c.column_default, 'NULL') <> 'NULL' OR c.extra LIKE '%auto_increment%' OR c.extra LIKE '%GENERATED%'
     OR (c.data_type = 'enum' AND c.is_nullable = 'NO'), c.ordinal_position,
   (c.table_schema, c.table_name) IN (SELECT table_schema, table_name FROM information_schema.views),
-  c.character_set_name)
+  c.character_set_name, IF(c.extra = '', CAST(c.column_default AS CHAR), NULL))
 FROM information_schema.columns c WHERE c.table_schema {_OWN};
 SELECT JSON_ARRAY('constraint', table_schema, table_name, index_name, 'unique', NULL,
   CONCAT('UNIQUE (`', GROUP_CONCAT(COALESCE(column_name, '?') ORDER BY seq_in_index SEPARATOR '`, `'), '`)'))
@@ -92,7 +94,7 @@ SELECT '' FROM DUAL WHERE FALSE
 
 
 def client_command(
-    dialect: str, client: str, login: Login, port: int | None, *queries: str
+    dialect: str, client: str, login: DatabaseLogin, port: int | None, *queries: str
 ) -> tuple[list[str], dict[str, str]]:
     """Return the arguments and the environment. Without a `port`, the client uses its default socket.
 
@@ -111,7 +113,7 @@ def client_command(
             "PGHOST": "127.0.0.1" if port else "",
             "PGHOSTADDR": "",
         } | ({"PGPORT": str(port)} if port else {})
-        script = ["-v", "ON_ERROR_STOP=1", *(word for each in (*queries, end) for word in ("-c", each))]
+        script = ["-v", "ON_ERROR_STOP=1", *(word for query in (*queries, end) for word in ("-c", query))]
         return [client, "-XAtw", *(script if queries else ())], environment
     address = ["--protocol=tcp", "--host=127.0.0.1", f"--port={port}"] if port else ["--host=localhost"]
     options = ["-BN", f"--connect-timeout={_SECONDS}", "--default-character-set=utf8mb4", f"--user={login.user}"]
@@ -132,9 +134,10 @@ def snapshot_of(rows: Iterable[Sequence[Any]]) -> Snapshot:
         table = databases[name_of(database)].setdefault(name_of(table_name), Table())
         if kind == "column":
             declared, is_nullable, has_default, position, is_view, *rest = fields
-            character_set = name_of(rest[0]) if rest and rest[0] else ""
-            column = Column(name_of(declared), bool(is_nullable), bool(has_default), int(position), character_set)
-            table.columns[name_of(name)] = column
+            character_set, default = rest or (None, None)  # only in MySQL
+            is_constant = default is not None and _LITERAL.fullmatch(default) is not None
+            traits = bool(is_nullable), bool(has_default), int(position), name_of(character_set or ""), is_constant
+            table.columns[name_of(name)] = Column(name_of(declared), *traits)
             table.is_view = bool(is_view)
         else:
             group, columns, definition = fields

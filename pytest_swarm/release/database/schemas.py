@@ -23,8 +23,8 @@ from pytest_swarm.release.database import sqlite_files
 from pytest_swarm.release.database.comparison import Snapshot, breaking_changes
 from pytest_swarm.release.database.container_access import Container, Unreadable, read_errors
 from pytest_swarm.release.database.migration_watch import QUERY_SECONDS, MigrationWatch
-from pytest_swarm.release.database.probes import Probe, ServerProbe, SqliteProbe
-from pytest_swarm.release.database.servers import Server, log_in, server_processes
+from pytest_swarm.release.database.probes import DatabaseProbe, ServerProbe, SqliteProbe
+from pytest_swarm.release.database.servers import DatabaseServer, log_in, server_processes
 from pytest_swarm.release.database.table_use import UseCounter
 from pytest_swarm.runtime.one_line import one_line
 
@@ -48,8 +48,11 @@ class Schemas:
     def __init__(self, find_containers: Callable[[], Iterable[Container]], confidential: Collection[str]) -> None:
         self._find_containers = find_containers
         self._confidential = confidential
+        self._forget()
+
+    def _forget(self) -> None:
         self._before: dict[str, Snapshot] = {}
-        self._servers: dict[str, Server] = {}
+        self._servers: dict[str, DatabaseServer] = {}
         self._problems: dict[str, str] = {}
         self._period: _Period | None = None
         self._watches: dict[str, MigrationWatch] = {}
@@ -57,8 +60,7 @@ class Schemas:
         self._unwatched: dict[str, str] = {}
 
     def read_before(self) -> None:
-        self._before, self._servers, self._problems, self._period = {}, {}, {}, None
-        self._watches, self._vanished, self._unwatched = {}, [], {}
+        self._forget()
         try:
             self._problems = self._expected()
             containers = self._containers()
@@ -66,7 +68,7 @@ class Schemas:
             self._problems = dict.fromkeys(self._problems, one_line(error))
             return
         processes, problems = _gather({name: functools.partial(_processes, each) for name, each in containers.items()})
-        jobs: dict[str, Callable[[], tuple[Server | None, Snapshot]]] = {
+        jobs: dict[str, Callable[[], tuple[DatabaseServer | None, Snapshot]]] = {
             name: functools.partial(log_in, containers[name], found, containers.values(), set(self._confidential))
             for name, found in processes.items()
             if found
@@ -87,7 +89,7 @@ class Schemas:
             for service, snapshot in self._before.items()
         }
 
-    def servers(self) -> dict[str, tuple[Server, Snapshot]]:
+    def servers(self) -> dict[str, tuple[DatabaseServer, Snapshot]]:
         """Return each server that `read_before` has found, with its schema at that time."""
         return {name: (server, self._before[name]) for name, server in sorted(self._servers.items())}
 
@@ -95,7 +97,7 @@ class Schemas:
         """Return why `read_before` could not read the others."""
         return dict(self._problems)
 
-    def server_now(self, service: str) -> tuple[Server, Snapshot]:
+    def server_now(self, service: str) -> tuple[DatabaseServer, Snapshot]:
         """Return a server, whose container the release may have replaced, and its schema. Raises Unreadable."""
         found, problems = self._read_again([service])
         server, schema = found.get(service, (None, {}))
@@ -110,11 +112,12 @@ class Schemas:
         watches = self._watches = {name: MigrationWatch(name, each) for name, each in probes.items()}
         _gather({name: each.await_long_query for name, each in watches.items()}, QUERY_SECONDS + _COUNT_SECONDS)
         counted, uncounted = _gather({name: each.count_before for name, each in watches.items()})
-        self._vanished, self._unwatched = [], problems | uncounted
+        self._vanished = []
+        self._unwatched = problems | uncounted
         try:
             with contextlib.ExitStack() as sampling:
-                for each in watches.values():
-                    sampling.enter_context(each.sampling_locks())
+                for watch in watches.values():
+                    sampling.enter_context(watch.sampling_locks())
                 yield
         except Exception:  # a failed migration may have deleted rows too, but an interruption must not wait
             self._count_after(counted)
@@ -146,7 +149,7 @@ class Schemas:
             return None
         after, problems = self._read_again(self._before)
         changes = [
-            each for name in sorted(after) for each in breaking_changes(name, self._before[name], after[name][1])
+            change for name in sorted(after) for change in breaking_changes(name, self._before[name], after[name][1])
         ]
         if period := self._period:
             _gather({key: each.settle for key, each in period.counters.items()}, _COUNT_SECONDS)
@@ -159,17 +162,17 @@ class Schemas:
             changes=tuple(changes),
             not_compared=self._problems | problems,
             vanished_rows=tuple(self._vanished),
-            locks=tuple(one for each in self._watches.values() for one in each.locks) if self._watches else None,
+            locks=tuple(lock for watch in self._watches.values() for lock in watch.locks) if self._watches else None,
             not_watched={name: "; ".join(each) for name, each in gaps.items() if name in after},
         )
 
-    def _probes(self, services: Collection[str]) -> tuple[dict[str, Probe], dict[str, str]]:
+    def _probes(self, services: Collection[str]) -> tuple[dict[str, DatabaseProbe], dict[str, str]]:
         try:
             containers = self._containers() if services else {}
         except read_errors() as error:
             return {}, dict.fromkeys(services, one_line(error))
 
-        def probe(name: str) -> Probe:
+        def probe(name: str) -> DatabaseProbe:
             if name not in self._servers:
                 return SqliteProbe(containers[name], self._before[name])
             server = dataclasses.replace(self._servers[name], container=containers[name])
@@ -182,7 +185,7 @@ class Schemas:
         probes, problems = self._probes(services)
         jobs = {name: functools.partial(self._watches[name].count_after, each) for name, each in probes.items()}
         found, uncounted = _gather(jobs)
-        self._vanished = [each for name in sorted(found) for each in found[name]]
+        self._vanished = [rows for name in sorted(found) for rows in found[name]]
         self._unwatched |= problems | uncounted
 
     def _expected(self) -> dict[str, str]:
@@ -194,14 +197,14 @@ class Schemas:
 
     def _read_again(
         self, services: Collection[str], *, is_quick: bool = False
-    ) -> tuple[dict[str, tuple[Server | None, Snapshot]], dict[str, str]]:
+    ) -> tuple[dict[str, tuple[DatabaseServer | None, Snapshot]], dict[str, str]]:
         """A quick read does not ask which databases exist, and fails if one was dropped."""
         try:
             containers = self._containers() if services else {}
         except read_errors() as error:
             return {}, dict.fromkeys(services, one_line(error))
 
-        def read(name: str) -> tuple[Server | None, Snapshot]:
+        def read(name: str) -> tuple[DatabaseServer | None, Snapshot]:
             if name not in containers:
                 raise Unreadable(f"{'its server' if name in self._servers else 'it'} is not running")
             if name not in self._servers:
@@ -282,18 +285,19 @@ def _sqlite_files(
     containers: Sequence[Container], servers: Iterable[Container]
 ) -> tuple[dict[str, list[str]], dict[str, str]]:
     """Return each service's files, and the problems. A shared file belongs to the first service that mounts it."""
-    searched = {source for each in servers for source in sqlite_files.data_mounts(each).values()}
+    searched = {source for server in servers for source in sqlite_files.data_mounts(server).values()}
     jobs = {}
-    for each in containers:
-        mounts = {path: source for path, source in sqlite_files.data_mounts(each).items() if source not in searched}
+    for container in containers:
+        own = sqlite_files.data_mounts(container)
+        mounts = {path: source for path, source in own.items() if source not in searched}
         searched.update(mounts.values())
         if mounts:
-            jobs[each.service] = functools.partial(sqlite_files.find_files, each, list(mounts))
+            jobs[container.service] = functools.partial(sqlite_files.find_files, container, list(mounts))
     found, problems = _gather(jobs)
     owners: dict[str, tuple[str, str]] = {}
-    for each in containers:
-        for path in found.get(each.service, ()):
-            owners.setdefault(sqlite_files.source_of(each, path), (each.service, path))
+    for container in containers:
+        for path in found.get(container.service, ()):
+            owners.setdefault(sqlite_files.source_of(container, path), (container.service, path))
     files: dict[str, list[str]] = {}
     for name, path in owners.values():
         if len(files.setdefault(name, [])) < sqlite_files.MAX_FILES:
@@ -321,7 +325,8 @@ def _gather(
     """Run jobs side by side, and return their results and problems. One that hangs is left behind with its thread."""
     results: dict[_Key, _Value] = {}
     problems = dict.fromkeys(jobs, f"it was not read within {seconds:g} s")
-    slots, deadline = threading.Semaphore(_MAX_THREADS), time.monotonic() + seconds
+    slots = threading.Semaphore(_MAX_THREADS)
+    deadline = time.monotonic() + seconds
 
     def run(key: _Key) -> None:
         with slots:

@@ -6,13 +6,14 @@ import contextlib
 import dataclasses
 import re
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from typing import Any
 
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.measure.observers.listening_ports import listening_ports
 from pytest_swarm.release.database import catalog
 from pytest_swarm.release.database.comparison import Snapshot
 from pytest_swarm.release.database.container_access import Container, Unreadable, read_errors
-from pytest_swarm.release.database.logins import MYSQL, POSTGRES, Login, declared_ports, logins_for
+from pytest_swarm.release.database.logins import MYSQL, POSTGRES, DatabaseLogin, declared_ports, logins_for
 from pytest_swarm.runtime.one_line import one_line
 
 _DIALECTS = {"postgres": POSTGRES, "postmaster": POSTGRES, "mysqld": MYSQL, "mariadbd": MYSQL}
@@ -24,25 +25,24 @@ _READ_ATTEMPTS = 3
 
 
 @dataclasses.dataclass(frozen=True)
-class Server:
+class DatabaseServer:
     """A database server, and a way to log in. Keep it for later reads: another account may see other tables."""
 
     container: Container
     dialect: str
     client: str
-    login: Login
+    login: DatabaseLogin
     port: int | None
 
     def read_schema(self, databases: Iterable[str] | None = None) -> Snapshot:
         """Read at least these databases, or all. Raises Unreadable."""
         if self.dialect == MYSQL:
-            return catalog.snapshot_of(catalog.rows_of(self.query(catalog.MYSQL_CATALOG)) or ())
+            return catalog.snapshot_of(self.rows(catalog.MYSQL_CATALOG))
         if databases is None:
-            databases = [name for (name,) in catalog.rows_of(self.query(catalog.POSTGRES_DATABASES)) or ()]
+            databases = [name for (name,) in self.rows(catalog.POSTGRES_DATABASES)]
         if len(names := sorted(databases)) > _MAX_DATABASES:
             raise Unreadable(f"it has more than {_MAX_DATABASES} databases")
-        outputs = [self.query(catalog.POSTGRES_CATALOG, name) for name in names]
-        return catalog.snapshot_of(row for each in outputs for row in catalog.rows_of(each) or ())
+        return catalog.snapshot_of(row for name in names for row in self.rows(catalog.POSTGRES_CATALOG, name))
 
     def command(self, database: str = "", *queries: str) -> tuple[list[str], dict[str, str]]:
         """Return the client's arguments and environment."""
@@ -61,6 +61,10 @@ class Server:
                 lines = (output.errors or output.text).strip().splitlines() or [f"{self.client} failed"]
                 raise Unreadable(next((line for line in lines if "error" in line.lower()), lines[0]))
         raise Unreadable(f"the output of {self.client} was incomplete")
+
+    def rows(self, query: str | Sequence[str], database: str = "") -> list[list[Any]]:
+        """As `query`, for statements that return each row as a JSON array."""
+        return catalog.rows_of(self.query(query, database)) or []
 
     def explain(self, error: Exception | str, confidential: Collection[str]) -> str:
         """Return an error's message, or a statement, without secrets."""
@@ -81,13 +85,15 @@ def log_in(
     processes: Sequence[tuple[str, str]],
     neighbours: Iterable[Container],
     confidential: Collection[str],
-) -> tuple[Server, Snapshot]:
+) -> tuple[DatabaseServer, Snapshot]:
     """Find an account that can read the schema of the server with these `processes`. Raises Unreadable."""
-    dialect, titles = _DIALECTS[processes[0][0]], [title for _, title in processes]
+    dialect = _DIALECTS[processes[0][0]]
+    titles = [title for _, title in processes]
     client = _find_client(container, dialect, titles)
     healthcheck = (container.details["Config"].get("Healthcheck") or {}).get("Test") or ()
     hints = "\n".join([*titles, " ".join(healthcheck)])
-    own, others = _environment(container), [_environment(each) for each in neighbours if each is not container]
+    own = _environment(container)
+    others = [_environment(each) for each in neighbours if each is not container]
     logins = logins_for(dialect, own, others, hints)
     ports: list[int] = []
 
@@ -100,7 +106,7 @@ def log_in(
     errors = []
     for login in logins:
         for port in addresses():
-            server = Server(container, dialect, client, login, port)
+            server = DatabaseServer(container, dialect, client, login, port)
             try:
                 return server, server.read_schema()
             except Unreadable as error:

@@ -56,7 +56,7 @@ _EARLY = "PostgreSQL's counts may date from before the end of the migration"
 _NO_ROWS = "the statistics do not show statements that fail or find no row"
 
 
-class Counts(NamedTuple):
+class TableCounts(NamedTuple):
     reads: int = 0
     writes: int = 0
     opens: int = 0
@@ -71,11 +71,11 @@ class Connection(NamedTuple):
 
 
 @dataclasses.dataclass(frozen=True)
-class Sample:
+class UseSample:
     """The statistics of one database. Times are those of the server's clock."""
 
     time: float
-    tables: Mapping[str, Counts]
+    tables: Mapping[str, TableCounts]
     connections: Mapping[int, Connection] = dataclasses.field(default_factory=dict)
     is_counting: bool = True
     has_idle_timer: bool = True
@@ -94,29 +94,30 @@ class Sample:
         return max(started, since - PUBLISH_SECONDS - (0 if is_idle else idle_seconds))
 
 
-def sample_of(output: str, database: str) -> Sample:
+def sample_of(output: str, database: str) -> UseSample:
     """Parse the output of a sample's query."""
     (_, time, is_counting, has_idle_timer), *rows = rows_of(output) or []
     connections = {row[1]: Connection(*row[2:]) for row in rows if row[0] == "connection"}
     own = [row for row in rows if row[0] == "table" and name_of(row[1]) == database]
-    tables = {name_of(row[2]): Counts(*map(int, row[3:])) for row in own}
+    tables = {name_of(row[2]): TableCounts(*map(int, row[3:])) for row in own}
     for owner, name, *_ in (line.split("\t") for line in output.splitlines() if "\t" in line):
         if name_of(owner) == database:
-            tables[name_of(name)] = tables.get(name_of(name), Counts())._replace(opens=1)
-    return Sample(float(time), tables, connections, bool(is_counting), bool(has_idle_timer))
+            tables[name_of(name)] = tables.get(name_of(name), TableCounts())._replace(opens=1)
+    return UseSample(float(time), tables, connections, bool(is_counting), bool(has_idle_timer))
 
 
-def use_of(table: str, during: Sequence[Sample], ended: float, later: Sequence[Sample] = ()) -> TableUse:
+def use_of(table: str, during: Sequence[UseSample], ended: float, later: Sequence[UseSample] = ()) -> TableUse:
     """Judge the period from the first sample of `during` until `ended`.
 
     `later` samples may include other clients, so they can only prove that nothing was counted late.
     """
     if not all(each.is_counting for each in during):
         return TableUse(reason="the server's statistics are off; turn on track_counts or performance_schema")
-    counts = [each.tables.get(table, Counts()) for each in (*during, *later)]
+    counts = [each.tables.get(table, TableCounts()) for each in (*during, *later)]
     if any(new.reads < old.reads or new.writes < old.writes for old, new in itertools.pairwise(counts)):
         return TableUse(reason="the server's statistics were reset")
-    first, last = counts[0], counts[len(during) - 1]
+    first = counts[0]
+    last = counts[len(during) - 1]
     complete = first_complete([*during, *later], ended)
     clean = _clean_intervals(during)
 
@@ -127,32 +128,33 @@ def use_of(table: str, during: Sequence[Sample], ended: float, later: Sequence[S
             return None, _EARLY
         return (None, _LATE) if complete is None or counts[complete][kind] > first[kind] else (False, "")
 
-    (read, why_read), (written, why_written) = judge(0), judge(1)
+    (read, why_read) = judge(0)
+    (written, why_written) = judge(1)
     if last.opens > first.opens and not read:
         return TableUse(written=written or None, reason=_NO_ROWS)
     return TableUse(read=read, written=written, reason=why_read or why_written)
 
 
-def first_complete(samples: Sequence[Sample], ended: float) -> int | None:
+def first_complete(samples: Sequence[UseSample], ended: float) -> int | None:
     """Return the index of the first sample that has every count from before `ended`."""
     behind: set[int] | None = None
-    for index, each in enumerate(samples):
-        if each.time >= ended:
-            behind = each.behind(ended) if behind is None else behind & each.behind(ended)
+    for index, sample in enumerate(samples):
+        if sample.time >= ended:
+            behind = sample.behind(ended) if behind is None else behind & sample.behind(ended)
             if not behind:
                 return index
     return None
 
 
-def stale_connections(during: Sequence[Sample]) -> set[int]:
+def stale_connections(during: Sequence[UseSample]) -> set[int]:
     """Return the connections that may still have unpublished counts from before the period."""
     return set.intersection(*(each.behind(during[0].time) for each in during))
 
 
-def _clean_intervals(during: Sequence[Sample]) -> list[int]:
+def _clean_intervals(during: Sequence[UseSample]) -> list[int]:
     """Return the indexes of the samples after which, until the next, no count from before the period can arrive."""
 
-    def is_silent(pid: int, before: Sample, after: Sample) -> bool:
+    def is_silent(pid: int, before: UseSample, after: UseSample) -> bool:
         state = before.connections[pid]
         if not state.is_idle or state.since is None or after.connections.get(pid) != state:
             return False

@@ -33,7 +33,10 @@ class StatementsExplainer(Explainer):
         return statement_drafts(run.audits.statements)
 
     def summary(self, run: ExplainedRun, titles: Sequence[str], dialect: Dialect) -> str:
-        return summary_without_update(run, titles, dialect, "the old tests' SQL works on the new schema")
+        if_passed = "the old tests' SQL works on the new schema"
+        if run.audits.statements and run.audits.statements.without_rows:
+            if_passed = f"no replayed statement fails; not tested: {_without_rows(run.audits.statements)}"
+        return summary_without_update(run, titles, dialect, if_passed)
 
     def coverage(self, run: ExplainedRun) -> str:
         return replayed(run.audits.statements) if run.audits.statements else ""
@@ -44,11 +47,12 @@ class StatementsExplainer(Explainer):
 
 def statement_drafts(audit: StatementsAudit | None) -> Iterator[Draft]:
     groups: dict[object, list[FailedStatement]] = {}
-    for each in audit.failures if audit else ():
-        groups.setdefault(each.change or each.error, []).append(each)
+    for failure in audit.failures if audit else ():
+        groups.setdefault(failure.change or failure.error, []).append(failure)
     for failures in sorted(groups.values(), key=len, reverse=True):
         failures.sort(key=lambda each: len(each.statement))
-        first, statements = failures[0], list(dict.fromkeys(each.statement for each in failures))
+        first = failures[0]
+        statements = list(dict.fromkeys(each.statement for each in failures))
         title = f"The migration breaks the old version's SQL: {first.change or first.error}"
         draft = Draft(Rank.RELEASE, "migration", title, _FIX, age="old", steps=set(Step), keys={KEY})
         draft.known_changes = [first.change] if first.change else []
@@ -62,8 +66,9 @@ def statement_drafts(audit: StatementsAudit | None) -> Iterator[Draft]:
         draft.add("fails", f"{counted(len(statements), 'statement')} of the old tests, on the new schema only")
         column = first.change.column if first.change else ""
         draft.add("sql", *dict.fromkeys(_abridged(each, f"{column} {first.error}") for each in statements[:_QUOTED]))
-        if first.change and first.change.kind == "column-dropped":
-            draft.add("note", _FIXTURES * all(each.upper().startswith("INSERT") for each in statements))
+        are_inserts = all(statement.upper().startswith("INSERT") for statement in statements)
+        if are_inserts and first.change and first.change.kind == "column-dropped":
+            draft.add("note", _FIXTURES)
         yield draft
 
 
@@ -74,7 +79,14 @@ def replayed(audit: StatementsAudit) -> str:
     same = "" if audit.has_new_schema else "; no column or constraint changed"
     skipped = audit.of_setup + sum(audit.omitted.values())
     rest = f" Left out {skipped} of {counted(audit.sent, 'statement')}, {audit.of_setup} as setup." if skipped else ""
+    if audit.without_rows:
+        rest += f" Not tested: {_without_rows(audit)}."
     return f"Replayed the old tests' SQL: {counted(audit.judged, 'distinct statement')} on {tables}{same}.{rest}"
+
+
+def _without_rows(audit: StatementsAudit) -> str:
+    """The server may generate other ids than in the tests' run, and then no constraint or trigger sees the write."""
+    return f"{audit.without_rows} of {counted(audit.judged, 'distinct statement')}, which met no row"
 
 
 def _abridged(statement: str, error: str) -> str:

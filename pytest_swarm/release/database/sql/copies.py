@@ -7,10 +7,9 @@ import posixpath
 import re
 from collections.abc import Collection, Iterator
 
-from pytest_swarm.release.database import catalog
 from pytest_swarm.release.database.container_access import Unreadable
 from pytest_swarm.release.database.logins import POSTGRES
-from pytest_swarm.release.database.servers import Server
+from pytest_swarm.release.database.servers import DatabaseServer
 
 COPY = "swarm_rollout_copy"
 _TEMPLATE = "swarm_rollout_template"
@@ -32,11 +31,12 @@ WHERE trigger_schema = DATABASE() ORDER BY action_order
 """
 _OF_THE_ROW = re.compile(r"\b(?:old|new)`?\.`?(\w+)")
 _DEFINER = re.compile(r" DEFINER=\S+")
-_ESCAPE, _ESCAPES = re.compile(r"\\(.)"), {"n": "\n", "t": "\t", "0": "\0"}
+_ESCAPE = re.compile(r"\\(.)")
+_ESCAPES = {"n": "\n", "t": "\t", "0": "\0"}
 
 
 @contextlib.contextmanager
-def copying(server: Server, database: str, tables: Collection[str]) -> Iterator[str]:
+def copying(server: DatabaseServer, database: str, tables: Collection[str]) -> Iterator[str]:
     """Yield the lines with which the client connects to a new copy. Raises `read_errors`."""
     is_postgres = server.dialect == POSTGRES
     try:
@@ -46,7 +46,7 @@ def copying(server: Server, database: str, tables: Collection[str]) -> Iterator[
         server.query([_WRITABLE, *drops] if is_postgres else drops)
 
 
-def _postgres_copy(server: Server, database: str, tables: Collection[str]) -> str:
+def _postgres_copy(server: DatabaseServer, database: str, tables: Collection[str]) -> str:
     """The database itself can be no template while the stack is connected to it."""
     server.query([_WRITABLE, f"CREATE DATABASE {_TEMPLATE} TEMPLATE template0"])
     dump = posixpath.join(posixpath.dirname(server.client), "pg_dump")
@@ -60,11 +60,10 @@ def _postgres_copy(server: Server, database: str, tables: Collection[str]) -> st
     )
 
 
-def _mysql_copy(server: Server, database: str) -> str:
+def _mysql_copy(server: DatabaseServer, database: str) -> str:
     """Not every image has mysqldump."""
     source = _quoted(database)
-    queries = [f"USE {source}", "SET group_concat_max_len = 1000000", _MYSQL_OBJECTS]
-    objects = catalog.rows_of(server.query(queries)) or []
+    objects = server.rows([f"USE {source}", "SET group_concat_max_len = 1000000", _MYSQL_OBJECTS])
     shows = "".join(f"SHOW CREATE {kind} {_quoted(name)};\n" for kind, name, _ in objects)
     command, environment = server.command()
     output = server.container.run([*command, "-e", shows, database], environment)

@@ -22,11 +22,12 @@ _NO_TABLE = ("42P01", "1146")
 _CONSEQUENCES = ("34000", "26000", "1243")
 """A cursor or a prepared statement is missing, because the statement that creates it has failed."""
 _NO_NAME = ("42703", "1054", *_NO_TABLE)
+_UPSERT = re.compile(r"\bON (?:CONFLICT|DUPLICATE KEY)\b|^(?:REPLACE|INSERT IGNORE)\b", re.IGNORECASE)
 _STAR = re.compile(r"(?:SELECT|RETURNING|DISTINCT|,) ?\*", re.IGNORECASE)
 
 
 @dataclasses.dataclass(frozen=True)
-class Baseline:
+class SqlBaseline:
     """How often each shape ran on the old `tables` of a database, and its errors."""
 
     service: str
@@ -92,7 +93,9 @@ class Baseline:
         columns |= {change.column} - {""}
         writes = {shape for shape in shapes if shape.written == table}
         using = {shape for shape in shapes if not columns or self._names(shape, change, columns)}
-        if not change.kind.endswith(("dropped", "renamed")):  # an INSERT also tests the columns that it leaves out
+        if change.kind == "unique-dropped":
+            using = {shape for shape in shapes if _UPSERT.search(shape.text)}
+        elif not change.kind.endswith(("dropped", "renamed")):  # an INSERT also tests the columns that it leaves out
             using |= {shape for shape in writes if shape.verb == "INSERT"}
         reason = ""
         if not shapes:
@@ -127,7 +130,8 @@ class Baseline:
 
     def _qualifiers(self, shape: Shape, change: SchemaChange, columns: Collection[str]) -> set[str]:
         """Return what precedes these columns in the shape, unless it is another table."""
-        others, wanted = self._bare_tables - {bare(change.table)}, set(map(str.lower, columns))
+        others = self._bare_tables - {bare(change.table)}
+        wanted = set(map(str.lower, columns))
         return {qualifier for qualifier, name in shape.names() if name in wanted} - others
 
     def _names(self, shape: Shape, change: SchemaChange, columns: Collection[str]) -> bool:

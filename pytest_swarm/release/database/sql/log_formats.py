@@ -21,15 +21,17 @@ _POSTGRES_ENTRY = re.compile(
     r"(?:LOG:  (?:00000: )?(?:statement|(execute) .*?)|DETAIL:  ([pP])arameters): "
 )
 _PARAMETER = re.compile(r"(\$\d+) = (NULL|'(?:[^']++|'')*')")
-_POSTGRES_BREAK, _MYSQL_BREAK = re.compile(rb"\n(?=[^\t])"), re.compile(rb"\n")
-_CLIENT_ESCAPE, _CLIENT_ESCAPES = re.compile(rb"\\(.)"), {b"n": b"\n", b"t": b"\t", b"0": b"\0"}
+_POSTGRES_BREAK = re.compile(rb"\n(?=[^\t])")
+_MYSQL_BREAK = re.compile(rb"\n")
+_CLIENT_ESCAPE = re.compile(rb"\\(.)")
+_CLIENT_ESCAPES = {b"n": b"\n", b"t": b"\t", b"0": b"\0"}
 _BYTE_ESCAPE = re.compile(rb"\\x([89A-F][0-9A-F])")
 _MYSQL_FIELDS = 4
 _CONNECTED = re.compile(r" on (.*?)(?: using [\w/ ]+)?$")
 _USE = re.compile(r"\s*USE\s+`?([^`;\s]+)", re.IGNORECASE)
 
 
-class Entry(NamedTuple):
+class LoggedQuery(NamedTuple):
     """A query, which is empty if it was too long."""
 
     session: str
@@ -39,9 +41,9 @@ class Entry(NamedTuple):
     parameters: Mapping[str, str] | None = None
 
 
-def postgres_entries(chunks: Iterable[bytes]) -> Iterator[Entry]:
+def postgres_entries(chunks: Iterable[bytes]) -> Iterator[LoggedQuery]:
     """Raises EOFError if the log is incomplete."""
-    unbound: dict[str, Entry] = {}
+    unbound: dict[str, LoggedQuery] = {}
     for record in _records(chunks, _POSTGRES_BREAK):
         if not (found := _POSTGRES_ENTRY.match(text := record.decode(errors="surrogateescape"))):
             continue
@@ -49,19 +51,19 @@ def postgres_entries(chunks: Iterable[bytes]) -> Iterator[Entry]:
         body = text[found.end() :].replace("\n\t", "\n") if len(record) < _MAX_ENTRY_BYTES else ""
         if earlier := unbound.pop(session, None):
             if is_parameters:
-                earlier = Entry(session, host, database, body and earlier.query, dict(_PARAMETER.findall(body)))
+                earlier = LoggedQuery(session, host, database, body and earlier.query, dict(_PARAMETER.findall(body)))
             yield earlier
         if END in body:
             yield from unbound.values()
             return
         if is_prepared and "$" in body:
-            unbound[session] = Entry(session, host, database, body)
+            unbound[session] = LoggedQuery(session, host, database, body)
         elif not is_parameters:
-            yield Entry(session, host, database, body)
+            yield LoggedQuery(session, host, database, body)
     raise EOFError
 
 
-def mysql_entries(chunks: Iterable[bytes]) -> Iterator[Entry]:
+def mysql_entries(chunks: Iterable[bytes]) -> Iterator[LoggedQuery]:
     """Parse the client's output for MYSQL_ENTRIES, in which parameters are already in place. Raises EOFError."""
     databases: dict[str, str] = {}
     for record in _records(chunks, _MYSQL_BREAK):
@@ -82,7 +84,7 @@ def mysql_entries(chunks: Iterable[bytes]) -> Iterator[Entry]:
             databases[session] = named[1]
         elif command != "Connect" and text:
             host = client.rpartition("[")[2].rstrip("]")
-            yield Entry(session, host, databases.get(session, ""), text if len(record) < _MAX_ENTRY_BYTES else "")
+            yield LoggedQuery(session, host, databases.get(session, ""), text if len(record) < _MAX_ENTRY_BYTES else "")
     raise EOFError
 
 

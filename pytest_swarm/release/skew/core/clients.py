@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Collection
 
 from pytest_swarm.analysis.audits.combinations import Combination, Outcome
-from pytest_swarm.release.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms, tests_of
+from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, Symptoms, VersionAge, tests_of
 from pytest_swarm.release.skew.core.intent import Intent
 from pytest_swarm.release.skew.core.reference import Reference
 from pytest_swarm.release.skew.core.stages import Pair
@@ -32,47 +32,51 @@ class Clients:
 
     def replay_outdated(self) -> None:
         """An outdated test stops at its assertion. Replay the requests that the new version has not accepted yet."""
-        reference, usual, (old, new) = self._reference, self._reference.usual, self._pair
+        reference = self._reference
+        baseline = self._reference.baseline
+        (old, new) = self._pair
         recorded = reference.recorded
         own = [each for each in recorded.served if not recorded.senders_of(each).isdisjoint(self._intent.outdated)]
         unsent = {
-            each.request: each
+            served.request: served
             for name in self._intent.outdated
-            for each in recorded.requests[name]
-            if each.result.is_good and not usual.has_accepted(Age.NEW, name, each)
-            if Combination.NEW not in self._failed_on_fresh_data(usual.name_of(each))
+            for served in recorded.requests[name]
+            if served.result.is_good and not baseline.has_accepted(VersionAge.NEW, name, served)
+            if Combination.NEW not in self._failed_on_fresh_data(baseline.name_of(served))
         }
         if not unsent:
             return
-        mask, steps = reference.trials.mask(), steps_of([(each.request, each.response) for each in own])[0]
+        mask = reference.trials.mask()
+        steps = steps_of([(each.request, each.response) for each in own])[0]
         replayer = Replayer(steps, mask, reference.trials.backend.origin, reference.trials.scope)
         replayer.status_only = True
         control = establish_control(replayer, steps, old.send, can_log_in=True)
-        self.unjudged |= {usual.name_of(unsent[each.request]) for each in control.excluded if each.request in unsent}
-        for each in replayer.replay(control.steps, Routing(new.send, new.send, {new.send: old.send})):
-            if each.judgement.outcome is Outcome.FAILED and (served := unsent.get(each.step.request)):
-                evidence = Evidence(
-                    message=mask(each.judgement.detail),
-                    age=Age.NEW,
-                    status=each.response.status,
+        self.unjudged |= {baseline.name_of(unsent[each.request]) for each in control.excluded if each.request in unsent}
+        for attempt in replayer.replay(control.steps, Routing(new.send, new.send, {new.send: old.send})):
+            if attempt.judgement.outcome is Outcome.FAILED and (served := unsent.get(attempt.step.request)):
+                evidence = Occurrence(
+                    message=mask(attempt.judgement.detail),
+                    age=VersionAge.NEW,
+                    status=attempt.response.status,
                     tests=recorded.senders_of(served),
                     is_foreign=True,
                 )
-                self._tally.add(Combination.NEW, {Symptom(Kind.ROUTE, usual.name_of(served)): evidence})
+                self._tally.add(Combination.NEW, {Symptom.route(baseline.name_of(served)): evidence})
 
     def _failed_on_fresh_data(self, route: str) -> set[Combination]:
-        occurrences = self._tally.failures.get(Symptom(Kind.ROUTE, route), {})
+        occurrences = self._tally.failures.get(Symptom.route(route), {})
         return {each for each in occurrences if not occurrences[each].is_of_old_data}
 
     def run_new_tests(self) -> None:
         """Run the new and changed tests on the old version. Only their requests and jobs count there."""
-        trials, names = self._intent.trials, self._intent.changed()
+        trials = self._intent.trials
+        names = self._intent.changed()
         if not names:
             return
         self._judge_jobs(names)
         on_old = trials.run(Combination.OLD, self._pair, names, with_logs=True)
         failing = on_old.having(Outcome.FAILED) & names
-        if not failing and not any(map(self._reference.usual.is_unusual, on_old.served)):
+        if not failing and not any(map(self._reference.baseline.is_unusual, on_old.served)):
             return
         control = trials.run(Combination.NEW, self._pair, names)
         if (unjudged := names - control.having(Outcome.PASSED)) and control.only is not None:
@@ -87,11 +91,13 @@ class Clients:
 
     def _judge_jobs(self, names: Collection[str]) -> None:
         """A new feature may queue a job that the old workers cannot run."""
-        intent, tally, workers = self._intent, self._tally, self._intent.trials.backend.layout.workers
+        intent = self._intent
+        tally = self._tally
+        workers = self._intent.trials.backend.layout.workers
 
         def errors(trial: Trial) -> Symptoms:
             found = intent.examine(trial, intent.on_new).symptoms(())
-            return {each: one for each, one in found.items() if one.service in workers and one.age is Age.OLD}
+            return {each: one for each, one in found.items() if one.service in workers and one.age is VersionAge.OLD}
 
         def again(_: Symptoms) -> Symptoms:
             return errors(intent.trials.run(Combination.NEW, self._pair, names, with_logs=True))
@@ -103,7 +109,8 @@ class Clients:
             repeated = self._intent.trials.run(routing, self._pair, trial.only and tests_of(doubtful))
             return self._setbacks(repeated, control, names)
 
-        found, unjudged = self._setbacks(trial, control, names), self._reference.unjudged(routing)
+        found = self._setbacks(trial, control, names)
+        unjudged = self._reference.unjudged(routing)
         if routing is Combination.OLD or (routing is Combination.OLD_WRITES and not unjudged):
             self.rejected |= {each.name: one.message for each, one in found.items() if one.is_rejection}
         errors = {each: one for each, one in found.items() if not one.is_rejection}
@@ -112,14 +119,17 @@ class Clients:
 
     def _setbacks(self, trial: Trial, control: Trial, names: Collection[str]) -> Symptoms:
         """Return the first request of each test that the new version accepts, and an old route does not."""
-        examination, usual, found = self._intent.examine(trial, control), self._reference.usual, {}
-        usual.note_served(trial.served)
+        examination = self._intent.examine(trial, control)
+        baseline = self._reference.baseline
+        found = {}
+        baseline.note_served(trial.served)
         for name in sorted(names):
-            for each in examination.setbacks(name):
-                evidence = examination.of_request(each)
-                if each.age is Age.OLD and not (evidence.is_unknown_address or usual.has_errors(usual.name_of(each))):
-                    evidence = dataclasses.replace(evidence, message=f"returns {each.result}")
-                    found[Symptom(Kind.ROUTE, usual.name_beside(each, control.served))] = evidence
-                if each.request.is_write or not evidence.is_unknown_address:
+            for served in examination.setbacks(name):
+                evidence = examination.of_request(served)
+                is_excused = evidence.is_unknown_address or baseline.has_errors(baseline.name_of(served))
+                if served.age is VersionAge.OLD and not is_excused:
+                    evidence = dataclasses.replace(evidence, message=f"returns {served.result}")
+                    found[Symptom.route(baseline.name_beside(served, control.served))] = evidence
+                if served.request.is_write or not evidence.is_unknown_address:
                     break  # later failures may be consequences
         return found

@@ -12,9 +12,8 @@ from pytest_swarm.analysis.audits.replay import Notice, ReplayCode
 from pytest_swarm.analysis.audits.skew import Method
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.release.skew.core.backend import CopyFailed
-from pytest_swarm.release.skew.core.evidence import Age
+from pytest_swarm.release.skew.core.evidence import VersionAge
 from pytest_swarm.release.skew.core.intent import Intent
-from pytest_swarm.release.skew.core.json_fields import fields_in
 from pytest_swarm.release.skew.core.leftovers import Leftovers
 from pytest_swarm.release.skew.core.logged_errors import logged_errors
 from pytest_swarm.release.skew.core.method_choice import why_also_replay, why_not_rerun
@@ -25,18 +24,26 @@ from pytest_swarm.release.skew.core.reruns import Reruns
 from pytest_swarm.release.skew.core.stages import Pair, Stages
 from pytest_swarm.release.skew.core.stored_data import StoredData
 from pytest_swarm.release.skew.core.tally import Tally
-from pytest_swarm.release.skew.core.traffic import Served
+from pytest_swarm.release.skew.core.traffic import ServedExchange
 from pytest_swarm.release.skew.core.trials import Effort, Trial, Trials
 from pytest_swarm.release.skew.replay import as_load, asset_check
 from pytest_swarm.release.skew.replay.comparison import Judgement
 from pytest_swarm.release.skew.replay.control import MAX_STEP_SECONDS
 from pytest_swarm.release.skew.replay.destructive import deleted_path, is_destructive
+from pytest_swarm.release.skew.replay.json_fields import fields_in
 from pytest_swarm.release.skew.replay.matrix import notice
 from pytest_swarm.release.skew.replay.messages import Request
 from pytest_swarm.release.skew.replay.proxy import serving
 from pytest_swarm.release.skew.replay.recording import NothingRecorded, Recorder, Sources, visit
 from pytest_swarm.release.skew.replay.replayer import Attempt, Replayer, Routing, Send
-from pytest_swarm.release.skew.replay.steps import MAX_ROUTES, Step, around_writes, is_logged_in, secrets_of, steps_of
+from pytest_swarm.release.skew.replay.steps import (
+    MAX_ROUTES,
+    ReplayStep,
+    around_writes,
+    is_logged_in,
+    secrets_of,
+    steps_of,
+)
 from pytest_swarm.release.skew.replay.suite import Suite, SuiteRun
 from pytest_swarm.release.skew.replay.versions import Probe, Version
 from pytest_swarm.runtime import clock
@@ -65,7 +72,7 @@ class Resources:
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
-class Control:
+class SkewControl:
     """What the old version does alone, and the methods that compare each combination with that."""
 
     visit: Visit
@@ -102,7 +109,8 @@ class Control:
 @contextlib.contextmanager
 def recording(stages: Stages, workload: LoadSettings, recorder: Recorder) -> Iterator[str]:
     """Yield the base URL of a proxy that records the requests to the old version."""
-    old, headers = stages.live(), tuple(workload.headers.items())
+    old = stages.live()
+    headers = tuple(workload.headers.items())
     stages.start_early(Combination.SECOND_TASK)
     with serving(lambda _: old.upstream, stages.backend.origin, headers, recorder, recorder.screen) as base_url:
         yield base_url
@@ -110,11 +118,14 @@ def recording(stages: Stages, workload: LoadSettings, recorder: Recorder) -> Ite
 
 def record(stages: Stages, sources: Sources, workload: LoadSettings, progress: Progress) -> Visit:
     """Record what the sources send. Raises NothingRecorded."""
-    recorder, started = Recorder(sources.scope), time.monotonic()
+    recorder = Recorder(sources.scope)
+    started = time.monotonic()
 
     def run_tests(suite: Suite, base_url: str) -> SuiteRun:
         """The requests of the other sources belong to no test."""
-        begin, run, end = clock.now(), stages.backend.run_tests(suite, base_url), clock.now()
+        begin = clock.now()
+        run = stages.backend.run_tests(suite, base_url)
+        end = clock.now()
         cases = [
             dataclasses.replace(each, started=max(each.started, begin), finished=min(each.finished, end))
             for each in run.cases
@@ -135,30 +146,30 @@ def establish(
     choices: Choices,
     progress: Progress,
     resources: Resources | None = None,
-) -> Control:
+) -> SkewControl:
     """Run the controls. `rate` is that of the load, if the user has chosen it. Raises NothingRecorded."""
-    backend, old, tally, started = stages.backend, stages.live(), Tally(has_accepted=bool(choices.accept)), clock.now()
+    backend = stages.backend
+    old = stages.live()
+    tally = Tally(has_accepted=bool(choices.accept))
+    started = clock.now()
     replayer, notices = _replayer(visited.recorder, stages)
-    replayer.status_only, steps = workload.status_only, list(replayer.expected)
-    if read := next(
-        (
-            each
-            for each in steps
-            if not each.is_write and 0 < each.response.status < 400 and not is_destructive(each.request)
-        ),
-        None,
-    ):
+    replayer.status_only = workload.status_only
+    steps = list(replayer.expected)
+    reads = (step for step in steps if not step.is_write and not is_destructive(step.request))
+    if read := next((step for step in reads if 0 < step.response.status < 400), None):
         stages.probe = Probe(read.request, read.response.status)
     combinations = plan(backend.layout, choices, has_writes=any(each.is_write for each in steps))
     reference = _reference(stages, visited, workload, tally, replayer.mask, resources or Resources())
     intent = Intent(reference, tally) if reference and visited.sources.old_folder else None
-    reruns, reason = None, "tests are repeated only in a disposable stack" if visited.tests and not reference else ""
+    reruns = None
+    reason = "tests are repeated only in a disposable stack" if visited.tests and not reference else ""
     if reference and choices.method is not Method.REPLAY:
         reason = why_not_rerun(reference, old, choices, combinations, progress)
         if not reason:
             reason = why_also_replay(reference, old, choices)
             reruns = Reruns(reference, intent, tally, replayer.mask) if reference.counted else None
-    replays, is_asked = None, visited.sources.explore_seconds or visited.sources.has_visits
+    replays = None
+    is_asked = visited.sources.explore_seconds or visited.sources.has_visits
     if needs_replay := bool(reruns is None or reason or is_asked):
         progress("replaying the recording on the old version")
         try:
@@ -180,7 +191,7 @@ def establish(
     try:
         if stored and not stages.alone:
             # This comes first, because further runs may end the sessions of the control.
-            stored.compare_tasks([each for method in methods for each in method.reads()], old, stages.twin())
+            stored.compare_tasks([read for method in methods for read in method.reads()], old, stages.twin())
             twin = _compare_tasks(stages, reruns, replays, tally)
             assets = asset_check.served(assets, twin.send)
     except CopyFailed as error:
@@ -193,7 +204,7 @@ def establish(
         replayer.replay(around_writes(replays.control.steps), Routing(old.send, old.send))
     # Verified after other logins, which may end the session of the load.
     routes = as_load.verified(replayer, captured, send)
-    return Control(
+    return SkewControl(
         visit=visited,
         workload=as_load.with_routes(workload, routes, rate, replayer.mask.values),
         send_load=send,
@@ -224,17 +235,18 @@ def _served_assets(recorded: Sequence[Request], old: Send, mask: Mask, notices: 
 
 def _replayer(recorder: Recorder, stages: Stages) -> tuple[Replayer, list[Notice]]:
     """Return a replayer of the recording's steps, and notes on what they leave out."""
-    recorded, limits = recorder.exchanges, list(recorder.limits)
+    recorded = recorder.exchanges
+    limits = list(recorder.limits)
     exchanges = [each for each in recorded if recorder.scope.allow_writes or not each[0].is_write]
     if not recorded:
         raise NothingRecorded("no request was recorded: send requests to the recording's base URL")
-    secrets = secrets_of(recorded)
+    secrets = secrets_of(*(request for request, _ in recorded))
     stages.backend.confidential.update(secrets)
     steps, beyond = steps_of(exchanges)
-    limits += [f"{beyond} routes beyond the first {MAX_ROUTES} were not replayed"] * bool(beyond)
-    notices = [
-        notice(ReplayCode.WRITES_NOT_REPLAYED, count=count) for count in [len(recorded) - len(exchanges)] if count
-    ]
+    if beyond:
+        limits.append(f"{beyond} routes beyond the first {MAX_ROUTES} were not replayed")
+    writes = len(recorded) - len(exchanges)
+    notices = [notice(ReplayCode.WRITES_NOT_REPLAYED, count=writes)] if writes else []
     notices += [notice(ReplayCode.RECORDING_LIMITED, limit=each) for each in limits]
     return Replayer(steps, Mask.of(secrets), stages.backend.origin, recorder.scope), notices
 
@@ -244,9 +256,14 @@ def _reference(
 ) -> Reference | None:
     if (run := visited.tests) is None or not stages.backend.layout.is_disposable:
         return None
-    sources, exchanges = visited.sources, visited.recorder.exchanges
-    suite, headers = Suite(sources.command, sources.old_folder, is_quiet=True), tuple(workload.headers.items())
-    served = [Served(Age.OLD, request, response, fields_in(response.document)) for request, response in exchanges]
+    sources = visited.sources
+    exchanges = visited.recorder.exchanges
+    suite = Suite(sources.command, sources.old_folder, is_quiet=True)
+    headers = tuple(workload.headers.items())
+    served = [
+        ServedExchange(VersionAge.OLD, request, response, fields_in(response.document))
+        for request, response in exchanges
+    ]
     trials = Trials(suite, stages.backend, headers, sources.scope, resources.effort, Leftovers(served), run)
     trials.effort.add(run)
     reference = Reference(trials, Trial({each.name: each for each in run.cases}, served), tally, mask, resources.fresh)
@@ -254,15 +271,15 @@ def _reference(
     return reference
 
 
-def _as_recorded(steps: Sequence[Step], reruns: Reruns | None) -> list[Attempt]:
+def _as_recorded(steps: Sequence[ReplayStep], reruns: Reruns | None) -> list[Attempt]:
     """Return the recorded requests that a load may send beside the tests: not those to what the tests delete."""
     served = reruns.reference.on_own_stack[-1].served if reruns else ()
     deleted = {deleted_path(each.request) for each in served if is_destructive(each.request)}
     return [
-        Attempt(each, each.request, each.response, Judgement(Outcome.PASSED))
-        for each in steps
-        if each.response.status and each.response.finished - each.response.started <= MAX_STEP_SECONDS
-        if not is_destructive(each.request) and each.request.path.rstrip("/") not in deleted - {""}
+        Attempt(step, step.request, step.response, Judgement(Outcome.PASSED))
+        for step in steps
+        if step.response.status and step.response.finished - step.response.started <= MAX_STEP_SECONDS
+        if not is_destructive(step.request) and step.request.path.rstrip("/") not in deleted - {""}
     ]
 
 

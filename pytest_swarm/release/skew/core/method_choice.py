@@ -23,7 +23,8 @@ def why_not_rerun(
     reference: Reference, old: Version, choices: Choices, combinations: Sequence[Combination], progress: Progress
 ) -> str:
     """Return "" if the tests are to be rerun. A slow suite is first reduced to a subset that covers its routes."""
-    trials, recorded = reference.trials, reference.recorded
+    trials = reference.trials
+    recorded = reference.recorded
     assert trials.first is not None
     runs = max(1, sum(each in choices.combinations and each not in _MOSTLY_COVERED for each in combinations))
     runs += 0 if reference.fresh else _RUNS_IN_ADVANCE
@@ -32,7 +33,7 @@ def why_not_rerun(
         progress(f"the tests took {trials.first.seconds:.0f} s: the other runs will take about {seconds:.0f} s")
         return ""
     reason = f"{runs} more runs would take {seconds:.0f} s, and --rerun-time allows {choices.rerun_seconds:g} s"
-    subset = selection.for_routes({each: recorded.requests[each] for each in reference.counted}, reference.usual)
+    subset = selection.for_routes({each: recorded.requests[each] for each in reference.counted}, reference.baseline)
     durations = (recorded.cases[each].finished - recorded.cases[each].started for each in subset)
     if not (trials.can_select and subset and reference.is_complete) or runs * sum(durations) > choices.rerun_seconds:
         return reason
@@ -50,9 +51,10 @@ def why_also_replay(reference: Reference, old: Version, choices: Choices) -> str
         if reference.not_repeating:  # a flaky test may pass again, and then needs no replay
             reference.repeat(old)
     if not reference.counted:
-        reason = f"no test passes {'twice ' * bool(reference.not_repeating)}on the old version"
+        reason = f"no test passes{' twice' if reference.not_repeating else ''} on the old version"
         if choices.method is Method.RERUN:
             raise NothingRecorded(f"{reason}: make them pass repeatedly, or remove --skew-method")
         return reason
     count = 0 if choices.method is Method.RERUN else len(reference.not_repeating)
-    return f"{count} of the tests {'passes' if count == 1 else 'pass'} only once" if count else ""
+    verb = "passes" if count == 1 else "pass"
+    return f"{count} of the tests {verb} only once" if count else ""

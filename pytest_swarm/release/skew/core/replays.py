@@ -11,20 +11,20 @@ from http import HTTPStatus
 from pytest_swarm.analysis.audits.combinations import Combination, Outcome
 from pytest_swarm.analysis.audits.replay import Notice, ReplayCode
 from pytest_swarm.release.skew.core.backend import CopyFailed
-from pytest_swarm.release.skew.core.evidence import Age, Evidence, Kind, Symptom, Symptoms
+from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, SymptomKind, Symptoms, VersionAge
 from pytest_swarm.release.skew.core.logged_errors import log_delay, logged_during, logged_errors, with_effects
 from pytest_swarm.release.skew.core.plan import needs_copy
 from pytest_swarm.release.skew.core.stable_reads import Read
 from pytest_swarm.release.skew.core.stages import Pair, Stages
 from pytest_swarm.release.skew.core.tally import Tally
-from pytest_swarm.release.skew.core.traffic import UNKNOWN_ADDRESS
 from pytest_swarm.release.skew.replay.control import establish_control
 from pytest_swarm.release.skew.replay.matrix import Matrix, control_problem, notice
 from pytest_swarm.release.skew.replay.messages import Request
 from pytest_swarm.release.skew.replay.recording import NothingRecorded
 from pytest_swarm.release.skew.replay.replayer import Attempt, Replayer, Routing, Send, in_time
-from pytest_swarm.release.skew.replay.steps import Step, around_writes
-from pytest_swarm.release.skew.replay.versions import LogLine, Version
+from pytest_swarm.release.skew.replay.statuses import UNKNOWN_ADDRESS
+from pytest_swarm.release.skew.replay.steps import ReplayStep, around_writes
+from pytest_swarm.release.skew.replay.versions import ServiceLine, Version
 from pytest_swarm.runtime import clock
 
 _NAMES_SHOWN = 3
@@ -41,7 +41,7 @@ class Replays:
         self.notices: list[Notice] = []
         self.of_fixed_tests: set[Request] = set()
         """The recorded requests of the tests that fail on the old version, and pass on the new one."""
-        self._corrected: set[tuple[Step, int]] = set()
+        self._corrected: set[tuple[ReplayStep, int]] = set()
         self._replayer = replayer
         self._stages = stages
         self._tally = tally
@@ -54,7 +54,7 @@ class Replays:
 
     @property
     def corrected_routes(self) -> set[Symptom]:
-        return {Symptom(Kind.ROUTE, " ".join(step.name)) for step, _ in self._corrected}
+        return {Symptom.route(" ".join(step.name)) for step, _ in self._corrected}
 
     def reads(self) -> list[Read]:
         """Return the exchanges of the recording and of the control."""
@@ -64,7 +64,9 @@ class Replays:
 
     def compare_tasks(self, pair: Pair) -> Symptoms:
         """Replay across two tasks of the old version, and return what fails on the second one alone."""
-        steps, replay, (old, twin) = self.control.steps, self._replayer.replay, pair
+        steps = self.control.steps
+        replay = self._replayer.replay
+        (old, twin) = pair
         attempts = [
             *replay(steps, Routing(old.send, twin.send)),
             *replay(around_writes(steps), Routing(twin.send, old.send)),
@@ -85,7 +87,7 @@ class Replays:
         found = self._symptoms(
             [each for each in alone if each.step in works], Combination.OLD, Pair(twin, twin), started
         )
-        return {each: found[each] for each in found if each.kind is Kind.ROUTE}
+        return {each: found[each] for each in found if each.kind is SymptomKind.ROUTE}
 
     def run(self, combination: Combination, pair: Pair, limit: int) -> None:
         """Judge one combination. It is replayed up to `limit` times only if nothing but a log shows a failure."""
@@ -130,42 +132,44 @@ class Replays:
 
     def _read_new_data(self, old: Version) -> Iterator[Attempt]:
         """Read what the new version created. It may have been deleted since, so only a server error counts."""
-        for each in in_time(self._on_new):
-            if each.is_good and not each.step.is_write and each.request.target != each.step.request.target:
-                tries = (self._replayer.judged(each.step, each.request, old.send) for _ in range(2))
-                if all((last := attempt).response.status >= HTTPStatus.INTERNAL_SERVER_ERROR for attempt in tries):
+        for attempt in in_time(self._on_new):
+            if attempt.is_good and not attempt.step.is_write and attempt.request.target != attempt.step.request.target:
+                tries = (self._replayer.judged(attempt.step, attempt.request, old.send) for _ in range(2))
+                if all((last := retry).response.status >= HTTPStatus.INTERNAL_SERVER_ERROR for retry in tries):
                     yield last
 
     def _symptoms(self, attempts: Sequence[Attempt], combination: Combination, pair: Pair, started: float) -> Symptoms:
         """Return the errors in the logs, and the failed routes, which the replayer has already confirmed."""
-        is_judged, redact = self._stages.backend.layout.is_disposable, self.matrix.redact
-        logs: Sequence[LogLine] = ()
+        is_judged = self._stages.backend.layout.is_disposable
+        redact = self.matrix.redact
+        logs: Sequence[ServiceLine] = ()
         if is_judged or any(each.judgement.outcome is Outcome.FAILED for each in attempts):
             time.sleep(log_delay(combination, self._stages.backend.layout))
             logs = self._stages.backend.logs(started)
         receivers = combination.choose(pair.old.send, pair.new.send)
-        ages: dict[Send, Age] = {pair.old.send: Age.OLD, pair.new.send: Age.NEW}
-        ages.update(zip(receivers, combination.choose(Age.OLD, Age.NEW), strict=True))
+        ages: dict[Send, VersionAge] = {pair.old.send: VersionAge.OLD, pair.new.send: VersionAge.NEW}
+        ages.update(zip(receivers, combination.choose(VersionAge.OLD, VersionAge.NEW), strict=True))
         found = dict(logged_errors(logs, redact)) if is_judged else {}
         last_write: Attempt | None = None
-        for each in attempts:
-            symptom, response = Symptom(Kind.ROUTE, " ".join(each.step.name)), each.response
-            if each.judgement.outcome is Outcome.FAILED and each.receiver and symptom not in found:
-                is_other = last_write is not None and last_write.receiver != each.receiver
+        for attempt in attempts:
+            symptom = Symptom.route(" ".join(attempt.step.name))
+            response = attempt.response
+            if attempt.judgement.outcome is Outcome.FAILED and attempt.receiver and symptom not in found:
+                is_other = last_write is not None and last_write.receiver != attempt.receiver
                 is_gone = response.status in UNKNOWN_ADDRESS and combination is Combination.NEW
-                found[symptom] = Evidence(
-                    message=self.matrix.masked(each.judgement.detail),
-                    age=ages[each.receiver],
+                found[symptom] = Occurrence(
+                    message=self.matrix.masked(attempt.judgement.detail),
+                    age=ages[attempt.receiver],
                     status=response.status,
-                    exception=logged_during(logs, response, ages[each.receiver], redact)
-                    or redact(each.judgement.message),
+                    exception=logged_during(logs, response, ages[attempt.receiver], redact)
+                    or redact(attempt.judgement.message),
                     after=" ".join(last_write.step.name) if last_write and is_other else "",
-                    is_unknown_address=each.judgement.is_unknown_address or is_gone,
-                    is_signed_out=each.judgement.is_signed_out,
-                    is_login=each.step.is_login,
+                    is_unknown_address=attempt.judgement.is_unknown_address or is_gone,
+                    is_signed_out=attempt.judgement.is_signed_out,
+                    is_login=attempt.step.is_login,
                     is_certain=True,
                 )
-            last_write = each if each.step.is_write else last_write
+            last_write = attempt if attempt.step.is_write else last_write
         return with_effects(found, self._stages.backend.layout)
 
 

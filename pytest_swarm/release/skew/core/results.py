@@ -23,9 +23,9 @@ from pytest_swarm.analysis.audits.skew import Method, SkewAudit, TestResult
 from pytest_swarm.analysis.skew_causes import SkewCause
 from pytest_swarm.release.skew.core.backend import CopyFailed
 from pytest_swarm.release.skew.core.clients import Clients
-from pytest_swarm.release.skew.core.control import Control
+from pytest_swarm.release.skew.core.control import SkewControl
 from pytest_swarm.release.skew.core.diagnosis import failures_of_test, logged_error, problem_of, problems_of
-from pytest_swarm.release.skew.core.evidence import Age, Failures, Kind, Symptom
+from pytest_swarm.release.skew.core.evidence import Failures, Symptom, SymptomKind, VersionAge
 from pytest_swarm.release.skew.core.plan import Layout
 from pytest_swarm.release.skew.core.trials import Effort
 from pytest_swarm.release.skew.replay.matrix import notice
@@ -60,19 +60,25 @@ class Coverage:
             self.untested[combination] = f"its copy did not start: {error}"
 
 
-def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
-    reruns, tally = control.reruns, control.tally
+def audits_of(control: SkewControl, coverage: Coverage, layout: Layout) -> Audits:
+    reruns = control.reruns
+    tally = control.tally
     # The name of a test may hold a secret.
     failures = {
-        each._replace(name=reruns.shown(each.name)) if reruns and each.kind is Kind.TEST else each: occurrences
+        each._replace(name=reruns.shown(each.name)) if reruns and each.kind is SymptomKind.TEST else each: occurrences
         for each, occurrences in tally.failures.items()
     }
-    combinations = [each for each in Combination if any(each in own for own in (coverage.ran, *failures.values()))]
-    effort, clients = reruns.trials.effort if reruns else Effort(), coverage.clients
+    combinations = [
+        combination
+        for combination in Combination
+        if any(combination in own for own in (coverage.ran, *failures.values()))
+    ]
+    effort = reruns.trials.effort if reruns else Effort()
+    clients = coverage.clients
     rows, excluded = _rows(control, coverage.ran)
     results = tuple(reruns.tests(coverage.ran)) if reruns else ()
-    cells = {Symptom(Kind.ROUTE, f"{each.method} {each.route}"): each.cells for each in rows}
-    cells |= {Symptom(Kind.TEST, each.name): each.cells for each in results}
+    cells = {Symptom.route(f"{each.method} {each.route}"): each.cells for each in rows}
+    cells |= {Symptom.test(each.name): each.cells for each in results}
 
     def passed(symptom: Symptom) -> list[Combination]:
         """A route that was skipped, as after a failed login, has not passed."""
@@ -80,10 +86,18 @@ def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
         return [each for each in coverage.ran if each not in failures[symptom] and each not in skipped]
 
     problems = problems_of(failures, passed, layout)
-    problems += [problem_of(SkewCause.RESTART, {}, Combination.OLD_RESTARTED)] * bool(coverage.restart_failure)
-    problems += [problem_of(SkewCause.ASSETS, {}, Combination.NEW)] * bool(coverage.missing_assets)
-    tests = [one for each in failures if each.kind is Kind.TEST for one in failures_of_test(each.name, failures[each])]
-    ignored = [each for each in tally.ignored if each.kind is Kind.LOG and each not in failures]
+    if coverage.restart_failure:
+        problems.append(problem_of(SkewCause.RESTART, {}, Combination.OLD_RESTARTED))
+    if coverage.missing_assets:
+        problems.append(problem_of(SkewCause.ASSETS, {}, Combination.NEW))
+    tests = [
+        failure
+        for symptom in failures
+        if symptom.kind is SymptomKind.TEST
+        for failure in failures_of_test(symptom.name, failures[symptom])
+    ]
+    ignored = [each for each in tally.ignored if each.kind is SymptomKind.LOG and each not in failures]
+    recovered = [symptom for symptom in tally.recovered if symptom not in failures and symptom not in tally.excused]
     skew = SkewAudit(
         old=layout.old,
         new=layout.new,
@@ -97,11 +111,7 @@ def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
         other_errors=tuple(logged_error(tally.ignored[each]) for each in ignored),
         exercised=_exercised(control, coverage, results),
         old_reads=control.stored.audit() if control.stored else None,
-        recovered_errors=tuple(
-            logged_error(one)
-            for each, one in tally.recovered.items()
-            if each not in failures and each not in tally.excused
-        ),
+        recovered_errors=tuple(logged_error(tally.recovered[symptom]) for symptom in recovered),
         rejected_by_old=tuple(map(" ".join, clients.rejected.items())) if clients else (),
         unconfirmed=control.mask(control.reference.unavailable) if control.reference else "",
         is_subset=bool(reruns and reruns.trials.subset),
@@ -129,14 +139,17 @@ def audits_of(control: Control, coverage: Coverage, layout: Layout) -> Audits:
     return Audits(replay=replay, skew=skew)
 
 
-def _exercised(control: Control, coverage: Coverage, results: Sequence[TestResult]) -> Exercised:
+def _exercised(control: SkewControl, coverage: Coverage, results: Sequence[TestResult]) -> Exercised:
     """A replay judges the tests that passed in the recording: the others may not have sent their requests."""
     subset = control.reruns.trials.subset if control.reruns else None
     cases = control.visit.tests.cases if control.visit.tests else []
     left_out = sum(each.outcome is Outcome.PASSED and each.name not in subset for each in cases) if subset else 0
     # A test that stops repeating after `old` has not met the new version.
     later = [each for each in coverage.ran if each is not Combination.OLD] or coverage.ran
-    rerun = sum(each.has_failed or any(each.cells[one] is not Outcome.SKIPPED for one in later) for each in results)
+    rerun = sum(
+        result.has_failed or any(result.cells[combination] is not Outcome.SKIPPED for combination in later)
+        for result in results
+    )
     replayed = sum(each.outcome is Outcome.PASSED for each in cases) + coverage.fixed_tests if control.replays else 0
     # A subset stands for the other tests that passed, as far as it is judged itself.
     rerun += left_out * rerun // max(1, len(results))
@@ -144,16 +157,15 @@ def _exercised(control: Control, coverage: Coverage, results: Sequence[TestResul
 
 
 def _route_failures(failures: Failures, layout: Layout) -> Iterator[RouteFailure]:
-    for symptom in (each for each in failures if each.kind is Kind.ROUTE):
+    for symptom in (each for each in failures if each.kind is SymptomKind.ROUTE):
         method, _, route = symptom.name.partition(" ")
         for combination, evidence in failures[symptom].items():
+            is_new = evidence.age is VersionAge.NEW and combination is not Combination.SECOND_TASK
             yield RouteFailure(
                 method=method,
                 route=route,
                 combination=combination,
-                version=layout.new
-                if evidence.age is Age.NEW and combination is not Combination.SECOND_TASK
-                else layout.old,
+                version=layout.new if is_new else layout.old,
                 status=evidence.status or 0,
                 detail=evidence.message,
                 exception=evidence.exception,
@@ -161,23 +173,25 @@ def _route_failures(failures: Failures, layout: Layout) -> Iterator[RouteFailure
             )
 
 
-def _rows(control: Control, ran: list[Combination]) -> tuple[list[RouteResult], list[ExcludedRoute]]:
+def _rows(control: SkewControl, ran: list[Combination]) -> tuple[list[RouteResult], list[ExcludedRoute]]:
     """Return the routes of the replay or, without one, those that the tests requested."""
     if control.replays:
         return control.replays.matrix.routes(), control.replays.matrix.excluded()
     assert control.reruns is not None
-    rows, excluded = [], []
-    for name in control.reruns.usual.results:
-        symptom, (method, _, route) = Symptom(Kind.ROUTE, name), name.partition(" ")
-        cells, reason = control.reruns.cells(symptom, ran), control.reruns.why_not_judged(symptom)
+    rows = []
+    excluded = []
+    for name in control.reruns.baseline.results:
+        symptom = Symptom.route(name)
+        (method, _, route) = name.partition(" ")
+        cells = control.reruns.cells(symptom, ran)
+        reason = control.reruns.why_not_judged(symptom)
         if reason and ran and worst(*cells.values()) is Outcome.SKIPPED:
             excluded.append(ExcludedRoute(method=method, route=route, reason=reason))
         else:
-            is_query = name in control.reruns.usual.queries
-            lost = control.reruns.usual.lost_fields(name)
-            change = f"no longer returns the field{'s' * (len(lost) > 1)} {', '.join(lost[:_FIELDS_SHOWN])}" * bool(
-                lost
-            )
+            is_query = name in control.reruns.baseline.queries
+            lost = control.reruns.baseline.lost_fields(name)
+            noun = "fields" if len(lost) > 1 else "field"
+            change = f"no longer returns the {noun} {', '.join(lost[:_FIELDS_SHOWN])}" if lost else ""
             rows.append(
                 RouteResult(method=method, route=route, cells=cells, change=change, skipped=reason, is_query=is_query)
             )
@@ -185,7 +199,7 @@ def _rows(control: Control, ran: list[Combination]) -> tuple[list[RouteResult], 
 
 
 def _with_ignored(row: RouteResult, ignored: Failures) -> RouteResult:
-    for combination, evidence in ignored.get(Symptom(Kind.ROUTE, f"{row.method} {row.route}"), {}).items():
+    for combination, evidence in ignored.get(Symptom.route(f"{row.method} {row.route}"), {}).items():
         return structs.replace(row, skipped=f"{evidence.message} in {combination}, but not in every run")
     return row
 
@@ -193,13 +207,17 @@ def _with_ignored(row: RouteResult, ignored: Failures) -> RouteResult:
 def _with_failures(rows: list[RouteResult], failures: list[RouteFailure]) -> list[RouteResult]:
     """A route may have failed only under the tests, or be one that the control never requested."""
     by_name = {(each.method, each.route): each for each in rows}
-    for each in failures:
-        row = by_name.get((each.method, each.route)) or RouteResult(method=each.method, route=each.route, cells={})
-        by_name[each.method, each.route] = structs.replace(row, cells=row.cells | {each.combination: Outcome.FAILED})
+    for failure in failures:
+        row = by_name.get((failure.method, failure.route)) or RouteResult(
+            method=failure.method, route=failure.route, cells={}
+        )
+        by_name[failure.method, failure.route] = structs.replace(
+            row, cells=row.cells | {failure.combination: Outcome.FAILED}
+        )
     return list(by_name.values())
 
 
-def _notices(control: Control, coverage: Coverage, layout: Layout) -> Iterator[Notice]:
+def _notices(control: SkewControl, coverage: Coverage, layout: Layout) -> Iterator[Notice]:
     if control.replays:
         # With reruns, the tests prove the release, however little was replayed.
         yield from () if control.reruns and coverage.ran else control.replays.matrix.notices()
@@ -210,9 +228,8 @@ def _notices(control: Control, coverage: Coverage, layout: Layout) -> Iterator[N
         yield notice(ReplayCode.NOT_SIDE_BY_SIDE, reason=control.mask(coverage.alone))
     if control.intent:
         failed = control.intent.on_new.having(Outcome.FAILED)
-        if count := sum(
-            Symptom(Kind.TEST, each) not in {*control.tally.excused, *control.tally.ignored} for each in failed
-        ):
+        uncounted = {*control.tally.excused, *control.tally.ignored}
+        if count := sum(Symptom.test(name) not in uncounted for name in failed):
             yield notice(ReplayCode.NEW_TESTS_FAILED, count=count)
     if coverage.clients and (names := coverage.clients.unjudged):
         yield notice(ReplayCode.CHANGES_NOT_JUDGED, count=len(names), example=control.mask(min(names)))

@@ -11,7 +11,7 @@ from pytest_swarm.analysis.audits.combinations import Combination
 from pytest_swarm.analysis.audits.proof import Exercised, missing_evidence
 from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.release.skew.core.backend import Backend, CopyFailed
-from pytest_swarm.release.skew.core.plan import Stage, occurs
+from pytest_swarm.release.skew.core.plan import ReleaseStage, occurs
 from pytest_swarm.release.skew.core.router import Router
 from pytest_swarm.release.skew.core.stages import Pair, Stages
 from pytest_swarm.release.skew.replay.messages import Headers
@@ -45,7 +45,7 @@ class Switch:
 
     @property
     def is_migrated(self) -> bool:
-        return self._stages.stage > Stage.DEPLOYED
+        return self._stages.stage > ReleaseStage.DEPLOYED
 
     @property
     def requests(self) -> int:
@@ -56,13 +56,14 @@ class Switch:
         return occurs(combination, self._layout)
 
     def describe(self, combination: Combination | None) -> str:
-        old, new = self._layout.old, self._layout.new
+        old = self._layout.old
+        new = self._layout.new
         return combination.describe(old, new) if combination else f"on {old} alone"
 
     def last_requests(self) -> list[str]:
         """Return the last requests since the selection, each with the version that served it."""
         last = self._router.served[-_SHOWN_REQUESTS:]
-        mask = Mask.of(secrets_of((each.request, each.response) for each in last))
+        mask = Mask.of(secrets_of(*(served.request for served in last)))
         return [each.describe(mask) for each in last]
 
     def select(self, combination: Combination | None) -> None:
@@ -87,7 +88,9 @@ class Switch:
         if not self._judged:
             return []
         release = self._stages.backend.release_audit()
-        if self._stages.stage < Stage.UPDATED:  # the user has deselected the combinations that start all services
+        if (
+            self._stages.stage < ReleaseStage.UPDATED
+        ):  # the user has deselected the combinations that start all services
             services = tuple(structs.replace(each, is_healthy=None) for each in release.services)
             release = structs.replace(release, services=services)
         exercised = Exercised(reached=self._reached, tests=len(self._judged), tests_judged=sum(self._judged.values()))

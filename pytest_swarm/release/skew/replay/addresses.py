@@ -10,7 +10,7 @@ from urllib.parse import urljoin, urlsplit
 
 from pytest_swarm.release.skew.replay.messages import Request, Response
 from pytest_swarm.release.skew.replay.selectors import route_query
-from pytest_swarm.release.skew.replay.steps import Step
+from pytest_swarm.release.skew.replay.steps import ReplayStep
 from pytest_swarm.release.skew.replay.values import members_of
 from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.markup import tags_of
@@ -23,7 +23,7 @@ Label = tuple[str, ...]
 
 
 class Source(NamedTuple):
-    step: Step
+    step: ReplayStep
     label: Label
 
 
@@ -38,7 +38,7 @@ def addresses_in(request: Request, response: Response, origin: str) -> dict[Labe
     return found
 
 
-def sources_of(steps: Sequence[Step], origin: str) -> dict[Step, Source]:
+def sources_of(steps: Sequence[ReplayStep], origin: str) -> dict[ReplayStep, Source]:
     """Return, for each GET, the latest response before it that had its address."""
     offered: dict[str, Source] = {}
     found = {}
@@ -63,10 +63,12 @@ def _addresses(response: Response) -> Iterator[tuple[Label, str]]:
         yield LOCATION, location
     for path, values in members_of(response).items():
         yield from ((("json", *path), each) for each in values if str(each).startswith(("/", "http://", "https://")))
-    link, text = None, ""
-    for tag in tags_of(response.body.decode(errors="replace") if "html" in response.media_type else ""):
+    link = None
+    text = ""
+    for tag in tags_of(response.html):
         if tag.name == "a":
-            link, text = tag.attributes.get("href"), tag.attributes.get("aria-label", "")
+            link = tag.attributes.get("href")
+            text = tag.attributes.get("aria-label", "")
         elif tag.name == "/a" and link and text.strip():
             yield ("link", *text.split()), link
         text += tag.text[:100] if len(text) < 100 else ""

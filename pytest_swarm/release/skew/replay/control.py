@@ -12,7 +12,7 @@ from pytest_swarm.release.skew.replay.client_values import is_reference, made_up
 from pytest_swarm.release.skew.replay.comparison import Judgement, record_of
 from pytest_swarm.release.skew.replay.fields import Field
 from pytest_swarm.release.skew.replay.replayer import Attempt, Replayer, Routing, Send, Strategy
-from pytest_swarm.release.skew.replay.steps import Step
+from pytest_swarm.release.skew.replay.steps import ReplayStep
 from pytest_swarm.release.skew.replay.values import Ownership, values_of
 
 MAX_STEP_SECONDS = 10.0
@@ -21,17 +21,17 @@ _MAX_ROUNDS = 3
 
 
 @dataclasses.dataclass(frozen=True)
-class Control:
+class ReplayControl:
     attempts: list[Attempt]
     """The last replay of the steps that repeat."""
-    excluded: dict[Step, Judgement] = dataclasses.field(repr=False)
+    excluded: dict[ReplayStep, Judgement] = dataclasses.field(repr=False)
 
     @property
-    def steps(self) -> list[Step]:
+    def steps(self) -> list[ReplayStep]:
         return [each.step for each in self.attempts]
 
 
-def establish_control(replayer: Replayer, steps: Sequence[Step], old: Send, *, can_log_in: bool) -> Control:
+def establish_control(replayer: Replayer, steps: Sequence[ReplayStep], old: Send, *, can_log_in: bool) -> ReplayControl:
     """Choose the replayer's strategy, and drop steps until all that remain repeat."""
     seconds = {each: each.response.finished - each.response.started for each in steps}
     excluded = {
@@ -39,7 +39,8 @@ def establish_control(replayer: Replayer, steps: Sequence[Step], old: Send, *, c
         for step, each in seconds.items()
         if each > MAX_STEP_SECONDS
     }
-    steps, routing = [each for each in steps if each not in excluded], Routing(old, old)
+    steps = [each for each in steps if each not in excluded]
+    routing = Routing(old, old)
     replayer.strategy = Strategy(keeps_session=not can_log_in)
     attempts = replayer.replay(steps, routing)
     for improve in (_with_unique_values, _with_recorded_session):
@@ -55,25 +56,26 @@ def establish_control(replayer: Replayer, steps: Sequence[Step], old: Send, *, c
     for rounds in range(_MAX_ROUNDS + 1):
         excluded |= {each.step: _why_excluded(each) for each in attempts if not _repeats(each)}
         good = list(filter(_repeats, attempts))
-        for each in good:
-            replayer.expected[each.step].append(record_of(each.response, replayer.mask))
-            stable[each.step] = stable[each.step].shared_with(each.values)
+        for attempt in good:
+            replayer.expected[attempt.step].append(record_of(attempt.response, replayer.mask))
+            stable[attempt.step] = stable[attempt.step].shared_with(attempt.values)
         if rounds == _MAX_ROUNDS or (rounds and len(good) == len(attempts)):
             break
         attempts = replayer.replay([each.step for each in good], routing)
     replayer.stable = {each.step: stable[each.step] for each in good}
-    return Control(good, excluded)
+    return ReplayControl(good, excluded)
 
 
 def _renew(replayer: Replayer, attempts: list[Attempt], routing: Routing) -> list[Attempt]:
     """Renew what the client made up, so that each pass creates its own rows, unless a step then stops repeating."""
-    steps, previous = [each.step for each in attempts], replayer.strategy
+    steps = [each.step for each in attempts]
+    previous = replayer.strategy
     repeating = {each.step for each in attempts if _repeats(each)}
     candidates = {step: fields for step, fields in made_up(steps).items() if step not in previous.unique}
     for _ in range(_MAX_ROUNDS):
         if not candidates:
             break
-        renewed = {step: [*{each.value for each in fields}] for step, fields in candidates.items()}
+        renewed = {step: [*{field.value for field in fields}] for step, fields in candidates.items()}
         replayer.strategy = dataclasses.replace(previous, unique={**previous.unique, **renewed})
         trial = replayer.replay(steps, routing)
         broken = [each for each in trial if each.step in repeating and not _repeats(each)]
@@ -85,9 +87,11 @@ def _renew(replayer: Replayer, attempts: list[Attempt], routing: Routing) -> lis
     return attempts
 
 
-def _without_culprits(candidates: Mapping[Step, list[Field]], broken: Sequence[Attempt]) -> dict[Step, list[Field]]:
+def _without_culprits(
+    candidates: Mapping[ReplayStep, list[Field]], broken: Sequence[Attempt]
+) -> dict[ReplayStep, list[Field]]:
     """Drop the values that name rows which exist: those in the steps that were sent and no longer repeat."""
-    keys = {key_of_name(each.value) for fields in candidates.values() for each in fields}
+    keys = {key_of_name(field.value) for fields in candidates.values() for field in fields}
     culprits: set[str] = set()
     for step in (each.step for each in broken if each.response.status):
         if own := candidates.get(step):
@@ -96,7 +100,7 @@ def _without_culprits(candidates: Mapping[Step, list[Field]], broken: Sequence[A
             culprits.update(value for _, value in keys_in(step.request, keys))
         if step.is_login:
             break  # later steps may only lack its session
-    kept = {step: [each for each in fields if each.value not in culprits] for step, fields in candidates.items()}
+    kept = {step: [field for field in fields if field.value not in culprits] for step, fields in candidates.items()}
     return {step: fields for step, fields in kept.items() if fields}
 
 
@@ -106,7 +110,8 @@ def _count_good(attempts: Sequence[Attempt]) -> int:
 
 def _repeats(attempt: Attempt) -> bool:
     """A page that now redirects has lost its session, and must not become the baseline."""
-    now, recorded = attempt.response.status, attempt.step.response.status
+    now = attempt.response.status
+    recorded = attempt.step.response.status
     return attempt.is_good and now // 100 == recorded // 100 and now < HTTPStatus.INTERNAL_SERVER_ERROR
 
 
@@ -118,15 +123,15 @@ def _why_excluded(attempt: Attempt) -> Judgement:
 
 def _with_unique_values(strategy: Strategy, attempts: Sequence[Attempt]) -> Strategy:
     """A rejected write may repeat a name that must be unique."""
-    unique: dict[Step, Sequence[str]] = {}
+    unique: dict[ReplayStep, Sequence[str]] = {}
     claimed: set[str] = set()
-    for each in attempts:
-        is_rejected = each.response.status and not each.is_good and not each.judgement.is_signed_out
+    for attempt in attempts:
+        is_rejected = attempt.response.status and not attempt.is_good and not attempt.judgement.is_signed_out
         # A value that an earlier write was accepted with, such as the user of a login, must stay as it is.
-        values = [value for value in names_in(each.step) if value not in claimed] if each.step.is_write else []
+        values = [value for value in names_in(attempt.step) if value not in claimed] if attempt.step.is_write else []
         claimed.update(values)
-        if is_rejected and values and not each.step.markers:
-            unique[each.step] = values
+        if is_rejected and values and not attempt.step.markers:
+            unique[attempt.step] = values
     return dataclasses.replace(strategy, unique=unique)
 
 

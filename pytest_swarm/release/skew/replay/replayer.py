@@ -29,7 +29,8 @@ from pytest_swarm.release.skew.replay.markers import fresh
 from pytest_swarm.release.skew.replay.messages import Request, Response
 from pytest_swarm.release.skew.replay.new_fields import Forms, with_fields
 from pytest_swarm.release.skew.replay.redirects import Pages
-from pytest_swarm.release.skew.replay.steps import Step
+from pytest_swarm.release.skew.replay.statuses import UNKNOWN_ADDRESS
+from pytest_swarm.release.skew.replay.steps import ReplayStep
 from pytest_swarm.release.skew.replay.values import Ownership, Values, compare, values_of
 from swarm_loadgen.masking import Mask
 from swarm_loadgen.record import ClientRecord
@@ -40,7 +41,6 @@ MAX_PASS_SECONDS = 120.0
 _VALUE_CONFIRMATIONS = 2
 _REFUSALS = (HTTPStatus.FOUND, HTTPStatus.BAD_REQUEST, HTTPStatus.FORBIDDEN, HTTPStatus.UNPROCESSABLE_ENTITY)
 """How frameworks reject a stale session or CSRF token."""
-_UNKNOWN = (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED, HTTPStatus.GONE)
 
 T = TypeVar("T")
 Send = Callable[[Request], Response]
@@ -56,7 +56,7 @@ class Routing:
     alternates: bool = False
     """Whether the two take turns instead, beginning with `writes`."""
 
-    def choose(self, step: Step, position: int) -> Send:
+    def choose(self, step: ReplayStep, position: int) -> Send:
         is_first = position % 2 == 0 if self.alternates else step.is_write
         return self.writes if is_first else self.reads
 
@@ -67,15 +67,15 @@ class Strategy:
 
     keeps_session: bool = False
     """Whether the recorded cookies and tokens are sent, instead of those that the replay's own login receives."""
-    unique: Mapping[Step, Sequence[str]] = dataclasses.field(default_factory=dict, repr=False)
+    unique: Mapping[ReplayStep, Sequence[str]] = dataclasses.field(default_factory=dict, repr=False)
     """The values that a step must not send twice, such as the name of a user that it creates."""
-    needs_session: frozenset[Step] = dataclasses.field(default=frozenset(), repr=False)
+    needs_session: frozenset[ReplayStep] = dataclasses.field(default=frozenset(), repr=False)
     """The steps that did not repeat without the recorded session."""
 
 
 @dataclasses.dataclass(frozen=True, repr=False)
 class Attempt:
-    step: Step
+    step: ReplayStep
     request: Request
     response: Response
     judgement: Judgement
@@ -97,18 +97,18 @@ class Replayer:
     """`expected` has the responses of each step on the old version, beginning with the recorded one."""
 
     def __init__(
-        self, steps: Sequence[Step], mask: Mask, origin: str = "http://localhost", scope: Scope = Scope()
+        self, steps: Sequence[ReplayStep], mask: Mask, origin: str = "http://localhost", scope: Scope = Scope()
     ) -> None:
         self.mask = mask
         self._pages = Pages(steps, origin, scope)
         self._forms = Forms(steps)
         self.strategy = Strategy()
         self.status_only = False
-        self.expected: dict[Step, list[ClientRecord]] = {each: [record_of(each.response, mask)] for each in steps}
-        self.stable: Mapping[Step, Values] = {}
+        self.expected: dict[ReplayStep, list[ClientRecord]] = {each: [record_of(each.response, mask)] for each in steps}
+        self.stable: Mapping[ReplayStep, Values] = {}
         """The values that never changed in the control; empty until that has ended."""
 
-    def replay(self, steps: Sequence[Step], routing: Routing) -> list[Attempt]:
+    def replay(self, steps: Sequence[ReplayStep], routing: Routing) -> list[Attempt]:
         """Send these steps of the recording, in their recorded order."""
         attempts = self._in_live_session(steps, routing)
         # A value may be random, or depend on timing. It is wrong only if it recurs in new rows.
@@ -117,13 +117,13 @@ class Replayer:
             wrong = wrong and wrong & self._wrong_values(self._in_live_session(steps, routing))
         return [_failed(each) if each.step in wrong else each for each in attempts]
 
-    def _wrong_values(self, attempts: Sequence[Attempt]) -> set[Step]:
+    def _wrong_values(self, attempts: Sequence[Attempt]) -> set[ReplayStep]:
         """Return the steps with a wrong value, up to the first missing write, which may explain any later one."""
         good = {each.step: each.judgement for each in attempts if each.is_good}
         complete = itertools.takewhile(lambda each: each in good or not each.is_write, self.stable)
         return {each for each in complete if each in good and good[each].is_wrong_value}
 
-    def _in_live_session(self, steps: Sequence[Step], routing: Routing) -> list[Attempt]:
+    def _in_live_session(self, steps: Sequence[ReplayStep], routing: Routing) -> list[Attempt]:
         attempts = self._pass(steps, routing, keeps_session=self.strategy.keeps_session)
         if not (self.stable and self.strategy.keeps_session):
             return attempts
@@ -132,7 +132,8 @@ class Replayer:
         if not any(each.is_refused and not each.is_good for each in after_login):
             return attempts
         own = self._pass([each for each in steps if each not in self.strategy.needs_session], routing)
-        before, again = {each.step: each for each in attempts}, {each.step: each for each in own}
+        before = {each.step: each for each in attempts}
+        again = {each.step: each for each in own}
         if not any(each.is_good and before[each.step].is_refused and not before[each.step].is_good for each in own):
             return attempts
         ended = "needs the recorded session, which has ended"
@@ -141,9 +142,13 @@ class Replayer:
             for each in attempts
         ]
 
-    def _pass(self, steps: Sequence[Step], routing: Routing, *, keeps_session: bool = False) -> list[Attempt]:
-        bindings, attempts, deadline = Bindings(), dict[Step, Attempt](), time.monotonic() + MAX_PASS_SECONDS
-        wanted, is_logged_in, tokens = set(steps), False, set[Key]()
+    def _pass(self, steps: Sequence[ReplayStep], routing: Routing, *, keeps_session: bool = False) -> list[Attempt]:
+        bindings = Bindings()
+        attempts = dict[ReplayStep, Attempt]()
+        deadline = time.monotonic() + MAX_PASS_SECONDS
+        wanted = set(steps)
+        is_logged_in = False
+        tokens = set[Key]()
         for step in self.expected:
             if step not in wanted:
                 attempt = _skipped(step, "")
@@ -155,7 +160,8 @@ class Replayer:
                 # A recording may also use a session that none of its logins has started.
                 uses_login = is_logged_in and (not tokens or any(keys_in(step.request, tokens)))
                 has_own_session = (uses_login or step.is_login) and not keeps_session
-                send, page = routing.choose(step, len(attempts)), attempts.get(self._forms.page_of(step) or step)
+                send = routing.choose(step, len(attempts))
+                page = attempts.get(self._forms.page_of(step) or step)
                 bindings.gained = self._forms.gained(step, page.request, page.response) if page else {}
                 attempt = self._confirmed(step, bindings, send, routing, has_own_session=has_own_session)
             if step in wanted:
@@ -170,7 +176,7 @@ class Replayer:
                 tokens.update(key_of(each) for each in step.issued if not each.resource)
         return list(attempts.values())
 
-    def judged(self, step: Step, request: Request, send: Send) -> Attempt:
+    def judged(self, step: ReplayStep, request: Request, send: Send) -> Attempt:
         expected = self.expected[step]
 
         def fetch(request: Request) -> tuple[Response, Judgement]:
@@ -188,14 +194,17 @@ class Replayer:
                 judgement = judgement.adding(Outcome.FAILED, ", which is not a valid URL")
         is_accepted = judgement.outcome in (Outcome.PASSED, Outcome.CHANGED) and step.response.status < 400
         if step.is_write and is_accepted:
-            pages, is_control = self._pages.before(step) if response.redirect else (), not self.stable
+            pages = self._pages.before(step) if response.redirect else ()
+            is_control = not self.stable
             found = judge_redirect(step, request, response, pages, self.mask, is_control=is_control)
             if not (found or step.is_login or self.status_only):
                 found = judge_effect(step, request, response, self.mask, is_control=is_control)
             judgement = found or judgement
         return Attempt(step, request, response, judgement, send)
 
-    def _at_new_address(self, attempt: Attempt, earlier: Mapping[Step, Attempt], routing: Routing) -> Attempt | None:
+    def _at_new_address(
+        self, attempt: Attempt, earlier: Mapping[ReplayStep, Attempt], routing: Routing
+    ) -> Attempt | None:
         """Return the failure of a page at the address that one version now gives it, when the other is sent there."""
         step = attempt.step
         if routing.writes == routing.reads or not attempt.is_good or attempt.request.method != "GET":
@@ -215,7 +224,7 @@ class Replayer:
         return None
 
     def _confirmed(
-        self, step: Step, bindings: Bindings, send: Send, routing: Routing, *, has_own_session: bool
+        self, step: ReplayStep, bindings: Bindings, send: Send, routing: Routing, *, has_own_session: bool
     ) -> Attempt:
         """Send a step. A failure counts only if it recurs, and a rejection only if the other version accepts the step.
 
@@ -224,7 +233,8 @@ class Replayer:
         first = self._attempt(step, bindings, send)
         if first.judgement.outcome is not Outcome.FAILED or not routing.other or not first.response.status:
             return first
-        other, judgement = routing.other.get(send, send), first.judgement
+        other = routing.other.get(send, send)
+        judgement = first.judgement
         is_rejection = first.response.status < HTTPStatus.INTERNAL_SERVER_ERROR
         if is_rejection and other == send:
             judgement = without_reference(step, first.response, judgement, has_own_session=has_own_session)
@@ -239,7 +249,7 @@ class Replayer:
         second = self._attempt(step, bindings, send)
         return second if second.is_good else first
 
-    def _attempt(self, step: Step, bindings: Bindings, send: Send) -> Attempt:
+    def _attempt(self, step: ReplayStep, bindings: Bindings, send: Send) -> Attempt:
         for key in self._names_of(step):
             bindings.renew(key, fresh(key[1]))
         for value in step.idempotency_keys:
@@ -251,7 +261,9 @@ class Replayer:
         return self._by_values(attempt, bindings) if is_comparable and not self.status_only else attempt
 
     def _by_values(self, attempt: Attempt, bindings: Bindings) -> Attempt:
-        step, request, judgement = attempt.step, attempt.request, attempt.judgement
+        step = attempt.step
+        request = attempt.request
+        judgement = attempt.judgement
         ids = bindings.own_ids(self._created.intersection(bindings.used_by(step.request)))
         if step.created:
             ids |= {each.value for each in issued_by(request, attempt.response) if each.resource}
@@ -265,7 +277,8 @@ class Replayer:
         return dataclasses.replace(attempt, judgement=judgement, values=values)
 
     def _learn(self, attempt: Attempt, bindings: Bindings, *, keeps_session: bool) -> None:
-        step, judgement = attempt.step, attempt.judgement
+        step = attempt.step
+        judgement = attempt.judgement
         followed = [each for each in step.issued if each.resource or not keeps_session]
         if followed and (attempt.is_good or judgement.has_no_effect):
             bindings.learn(followed, issued_by(attempt.request, attempt.response))
@@ -275,22 +288,22 @@ class Replayer:
             ids = [] if uses_recorded_row else map(key_of, step.created)
             bindings.lose([*ids, *self._names_of(step)])
 
-    def _names_of(self, step: Step) -> list[Key]:
+    def _names_of(self, step: ReplayStep) -> list[Key]:
         """Return what a step makes up anew whenever it is sent."""
         return [*((ANYWHERE, each) for each in step.markers), *map(key_of_name, self.strategy.unique.get(step, ()))]
 
     @functools.cached_property
     def _created(self) -> set[Key]:
-        return {key_of(each) for step in self.expected for each in step.created}
+        return {key_of(issued) for step in self.expected for issued in step.created}
 
     @functools.cached_property
     def _written(self) -> set[str]:
-        fields = (each for step in self.expected if step.is_write for each in fields_of(step.request))
+        fields = (field for step in self.expected if step.is_write for field in fields_of(step.request))
         return {each.value for each in fields if not each.is_in_path}
 
 
 def _lacks(response: Response) -> bool:
-    return response.status in _UNKNOWN or response.status >= HTTPStatus.INTERNAL_SERVER_ERROR
+    return response.status in UNKNOWN_ADDRESS or response.status >= HTTPStatus.INTERNAL_SERVER_ERROR
 
 
 def in_time(items: Iterable[T], seconds: float = MAX_PASS_SECONDS) -> Iterator[T]:
@@ -303,5 +316,5 @@ def _failed(attempt: Attempt) -> Attempt:
     return dataclasses.replace(attempt, judgement=attempt.judgement.adding(Outcome.FAILED, ""))
 
 
-def _skipped(step: Step, reason: str) -> Attempt:
+def _skipped(step: ReplayStep, reason: str) -> Attempt:
     return Attempt(step, step.request, Response(0), Judgement(Outcome.SKIPPED, reason))

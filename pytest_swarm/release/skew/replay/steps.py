@@ -46,7 +46,7 @@ Exchange = tuple[Request, Response]
 
 
 @dataclasses.dataclass(frozen=True, eq=False, repr=False)
-class Step:
+class ReplayStep:
     """One recorded request. `route` is its path and selectors as reports show them, without ids and secrets."""
 
     request: Request
@@ -108,20 +108,25 @@ def is_logged_in(exchanges: Iterable[Exchange]) -> bool:
     """Whether a request with credentials was accepted."""
     good = ((one, reply.body.decode("latin-1")) for one, reply in exchanges if 0 < reply.status < 400)
     accepted = [one for one, page in good if not has_password_field(page)]
-    headers = (name for each in accepted for name, _ in each.headers if not _ANONYMOUS_HEADER.search(name))
+    headers = (name for request in accepted for name, _ in request.headers if not _ANONYMOUS_HEADER.search(name))
     return any(map(is_secret_name, headers)) or any(map(has_password, accepted))
 
 
-def secrets_of(exchanges: Iterable[Exchange]) -> set[str]:
+def secrets_of(*requests: Request) -> set[str]:
     """Return the cookies, credentials and tokens that the requests carry."""
     found: set[str] = set()
-    for request, _ in exchanges:
+    for request in requests:
         headers = {name: value for name, value in request.headers if name.lower() != "referer"}
         found.update(request_values(headers, None, ""), secret_fields(request))
     return found
 
 
-def steps_of(exchanges: Sequence[Exchange]) -> tuple[list[Step], int]:
+def mask_of(known: Iterable[str], requests: Iterable[Request]) -> Mask:
+    """A mask holds only its first values, so pass the most important requests first."""
+    return Mask.of([*known, *(secret for request in requests for secret in secrets_of(request))])
+
+
+def steps_of(exchanges: Sequence[Exchange]) -> tuple[list[ReplayStep], int]:
     """Return the steps to replay, and the number of routes beyond MAX_ROUTES."""
     steps = list(_all_steps(exchanges))
     routes = list(dict.fromkeys(each.name for each in steps))
@@ -131,12 +136,15 @@ def steps_of(exchanges: Sequence[Exchange]) -> tuple[list[Step], int]:
     return _with_dependencies(steps, _first_of_each(steps, len(allowed))), len(routes) - len(allowed)
 
 
-def around_writes(steps: Sequence[Step]) -> list[Step]:
+def around_writes(steps: Sequence[ReplayStep]) -> list[ReplayStep]:
     """Return the writes, the step after each, the reads of what they created, and all that these depend on."""
-    created, named, kept, names = Bindings(), Bindings(), set(), made_up(steps)
+    created = Bindings()
+    named = Bindings()
+    kept = set()
+    names = made_up(steps)
     for previous, step in zip([None, *steps], steps, strict=False):
-        for each in names.get(step, ()):
-            named.bind(key_of_name(each.value), each.value)
+        for field in names.get(step, ()):
+            named.bind(key_of_name(field.value), field.value)
         if named.used_by(step.request):  # this includes whatever a new user does in its session
             kept.add(step)
             named.learn(step.issued, step.issued)
@@ -147,16 +155,12 @@ def around_writes(steps: Sequence[Step]) -> list[Step]:
     return _with_dependencies(steps, kept)
 
 
-def _long_secrets(exchanges: Sequence[Exchange]) -> list[str]:
-    """A path is no secret, although headers and cookies repeat it."""
-    return [each for each in secrets_of(exchanges) if len(each) >= _MIN_SECRET_LENGTH and not each.startswith("/")]
-
-
-def _all_steps(exchanges: Sequence[Exchange]) -> Iterator[Step]:
-    mask = Mask.of(_long_secrets(exchanges))
-    pages = (reply.body.decode(errors="replace") if "html" in reply.media_type else "" for _, reply in exchanges)
-    sent = (request_values({}, each.body, each.target) for each, _ in exchanges)
-    public = frozenset(site_values(zip(sent, pages, strict=True)) - secrets_of(exchanges))
+def _all_steps(exchanges: Sequence[Exchange]) -> Iterator[ReplayStep]:
+    secrets = secrets_of(*(request for request, _ in exchanges))
+    # A path is no secret, although headers and cookies repeat it.
+    mask = Mask.of([secret for secret in secrets if len(secret) >= _MIN_SECRET_LENGTH and not secret.startswith("/")])
+    visit = ((request_values({}, request.body, request.target), response.html) for request, response in exchanges)
+    public = frozenset(site_values(visit) - secrets)
     seen: set[str] = set()
     namesakes: dict[str, dict[str, int]] = {}
     for request, response in exchanges:
@@ -170,7 +174,7 @@ def _all_steps(exchanges: Sequence[Exchange]) -> Iterator[Step]:
         shown = printable(route_of(request, mask))[:_MAX_ROUTE_LENGTH]
         numbers = namesakes.setdefault(shown, {})
         number = numbers.setdefault(f"{route_of(request, Mask())} {request.operation}", len(numbers) + 1)
-        yield Step(request, response, shown if number == 1 else f"{shown} ({number})", new, public, tuple(keys))
+        yield ReplayStep(request, response, shown if number == 1 else f"{shown} ({number})", new, public, tuple(keys))
 
 
 def route_of(request: Request, mask: Mask) -> str:
@@ -179,31 +183,30 @@ def route_of(request: Request, mask: Mask) -> str:
     return f"{route} {_HASH.sub('*', mask(route_operation(request)))}".strip()
 
 
-def _first_of_each(steps: Sequence[Step], routes: int) -> set[Step]:
+def _first_of_each(steps: Sequence[ReplayStep], routes: int) -> set[ReplayStep]:
     """Keep as many repetitions of each route and status as fit the limit; at least one.
 
     Those with other fields come first: they may be operations that are not recognised as routes.
     """
     seen: Counter[tuple[str, str, int]] = Counter()
-    variants, ranks = set(), {}
+    variants = set()
+    ranks = {}
     for step in steps:
-        seen[*step.name, step.response.status] += 1
+        seen[key := (*step.name, step.response.status)] += 1
         names = frozenset(each.name for each in fields_of(step.request) if not each.is_in_path)
-        variant = (step.name, step.response.status, names)
-        rank = seen[*step.name, step.response.status]
-        ranks[step] = (variant in variants, rank, not step.is_write)
-        variants.add(variant)
+        ranks[step] = ((key, names) in variants, seen[key], not step.is_write)
+        variants.add((key, names))
     limit = max(_MIN_STEPS, round(_STEPS_PER_ROUTE * routes), len(seen))
     return set(sorted(steps, key=ranks.__getitem__)[:limit])
 
 
-def _with_dependencies(steps: Sequence[Step], kept: set[Step]) -> list[Step]:
+def _with_dependencies(steps: Sequence[ReplayStep], kept: set[ReplayStep]) -> list[ReplayStep]:
     """Add the steps that issued the tokens and ids that the kept ones use."""
     issuers: dict[Key, list[int]] = {}
     everything = Bindings()
     for index, step in enumerate(steps):
-        for each in step.issued:
-            issuers.setdefault(key_of(each), []).append(index)
+        for issued in step.issued:
+            issuers.setdefault(key_of(issued), []).append(index)
         everything.learn(step.issued, step.issued)
     needed = set(kept)
     for index in reversed(range(len(steps))):

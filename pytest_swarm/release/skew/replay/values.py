@@ -10,6 +10,7 @@ from typing import Any
 
 from pytest_swarm.analysis.differences import quote_keys
 from pytest_swarm.release.skew.replay.destructive import phrases, words
+from pytest_swarm.release.skew.replay.json_fields import Path, objects_in
 from pytest_swarm.release.skew.replay.messages import Response
 from swarm_loadgen.ids import is_id
 from swarm_loadgen.masking import Mask
@@ -29,8 +30,6 @@ _MAY_CHANGE = phrases(
     r"|pending|queued|running|progress|process(?:ed|ing)|ready|done|completed?|finished|sent|synced|indexed|attempts"
 )
 """These describe the release, other rows, or how far a background job has come."""
-
-Path = tuple[str, ...]
 
 
 @dataclasses.dataclass(frozen=True, repr=False)
@@ -69,15 +68,15 @@ def members_of(response: Response) -> dict[Path, list[Any]]:
 def values_of(response: Response, ownership: Ownership) -> Values:
     """Return the comparable values: no ids and times, and each list in a fixed order."""
     members = {
-        path: sorted((ownership.restore(each) if isinstance(each, str) else each for each in values), key=str)
+        path: sorted((ownership.restore(value) if isinstance(value, str) else value for value in values), key=str)
         for path, values in members_of(response).items()
-        if not (ID_NAME.search(path[-1]) or any(_TIME.search(str(each)[:100]) for each in values))
+        if not (ID_NAME.search(path[-1]) or any(_TIME.search(str(value)[:100]) for value in values))
     }
     own = {
         (*path, name)
-        for path, each in _objects_of(response)
-        if (ownership.is_addressed and path in ((), ("data",))) or _is_own(each, ownership)
-        for name in each
+        for path, members in _objects_of(response)
+        if (ownership.is_addressed and path in ((), ("data",))) or _is_own(members, ownership)
+        for name in members
     }
     return Values(members, frozenset(own))
 
@@ -126,17 +125,7 @@ def _name(path: Path, mask: Mask) -> str:
 
 def _objects_of(response: Response) -> Iterator[tuple[Path, dict[str, Any]]]:
     count = 0
-    for path, members in _objects(response.document, (), _MAX_DEPTH):
+    for path, members in objects_in(response.document, _MAX_DEPTH, _MAX_ITEMS):
         if (count := count + len(members)) > _MAX_MEMBERS:
             return
         yield path, members
-
-
-def _objects(value: Any, path: Path, depth: int) -> Iterator[tuple[Path, dict[str, Any]]]:
-    if isinstance(value, dict) and depth:
-        yield path, value
-        for name, each in value.items():
-            yield from _objects(each, (*path, name), depth - 1)
-    elif isinstance(value, list) and depth:
-        for each in value[:_MAX_ITEMS]:
-            yield from _objects(each, path, depth - 1)

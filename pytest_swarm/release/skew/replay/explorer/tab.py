@@ -12,8 +12,8 @@ import msgspec
 from playwright.async_api import BrowserContext, Dialog, Error, Page, Request, Response
 
 from pytest_swarm.release.skew.replay.explorer.danger import is_dangerous_text
-from pytest_swarm.release.skew.replay.explorer.gate import PHASE_HEADER, Phase
-from pytest_swarm.release.skew.replay.explorer.model import Control, Job, Survey
+from pytest_swarm.release.skew.replay.explorer.gate import PHASE_HEADER, WalkPhase
+from pytest_swarm.release.skew.replay.explorer.model import Job, PageControl, Survey
 from pytest_swarm.release.skew.replay.explorer.routes import is_same_origin, route_of
 from pytest_swarm.release.skew.replay.markers import new_marker
 from swarm_loadgen.config import SAFE_METHODS
@@ -38,7 +38,7 @@ MAX_WAITS = 3
 
 
 @dataclass(frozen=True)
-class Exchange:
+class TabExchange:
     method: str
     route: str
     status: int
@@ -51,7 +51,8 @@ class Exchange:
 
 class Tab:
     def __init__(self, context: BrowserContext, job: Job) -> None:
-        self.context, self._job = context, job
+        self.context = context
+        self._job = job
         self.headers: dict[str, str] = {}
         self.wants_basic_auth = False
         self.other_origins: set[str] = set()
@@ -63,15 +64,16 @@ class Tab:
         """The routes of streams and long polls, which are waited for only once."""
         self._started = self._pages = 0
         self._has_shown = False
-        self.exchanges: list[Exchange] = []
+        self.exchanges: list[TabExchange] = []
         """The responses to the latest `open`, `fill` or `click`."""
         self.survey = Survey()
 
-    async def _begin(self, phase: Phase) -> None:
-        self.exchanges, self.wants_basic_auth = [], False
+    async def _begin(self, phase: WalkPhase) -> None:
+        self.exchanges = []
+        self.wants_basic_auth = False
         await self.context.set_extra_http_headers({**self.headers, PHASE_HEADER: phase})
 
-    async def open(self, url: str, phase: Phase) -> Survey:
+    async def open(self, url: str, phase: WalkPhase) -> Survey:
         page = self._page or await self._new_page()
         await self._begin(phase)
         self.survey = Survey()
@@ -93,14 +95,15 @@ class Tab:
         return await self.settle()
 
     async def fill(self, entries: dict[int, str], *, may_upload: bool = False) -> Survey:
-        self.exchanges, started = [], self._started
+        self.exchanges = []
+        started = self._started
         await self._call("fill", list(entries.items()))
         deadline = time.monotonic() + UPLOAD_SECONDS
         while may_upload and started == self._started and time.monotonic() < deadline:
             await asyncio.sleep(0.02)
         return await self.settle()
 
-    async def click(self, control: Control, phase: Phase = Phase.BROWSING) -> Survey:
+    async def click(self, control: PageControl, phase: WalkPhase = WalkPhase.BROWSING) -> Survey:
         await self._begin(phase)
         await self._call("click", control.index)
         return await self.settle()
@@ -128,7 +131,9 @@ class Tab:
     async def _wait_for_rest(self) -> bool:
         """Wait until no request is in flight and the document has stopped changing. Return False at the limit."""
         began = active_at = time.monotonic()
-        rounds, is_blank, is_at_rest = 0, not self._has_shown, False
+        rounds = 0
+        is_blank = not self._has_shown
+        is_at_rest = False
         while not is_at_rest and (now := time.monotonic()) < began + (START_SECONDS if is_blank else SETTLE_SECONDS):
             if any(now < until for until in self._in_flight.values()):
                 active_at = now
@@ -150,7 +155,9 @@ class Tab:
 
     async def discard(self) -> None:
         """Give up a page that hangs or has crashed. The next `open` takes a new one."""
-        page, self._page, self.survey = self._page, None, Survey()
+        page = self._page
+        self._page = None
+        self.survey = Survey()
         if page is not None:
             with contextlib.suppress(Error, TimeoutError):
                 async with asyncio.timeout(3):
@@ -192,7 +199,7 @@ class Tab:
         is_dropped = request.resource_type == "document" and response.status == 204
         if request.resource_type in ("document", "xhr", "fetch") and not is_dropped:
             is_page = request.resource_type == "document" and request.frame.parent_frame is None
-            self.exchanges.append(Exchange(request.method, route_of(request.url), response.status, is_page))
+            self.exchanges.append(TabExchange(request.method, route_of(request.url), response.status, is_page))
             if is_page:  # the requests of the page before it may never report their end
                 self._pages += 1
                 self._in_flight = {each: until for each, until in self._in_flight.items() if each is request}

@@ -19,12 +19,12 @@ from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.cluster.logs.log_lines import without_statements
-from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, evaluate
+from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, evaluate
 from pytest_swarm.release.database.comparison import Column, Table
 from pytest_swarm.release.database.sql.fullest import until_fullest
-from pytest_swarm.release.database.sql.judge import Baseline, implied_schemas
-from pytest_swarm.release.database.sql.log_formats import END, Entry, mysql_entries, postgres_entries
-from pytest_swarm.release.database.sql.recording import Recording
+from pytest_swarm.release.database.sql.judge import SqlBaseline, implied_schemas
+from pytest_swarm.release.database.sql.log_formats import END, LoggedQuery, mysql_entries, postgres_entries
+from pytest_swarm.release.database.sql.recording import SqlRecording
 from pytest_swarm.release.database.sql.scripts import NO_ROW, Error, Script
 from pytest_swarm.release.database.sql.shapes import Shape, statements_in
 from pytest_swarm.release.verdict.known_problems import accept
@@ -38,11 +38,13 @@ DROPPED = SchemaChange(kind="column-dropped", service="db", database="shop", tab
 WORKING = StatementsAudit(judged=5, tables=4, tables_written=1, is_replayed=True, is_migrated=True)
 
 
-def recorded(*queries: str, database: str = "test", host: str = "tests") -> Recording:
+def recorded(*queries: str, database: str = "test", host: str = "tests") -> SqlRecording:
     """A query may begin with its session, as in `2> BEGIN`."""
-    recording = Recording("postgres", {"shop": TABLES})
+    recording = SqlRecording("postgres", {"shop": TABLES})
     parts = (query.rpartition("> ") for query in queries)
-    recording.read((Entry(session, host, database, text) for session, _, text in parts), lambda host: host == "worker")
+    recording.read(
+        (LoggedQuery(session, host, database, text) for session, _, text in parts), lambda host: host == "worker"
+    )
     return recording
 
 
@@ -50,18 +52,20 @@ def replayed(*queries: str) -> list[str]:
     return [step.text for *_, steps in recorded(*queries).transactions() for step in steps if step.is_judged]
 
 
-def baseline(*queries: str) -> Baseline:
+def baseline(*queries: str) -> SqlBaseline:
     shapes = (step.shape for *_, steps in recorded(*queries).transactions() for step in steps)
-    return Baseline("db", "shop", TABLES, collections.Counter(shapes), {})
+    return SqlBaseline("db", "shop", TABLES, collections.Counter(shapes), {})
+
+
+def result_of(audits: Audits) -> Result:
+    ledger = balance((), (), split_into_phases(0, 1, ()), 0, strict_versions=False)
+    observed = Observation(LoadSettings(), ledger, (), None, audits=structs.replace(audits, release=ReleaseAudit()))
+    config = MeasureConfig("s", Path(), Budget({"lost": 0}), explainers=EXPLAINERS)
+    return evaluate(observed, config, ChangeOutcome())
 
 
 def verdict(audits: Audits) -> tuple[Conclusion, list[Problem]]:
-    ledger = balance((), (), split_into_phases(0, 1, ()), 0, strict_versions=False)
-    observed = Observation(LoadSettings(), ledger, (), None, audits=structs.replace(audits, release=ReleaseAudit()))
-    return verdict_of(
-        evaluate(observed, MeasureConfig("s", Path(), Budget({"lost": 0}), explainers=EXPLAINERS), ChangeOutcome()),
-        KEYWORDS,
-    )
+    return verdict_of(result_of(audits), KEYWORDS)
 
 
 @pytest.mark.parametrize(
@@ -94,7 +98,7 @@ def test_parameters_join_the_statement_of_their_session() -> None:
 
 def test_the_general_log_has_hosts_databases_and_bytes() -> None:
     log = f"7\t[u] @  [h]\tConnect\tu@h on shop using TCP/IP\n7\tu[u] @  [h]\tExecute\tSELECT\\n'\\\\xFF'\n{END}\n"
-    assert list(mysql_entries([log.encode()])) == [Entry("7", "h", "shop", "SELECT\n'\udcff'")]
+    assert list(mysql_entries([log.encode()])) == [LoggedQuery("7", "h", "shop", "SELECT\n'\udcff'")]
     # In a bound string, MariaDB puts another backslash before an invalid byte.
     assert next(mysql_entries([b"7\t[h]\tExecute\t" + rb"'\\\\xFF'"])).query == "'\\\udcff'"
 
@@ -231,6 +235,14 @@ def test_use_is_counted_by_column() -> None:
     assert baseline("SELECT a FROM t", "UPDATE t SET a = 1").use_of(DROPPED, TABLES).statements == 2
 
 
+def test_only_an_upsert_uses_a_dropped_unique_index() -> None:
+    dropped = structs.replace(DROPPED, kind="unique-dropped", column="", constraint="t_a_key")
+    plain = ["SELECT a FROM t", "INSERT INTO t VALUES (1)", "INSERT INTO u VALUES (1) ON CONFLICT (a) DO NOTHING"]
+    upserts = ["INSERT INTO t VALUES (1) ON CONFLICT (a) DO NOTHING", "REPLACE INTO t VALUES (1)"]
+    assert baseline(*plain).use_of(dropped, TABLES).statements == 0
+    assert baseline(*plain, *upserts).use_of(dropped, TABLES).statements == 2
+
+
 def test_a_pass_states_its_limit() -> None:
     conclusion, _ = verdict(Audits(statements=WORKING))
     assert conclusion.result is Word.PASSED
@@ -277,6 +289,16 @@ def test_the_verdict_says_what_was_not_tested() -> None:
     conclusion, _ = verdict(Audits(statements=audit))
     assert "Left out 3 of 9 statements" in conclusion.totals
     assert any("met no row in t," in warning for warning in conclusion.warnings)
+
+
+def test_a_write_that_met_no_row_is_counted_as_not_tested() -> None:
+    audits = Audits(statements=structs.replace(WORKING, without_rows=2))
+    conclusion, _ = verdict(audits)
+    for line in (result_of(audits).verdict(), conclusion.totals):
+        assert "not tested: 2 of 5" in line.lower()
+    assert "works" not in result_of(audits).verdict()
+    assert conclusion.safety[Step.ROLLOUT] is Safety.PARTLY_TESTED
+    assert "not tested" not in verdict(Audits(statements=WORKING))[0].totals.lower()
 
 
 def test_a_failed_suite_without_a_report_is_asked_for_one() -> None:

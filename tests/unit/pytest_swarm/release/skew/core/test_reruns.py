@@ -16,7 +16,7 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.combinations import Combination, Outcome
 from pytest_swarm.analysis.audits.skew import Method
 from pytest_swarm.release.skew.core.backend import CopyFailed
-from pytest_swarm.release.skew.core.evidence import Evidence, Kind, Symptom
+from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, SymptomKind
 from pytest_swarm.release.skew.core.tally import Tally
 from pytest_swarm.release.skew.replay.junit_results import Case
 from pytest_swarm.release.skew.replay.recording import NothingRecorded
@@ -145,10 +145,10 @@ def test_a_flaky_test_is_named_and_raises_no_alarm(check: Callable[..., Audits],
 
 
 def test_a_test_that_fails_one_time_in_five_almost_never_counts() -> None:
-    chance, symptom, alarms = random.Random(1), Symptom(Kind.TEST, "flaky"), 0
+    chance, symptom, alarms = random.Random(1), Symptom(SymptomKind.TEST, "flaky"), 0
 
     def run(*_: object) -> dict:
-        return {symptom: Evidence()} if chance.random() < 0.2 else {}
+        return {symptom: Occurrence()} if chance.random() < 0.2 else {}
 
     for _ in range(2000):
         tally = Tally({each for _ in range(5) for each in run()})
@@ -310,3 +310,18 @@ def test_one_entry_accepts_a_failed_restart(check: Callable[..., Audits]) -> Non
     assert problem.accept == ('accept.restart.version."old" = ""',)
     assert not any(accepted.metrics().values())
     assert conclusion_of(audited(accepted)).safety == {"rollout": "safe", "rollback": "risk accepted"}
+
+
+@pytest.mark.parametrize("method", Method)
+@pytest.mark.parametrize(("status", "header"), [(302, "Location"), (200, "HX-Redirect")])
+def test_a_redirect_to_the_login_fails_either_method(check: Callable, method: Method, status: int, header: str) -> None:
+    class SigningOut(notebook.Task):
+        def read(self, path: str) -> Reply:
+            return (status, {header: "/login"}, "") if self.version == 2 and path != "/" else super().read(path)
+
+    def reads_without_asserting(base_url: str) -> bool:
+        return bool(send(base_url, "GET", send(base_url, "POST", "/notes")[0]))
+
+    audits = check("", reads_without_asserting, task=SigningOut, method=method, combinations=(Combination.NEW,))
+
+    assert [failure.route for failure in audits.replay.failures] == ["/notes/*"]
