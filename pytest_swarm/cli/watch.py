@@ -21,7 +21,7 @@ from pytest_swarm.measure.process import CannotRun, display_name, require_comman
 from pytest_swarm.measure.result import ChangeOutcome
 from pytest_swarm.release.skew.core.backend import UrlBackend
 from pytest_swarm.release.skew.core.check import Check
-from pytest_swarm.release.skew.core.control import establish, record
+from pytest_swarm.release.skew.core.entry import prepare_check
 from pytest_swarm.release.skew.core.plan import Choices
 from pytest_swarm.release.skew.core.stages import Stages
 from pytest_swarm.release.skew.replay.comparison import record_of
@@ -72,9 +72,8 @@ def watch(args: argparse.Namespace, progress: Progress) -> int:
             change: Callable[[UrlTarget], ChangeOutcome] = deploy
             if sources is not None:
                 _require_own_origin(stages := Stages(UrlBackend(workload)), workload)
-                visit = record(stages, sources, workload, progress)
-                control = establish(stages, visit, workload, options.rate, Choices(), progress)
-                workload, skew = control.workload, Check(stages, control, Choices(), progress)
+                skew, control = prepare_check(stages, sources, workload, options.rate, Choices(), progress)
+                workload = control.workload
                 options = dataclasses.replace(options, rate=workload.rate)
                 change = functools.partial(_deploy_and_replay, deploy, skew)
             target = cleanup.enter_context(contextlib.closing(UrlTarget(options, console)))

@@ -12,16 +12,14 @@ import pytest
 
 from pytest_swarm.analysis.audits.combinations import Combination
 from pytest_swarm.analysis.load_settings.keywords import LoadOptions
-from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_settings
+from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.load.node_targets import published_port, resolve_url
-from pytest_swarm.load.proxy_route import wait_for_route
 from pytest_swarm.plugin.load import Load, LoadRun, prepare_run
 from pytest_swarm.plugin.markers import CONTROL, HAS_PASSED_KEY, LAST_REQUESTS_KEY, VERSION_SKEW
 from pytest_swarm.plugin.run import apply_change
-from pytest_swarm.release.skew.core.check import Check
-from pytest_swarm.release.skew.core.control import Visit, establish, recording
+from pytest_swarm.release.skew.core.control import Visit, recording
+from pytest_swarm.release.skew.core.entry import prepare_check
 from pytest_swarm.release.skew.core.plan import Choices
 from pytest_swarm.release.skew.core.stages import Stages
 from pytest_swarm.release.skew.core.switch import Switch
@@ -51,7 +49,7 @@ class Recording:
         self._rate = settings.get("rate")
         self._workload = parse_settings({"targets": "all-nodes", **settings, "rate": self._rate or _DEFAULT_RATE})
         self._steps = ReleaseSteps(release)
-        self._stages = Stages(_backend_of(self._steps, through, self._workload))
+        self._stages = Stages(SwarmBackend(self._steps, through, self._workload))
         self._recorder = Recorder(Scope(allow_writes or isinstance(release.swarm, Cluster)))
         self._proxy = contextlib.ExitStack()
         self._seconds = 0.0
@@ -72,11 +70,12 @@ class Recording:
 
         `run.result.audits.replay` has the matrix. Raises NothingRecorded, and the errors of `load` and the release.
         """
-        release, choices, self._steps.hold = self._release, Choices(rollback), hold
+        release = self._release
+        self._steps.hold = hold
         with contextlib.closing(self._stages) as stages:
-            visit, progress = Visit(self._recorder, self._seconds), release.swarm.progress
-            control = establish(stages, visit, self._workload, self._rate, choices, progress)
-            check = Check(stages, control, choices, progress)
+            visit = Visit(self._recorder, self._seconds)
+            progress = release.swarm.progress
+            check, control = prepare_check(stages, visit, self._workload, self._rate, Choices(rollback), progress)
             run = prepare_run(self._load, release.services[release.main], control.workload, self._through)
             apply_change(run, ReleaseChange(self._steps, check.run, check.audits).apply)
         return run
@@ -116,9 +115,12 @@ class VersionSwitch:
         self._switch: Switch | None = None
 
     def serve(self, release: Release, *, through: Service | None = None, **settings: Unpack[LoadOptions]) -> str:
-        """Return the base URL for a prepared release. `url`, `port`, `scheme` and `headers` work as in `load`."""
+        """Return the base URL for a prepared release. It takes every setting of `load`.
+
+        Those that say how to reach the site apply, such as `url`, `port`, `scheme` and `headers`. No load runs.
+        """
         workload = parse_settings(settings)
-        switch = Switch(_backend_of(ReleaseSteps(release), through, workload), tuple(workload.headers.items()))
+        switch = Switch(SwarmBackend(ReleaseSteps(release), through, workload), tuple(workload.headers.items()))
         self._switch = self._cleanup.enter_context(contextlib.closing(switch))
         return switch.base_url
 
@@ -157,13 +159,3 @@ def require_evidence(switch: Switch | None, session: pytest.Session) -> None:
     is_passing = not (session.testsfailed or session.exitstatus)
     if switch is not None and is_passing and (missing := switch.missing_evidence()):
         pytest.fail(f"the release is unproven: {missing[0]}", False)
-
-
-def _backend_of(steps: ReleaseSteps, through: Service | None, workload: LoadSettings) -> SwarmBackend:
-    """Raises BadLoad if the service that receives the requests publishes no such port."""
-    swarm, measured = steps.release.swarm, steps.release.services[steps.release.main]
-    entrance = through or measured
-    workload = resolve_url(swarm, entrance, workload)
-    published_port(entrance, workload.port)
-    wait_for_route(swarm, measured, entrance, workload)
-    return SwarmBackend(steps, entrance, workload)

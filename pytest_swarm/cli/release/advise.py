@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from tabulate import tabulate
 
 from pytest_swarm.analysis.findings import Severity
-from pytest_swarm.cli.release.check_config import CheckConfig
+from pytest_swarm.cli.release.check_config import AdviseConfig
 from pytest_swarm.cli.release.deployment import Deploying, Deployment
 from pytest_swarm.cli.reporting import FAILED, PASSED, UNPROVEN, Reporter
 from pytest_swarm.cluster.compose.translation import BadStack
@@ -47,7 +47,7 @@ def candidates(replicas: int) -> Iterator[Trial]:
     return itertools.starmap(Trial, itertools.product(("start-first", "stop-first"), sizes))
 
 
-def advise(deploying: Deploying, config: CheckConfig, reporter: Reporter) -> int:
+def advise(deploying: Deploying, config: AdviseConfig, reporter: Reporter) -> int:
     """Try each policy once, then repeat the fastest until one passes `runs` times. Returns the exit status."""
     with deploying as deployment:
         change = deployment.release.changes.get(deployment.name)
@@ -56,16 +56,17 @@ def advise(deploying: Deploying, config: CheckConfig, reporter: Reporter) -> int
         images = itertools.cycle(map(pinned_image_of, [change.new_spec, change.old_spec]))
         trials = list(_allowed(deployment, config, reporter))
         for trial in trials:
-            _try(trial, next(images), deployment, config, reporter.session)
+            _try(trial, next(images), deployment, reporter.session)
         best = None
         while best is None and (left := [trial for trial in trials if not trial.problem]):
             fastest = min(left, key=lambda trial: statistics.median(trial.seconds))
             while not fastest.problem and len(fastest.seconds) < config.runs:
-                _try(fastest, next(images), deployment, config, reporter.session)
+                _try(fastest, next(images), deployment, reporter.session)
             best = None if fastest.problem else fastest
         reporter.session.any_failed = best is None
     is_unproven = all(trial.is_unproven for trial in trials)
-    status = reporter.write(PASSED if best and deployment.is_restored else UNPROVEN if is_unproven else FAILED)
+    if_not_passed = UNPROVEN if is_unproven else FAILED
+    status = reporter.write(PASSED if best and deployment.is_restored else if_not_passed)
     cluster = deployment.service.cluster
     engine = cluster.engine.title_on(cluster.docker_version)
     unproven = f"unproven: no update showed what {deployment.name} loses"
@@ -73,7 +74,7 @@ def advise(deploying: Deploying, config: CheckConfig, reporter: Reporter) -> int
     return status
 
 
-def _allowed(deployment: Deployment, config: CheckConfig, reporter: Reporter) -> Iterator[Trial]:
+def _allowed(deployment: Deployment, config: AdviseConfig, reporter: Reporter) -> Iterator[Trial]:
     """Yield the policies to try. One that takes the service down needs the user's consent."""
     for trial in candidates(deployment.service.deployment.replicas):
         is_risky = trial.order == "stop-first" and not config.allow_downtime
@@ -86,14 +87,14 @@ def _allowed(deployment: Deployment, config: CheckConfig, reporter: Reporter) ->
             yield trial
 
 
-def _try(trial: Trial, image: str, deployment: Deployment, config: CheckConfig, session: Session) -> None:
+def _try(trial: Trial, image: str, deployment: Deployment, session: Session) -> None:
     """Measure one update with the trial's policy."""
     session.progress(f"trying {trial.order} with parallelism {trial.parallelism}")
     deployment.service.reconfigure(lambda spec: with_policy(spec, trial.order, trial.parallelism))
     try:
         result = deployment.measure(RollingUpdate(image))
     except (InvalidRun, LoadFailed, DeadlineExceeded) as error:
-        trial.problem = message_of(error, config.dialect).partition("\n")[0]
+        trial.problem = message_of(error, session.dialect).partition("\n")[0]
         return
     if result.change.failure:
         trial.problem = result.change.failure.partition("\n")[0]
@@ -106,7 +107,7 @@ def _try(trial: Trial, image: str, deployment: Deployment, config: CheckConfig, 
     if result.status is Status.OVER_BUDGET:
         trial.problem = "; ".join(map(str, result.broken))
     elif result.status is not Status.PASSED:
-        trial.problem = result.verdict(config.dialect)
+        trial.problem = result.verdict(session.dialect)
 
 
 def _table(trials: Sequence[Trial]) -> str:

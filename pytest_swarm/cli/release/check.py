@@ -10,12 +10,9 @@ from pytest_swarm.cli.release.check_config import CheckConfig
 from pytest_swarm.cli.release.deployment import Deploying, Deployment
 from pytest_swarm.cli.reporting import FAILED, PASSED, Reporter, exit_status
 from pytest_swarm.load.generator import InvalidRun, LoadFailed, Overloaded
-from pytest_swarm.load.node_targets import resolve_url
-from pytest_swarm.load.proxy_route import wait_for_route
 from pytest_swarm.measure.result import Result
 from pytest_swarm.measure.shutdown import ShutdownAfterLoads
-from pytest_swarm.release.skew.core.check import Check
-from pytest_swarm.release.skew.core.control import establish, record
+from pytest_swarm.release.skew.core.entry import prepare_check
 from pytest_swarm.release.skew.core.stages import Stages
 from pytest_swarm.release.skew.replay.recording import NothingRecorded
 from pytest_swarm.release.skew.swarm.backend import SwarmBackend
@@ -33,16 +30,17 @@ def check(deploying: Deploying, config: CheckConfig, reporter: Reporter) -> int:
 
 
 def _measure(deployment: Deployment, config: CheckConfig, reporter: Reporter) -> int:
-    service, began = deployment.service, clock.now()
+    dialect = reporter.session.dialect
+    began = clock.now()
     try:
         with _change(deployment, config) as change:
             result = deployment.measure(change)
     except (NothingRecorded, Overloaded) as error:
-        return reporter.unproven(message_of(error, config.dialect))
+        return reporter.unproven(message_of(error, dialect))
     except (InvalidRun, LoadFailed) as error:
-        return reporter.invalid("\n".join([message_of(error, config.dialect), *getattr(error, "__notes__", ())]))
+        return reporter.invalid("\n".join([message_of(error, dialect), *getattr(error, "__notes__", ())]))
     result = _with_shutdown(result, deployment, reporter)
-    reporter.console.notes(service.kept_connections(began), deployment.hint)
+    reporter.console.notes(deployment.service.kept_connections(began), deployment.hint)
     return reporter.record(result, exit_status(result, if_invalid=FAILED))
 
 
@@ -62,13 +60,11 @@ def _change(deployment: Deployment, config: CheckConfig) -> Iterator[ReleaseChan
     """Record a visit, if the configuration has a source for one, and make it the deployment's load."""
     steps = ReleaseSteps(deployment.release, config.hold)
     if config.sources is None:
-        yield ReleaseChange(steps, functools.partial(steps.take_all, rollback=config.rollback))
+        yield ReleaseChange(steps, functools.partial(steps.take_all, rollback=config.choices.rollback))
         return
-    swarm, workload, entrance = deployment.swarm, deployment.workload, deployment.through or deployment.service
-    wait_for_route(swarm, deployment.service, entrance, workload)
-    backend = SwarmBackend(steps, entrance, resolve_url(swarm, entrance, workload))
-    with contextlib.closing(Stages(backend)) as stages:
-        visit = record(stages, config.sources, workload, swarm.progress)
-        control = establish(stages, visit, workload, config.given_rate, config.choices, swarm.progress)
-        deployment.workload, skew = control.workload, Check(stages, control, config.choices, swarm.progress)
+    workload = deployment.workload
+    progress = deployment.swarm.progress
+    with contextlib.closing(Stages(SwarmBackend(steps, deployment.through, workload))) as stages:
+        skew, control = prepare_check(stages, config.sources, workload, config.given_rate, config.choices, progress)
+        deployment.workload = control.workload
         yield ReleaseChange(steps, skew.run, skew.audits)

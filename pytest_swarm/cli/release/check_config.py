@@ -1,4 +1,4 @@
-"""The typed configuration of `check` and `advise`, validated before anything boots."""
+"""The typed configurations of `check`, `advise` and `skew`, validated before anything boots."""
 
 from __future__ import annotations
 
@@ -16,47 +16,32 @@ from pytest_swarm.cluster.compose.selection import Selection
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.measure.series import require_locustfile
 from pytest_swarm.options import Options
+from pytest_swarm.release.skew.compose.deployment import ComposeConfig
 from pytest_swarm.release.skew.core.plan import Choices
 from pytest_swarm.release.skew.replay.recording import Sources
 from pytest_swarm.release.stack.release_plan import ReleaseRequest, parse_command
 from pytest_swarm.runtime.host.entry_point import UsageError
-from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 
 _DEFAULT_RATE = 20.0
 
 
 @dataclasses.dataclass(frozen=True)
-class CheckConfig:
-    """What to release, and under which load. `files` are Compose files; if empty, an existing swarm is used."""
+class DeploymentConfig:
+    """What to release on a swarm, and under which load. Without Compose `files`, an existing swarm is used."""
 
     release: ReleaseRequest
     workload: LoadSettings
-    files: tuple[Path, ...] = ()
-    scheme_is_given: bool = False
-    through: str = ""
+    files: tuple[Path, ...]
+    scheme_is_given: bool
+    through: str
     """SERVICE, SERVICE:PORT or :PORT; by default, a service that publishes a port receives the requests."""
-    external_files: Mapping[str, Path] = dataclasses.field(default_factory=dict)
+    external_files: Mapping[str, Path]
     """The contents of external secrets and configs, by name."""
-    hold: float = 0.0
-    rollback: bool = False
-    restore: bool = False
-    runs: int = 0
-    """The number of runs that the best policy must pass in `advise`; 0 in `check`."""
-    allow_downtime: bool = True
-    stack: str = ""
+    hold: float
+    restore: bool
+    stack: str
     """On an existing swarm, the stack that the release is limited to."""
-    dialect: Dialect = KEYWORDS
-    sources: Sources | None = None
-    """What to record and replay, if anything."""
-    choices: Choices = dataclasses.field(default_factory=Choices)
-    from_ref: str = ""
-    """The git ref of the old version; `files` are then those of the new one."""
-    selection: Selection = dataclasses.field(default_factory=Selection)
-    seeds: tuple[tuple[str, ...], ...] = dataclasses.field(default=(), repr=False)
-    given_rate: float | None = None
-    start_timeout: float | None = None
-    run_in: str = ""
-    exits_first: bool = False
+    start_timeout: float | None
 
     def require_replicas(self, service: str, replicas: int | None) -> None:
         """Raise BadStack if `hold` cannot work. `replicas` is None for a global service."""
@@ -64,8 +49,86 @@ class CheckConfig:
             raise BadStack(f"--hold needs two replicas or more, and {service} has {replicas}: set deploy.replicas")
 
 
-def check_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
+@dataclasses.dataclass(frozen=True)
+class CheckConfig(DeploymentConfig):
+    sources: Sources | None
+    """What to record and replay, if anything."""
+    choices: Choices
+    from_ref: str | None
+    """The git ref of the old version; `files` are then those of the new one."""
+    given_rate: float | None
+
+
+@dataclasses.dataclass(frozen=True)
+class AdviseConfig(DeploymentConfig):
+    runs: int
+    """The number of runs that the best policy must pass."""
+    allow_downtime: bool
+
+
+@dataclasses.dataclass(frozen=True)
+class SkewConfig:
+    stack: ComposeConfig
+    sources: Sources
+    choices: Choices
+    exits_first: bool
+
+
+def config_of(command: str, args: argparse.Namespace) -> tuple[CheckConfig | AdviseConfig | SkewConfig, Options]:
     """Return the configuration and the session options. Raises UsageError."""
+    try:
+        if command == "skew":
+            return skew_config(args)
+        return advise_config(args) if command == "advise" else check_config(args)
+    except (BadLoad, BadStack) as error:
+        raise UsageError(*error.args) from None
+
+
+def check_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
+    deployment, options = _deployment(args)
+    workload = deployment.workload
+    sources = sources_from(args, workload, is_disposable=bool(deployment.files))
+    choices = choices_from(args, is_disposable=bool(deployment.files))
+    workload = dataclasses.replace(workload, on_overload="lower" if args.rate is None else "stop")
+    shared = vars(deployment) | {"workload": workload}
+    config = CheckConfig(**shared, sources=sources, choices=choices, from_ref=args.from_ref, given_rate=args.rate)
+    return config, options
+
+
+def advise_config(args: argparse.Namespace) -> tuple[AdviseConfig, Options]:
+    """The runs are compared, so an overload does not change their load."""
+    deployment, options = _deployment(args)
+    if len(deployment.release.updates) > 1:
+        raise UsageError("advise finds the update policy of one service: give --update once")
+    allow_downtime = args.allow_downtime or bool(deployment.files)
+    return AdviseConfig(**vars(deployment), runs=args.runs, allow_downtime=allow_downtime), options
+
+
+def skew_config(args: argparse.Namespace) -> tuple[SkewConfig, Options]:
+    """`skew` sends no load of its own choosing."""
+    release = _release(args)
+    workload = parse_settings({"rate": _DEFAULT_RATE, **request_keywords(args)})
+    if (sources := sources_from(args, workload, is_disposable=True)) is None:
+        raise UsageError("name what to test with: --run 'pytest tests/e2e', --explore or --visit PATH")
+    if args.run_in and not sources.command:
+        raise UsageError("--run-in needs the test command: add --run COMMAND")
+    stack = ComposeConfig(
+        tuple(args.files),
+        release,
+        workload,
+        args.through,
+        args.start_timeout,
+        run_in=args.run_in,
+        needs_entrance=not sources.command or bool(args.through),
+        seeds=tuple(map(_seed, args.seed)),
+        selection=Selection(_names(args.profile), _names(args.services), _names(args.without)),
+        from_ref=args.from_ref or "",
+    )
+    config = SkewConfig(stack, sources, choices_from(args, is_disposable=True), args.exitfirst)
+    return config, options_from(args, engines=())
+
+
+def _deployment(args: argparse.Namespace) -> tuple[DeploymentConfig, Options]:
     files = (*args.files, *args.compose_file)
     options = options_from(args, engines=(args.engine,), host=args.swarm_host)
     flags = {"--reuse": options.reuse, "--docker-version": args.docker_version, "--start-timeout": args.start_timeout}
@@ -81,7 +144,7 @@ def check_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
     release, workload = _release(args), _workload(args)
     if workload.remote_workers and not options.is_existing:
         raise UsageError(NOT_ON_LOCAL_CLUSTER)
-    return CheckConfig(
+    return DeploymentConfig(
         release=release,
         workload=workload,
         files=files,
@@ -89,47 +152,10 @@ def check_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
         through=_through(args),
         external_files=dict(args.secret + args.config),
         hold=args.hold,
-        rollback=args.rollback,
         restore=args.restore,
-        runs=args.runs,
-        allow_downtime=args.allow_downtime or bool(files),
         stack=args.stack,
-        dialect=args.dialect,
-        sources=None if args.runs else sources_from(args, workload, is_disposable=bool(files)),
-        choices=Choices() if args.runs else choices_from(args, is_disposable=bool(files)),
-        from_ref=args.from_ref or "",
-        given_rate=args.rate,
         start_timeout=args.start_timeout,
     ), options
-
-
-def skew_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
-    """Return the configuration of `skew`, which sends no load of its own choosing. Raises UsageError."""
-    release = _release(args)
-    try:
-        workload = parse_settings({"rate": _DEFAULT_RATE, **request_keywords(args)})
-    except BadLoad as error:
-        raise UsageError(*error.args) from None
-    if (sources := sources_from(args, workload, is_disposable=True)) is None:
-        raise UsageError("name what to test with: --run 'pytest tests/e2e', --explore or --visit PATH")
-    if args.run_in and not sources.command:
-        raise UsageError("--run-in needs the test command: add --run COMMAND")
-    config = CheckConfig(
-        run_in=args.run_in,
-        release=release,
-        workload=workload,
-        files=tuple(args.files),
-        selection=Selection(_names(args.profile), _names(args.services), _names(args.without)),
-        seeds=tuple(map(_seed, args.seed)),
-        through=args.through,
-        exits_first=args.exitfirst,
-        dialect=args.dialect,
-        sources=sources,
-        choices=choices_from(args, is_disposable=True),
-        from_ref=args.from_ref or "",
-        start_timeout=args.start_timeout,
-    )
-    return config, options_from(args, engines=())
 
 
 def _names(values: list[str]) -> tuple[str, ...]:
@@ -137,11 +163,7 @@ def _names(values: list[str]) -> tuple[str, ...]:
 
 
 def _seed(command: str) -> tuple[str, ...]:
-    try:
-        words = parse_command(command, "seed")
-    except BadStack as error:
-        raise UsageError(*error.args) from None
-    if not words:
+    if not (words := parse_command(command, "seed")):
         raise UsageError("--seed is empty: give a command, such as 'python manage.py loaddata demo'")
     return words
 
@@ -151,18 +173,13 @@ def _release(args: argparse.Namespace) -> ReleaseRequest:
     for service, image in args.update:
         if (other := updates.setdefault(service, image)) != image:
             raise UsageError(f"--update gives {service} both {other} and {image}: remove one of them")
-    if args.runs and len(updates) > 1:
-        raise UsageError("advise finds the update policy of one service: give --update once")
     if not (updates or args.image or args.to or args.from_ref):
         raise UsageError(
             "name the new version with --image IMAGE, --update SERVICE=IMAGE or --to FILE, or use --from REF"
         )
     if args.to and args.from_ref:
         raise UsageError("with --from, the new version is the working tree: remove --to or --from")
-    try:
-        command = parse_command(args.migrate or ())
-    except BadStack as error:
-        raise UsageError(*error.args) from None
+    command = parse_command(args.migrate or ())
     if args.migrate is not None and not command:
         raise UsageError("--migrate is empty: give the command that migrates, such as 'python manage.py migrate'")
     return ReleaseRequest(tuple(args.image), updates, tuple(args.to), command, args.service)
@@ -175,14 +192,8 @@ def _workload(args: argparse.Namespace) -> LoadSettings:
         # The file defines its own paths and expected statuses.
         request = {name: value for name, value in request.items() if name not in ("path", "expect")}
         keywords = {"locustfile": args.locustfile, "users": args.users, **request}
-    try:
-        workload = parse_settings(keywords)
-        require_locustfile(workload)
-    except BadLoad as error:
-        raise UsageError(*error.args) from None
-    if args.runs:  # `advise` compares its runs, so they need the same load
-        return workload
-    return dataclasses.replace(workload, on_overload="lower" if args.rate is None else "stop")
+    require_locustfile(workload := parse_settings(keywords))
+    return workload
 
 
 def _through(args: argparse.Namespace) -> str:

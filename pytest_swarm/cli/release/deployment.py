@@ -9,7 +9,7 @@ import os
 from collections.abc import Callable, Iterator
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
-from pytest_swarm.cli.release.check_config import CheckConfig
+from pytest_swarm.cli.release.check_config import DeploymentConfig
 from pytest_swarm.cli.release.stack_plans import plan_versions
 from pytest_swarm.cli.reporting import Reporter
 from pytest_swarm.cluster.compose.compose_files import find_file
@@ -61,7 +61,7 @@ Deploying = contextlib.AbstractContextManager[Deployment]
 
 
 @contextlib.contextmanager
-def on_new_cluster(config: CheckConfig, reporter: Reporter) -> Iterator[Deployment]:
+def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Deployment]:
     """Boot a cluster, deploy the stack, and remove both at the end unless the options keep them."""
     session, notes = reporter.session, reporter.console.notes
     options, progress = session.options, session.progress

@@ -7,7 +7,7 @@ import functools
 from collections.abc import Collection, Iterator, Sequence
 from typing import cast
 
-from pytest_swarm.cli.release.check_config import CheckConfig
+from pytest_swarm.cli.release.check_config import AdviseConfig, DeploymentConfig
 from pytest_swarm.cli.release.deployment import Deployment
 from pytest_swarm.cli.reporting import Reporter
 from pytest_swarm.cluster.change_log import IMAGE, POLICY
@@ -32,7 +32,7 @@ from pytest_swarm.session.clusters import existing_swarm
 
 
 @contextlib.contextmanager
-def on_existing_swarm(config: CheckConfig, reporter: Reporter) -> Iterator[Deployment]:
+def on_existing_swarm(config: DeploymentConfig, reporter: Reporter) -> Iterator[Deployment]:
     """Yield the running services. Their update policies are restored at the end, and with `restore` their images."""
     console = reporter.console
     with existing_swarm(reporter.session) as swarm:
@@ -61,7 +61,7 @@ def on_existing_swarm(config: CheckConfig, reporter: Reporter) -> Iterator[Deplo
             deployment.is_restored = _restore_all(changed, (IMAGE, *POLICY) if config.restore else POLICY, console)
 
 
-def _services_in_scope(swarm: ExistingSwarm, config: CheckConfig) -> dict[str, Service]:
+def _services_in_scope(swarm: ExistingSwarm, config: DeploymentConfig) -> dict[str, Service]:
     """Return the services that the user named, and those of their stack that run one of the repositories."""
     request = config.release
     named = {name: swarm.service(name) for name in filter(None, [*request.updates, request.service])}
@@ -94,9 +94,9 @@ def _services_in_scope(swarm: ExistingSwarm, config: CheckConfig) -> dict[str, S
     return services
 
 
-def _announcement(release: Release, config: CheckConfig) -> str:
+def _announcement(release: Release, config: DeploymentConfig) -> str:
     text, count = release.summary(), len(release.changes)
-    if config.runs:
+    if isinstance(config, AdviseConfig):
         text += " and back several times, with other update policies; its image and its policy are restored afterwards"
     elif config.restore and count:
         text += ", and back afterwards" if count == 1 else "; their images are restored afterwards"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import functools
 from collections.abc import Callable
 from pathlib import Path
 
@@ -49,7 +50,7 @@ def add_stack_commands(commands: Commands) -> None:
     add_replay_options(check, can_rerun=True)
     _add_load_options(check)
     add_report_options(check)
-    check.set_defaults(run=_run, runs=0, allow_downtime=False, dialect=FlagDialect(check))
+    check.set_defaults(run=functools.partial(_run, "check"), dialect=FlagDialect(check))
 
     _add_skew_command(commands)
 
@@ -64,13 +65,13 @@ def add_stack_commands(commands: Commands) -> None:
     add = _add_stack_options(advise).add_argument
     text = "service to update, and its new image"
     add("--update", action="append", required=True, type=_update, metavar="SERVICE=IMAGE", help=text)
-    advise.set_defaults(image=[], to=[], from_ref=None, migrate=None, service="", stack="")
+    advise.set_defaults(image=[], to=[], from_ref=None, migrate=None, service="", stack="", hold=0.0, junitxml=None)
     add("--runs", type=count, default=3, metavar="N", help="number of runs that the best policy must pass (default: 3)")
     add("--allow-downtime", action="store_true", help="on an existing swarm, also try stopping all tasks at once")
     _add_load_options(advise)
     add_options(advise.add_argument_group("budget and reports"), "report")
     # Without `restore`, the service would keep the image that was tried last.
-    advise.set_defaults(run=_run, restore=True, hold=0.0, rollback=False, junitxml=None, dialect=FlagDialect(advise))
+    advise.set_defaults(run=functools.partial(_run, "advise"), restore=True, dialect=FlagDialect(advise))
 
 
 def _add_skew_command(commands: Commands) -> None:
@@ -107,7 +108,7 @@ def _add_skew_command(commands: Commands) -> None:
     add_replay_options(skew, can_rerun=True, is_disposable=True)
     add_request_options(skew, only=("url", "path", "headers", "status_only", "insecure", "cacert"))
     add_report_options(skew).add_argument("--durations", action="store_true", help=_DURATIONS)
-    skew.set_defaults(run=_run_skew, runs=0, rollback=True, allow_writes=False, dialect=FlagDialect(skew))
+    skew.set_defaults(run=functools.partial(_run, "skew"), rollback=True, allow_writes=False, dialect=FlagDialect(skew))
 
 
 def _add_release_options(add: Callable[..., object]) -> None:
@@ -159,50 +160,10 @@ def _add_load_options(command: argparse.ArgumentParser) -> None:
     add("--durations", action="store_true", help=_DURATIONS)
 
 
-def _run(args: argparse.Namespace, progress: Progress) -> int:
-    # Imported late, to keep --help fast.
-    from pytest_swarm.cli.release.advise import advise
-    from pytest_swarm.cli.release.check import check
-    from pytest_swarm.cli.release.check_config import check_config
-    from pytest_swarm.cli.release.deployment import on_new_cluster
-    from pytest_swarm.cli.release.existing_service import on_existing_swarm
-    from pytest_swarm.cli.release.from_ref import with_local_versions
-    from pytest_swarm.cli.reporting import Reporter
-    from pytest_swarm.release.stack.changes import NothingToRelease
-    from pytest_swarm.release.stack.stack import NotStarted
-    from pytest_swarm.runtime.console import Console
+def _run(command: str, args: argparse.Namespace, progress: Progress) -> int:
+    from pytest_swarm.cli.release.commands import run  # imported late, to keep --help fast
 
-    config, options = check_config(args)
-    reporter = Reporter("check", options, Console(progress), args.junitxml, config.dialect)
-    try:
-        with with_local_versions(config, reporter) as config:
-            deploying = (on_existing_swarm if options.is_existing else on_new_cluster)(config, reporter)
-            return (advise if config.runs else check)(deploying, config, reporter)
-    except NotStarted as error:
-        return reporter.write(reporter.unproven(str(error)))
-    except NothingToRelease as found:
-        return reporter.write(reporter.nothing_to_release(found))
-    finally:
-        if args.durations:
-            reporter.console.result(map(str, progress.durations.steps))
-
-
-def _run_skew(args: argparse.Namespace, progress: Progress) -> int:
-    from pytest_swarm.cli.release.check_config import skew_config
-    from pytest_swarm.cli.release.skew import skew
-    from pytest_swarm.cli.reporting import Reporter
-    from pytest_swarm.release.stack.changes import NothingToRelease
-    from pytest_swarm.runtime.console import Console
-
-    config, options = skew_config(args)
-    reporter = Reporter("skew", options, Console(progress), args.junitxml, config.dialect)
-    try:
-        return skew(config, reporter)
-    except NothingToRelease as found:
-        return reporter.write(reporter.nothing_to_release(found))
-    finally:
-        if args.durations:
-            reporter.console.result(map(str, progress.durations.steps))
+    return run(command, args, progress)
 
 
 def _image(text: str) -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable, Collection
 
-from pytest_swarm.cli.release.check_config import CheckConfig
+from pytest_swarm.cli.release.check_config import DeploymentConfig
 from pytest_swarm.cluster.compose.compose_files import find_file, resolve
 from pytest_swarm.cluster.compose.plan import StackPlan, plan_stack, stack_name
 from pytest_swarm.cluster.compose.translation import note
@@ -28,7 +28,7 @@ class Plans:
     notes: tuple[str, ...]
 
 
-def plan_versions(config: CheckConfig, publish_mode: PublishMode, progress: Callable[[str], None]) -> Plans:
+def plan_versions(config: DeploymentConfig, publish_mode: PublishMode, progress: Callable[[str], None]) -> Plans:
     """Read the compose files, and choose the service to measure. Raises BadStack."""
     request = config.release
     files, next_files = ([find_file(path) for path in each] for each in (config.files, request.to))

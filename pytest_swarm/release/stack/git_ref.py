@@ -148,10 +148,12 @@ def versions_from(
     progress: Callable[[str], None],
     notes: Callable[[str], None],
     vet: Callable[[Sequence[Path]], None] = lambda _: None,
+    are_default: bool = False,
 ) -> Iterator[tuple[Checkout, list[Path], ReleaseRequest]]:
     """Build both versions, and yield the ref's checkout, its Compose files, and the release of the working tree.
 
     Raises BadStack, which is NothingToRelease if no service has changed. `vet` sees the ref's files before any build.
+    If the `paths` `are_default`, the user has named none, so each version has those that Compose finds in it.
     """
 
     def built(checkout: Checkout) -> tuple[list[Path], Built]:
@@ -172,7 +174,7 @@ def versions_from(
         own.append(_write_override(folder / f"{prefix}-images.yml", {"services": changes}))
         return own, Built(checkout.root, merged, images)
 
-    files, are_default = [find_file(each) for each in paths], request.has_default_files
+    files = list(map(find_file, paths))
     with checked_out(ref, files[0].parent) as (old, new):
         of_ref = old.compose_files(files, are_default=are_default)
         borrowed = [each for each in of_ref if old.path_of(each) != each]

@@ -34,8 +34,6 @@ class ReleaseRequest:
     service: str = ""
     """The main service, if the user has chosen it."""
     names: VersionNames | None = None
-    has_default_files: bool = False
-    """The user has named no Compose file, so each version has those that Compose finds in it."""
 
 
 @dataclasses.dataclass(frozen=True)

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.cluster.compose.selection import Selection
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.load.proxy_route import NO_ROUTE
 from pytest_swarm.measure.saved_logs import notes_on_logs
@@ -41,6 +42,7 @@ class ComposeConfig:
     """`through` is SERVICE, SERVICE:PORT or :PORT; by default, a service that publishes a port gets the requests."""
 
     files: Sequence[Path]
+    """Before `chosen_stack`, these may be empty, or those of the working tree."""
     release: ReleaseRequest
     workload: LoadSettings
     through: str = ""
@@ -53,6 +55,8 @@ class ComposeConfig:
     """Otherwise the stack may publish no web port or, with `run_in`, one that never responds."""
     seeds: Sequence[Sequence[str]] = dataclasses.field(default=(), repr=False)
     """Commands to run in the old version, once it has its schema."""
+    selection: Selection = dataclasses.field(default_factory=Selection)
+    from_ref: str = ""
 
 
 @contextlib.contextmanager
@@ -74,6 +78,11 @@ def deployed(
             engine.started.clear()
             backend = resources.enter_context(_deployed(engine, config, (), progress, once))
         yield backend
+
+
+def another_stack(engine: Engine, config: ComposeConfig) -> contextlib.AbstractContextManager[ComposeBackend]:
+    """Start the old version quietly: the first stack has printed the same steps and notes."""
+    return deployed(engine.for_another_stack(), config, Progress(None), lambda *_: None)
 
 
 @contextlib.contextmanager

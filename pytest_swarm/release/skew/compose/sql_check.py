@@ -11,6 +11,7 @@ from msgspec import structs
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.combinations import Outcome
 from pytest_swarm.analysis.audits.schema import SchemaChange, TableUse
+from pytest_swarm.analysis.audits.services import Restart
 from pytest_swarm.analysis.audits.statements import ON_ROWS, FailedStatement, StatementsAudit
 from pytest_swarm.analysis.exceptions import relevant_line
 from pytest_swarm.cluster.conditions import OperationFailed
@@ -89,6 +90,10 @@ class SqlCheck:
         if self._touched & inserted and not (self._failures or self._unreadable):
             with self._step("migrating the tests' rows in a second stack"), another_stack() as backend:
                 self._migrate_rows(backend)
+
+    def restart_old(self) -> Restart:
+        with self._step("starting the old version on the new schema"):
+            return self._backend.restart_old()
 
     def audits(self) -> Audits:
         audits = structs.replace(self._backend.audits(), statements=self._audit())

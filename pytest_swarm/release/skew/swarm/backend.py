@@ -16,6 +16,8 @@ from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_copy import has_writable_volume
 from pytest_swarm.cluster.service_spec import Spec, image_of, update_policy
 from pytest_swarm.cluster.submission import api_errors
+from pytest_swarm.load.node_targets import published_port, resolve_url
+from pytest_swarm.load.proxy_route import wait_for_route
 from pytest_swarm.release.skew.core.backend import UNNAMED, Copy, CopyFailed
 from pytest_swarm.release.skew.core.plan import Layout
 from pytest_swarm.release.skew.replay.suite import Suite, SuiteRun, run_suite
@@ -31,18 +33,20 @@ _LOG_READERS = 8
 
 
 class SwarmBackend:
-    """Create it before the release. The requests enter at `entrance`."""
+    """Create it before the release. The requests enter at `through`, or else at the main service. Raises BadLoad."""
 
-    def __init__(self, steps: ReleaseSteps, entrance: Service, workload: LoadSettings) -> None:
+    def __init__(self, steps: ReleaseSteps, through: Service | None, workload: LoadSettings) -> None:
         release = self._release = steps.release
         self._steps = steps
-        self._entrance = entrance
-        self._workload = workload
+        self._entrance = through or release.services[release.main]
+        self._workload = resolve_url(release.swarm, self._entrance, workload)
+        self._port = published_port(self._entrance, self._workload.port)
+        wait_for_route(release.swarm, release.services[release.main], self._entrance, self._workload)
         self._copies: list[SwarmCopy] = []
         self._new_workers: dict[str, str] = {}
         self._is_updated = False
         self._path = self._find_path()
-        self.origin = public_origin(workload, workload.port or entrance.published_ports[0])
+        self.origin = public_origin(self._workload, self._port)
         self.confidential = release.swarm.confidential
         self.layout = self._layout()
 

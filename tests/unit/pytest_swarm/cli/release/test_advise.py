@@ -13,7 +13,7 @@ import pytest
 from pytest_swarm.analysis.causes import Cause, Finding
 from pytest_swarm.analysis.findings import Code
 from pytest_swarm.cli.release.advise import Trial, advise, candidates
-from pytest_swarm.cli.release.check_config import check_config
+from pytest_swarm.cli.release.check_config import advise_config
 from pytest_swarm.cli.reporting import FAILED, UNPROVEN, Reporter
 from pytest_swarm.cluster.engines import DockerSwarm
 from pytest_swarm.measure.result import Result
@@ -49,7 +49,7 @@ def run(outcome: Callable[[Policy, int], Result]) -> tuple[int, list[str]]:
     old, new = ({"TaskTemplate": {"ContainerSpec": {"Image": image}}} for image in ("shop:1", "shop:2"))
     release = SimpleNamespace(changes={"web": SimpleNamespace(old_spec=old, new_spec=new)})
     deployed: Any = SimpleNamespace(service=service, name="web", release=release, measure=measure, is_restored=True)
-    config, options = check_config(arguments(command="advise"))
+    config, options = advise_config(arguments(command="advise"))
     reporter = Reporter("advise", dataclasses.replace(options, report_dir=None), Console(Progress(None)))
     return advise(contextlib.nullcontext(deployed), config, reporter), images
 

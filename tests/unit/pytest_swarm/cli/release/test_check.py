@@ -23,7 +23,7 @@ from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cli.main import _parser
 from pytest_swarm.cli.release import deployment
 from pytest_swarm.cli.release.check import check
-from pytest_swarm.cli.release.check_config import check_config
+from pytest_swarm.cli.release.check_config import check_config, config_of
 from pytest_swarm.cli.reporting import FAILED, UNPROVEN, Reporter
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.cluster.engines import DockerSwarm
@@ -64,7 +64,7 @@ def run_check(outcome: Result | Exception, *options: str) -> tuple[int, Reporter
 
     args = arguments(*options)
     config, session_options = check_config(args)
-    reporter = Reporter("check", session_options, Console(Progress(None)), args.junitxml, config.dialect)
+    reporter = Reporter("check", session_options, Console(Progress(None)), args.junitxml, args.dialect)
     service = mock.Mock(kept_connections=lambda since: "", transitions=())
     deployed: Any = SimpleNamespace(service=service, measure=measure, release=None, hint="", is_restored=True)
     deployed.swarm, deployed.through = SimpleNamespace(services=()), None
@@ -259,7 +259,7 @@ def test_the_verdict_names_the_whole_release(names: list[str], failure: str, tit
 )
 def test_an_unclear_release_is_a_usage_error(words: str, message: str) -> None:
     with pytest.raises(UsageError, match=message):
-        check_config(_parser().parse_args(words.split()))
+        config_of(words.split()[0], _parser().parse_args(words.split()))
 
 
 @pytest.mark.parametrize(

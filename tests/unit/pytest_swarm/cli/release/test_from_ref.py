@@ -76,14 +76,14 @@ def test_nothing_to_release_passes_in_every_report(shop: Path, command: str, mon
 
 def test_the_fixture_skips_if_there_is_nothing_to_release(shop: Path) -> None:
     with contextlib.ExitStack() as cleanup, pytest.raises(pytest.skip.Exception, match="nothing to release"):
-        ComposeSwitch(cleanup, Mock()).serve(shop / "compose.yml", from_ref="main")
+        ComposeSwitch(cleanup, MagicMock()).serve(shop / "compose.yml", from_ref="main")
 
 
 def test_the_fixture_finds_the_file_and_selects_services(shop: Path) -> None:
     commit(shop, {"compose.yml": COMPOSE.replace("services:\n", "services:\n  tool: {image: a, network_mode: host}\n")})
 
     with contextlib.ExitStack() as cleanup, pytest.raises(pytest.skip.Exception, match="nothing to release"):
-        ComposeSwitch(cleanup, Mock()).serve(from_ref="main", without=["tool"])
+        ComposeSwitch(cleanup, MagicMock()).serve(from_ref="main", without=["tool"])
 
 
 def test_the_fixture_names_an_obstacle_that_only_the_old_version_has(shop: Path) -> None:
@@ -128,7 +128,7 @@ def test_each_version_has_the_files_that_compose_finds_in_it(shop: Path, change:
     if change == "renamed":
         git(shop, "mv", "compose.yml", "compose.yaml")
 
-    found = versions_from("main", files_in(shop), ReleaseRequest(has_default_files=True), Mock(), None, print, print)
+    found = versions_from("main", files_in(shop), ReleaseRequest(), Mock(), None, print, print, are_default=True)
     with found as (_, files, release):
         names = [[one.name for one in each if one.name.startswith("compose")] for each in (files, release.to)]
 

@@ -2,22 +2,28 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import subprocess
 from pathlib import Path
+from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
+from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.cluster.compose.compose_files import Merged, outline
 from pytest_swarm.cluster.compose.compose_program import compose_command
 from pytest_swarm.cluster.compose.selection import Selection
 from pytest_swarm.cluster.compose.translation import BadStack
+from pytest_swarm.release.skew.compose.chosen_stack import chosen_stack
+from pytest_swarm.release.skew.compose.deployment import ComposeConfig
 from pytest_swarm.release.skew.compose.entrance import entrances_of, main_of
-from pytest_swarm.release.skew.compose.obstacles import StackRequest, chosen_stack
 from pytest_swarm.release.skew.compose.start_failures import explain
 from pytest_swarm.release.stack.dormant import with_dormant_migration
 from pytest_swarm.release.stack.members import declared_members
 from pytest_swarm.release.stack.release_plan import ReleaseRequest
+from pytest_swarm.runtime.progress import Progress
 
 RELEASE = ReleaseRequest(("app:2",))
 STACK = """services:
@@ -37,12 +43,14 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     Path("compose.yml").write_text(STACK)
 
 
+def chosen(selection: Selection, **more: Any) -> contextlib.AbstractContextManager[tuple[ComposeConfig, object]]:
+    config = ComposeConfig((), RELEASE, parse_settings({}), selection=selection, **more)
+    return chosen_stack(Mock(), config, Progress(None), print)
+
+
 def ours(**selection: tuple[str, ...]) -> Merged:
-    with chosen_stack(StackRequest((), RELEASE, Selection(**selection), needs_entrance=False), print, print) as (
-        files,
-        _,
-    ):
-        return outline(files, print)
+    with chosen(Selection(**selection), needs_entrance=False) as (config, _):
+        return outline(config.files, print)
 
 
 def theirs(*arguments: str) -> dict[str, str]:
@@ -89,8 +97,8 @@ def test_services_and_profiles_are_selected_as_in_compose(monkeypatch: pytest.Mo
 
 @pytest.mark.parametrize("selection", [Selection(services=("web",)), Selection(without=("migrate",))])
 def test_a_selection_does_not_hide_a_migration(selection: Selection, tmp_path: Path) -> None:
-    with chosen_stack(StackRequest((), RELEASE, selection), print, print) as chosen:
-        files, _, plan = with_dormant_migration(*chosen, tmp_path, print)
+    with chosen(selection) as (config, _):
+        files, _, plan = with_dormant_migration(config.files, config.release, tmp_path, print)
         assert ("migrate" in outline(files, print).depends_on) == (not plan.skipped) == (not selection.without)
 
 
@@ -104,10 +112,9 @@ def test_all_obstacles_are_named_with_what_removes_them() -> None:
       e2e: {image: e2e, ipc: host, env_file: .env}
     """)
     expected = r"5 obstacles.*\.env\.example.*--without e2e.*--without proxy.*names typo.*--through web:PORT"
-    request = StackRequest((), RELEASE, Selection(profiles=("typo",)))
-    with pytest.raises(BadStack, match=expected), chosen_stack(request, print, print):
+    with pytest.raises(BadStack, match=expected), chosen(Selection(profiles=("typo",))):
         pass
-    with chosen_stack(StackRequest((), RELEASE, Selection(without=("e2e", "proxy", "gone")), "web:80"), print, print):
+    with chosen(Selection(without=("e2e", "proxy", "gone")), through="web:80"):
         pass
 
 

@@ -1,0 +1,40 @@
+"""Runs `check`, `advise` or `skew`, and reports a release that did not take place."""
+
+from __future__ import annotations
+
+import argparse
+
+from pytest_swarm.cli.release.advise import advise
+from pytest_swarm.cli.release.check import check
+from pytest_swarm.cli.release.check_config import AdviseConfig, SkewConfig, config_of
+from pytest_swarm.cli.release.deployment import on_new_cluster
+from pytest_swarm.cli.release.existing_service import on_existing_swarm
+from pytest_swarm.cli.release.from_ref import with_versions
+from pytest_swarm.cli.release.skew import skew
+from pytest_swarm.cli.reporting import Reporter
+from pytest_swarm.release.stack.changes import NothingToRelease
+from pytest_swarm.release.stack.stack import NotStarted
+from pytest_swarm.runtime.console import Console
+from pytest_swarm.runtime.progress import Progress
+
+
+def run(command: str, args: argparse.Namespace, progress: Progress) -> int:
+    """Return the exit status."""
+    config, options = config_of(command, args)
+    name = "skew" if command == "skew" else "check"
+    reporter = Reporter(name, options, Console(progress), args.junitxml, args.dialect)
+    deploy = on_existing_swarm if options.is_existing else on_new_cluster
+    try:
+        if isinstance(config, SkewConfig):
+            return skew(config, reporter)
+        if isinstance(config, AdviseConfig):
+            return advise(deploy(config, reporter), config, reporter)
+        with with_versions(config, reporter) as config:
+            return check(deploy(config, reporter), config, reporter)
+    except NotStarted as error:
+        return reporter.write(reporter.unproven(str(error)))
+    except NothingToRelease as found:
+        return reporter.write(reporter.nothing_to_release(found))
+    finally:
+        if args.durations:
+            reporter.console.result(map(str, progress.durations.steps))
