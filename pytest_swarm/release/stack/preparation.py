@@ -9,7 +9,7 @@ import time
 from collections.abc import Mapping, MutableMapping
 from typing import Any, cast
 
-from pytest_swarm.analysis.audits.release import KeptService, SameCode, SkippedMigration
+from pytest_swarm.analysis.audits.release import SameCode, SkippedMigration
 from pytest_swarm.cluster.compose.drafts import draft_body, from_draft
 from pytest_swarm.cluster.compose.plan import StackPlan, name_in_nodes
 from pytest_swarm.cluster.compose.provisioning import StackCluster, provide, run_stack_deploy
@@ -26,14 +26,12 @@ from pytest_swarm.release.stack.migrations import plan_dormant
 from pytest_swarm.release.stack.release import Migration, Release, ServiceChange
 from pytest_swarm.release.stack.release_plan import (
     Member,
+    PlannedMigration,
     ReleaseRequest,
-    dependencies_of,
     have_one_build,
-    in_dependency_order,
-    left_behind,
     main_service,
     new_images,
-    prerequisites,
+    plan_release,
     repository_of,
 )
 from pytest_swarm.release.stack.same_code import ServiceVersion, same_code
@@ -73,34 +71,28 @@ def prepare(
     if not new and not request.migrate:
         raise BadStack("the release changes no service: the new compose file describes what is already running")
     main = main_service(request, {name: members[name] for name in running}, new, through)
-    lasting = {name: spec for name, spec in new.items() if not members[name].is_one_shot}
-    added = {name: spec for name, spec in lasting.items() if name not in old}
-
-    def needs(name: str) -> tuple[str, ...]:
-        changed = prerequisites(name, members, main).intersection(lasting)
-        return tuple(sorted(changed | dependencies_of([name], members).intersection(added)))
-
-    one_shots = in_dependency_order(new.keys() - lasting.keys(), members)
-    migrations = [Migration(name, new[name], needs=needs(name)) for name in one_shots]
-    if request.migrate:
-        spec = with_command(new.get(main) or old[main], request.migrate, _node_of(services[main]))
-        migrations.append(Migration(main, spec, is_command=True, needs=needs(main)))
     images = {name: pinned_image_of(spec) for name, spec in new.items()}
-    kept = [
-        KeptService(name, running[name].image, running[name].is_one_shot) for name in left_behind(running, images, new)
-    ]
-    changes = {name: ServiceChange(services[name], old[name], spec) for name, spec in lasting.items() if name in old}
+    steps = plan_release(running, members, images, request.migrate, main)
+
+    def migration(step: PlannedMigration) -> Migration:
+        spec = new.get(step.service) or old[step.service]
+        if step.command:
+            spec = with_command(spec, step.command, _node_of(services[main]))
+        return Migration(step.service, spec, bool(step.command), step.needs)
+
+    migrations = list(map(migration, steps.migrations))
+    added = {name: new[name] for name in steps.lasting if name not in old}
+    changes = {name: ServiceChange(services[name], old[name], new[name]) for name in steps.lasting if name in old}
     if request.migrate or any(spec != old.get(name) for name, spec in new.items()):
         # A service that already runs its new image would make the whole release look like no change.
         changes = {name: each for name, each in changes.items() if each.old_spec != each.new_spec}
     same = _same_code(swarm, old, new) if plan and swarm.nodes else ()
-    skipped = _skipped_migrations(plan, next_plan or plan, request) if plan else ()
-    return Release(swarm, services, main, changes, added, migrations, kept, same, skipped, request.names)
-
-
-def _skipped_migrations(old: StackPlan, new: StackPlan, request: ReleaseRequest) -> tuple[SkippedMigration, ...]:
-    active = new.configuration["services"]
-    return plan_dormant(old.all_services, new.all_services, active, request, can_run=False).skipped
+    skipped: tuple[SkippedMigration, ...] = ()
+    if plan:
+        final = next_plan or plan
+        active = final.configuration["services"]
+        skipped = plan_dormant(plan.all_services, final.all_services, active, request, can_run=False).skipped
+    return Release(swarm, services, main, changes, added, migrations, steps.kept, same, skipped, request.names)
 
 
 def _same_code(swarm: Swarm, old: Mapping[str, Spec], new: Mapping[str, Spec]) -> tuple[SameCode, ...]:

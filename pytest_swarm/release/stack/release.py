@@ -24,6 +24,7 @@ from pytest_swarm.cluster.service_options import lookup
 from pytest_swarm.cluster.service_spec import Spec, pinned_image_of, replaces_tasks, with_image
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.release.stack.rolling_update import update_timeout
 from pytest_swarm.release.stack.rollout import Step, recorded, roll_out
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
@@ -32,7 +33,6 @@ from pytest_swarm.runtime.values import Duration
 
 __tracebackhide__ = is_expected
 MIGRATION_SECONDS = 900.0
-_MAX_UPDATE_SECONDS = 3600.0  # no load lasts longer
 
 
 class MigrationFailed(OperationFailed):
@@ -141,28 +141,15 @@ class Release:
     def audit(self) -> ReleaseAudit:
         """Return what the release changes, and how its migrations have ended so far."""
         self._find_exited()
-        changed = [
-            ReleasedService(
-                name,
-                pinned_image_of(each.old_spec),
-                pinned_image_of(each.new_spec),
-                name in self._exited,
-                is_idle=_is_idle(each.old_spec) and _is_idle(each.new_spec),
-                is_healthy=self._is_healthy(name, each.new_spec),
-            )
-            for name, each in self.changes.items()
-        ]
-        added = [
-            ReleasedService(
-                name,
-                None,
-                pinned_image_of(spec),
-                name in self._exited,
-                is_idle=_is_idle(spec),
-                is_healthy=self._is_healthy(name, spec),
-            )
-            for name, spec in self.added.items()
-        ]
+
+        def released(name: str, old: Spec | None, new: Spec) -> ReleasedService:
+            images = pinned_image_of(old) if old else None, pinned_image_of(new)
+            is_idle = _is_idle(new) and (old is None or _is_idle(old))
+            is_healthy = self._is_healthy(name, new)
+            return ReleasedService(name, *images, name in self._exited, is_idle=is_idle, is_healthy=is_healthy)
+
+        changed = [released(name, change.old_spec, change.new_spec) for name, change in self.changes.items()]
+        added = [released(name, None, spec) for name, spec in self.added.items()]
         kept = [KeptService(each.name, each.image, each.is_one_shot or each.name in self._exited) for each in self.kept]
         return ReleaseAudit(
             services=(*changed, *added),
@@ -234,8 +221,7 @@ class Release:
             self.services[name].wait_converged(timeout=timeout)
 
     def _longest_update(self) -> float:
-        longest = max((each.service.longest_update() for each in self.changes.values()), default=CONVERGE_SECONDS)
-        return min(longest, _MAX_UPDATE_SECONDS)
+        return max((update_timeout(change.service) for change in self.changes.values()), default=CONVERGE_SECONDS)
 
 
 def _is_idle(spec: Spec) -> bool:

@@ -7,7 +7,7 @@ import graphlib
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
-from pytest_swarm.analysis.audits.release import VersionNames
+from pytest_swarm.analysis.audits.release import KeptService, VersionNames
 from pytest_swarm.cluster.compose.hooks import owner_of
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.runtime.arguments import read_command
@@ -50,6 +50,56 @@ class Member:
     depends_on: tuple[str, ...] = ()
     build: object = None
     """How its image is built, if that is known. Equal builds give one image under several names."""
+
+
+@dataclasses.dataclass(frozen=True)
+class PlannedMigration:
+    """A one-shot service, or a `command` to run in a service."""
+
+    service: str
+    needs: tuple[str, ...]
+    """The new and changed long-running services that must be up to date before it runs."""
+    command: tuple[str, ...] = dataclasses.field(default=(), repr=False)
+
+
+@dataclasses.dataclass(frozen=True)
+class ReleasePlan:
+    migrations: Sequence[PlannedMigration]
+    lasting: Sequence[str]
+    """The long-running services that change or are added."""
+    kept: Sequence[KeptService]
+
+
+def plan_release(
+    running: Mapping[str, Member],
+    members: Mapping[str, Member],
+    images: Mapping[str, str],
+    command: tuple[str, ...],
+    main: str,
+) -> ReleasePlan:
+    """`members` adds the new services and dependencies to the `running` ones. Raises BadStack.
+
+    `images` has each service that changes or is added. The migration `command`, if any, runs in `main`.
+    """
+    lasting = [name for name in images if not members[name].is_one_shot]
+
+    def needs(name: str) -> tuple[str, ...]:
+        added = dependencies_of([name], members).difference(running)
+        return tuple(sorted((prerequisites(name, members, main) | added).intersection(lasting)))
+
+    migrations = [PlannedMigration(name, needs(name)) for name in in_dependency_order(images.keys() - lasting, members)]
+    if command:
+        migrations.append(PlannedMigration(main, needs(main), command))
+    behind = left_behind(running, images, images)
+    kept = [KeptService(name, running[name].image, running[name].is_one_shot) for name in behind]
+    return ReleasePlan(migrations, lasting, kept)
+
+
+def names_of_versions(given: VersionNames | None, old_image: str, new_image: str) -> tuple[str, str] | None:
+    """Without `given` names, the main service's images name the versions, if they differ."""
+    if given:
+        return given.pair
+    return (old_image, new_image) if old_image != new_image else None
 
 
 def parse_command(command: str | Sequence[str], setting: str = "migrate") -> tuple[str, ...]:

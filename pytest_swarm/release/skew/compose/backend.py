@@ -10,7 +10,6 @@ from pathlib import Path
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release import (
-    KeptService,
     MigrationRun,
     ReleaseAudit,
     ReleasedService,
@@ -27,7 +26,7 @@ from pytest_swarm.release.database.schemas import Schemas
 from pytest_swarm.release.skew.compose.arrivals import Arrivals
 from pytest_swarm.release.skew.compose.containers import Task, Template
 from pytest_swarm.release.skew.compose.copies import ComposeCopy, Site
-from pytest_swarm.release.skew.compose.release import Migration, Release, require_shared_data
+from pytest_swarm.release.skew.compose.release import ComposeRelease, require_shared_data
 from pytest_swarm.release.skew.compose.restart import restart_old
 from pytest_swarm.release.skew.compose.stack import Stack
 from pytest_swarm.release.skew.compose.start_failures import explanations, is_installing
@@ -37,6 +36,7 @@ from pytest_swarm.release.skew.core.backend import Copy, CopyFailed
 from pytest_swarm.release.skew.replay.suite import Suite, SuiteRun
 from pytest_swarm.release.skew.replay.versions import LogLine, Probe, Version, public_origin
 from pytest_swarm.release.stack.release import MIGRATION_SECONDS, MigrationFailed
+from pytest_swarm.release.stack.release_plan import PlannedMigration
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.waiting import DeadlineExceeded
@@ -51,7 +51,7 @@ class ComposeBackend:
     def __init__(
         self,
         stack: Stack,
-        release: Release,
+        release: ComposeRelease,
         workload: LoadSettings,
         runner: SuiteRunner,
         no_entrance: ExpectedError | None = None,
@@ -117,8 +117,7 @@ class ComposeBackend:
 
     def declares_migration(self) -> bool:
         """Whether the release has a migration step, or the web service's command migrates before it serves."""
-        main, project = self._release.main, self._stack.project
-        return self.layout.has_migration or project.new.get(main, project.old[main]).may_migrate
+        return self.layout.has_migration or self._stack.project.newest(self._release.main).may_migrate
 
     def was_reached(self) -> bool:
         """Whether requests have arrived at the live containers of a changed service; True if none accepts any."""
@@ -129,7 +128,7 @@ class ComposeBackend:
         if not release.path:
             raise CopyFailed("no service that the release changes accepts connections")
         names = [each for each in release.path if with_back_ends or each not in self.layout.back_ends]
-        templates = [(project.new.get(each) if is_new else None) or project.old[each] for each in names]
+        templates = [project.newest(service) if is_new else project.old[service] for service in names]
         name = self.layout.new if is_new else self.layout.old
         copy = ComposeCopy(self._site, name, templates, self._threads)
         self._copies.append(copy)
@@ -227,7 +226,7 @@ class ComposeBackend:
         return ReleaseAudit(
             services=tuple(map(released, release.lasting)),
             migrations=tuple(self._runs),
-            kept=tuple(KeptService(name, images[name], name in release.one_shots) for name in release.kept),
+            kept=tuple(release.kept),
             same_code=stack.project.same_code,
             skipped_migrations=tuple(self._skipped),
             failing_before=dict(stack.failing),
@@ -272,8 +271,9 @@ class ComposeBackend:
         if not set(waiting).isdisjoint(self._release.path):
             self._arrivals = Arrivals(stack, [stack.live[each] for each in self._release.path])
 
-    def _migrate(self, migration: Migration) -> None:
-        stack, template = self._stack, migration.template
+    def _migrate(self, migration: PlannedMigration) -> None:
+        stack = self._stack
+        template = stack.project.newest(migration.service)
         self._start_new(migration.needs)
         started, task = clock.now(), template.launch(volumes=stack.volumes[template], command=migration.command)
         try:

@@ -17,6 +17,7 @@ from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.logs.log_files import LogSource
 from pytest_swarm.cluster.logs.task_output import read_lines
 from pytest_swarm.release.database.container_access import Container, read_errors
+from pytest_swarm.release.database.servers import server_processes
 from pytest_swarm.release.skew.compose.engine import Engine
 from pytest_swarm.release.skew.compose.files import File
 from pytest_swarm.release.skew.replay.versions import LogLine
@@ -207,6 +208,11 @@ class Task:
         with contextlib.suppress(DeadlineExceeded):
             what = f"{self.template.service} to keep running"
             return wait_until(is_decided, what=what, timeout=_RELAPSE_SECONDS, interval=POLL_SECONDS)
+        return False
+
+    def runs_database_server(self) -> bool:
+        with contextlib.suppress(*read_errors()):  # it may have exited
+            return bool(server_processes(self.container))
         return False
 
     def log(self, since: float, confidential: Collection[str], offset: float = 0.0) -> list[LogLine]:

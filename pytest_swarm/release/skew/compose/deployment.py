@@ -18,7 +18,7 @@ from pytest_swarm.release.skew.compose.engine import Engine, owning
 from pytest_swarm.release.skew.compose.entrance import Entrance, NoEntrance, entrances_of, main_of, web_ports
 from pytest_swarm.release.skew.compose.initial_data import InitialData, NotForOldVersion
 from pytest_swarm.release.skew.compose.project import Project, create_project
-from pytest_swarm.release.skew.compose.release import command_service, plan_release
+from pytest_swarm.release.skew.compose.release import command_service, prepare_release
 from pytest_swarm.release.skew.compose.stack import Stack
 from pytest_swarm.release.skew.compose.start_failures import explanations
 from pytest_swarm.release.skew.compose.startup import is_placeholder, wait_until_all_started
@@ -145,7 +145,7 @@ def _deployed(
             )
             notes(f"requests go to {where}: change that with --through")
         with progress.durations.of("planning the release"):
-            release = plan_release(stack, request, entrance, dormant.skipped, config.run_in)
+            release = prepare_release(stack, request, entrance, dormant.skipped, config.run_in)
             runner = resources.enter_context(contextlib.closing(SuiteRunner(stack, entrance, config.run_in, notes)))
             backend = ComposeBackend(stack, release, config.workload, runner, no_entrance)
         yield resources.enter_context(contextlib.closing(backend))

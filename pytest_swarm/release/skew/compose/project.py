@@ -45,6 +45,9 @@ class Project:
     runner: Sequence[Template] = ()
     """The old and the new version of a service that only runs tests. It is no member."""
 
+    def newest(self, service: str) -> Template:
+        return self.new.get(service) or self.old[service]
+
 
 @dataclasses.dataclass(frozen=True)
 class _Service:

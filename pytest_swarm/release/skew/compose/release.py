@@ -13,9 +13,7 @@ from datetime import datetime
 from pytest_swarm.analysis.audits.release import SkippedMigration
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.release.database.container_access import Container, read_errors
-from pytest_swarm.release.database.servers import server_processes
 from pytest_swarm.release.database.sqlite_files import find_files
-from pytest_swarm.release.skew.compose.containers import Template
 from pytest_swarm.release.skew.compose.entrance import Entrance, main_of
 from pytest_swarm.release.skew.compose.files import SeparateCopy
 from pytest_swarm.release.skew.compose.project import RELAY, Project
@@ -28,13 +26,12 @@ from pytest_swarm.release.stack.members import has_overlap
 from pytest_swarm.release.stack.migrations import appears_to_migrate, is_migration
 from pytest_swarm.release.stack.release_plan import (
     Member,
+    ReleasePlan,
     ReleaseRequest,
     are_related,
-    dependencies_of,
-    in_dependency_order,
-    left_behind,
+    names_of_versions,
     needed_early,
-    prerequisites,
+    plan_release,
 )
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 
@@ -44,27 +41,14 @@ _MIGRATION_EXIT_SECONDS = 60.0
 
 
 @dataclasses.dataclass(frozen=True)
-class Migration:
-    template: Template
-    needs: Sequence[str]
-    """The changed services that must run their new version first."""
-    command: Sequence[str] = dataclasses.field(default=(), repr=False)
-
-
-@dataclasses.dataclass(frozen=True)
-class Release:
+class ComposeRelease(ReleasePlan):
     layout: Layout
     entrance: Entrance | None
     main: str
     """The service that holds the application."""
     path: Sequence[str]
     """The services that a copy of a version has, with the entrance first; empty if none of them changes."""
-    migrations: Sequence[Migration]
-    lasting: Sequence[str]
-    """The long-running services that change or are added."""
     one_shots: frozenset[str]
-    kept: Sequence[str]
-    """The services that keep an image which the release replaces elsewhere."""
     early: Sequence[str]
     """The added services that start before any container of the new version."""
     application: frozenset[str]
@@ -72,9 +56,9 @@ class Release:
     skipped: Sequence[SkippedMigration]
 
 
-def plan_release(
+def prepare_release(
     stack: Stack, request: ReleaseRequest, entrance: Entrance | None, skipped: Sequence[SkippedMigration], run_in: str
-) -> Release:
+) -> ComposeRelease:
     """Call this when the old version serves. Raises BadStack."""
     project = stack.project
     require_shared_data(stack)
@@ -84,14 +68,12 @@ def plan_release(
     running = {name: members[name] for name in project.old}
     front = entrance.service if entrance else run_in
     main = main_of(project.before, running, project.new, request, front if len(project.new) > 1 else "")
-    lasting = [name for name in project.new if not members[name].is_one_shot]
     path = _path(stack, members, sockets, front, main) if entrance else []
-    migrations = _migrations(project, members, request, command_service(project, request, main, run_in), lasting)
-    started = [name for name in lasting if not stack.is_idle(project.new[name])]
+    images = {name: template.image for name, template in project.new.items()}
+    plan = plan_release(running, members, images, request.migrate, command_service(project, request, main, run_in))
+    started = [name for name in plan.lasting if not stack.is_idle(project.new[name])]
     added = {name for name in started if name not in stack.live}
-    current = members | {
-        name: dataclasses.replace(members[name], image=each.image) for name, each in project.new.items()
-    }
+    current = members | {name: dataclasses.replace(members[name], image=images[name]) for name in images}
     early = sorted(needed_early(added, set(started) - added, current, main))
     application = frozenset(name for name in current if are_related(current[name], current[main]))
     others = [name for name in started if name not in (main, front, *early)]
@@ -102,19 +84,19 @@ def plan_release(
         if name not in (*path, *added) and has_overlap(bodies[name])
         if not _is_database(stack, name, may_be_store=bool(sockets[name].ports) and name not in application)
     ]
-    images = project.old[main].image, project.new.get(main, project.old[main]).image
     layout = Layout(
-        *(request.names.pair if request.names else images if images[0] != images[1] else UNNAMED),
-        has_migration=bool(migrations),
+        *(names_of_versions(request.names, project.old[main].image, project.newest(main).image) or UNNAMED),
+        has_migration=bool(plan.migrations),
         back_ends=tuple(name for name in others if name in path),
         workers=tuple(name for name in others if name not in path),
         overlapping_workers=tuple(overlapping),
         has_overlap=has_overlap(bodies.get(main, {})) or (members[main].replicas or 1) > 1,
         is_disposable=True,
     )
-    kept = left_behind(running, {name: each.image for name, each in project.new.items()}, project.new)
     one_shots = frozenset(name for name in members if members[name].is_one_shot)
-    return Release(layout, entrance, main, path, migrations, lasting, one_shots, kept, early, application, skipped)
+    return ComposeRelease(
+        plan.migrations, plan.lasting, plan.kept, layout, entrance, main, path, one_shots, early, application, skipped
+    )
 
 
 def require_shared_data(stack: Stack) -> None:
@@ -170,24 +152,8 @@ def _keeps_data(project: Project, name: str) -> bool:
 
 def _is_database(stack: Stack, name: str, *, may_be_store: bool) -> bool:
     """Two servers on one volume would corrupt it."""
-    with contextlib.suppress(*read_errors()):  # the service may have exited
-        if server_processes(stack.live[name].container):
-            return True
-    return may_be_store and any(each["RW"] for each in stack.project.old[name].details["Mounts"])
-
-
-def _migrations(
-    project: Project, members: Mapping[str, Member], request: ReleaseRequest, main: str, lasting: Sequence[str]
-) -> list[Migration]:
-    def needs(name: str) -> list[str]:
-        added = dependencies_of([name], members).difference(project.old)
-        return sorted((prerequisites(name, members, main) | added).intersection(lasting))
-
-    one_shots = in_dependency_order(set(project.new).difference(lasting), members)
-    migrations = [Migration(project.new[name], needs(name)) for name in one_shots]
-    if request.migrate:
-        migrations.append(Migration(project.new.get(main, project.old[main]), needs(main), request.migrate))
-    return migrations
+    has_data = may_be_store and any(mount["RW"] for mount in stack.project.old[name].details["Mounts"])
+    return stack.live[name].runs_database_server() or has_data
 
 
 def _path(

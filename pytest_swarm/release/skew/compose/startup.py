@@ -9,7 +9,6 @@ from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor
 
 from pytest_swarm.release.database.container_access import read_errors
-from pytest_swarm.release.database.servers import server_processes
 from pytest_swarm.release.skew.compose.containers import Task
 from pytest_swarm.release.skew.compose.stack import Stack
 from pytest_swarm.release.stack.accessories import is_store
@@ -28,11 +27,8 @@ def is_placeholder(task: Task) -> bool:
 
 
 def runs_store(stack: Stack, task: Task) -> bool:
-    if is_store(stack.project.before.configuration["services"].get(task.template.service, {})):
-        return True
-    with contextlib.suppress(*read_errors()):  # it may have exited
-        return bool(server_processes(task.container))
-    return False
+    body = stack.project.before.configuration["services"].get(task.template.service, {})
+    return is_store(body) or task.runs_database_server()
 
 
 def wait_until_all_started(stack: Stack, names: Collection[str], *, until_quiet: bool = False) -> None:

@@ -25,7 +25,7 @@ from pytest_swarm.release.skew.replay.versions import LogLine, Version, public_o
 from pytest_swarm.release.skew.swarm.copies import RequestPath, SwarmCopy, find_request_path
 from pytest_swarm.release.skew.swarm.worker_copies import new_workers
 from pytest_swarm.release.stack.release_change import ReleaseSteps
-from pytest_swarm.release.stack.release_plan import repository_of
+from pytest_swarm.release.stack.release_plan import names_of_versions, repository_of
 
 _MAX_LOG_LINES = 20_000
 _LOG_READ_SECONDS = 10.0
@@ -157,7 +157,7 @@ class SwarmBackend:
         others = {name: each for name, each in others.items() if each is not self._entrance}
         workers = [name for name, each in others.items() if each not in copied]
         return Layout(
-            *(release.names.pair if release.names else images if images[0] != images[1] else UNNAMED),
+            *(names_of_versions(release.names, *images) or UNNAMED),
             has_migration=bool(release.migrations),
             back_ends=tuple(name for name, each in others.items() if each in copied),
             workers=(*workers, *release.added),
