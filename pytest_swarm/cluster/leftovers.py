@@ -9,7 +9,7 @@ from __future__ import annotations
 import copy
 import functools
 import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence, Sized
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -145,17 +145,32 @@ def remove_paths(node: Node) -> None:
 
 
 def remove_all(what: str, find: Callable[[], Removals]) -> None:
-    """Retry until `find` returns nothing: removing a resource that was just in use fails, or takes effect later."""
+    """Retry until `find` returns nothing. A resource that cannot be removed yet does not hold up the others."""
     from docker.errors import APIError
 
-    def attempt() -> Done[None] | NotYet:
-        reason = ""
-        left = find()
-        for remove, identifier in left:
+    def remove_found() -> Removals:
+        refusal = None
+        for remove, identifier in (found := find()):
             try:
                 remove(identifier)
             except APIError as error:
-                reason = str(error.explanation)
-        return NotYet(reason or f"{len(left)} are left") if left else Done(None)
+                refusal = error
+        if refusal is not None:
+            raise refusal
+        return found
 
-    wait_until(attempt, what=f"the removal of the {what}", timeout=REMOVAL_SECONDS)
+    repeat_removal(what, remove_found)
+
+
+def repeat_removal(what: str, remove: Callable[[], Sized], timeout: float = REMOVAL_SECONDS) -> None:
+    """Repeat until `remove` finds nothing: removing a resource that was just in use fails, or takes effect later."""
+    from docker.errors import APIError
+
+    def attempt() -> Done[None] | NotYet:
+        try:
+            found = remove()
+        except APIError as error:
+            return NotYet(str(error.explanation))
+        return NotYet(f"{len(found)} are left") if found else Done(None)
+
+    wait_until(attempt, what=f"the removal of the {what}", timeout=timeout)

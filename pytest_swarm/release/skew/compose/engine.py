@@ -16,6 +16,7 @@ from pytest_swarm.cluster.compose.compose_program import compose_command
 from pytest_swarm.cluster.compose.translation import BadStack, Body
 from pytest_swarm.cluster.conditions import parse_timestamp
 from pytest_swarm.cluster.endpoints import NoSwarm, endpoint_of_context, endpoint_of_host, open_client
+from pytest_swarm.cluster.leftovers import repeat_removal
 from pytest_swarm.cluster.logs.log_archive import LogArchive
 from pytest_swarm.cluster.logs.log_files import LogSource
 from pytest_swarm.release.skew.compose.files import File, archive_of, place_in_volume
@@ -23,10 +24,9 @@ from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.host.engine_address import current_context, engine_address
 from pytest_swarm.runtime.host.engine_client import allow_slow_transfers, engine_errors
 from pytest_swarm.runtime.host.ownership import LABEL, Owner, OwnerState, owner_state
-from pytest_swarm.runtime.one_line import failure_line, one_line
+from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.signals import defer_interrupts
-from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 if TYPE_CHECKING:
     import docker
@@ -133,19 +133,5 @@ def owning(engine: Engine, progress: Progress) -> Iterator[None]:
         yield
     finally:
         with defer_interrupts(), progress.durations.of("removing the stack"):
-            _remove_project(engine)
-
-
-def _remove_project(engine: Engine) -> None:
-    """Repeat until nothing is left: after Compose has failed, the engine may still be creating its containers."""
-
-    def attempt() -> Done[None] | NotYet:
-        from docker.errors import APIError
-
-        try:
-            removed = remove_owned(engine.client, engine.owner)
-        except APIError as error:
-            return NotYet(one_line(error))
-        return NotYet(f"it still had {removed[0]}") if removed else Done(None)
-
-    wait_until(attempt, what="the removal of the stack", timeout=_REMOVAL_SECONDS)
+            # After Compose has failed, the engine may still be creating its containers.
+            repeat_removal("stack", lambda: remove_owned(engine.client, engine.owner), _REMOVAL_SECONDS)
