@@ -109,12 +109,12 @@ def _deployed(
                 raise
             no_entrance = error
         stack = Stack(project, config.start_timeout or START_SECONDS)
+        resources.callback(stack.tunnel.close)
         front = {main, *(each.service for each in entrances)}
         stack.dispensable = _helpers(project) - front
         if may_not_serve := bool(config.run_in) and not config.needs_entrance:
             stack.dispensable |= {*front, config.run_in}
         data = InitialData(stack, command_service(project, request, main, config.run_in), front, progress)
-        resources.callback(stack.tunnel.close)
         progress("starting the old version")
         try:
             with progress.durations.of("starting the old version"), starting():

@@ -3,6 +3,8 @@
 Starting a command in a container takes a tenth of a second, so one shell in the relay serves connection after
 connection. It reads "ADDRESS PORT", then frames of "LENGTH\\nBYTES" up to a length of 0. It writes what the server
 sends, and then a random boundary.
+
+The relay of the clusters cannot do this job: it needs the node image's Python, and opens no connection in reverse.
 """
 
 from __future__ import annotations
@@ -11,13 +13,14 @@ import contextlib
 import secrets
 import select
 import socket
-import socketserver
 import struct
 import threading
 from collections.abc import Callable, Collection
 from typing import Any
 
 from pytest_swarm.runtime.host.engine_client import engine_errors
+from pytest_swarm.runtime.host.relay.container import Target
+from pytest_swarm.runtime.host.relay.listeners import Listeners
 
 _CHUNK_BYTES = 64 * 1024
 _IDLE_SECONDS = 150.0
@@ -69,25 +72,17 @@ class Tunnel:
         self._is_closed = False
         self._api = api
         self._relay = relay
-        self._idle: list[_Channel] = []
+        self._idle: list[_Shell] = []
         self._slots = threading.BoundedSemaphore(_MAX_CHANNELS)
-        self._ports: dict[tuple[str, int], _Listener] = {}
+        self._listeners = Listeners(self._carry_in_thread)
 
     def forward(self, address: str, port: int) -> int:
         """Return the port on 127.0.0.1 that leads to a container's port."""
-        if (address, port) not in self._ports:
-            listener = self._ports[address, port] = _Listener(("127.0.0.1", 0), _Handler)
-            listener.tunnel, listener.target = self, f"{address} {port}\n".encode()
-            threading.Thread(target=listener.accept_until_closed, name="tunnel", daemon=True).start()
-        return int(self._ports[address, port].server_address[1])
+        return self._listeners.serve_port(address, port)
 
     def close(self) -> None:
         self._is_closed = True
-        while self._ports:
-            listener = self._ports.popitem()[1]
-            listener.is_closed = True
-            with contextlib.suppress(OSError):  # wakes the thread that accepts
-                socket.create_connection(listener.socket.getsockname(), _CLOSE_SECONDS).close()
+        self._listeners.close()
         while self._idle:
             self._idle.pop().close()
 
@@ -100,7 +95,7 @@ class Tunnel:
                 try:
                     channel = self._idle.pop()
                 except IndexError:
-                    channel = _Channel(self._api, self._relay, self._script)
+                    channel = _Shell(self._api, self._relay, self._script)
                 discard.callback(channel.close)
                 if channel.carry(client, target, self._idle_seconds) and not self._is_closed:
                     discard.pop_all()
@@ -108,16 +103,26 @@ class Tunnel:
         finally:
             self._slots.release()
 
+    def _carry_in_thread(self, client: socket.socket, target: Target) -> None:
+        def serve() -> None:
+            _, address, port = target
+            with contextlib.suppress(OSError), client:
+                client.settimeout(_IDLE_SECONDS)
+                self.carry(client, f"{address} {port}\n".encode())
+                client.shutdown(socket.SHUT_WR)  # with unread data, closing alone would reset the connection
+
+        threading.Thread(target=serve, name="tunnel", daemon=True).start()
+
 
 class ReverseTunnel(Tunnel):
     """Leads ports of a BusyBox container to this machine, which the container cannot reach otherwise."""
 
     _script = _ACCEPT
-    _listener: _Channel | None = None
+    _listener: _Shell | None = None
 
     def listen(self, ports: Collection[int], local_port: Callable[[int], int]) -> None:
         """For each connection, `local_port` chooses the port on 127.0.0.1. Raises the engine's errors."""
-        listener = self._listener = _Channel(self._api, self._relay, f"read _{_LISTEN}", *map(str, ports))
+        listener = self._listener = _Shell(self._api, self._relay, f"read _{_LISTEN}", *map(str, ports))
         listener.handshake()
 
         def serve(number: bytes, port: bytes) -> None:
@@ -145,30 +150,7 @@ class ReverseTunnel(Tunnel):
             self._listener.close()
 
 
-class _Listener(socketserver.ThreadingTCPServer):
-    request_queue_size = 128
-    daemon_threads = True
-    is_closed = False
-    tunnel: Tunnel
-    target: bytes
-
-    def accept_until_closed(self) -> None:
-        with self:
-            while not self.is_closed:
-                self.handle_request()
-
-
-class _Handler(socketserver.BaseRequestHandler):
-    server: _Listener
-
-    def handle(self) -> None:
-        if not self.server.is_closed:
-            self.request.settimeout(_IDLE_SECONDS)
-            self.request.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self.server.tunnel.carry(self.request, self.server.target)
-
-
-class _Channel:
+class _Shell:
     """One shell in the relay."""
 
     def __init__(self, api: Any, relay: str, script: str, *arguments: str) -> None:
@@ -197,8 +179,8 @@ class _Channel:
         sources, output = [self._socket, client], b""
         while not output.endswith(self._boundary):
             is_buffered = getattr(self._socket, "pending", int)()  # TLS
-            is_open = client in sources or self._passes_end
-            seconds = _HOLD_SECONDS if output else idle_seconds if is_open else _CLOSE_SECONDS
+            limit = idle_seconds if client in sources or self._passes_end else _CLOSE_SECONDS
+            seconds = _HOLD_SECONDS if output else limit
             ready = [self._socket] if is_buffered else select.select(sources, [], [], seconds)[0]
             if not ready and not output:
                 return False
