@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import functools
 from collections.abc import Callable
 from pathlib import Path
 
@@ -50,7 +49,7 @@ def add_stack_commands(commands: Commands) -> None:
     add_replay_options(check, can_rerun=True)
     _add_load_options(check)
     add_report_options(check)
-    check.set_defaults(run=functools.partial(_run, "check"), dialect=FlagDialect(check))
+    check.set_defaults(run=_run, stack_command="check", dialect=FlagDialect(check))
 
     _add_skew_command(commands)
 
@@ -71,7 +70,7 @@ def add_stack_commands(commands: Commands) -> None:
     _add_load_options(advise)
     add_options(advise.add_argument_group("budget and reports"), "report")
     # Without `restore`, the service would keep the image that was tried last.
-    advise.set_defaults(run=functools.partial(_run, "advise"), restore=True, dialect=FlagDialect(advise))
+    advise.set_defaults(run=_run, stack_command="advise", restore=True, dialect=FlagDialect(advise))
 
 
 def _add_skew_command(commands: Commands) -> None:
@@ -108,7 +107,7 @@ def _add_skew_command(commands: Commands) -> None:
     add_replay_options(skew, can_rerun=True, is_disposable=True)
     add_request_options(skew, only=("url", "path", "headers", "status_only", "insecure", "cacert"))
     add_report_options(skew).add_argument("--durations", action="store_true", help=_DURATIONS)
-    skew.set_defaults(run=functools.partial(_run, "skew"), rollback=True, allow_writes=False, dialect=FlagDialect(skew))
+    skew.set_defaults(run=_run, stack_command="skew", rollback=True, allow_writes=False, dialect=FlagDialect(skew))
 
 
 def _add_release_options(add: Callable[..., object]) -> None:
@@ -160,10 +159,10 @@ def _add_load_options(command: argparse.ArgumentParser) -> None:
     add("--durations", action="store_true", help=_DURATIONS)
 
 
-def _run(command: str, args: argparse.Namespace, progress: Progress) -> int:
+def _run(args: argparse.Namespace, progress: Progress) -> int:
     from pytest_swarm.cli.release.commands import run  # imported late, to keep --help fast
 
-    return run(command, args, progress)
+    return run(args.stack_command, args, progress)
 
 
 def _image(text: str) -> str:
