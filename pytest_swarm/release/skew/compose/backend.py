@@ -134,16 +134,17 @@ class ComposeBackend:
         self._copies.append(copy)
         return copy
 
-    def migrate(self) -> None:
+    def migrate(self, mask: Callable[[str], str] = str) -> None:
+        """`mask` rewrites each line that is quoted from the log of a failed migration."""
         require_shared_data(self._stack)
         self._schemas_read.result()
         self._excuse_helpers()
         self._failed_before = {task: task.failures() for task in self._stack.live.values()}
         for each in self._release.migrations:
-            self._migrate(each)
+            self._migrate(each, mask)
         self._start_new(self._release.early)
         if self.no_entrance and not self._release.migrations:
-            self._migrate_by_starting()
+            self._migrate_by_starting(mask)
 
     @contextlib.contextmanager
     def overlapping_workers(self) -> Iterator[None]:
@@ -271,7 +272,7 @@ class ComposeBackend:
         if not set(waiting).isdisjoint(self._release.path):
             self._arrivals = Arrivals(stack, [stack.live[each] for each in self._release.path])
 
-    def _migrate(self, migration: PlannedMigration) -> None:
+    def _migrate(self, migration: PlannedMigration, mask: Callable[[str], str]) -> None:
         stack = self._stack
         template = stack.project.newest(migration.service)
         self._start_new(migration.needs)
@@ -283,13 +284,13 @@ class ComposeBackend:
         operation = Operation(f"{'failed ' * bool(failure)}{MIGRATION}", started, clock.now(), has_failed=bool(failure))
         self.operations.append(operation)
         lines = task.log(0.0, self.confidential)[-SEARCHED_LINES:] if failure else []
-        log = tuple(excerpt([each.text for each in lines], _LOG_LINES, lines[0].redact)) if lines else ()
+        log = tuple(map(mask, excerpt([line.text for line in lines], _LOG_LINES, lines[0].redact))) if lines else ()
         seconds = round(operation.seconds, 3)
         self._runs.append(
             MigrationRun(template.service, template.image, bool(migration.command), seconds, failure, log)
         )
         if failure:
-            line = task.explain_exit(self.confidential)
+            line = task.explain_exit(self.confidential, mask)
             raise MigrationFailed(f"the migration in {template.service} failed with {template.image}: {line}")
 
     def _excuse_helpers(self) -> None:
@@ -302,7 +303,7 @@ class ComposeBackend:
                 reasons = explanations(stack.project, task) or [task.explain_exit(self.confidential)]
                 stack.failing[name] = "; ".join(reasons)
 
-    def _migrate_by_starting(self) -> None:
+    def _migrate_by_starting(self, mask: Callable[[str], str]) -> None:
         """The application may migrate as it starts, and without an entrance no copy of it does so."""
         stack, release = self._stack, self._release
         names = [name for name in release.lasting if name in release.application and name in stack.live]
@@ -314,9 +315,8 @@ class ComposeBackend:
                 stack.health.wait(task)
             if task.exit_code():
                 if name not in stack.failing and not old.is_failing():
-                    raise MigrationFailed(
-                        f"the new version of {name} does not start: {task.explain_exit(self.confidential)}"
-                    )
+                    line = task.explain_exit(self.confidential, mask)
+                    raise MigrationFailed(f"the new version of {name} does not start: {line}")
                 reason = "starts in neither version"
             elif is_placeholder(task):
                 reason = "does not start the application"

@@ -8,7 +8,7 @@ import functools
 import itertools
 import posixpath
 import time
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
 from pytest_swarm.analysis.exceptions import relevant_line
@@ -224,10 +224,10 @@ class Task:
             LogLine(at - offset, text, redact, template.service, template.is_new) for at, text in lines if at >= start
         ]
 
-    def explain_exit(self, confidential: Collection[str]) -> str:
+    def explain_exit(self, confidential: Collection[str], mask: Callable[[str], str] = str) -> str:
         log = self.log(0.0, confidential)
         line = relevant_line([each.text for each in log], log[0].redact) if log else ""
-        line = line or f"exit code {self.exit_code()}"
+        line = mask(line) if line else f"exit code {self.exit_code()}"
         if repeats_program(self.command, self.template.details["Config"]["Entrypoint"] or ()):
             return f"{line}; the image's entrypoint already runs that program: pass only its arguments"
         return line

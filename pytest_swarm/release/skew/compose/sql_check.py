@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from msgspec import structs
 
@@ -76,10 +77,15 @@ class SqlCheck:
             return
         with self._step("migrating"):
             self._count_rows(self._backend)
-            logs = StatementLogs(self._backend)
+            read_logs = functools.cache(StatementLogs(self._backend).read)
+
+            def mask(line: str) -> str:
+                """Called only after a failure, so the logs then have the names that the migration has used."""
+                return self._masked(line, (shape for recording in read_logs().values() for shape in recording.shapes))
+
             with self._backend.watching_migration():
-                self._migrate(self._backend)
-            sent = [recording for name, recording in logs.read().items() if name in self._sql.recordings]
+                self._migrate(self._backend, mask)
+            sent = [recording for name, recording in read_logs().items() if name in self._sql.recordings]
             self._is_migrated = bool(sent) and self._backend.declares_migration()
             self._migration = {shape for recording in sent if recording.has_changed_data for shape in recording.shapes}
         with self._step("replaying the tests' SQL on the new schema"):
@@ -113,15 +119,15 @@ class SqlCheck:
         for database, tables in schema.items():
             self._baselines.append(replay.on_old_schema(server, database, tables, self._sql.recordings[name]))
 
-    def _migrate(self, backend: ComposeBackend) -> None:
-        backend.migrate()
+    def _migrate(self, backend: ComposeBackend, mask: Callable[[str], str] = str) -> None:
+        backend.migrate(mask)
         if backend.layout.has_migration or backend.no_entrance:
             return
         try:  # it may migrate as it starts
             backend.start(is_new=True, with_back_ends=True).ready(Probe.of_origin(backend.origin), START_SECONDS)
         except CopyFailed as error:
             if error.has_exited:
-                raise OperationFailed(f"the new version does not start: {error}") from None
+                raise OperationFailed(f"the new version does not start: {mask(str(error))}") from None
             why = f"the new version may migrate as it starts, but {error}; pass --migrate"
             self._unreadable |= dict.fromkeys(self._sql.recordings, why)
 
@@ -136,9 +142,13 @@ class SqlCheck:
             self._migrate(backend)
         except OperationFailed as error:
             log = [line for run in backend.release_audit().migrations for line in run.log] or [str(error)]
-            names = " ".join(shape.text for shape in self._migration)
-            reason = used[0].masked(relevant_line(log) or log[-1], names)
+            reason = self._masked(relevant_line(log) or log[-1], self._migration)
             self._failures.append(FailedStatement(service=used[0].service, statement=ON_ROWS, error=reason))
+
+    def _masked(self, line: str, statements: Iterable[Shape]) -> str:
+        """A migration's log may quote any row. The names in the old schema and in the `statements` remain."""
+        baseline = next(baseline for baseline in self._baselines if baseline.judged)
+        return baseline.masked(line, " ".join(shape.text for shape in statements))
 
     def _count_rows(self, backend: ComposeBackend) -> None:
         for server, schema in backend.schemas.servers().values():
