@@ -119,7 +119,7 @@ def _deploy_and_replay(deploy: DeployCommand, skew: Check, target: UrlTarget) ->
 
 
 def _deploy_command(args: argparse.Namespace) -> list[str]:
-    command: list[str] = args.command[args.command[0] == "--" :]
+    command: list[str] = args.command[1:] if args.command[0] == "--" else args.command
     if not args.has_separator and any(word.startswith("-") for word in command):
         raise UsageError(f"write -- before the deploy command: swarm-rollout watch URL -- {command[0]} ...")
     return command

@@ -68,7 +68,7 @@ def _occurrences(key: str, action: argparse.Action, value: object) -> list[Any]:
     if action.nargs == 0:
         if not isinstance(value, bool):
             raise UsageError(f"{key} must be true or false, without quotes: write {key} = true")
-        return [[]] * value
+        return [[]] if value else []
     items = value if isinstance(value, list) else [value]
     takes_several = action.nargs in ("*", "+")
     placeholder = str(action.metavar or next(iter(action.choices or [key.upper()]))).strip("'")

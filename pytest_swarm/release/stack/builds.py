@@ -80,9 +80,9 @@ def _built(
         return
     progress(f"building {name} with Docker Compose")
     draft = f"swarm-rollout-draft:{Owner.current().run}"
-    service = {"image": draft, "build": settings | {"labels": IMAGE_LABELS}} | (
-        {"platform": platform} if platform else {}
-    )
+    service = {"image": draft, "build": settings | {"labels": IMAGE_LABELS}}
+    if platform:
+        service["platform"] = platform
     secrets, variables = merged.model.get("secrets") or {}, dict(environment or engine_environment())
     for key, secret in secrets.items():
         if "environment" in secret:  # its value may come from `.env`

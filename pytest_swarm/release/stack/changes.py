@@ -100,7 +100,7 @@ class Built:
         return (self.merged.configuration.get(kind) or {}).get(entry["source"]) or {}
 
     def _mounts_code(self, body: Body) -> bool:
-        paths = [each["source"] for each in _binds(body) if not each["target"].startswith(_DATABASE_SETUP)]
+        paths = [each["source"] for each in binds_of(body) if not each["target"].startswith(_DATABASE_SETUP)]
         paths += [self._payload("configs", each).get("file", "") for each in body.get("configs") or ()]
         files = (file for file in self._files(paths) if not file.is_symlink())
         return any(is_application_code(file.relative_to(self.root), _head(file)) for file in files)
@@ -133,7 +133,7 @@ def with_changed_files(old: Built, new: Built) -> list[str]:
     return [name for name in new.released if old.state_of(name).files != new.state_of(name).files]
 
 
-def _binds(body: Body) -> list[Body]:
+def binds_of(body: Body) -> list[Body]:
     return [each for each in body.get("volumes") or () if each["type"] == "bind"]
 
 
@@ -143,7 +143,7 @@ def _contexts(body: Body) -> list[str]:
 
 
 def _sources(body: Body) -> list[str]:
-    return [*(each["source"] for each in _binds(body)), *_contexts(body)]
+    return [*(each["source"] for each in binds_of(body)), *_contexts(body)]
 
 
 def _head(path: Path) -> bytes:

@@ -26,7 +26,7 @@ def default_files(folder: Path, progress: Callable[[str], None]) -> list[Path]:
         if found := files_in(each):
             return found
     others = [str(each.relative_to(folder)) for up in ("", "*/") for each in sorted(folder.glob(f"{up}*compose*.y*ml"))]
-    example = f", such as {' or '.join(others[:_MAX_SUGGESTED])}" * bool(others)
+    example = f", such as {' or '.join(others[:_MAX_SUGGESTED])}" if others else ""
     raise BadStack(f"there is no compose.yaml or docker-compose.yml in or above {folder}: name a Compose file{example}")
 
 

@@ -40,8 +40,9 @@ def with_dormant_migration(
             return []
         lines = ["services:"]
         for name, settings in changes.items():
-            image = version.services[name].get("image")
-            lines.append(f"  {json.dumps(name)}: {{{settings}{f', image: {json.dumps(image)}' * bool(image)}}}")
+            if image := version.services[name].get("image"):
+                changes[name] = f"{settings}, image: {json.dumps(image)}"
+            lines.append(f"  {json.dumps(name)}: {{{changes[name]}}}")
         file.write_text("\n".join(lines), "utf-8")
         return [file]
 

@@ -26,6 +26,7 @@ from pytest_swarm.release.stack.builds import built_images
 from pytest_swarm.release.stack.changes import (
     Built,
     NothingToRelease,
+    binds_of,
     changed_files,
     changed_services,
     with_changed_files,
@@ -83,7 +84,7 @@ class Checkout:
         """Return the settings that replace paths in the working tree, as `${PWD}` gives them, by service."""
         changes: dict[str, dict[str, object]] = {}
         for name, body in merged.model["services"].items():
-            binds = [each for each in body.get("volumes") or () if each["type"] == "bind"]
+            binds = binds_of(body)
             moved = [each | {"source": self._own(each["source"])} for each in binds]
             if owner_of(name) == name and moved != binds:
                 changes.setdefault(name, {})["volumes"] = moved
@@ -202,7 +203,8 @@ def versions_from(
 def _names(base: Base, before: Built, after: Built, request: ReleaseRequest) -> VersionNames:
     given = ", ".join(dict.fromkeys([*request.images, *request.updates.values()]))
     old, new = (tuple(sorted(set(each.images.values()))) for each in (before, after))
-    return VersionNames(base.name, "the working tree" + f" with {given}" * bool(given), old, new, base.note)
+    name = f"the working tree with {given}" if given else "the working tree"
+    return VersionNames(base.name, name, old, new, base.note)
 
 
 def _nothing_to_release(

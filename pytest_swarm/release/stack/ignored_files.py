@@ -23,8 +23,11 @@ _TOOL_OUTPUT = re.compile(r"(?:^|/)(?:htmlcov|coverage|[\w-]+-report|\.tox|\.nox
 
 def outermost(names: Iterable[str]) -> list[str]:
     """Replace the contents of an environment by its folder. Git lists them if the folder has its own .gitignore."""
-    paths = ([*reversed(Path(name).parents), Path(name)] for name in names)
-    return list(dict.fromkeys(str(next((p for p in each if p.name in _ENVIRONMENTS), each[-1])) for each in paths))
+
+    def environment_of(path: Path) -> Path:
+        return next((folder for folder in reversed(path.parents) if folder.name in _ENVIRONMENTS), path)
+
+    return list(dict.fromkeys(str(environment_of(Path(name))) for name in names))
 
 
 def copy_settings(working_tree: Path, names: Iterable[str], old: Path, new: Path) -> list[str]:

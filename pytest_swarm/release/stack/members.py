@@ -32,14 +32,15 @@ def declared_members(merged: Merged, images: Mapping[str, str]) -> dict[str, Mem
 
 def member_of(body: Mapping[str, Any], is_one_shot: bool, depends_on: Iterable[str], build: object = None) -> Member:
     """Describe a service in the format of `docker stack deploy`."""
-    is_global, replicas = lookup(body, "deploy.mode") == "global", lookup(body, "deploy.replicas")
+    declared = lookup(body, "deploy.replicas")
+    replicas = 1 if declared is None else declared
     return Member(
         image=body["image"],
         is_one_shot=is_one_shot,
         may_exit=lookup(body, "deploy.restart_policy.condition") in ("none", "on-failure"),
         publishes=bool(body.get("ports")),
         has_healthcheck=bool(lookup(body, "healthcheck.test")),
-        replicas=None if is_global else int(1 if replicas is None else replicas),
+        replicas=None if lookup(body, "deploy.mode") == "global" else int(replicas),
         depends_on=tuple(depends_on),
         build=build,
     )

@@ -168,16 +168,12 @@ def _next_specs(
 
 def _homes(swarm: Swarm, services: Mapping[str, Service], plan: StackPlan) -> dict[str, str]:
     """Return the node of each machine that has one: it has the label, or runs a service that is pinned to it."""
-    homes = {}
+    homes: dict[str, str] = {}
     for name, body in plan.configuration["services"].items():
         constraints = lookup(body, "deploy.placement.constraints") or ()
-        for label in plan.machines:
-            if (
-                name in services
-                and f"node.labels.{label} == true" in constraints
-                and (node := _node_of(services[name]))
-            ):
-                homes[label] = node
+        labels = [label for label in plan.machines if f"node.labels.{label} == true" in constraints]
+        if labels and name in services and (node := _node_of(services[name])):
+            homes |= dict.fromkeys(labels, node)
     labelled = {label: node["ID"] for node in swarm.api.nodes() for label in node["Spec"].get("Labels") or ()}
     return homes | {label: labelled[label] for label in plan.machines if label in labelled}
 

@@ -45,7 +45,7 @@ def overrides(name: str, services: Mapping[str, Body], active: Collection[str]) 
     found = dict.fromkeys(_inactive_dependencies(name, services, active), "profiles: !reset []")
     if name in services:
         # Browsers are given the host's IPC namespace for its shared memory.
-        memory = ", ipc: !reset null, shm_size: 2g" * (services[name].get("ipc") == "host")
+        memory = ", ipc: !reset null, shm_size: 2g" if services[name].get("ipc") == "host" else ""
         found[name] = f"profiles: !reset [], ports: !reset [], {_IDLE}{memory}"
     return found
 

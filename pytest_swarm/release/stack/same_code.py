@@ -7,7 +7,7 @@ import hashlib
 import re
 from collections.abc import Iterable, Mapping
 from pathlib import PurePosixPath
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from pytest_swarm.analysis.audits.release import SameCode
 from pytest_swarm.release.stack.content import files_at, fingerprint, opened
@@ -49,18 +49,17 @@ def same_code(
         if fingerprint(images[0]) == fingerprint(images[1]):
             found += [SameCode(name)] if old.settings == new.settings else []
             continue
-        configs = [each.get("Config") or {} for each in images]
-        before, after = (
-            {
-                PurePosixPath(target): source
-                for target, source in {**dict.fromkeys(config.get("Volumes") or ()), **version.mounts}.items()
-            }
-            for version, config in zip((old, new), configs, strict=True)
-        )
+        before = _mounts(old, images[0])
+        after = _mounts(new, images[1])
         if shared := [target for target, source in after.items() if source and source == before.get(target)]:
             old_files, new_files = (_files_in(api, labels, each, shared) for each in (old, new))
             found += [SameCode(name, str(each)) for each in sorted(shared) if _hides(each, after, old_files, new_files)]
     return tuple(found)
+
+
+def _mounts(version: ServiceVersion, image: Mapping[str, Any]) -> dict[PurePosixPath, object]:
+    anonymous = dict.fromkeys((image.get("Config") or {}).get("Volumes") or ())
+    return {PurePosixPath(target): source for target, source in {**anonymous, **version.mounts}.items()}
 
 
 def _hides(target: PurePosixPath, mounts: Iterable[PurePosixPath], old: set[_File], new: set[_File]) -> bool:

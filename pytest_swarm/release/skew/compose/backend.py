@@ -152,10 +152,10 @@ class ComposeBackend:
         stack = self._stack
         try:
             try:
-                for template in (
-                    stack.project.new[name] for name in self.layout.overlapping_workers if name not in stack.failing
-                ):
-                    self._overlapping.append(template.launch(volumes=stack.volumes[template], links={}))
+                for name in self.layout.overlapping_workers:
+                    if name not in stack.failing:
+                        template = stack.project.new[name]
+                        self._overlapping.append(template.launch(volumes=stack.volumes[template], links={}))
                 for task in self._overlapping:
                     stack.wait_until_working(task)
             except OperationFailed as error:
@@ -207,21 +207,16 @@ class ComposeBackend:
     def release_audit(self) -> ReleaseAudit:
         """Return what the release changes, and what has been observed of it so far."""
         stack, release = self._stack, self._release
-        images = {name: template.image for name, template in stack.project.old.items()}
         late = set() if release.migrations else (self._completed & release.application).difference(release.early)
 
         def released(name: str) -> ReleasedService:
             new = stack.project.new[name]
-            is_healthy = (
-                None if stack.is_idle(new) or name in {*self._completed, *stack.failing} else stack.health.of(new)
-            )
+            is_unjudged = stack.is_idle(new) or name in self._completed or name in stack.failing
+            is_healthy = None if is_unjudged else stack.health.of(new)
+            old_image = stack.project.old[name].image if name in stack.project.old else None
+            was_reached = stack.reached.get(new)
             return ReleasedService(
-                name,
-                images.get(name),
-                new.image,
-                name in late,
-                is_healthy=is_healthy,
-                was_reached=stack.reached.get(new),
+                name, old_image, new.image, name in late, is_healthy=is_healthy, was_reached=was_reached
             )
 
         return ReleaseAudit(
@@ -281,7 +276,8 @@ class ComposeBackend:
             failure = f"exit code {code}" if (code := task.wait_until_exited(MIGRATION_SECONDS)) else ""
         except DeadlineExceeded:
             failure = f"it did not end within {MIGRATION_SECONDS:g} s"
-        operation = Operation(f"{'failed ' * bool(failure)}{MIGRATION}", started, clock.now(), has_failed=bool(failure))
+        name = f"failed {MIGRATION}" if failure else MIGRATION
+        operation = Operation(name, started, clock.now(), has_failed=bool(failure))
         self.operations.append(operation)
         lines = task.log(0.0, self.confidential)[-SEARCHED_LINES:] if failure else []
         log = tuple(map(mask, excerpt([line.text for line in lines], _LOG_LINES, lines[0].redact))) if lines else ()

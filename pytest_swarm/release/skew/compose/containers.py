@@ -124,9 +124,11 @@ class Template:
         except engine_errors() as error:
             raise OperationFailed(f"{self.service} ({self.image}) cannot be started: {one_line(error)}") from None
         task = Task(self, name, tuple(command), is_monitored)
-        role = "" if is_live else "migration" if links is None else "copy"
+        role = "migration" if links is None else "copy"
         label = f"{self.service}.{name.rpartition('-')[2]}"
-        self.engine.started[name] = LogSource(self.service, label, f"containers/{name}", task.spec, role)
+        self.engine.started[name] = LogSource(
+            self.service, label, f"containers/{name}", task.spec, "" if is_live else role
+        )
         return task
 
     def mounts(self, volumes: Mapping[str, str]) -> list[dict[str, Any]]:
@@ -147,7 +149,8 @@ def arguments_of(command: Sequence[str], entrypoint: Sequence[str]) -> list[str]
 def repeats_program(command: Sequence[str], entrypoint: Sequence[str]) -> bool:
     """Whether a command passes the entrypoint's program to itself, as `./manage.py` behind `python manage.py` does."""
     program = posixpath.basename(entrypoint[-1]) if entrypoint else ""
-    words = arguments_of(command, entrypoint)[: 2 if "." in program else 1]  # a script may follow its interpreter
+    count = 2 if "." in program else 1  # a script may follow its interpreter
+    words = arguments_of(command, entrypoint)[:count]
     return bool(program) and program in map(posixpath.basename, words)
 
 

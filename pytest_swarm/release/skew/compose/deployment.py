@@ -140,10 +140,8 @@ def _deployed(
         notes(*stack.notes, *(f"before the release, waited for {each}" for each in stack.health.excused.values()))
         others = [] if config.through else [name for name in web_ports(project.before) if name not in front]
         if entrance and (others or entrances[1:] or not (entrance.service in project.new or config.through)):
-            where = f"port {entrance.published} of {entrance.service}" + f", not to {' or '.join(others)}" * bool(
-                others
-            )
-            notes(f"requests go to {where}: change that with --through")
+            not_to = f", not to {' or '.join(others)}" if others else ""
+            notes(f"requests go to port {entrance.published} of {entrance.service}{not_to}: change that with --through")
         with progress.durations.of("planning the release"):
             release = prepare_release(stack, request, entrance, dormant.skipped, config.run_in)
             runner = resources.enter_context(contextlib.closing(SuiteRunner(stack, entrance, config.run_in, notes)))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import collections
 import dataclasses
 import io
 import os
@@ -13,6 +14,7 @@ from typing import Any, NamedTuple
 from pytest_swarm.cluster.compose.compose_files import Merged
 from pytest_swarm.cluster.compose.mounts import DATA_SUFFIXES, Mount, Origin, adds_nothing, find_mount, payload_problem
 from pytest_swarm.cluster.compose.translation import BadStack, Body, note
+from pytest_swarm.release.stack.changes import binds_of
 
 SHARED_FOLDER = "/.swarm-rollout"
 """Where containers find the volumes of single data files, and where the relay fills all volumes."""
@@ -45,11 +47,11 @@ class Files:
         self._old_folder = old_folder
         self._volumes: dict[Path, tuple[str, Mount]] = {}
         self._separate: dict[Path, str] = {}
-        self._notes: dict[str, dict[str, None]] = {}
+        self._notes: dict[str, list[str]] = collections.defaultdict(list)
 
     @property
     def notes(self) -> list[str]:
-        return [line for template, paths in self._notes.items() for line in note(template, paths)]
+        return [line for template, paths in self._notes.items() for line in note(template, list(dict.fromkeys(paths)))]
 
     @property
     def separate(self) -> list[SeparateCopy]:
@@ -114,26 +116,23 @@ class Files:
             path = old if is_used and (is_data or adds_nothing(path, old)) else path
             if path != old and old in self._volumes and not entry.get("read_only"):
                 self._separate |= dict.fromkeys([old, path], f"{entry['target']} of {service}")
-                self._notes.setdefault("changed, so the versions do not share what they write to: {}", {})[
-                    entry["target"]
-                ] = None
+                self._notes["changed, so the versions do not share what they write to: {}"].append(entry["target"])
         mount = find_mount(str(path), entry["target"])
         if mount.origin in (Origin.NODE, Origin.NO_DEVICE) or _is_socket(path):
-            self._notes.setdefault("these paths of the machine are not mounted: {}", {})[str(path)] = None
+            self._notes["these paths of the machine are not mounted: {}"].append(str(path))
             return None
         if mount.origin is Origin.EMPTY_FOLDER:
-            self._notes.setdefault("these mounts start empty: {}", {})[entry["target"]] = None
+            self._notes["these mounts start empty: {}"].append(entry["target"])
         if mount.origin is Origin.MISSING and (entry.get("read_only") or not os.path.isdir(path)):
             raise BadStack(f"a volume of service {service}: {mount.problem}")
         if mount.origin is Origin.MISSING:
-            self._notes.setdefault("too large or unreadable, so replaced by an empty folder: {}", {})[str(path)] = None
+            self._notes["too large or unreadable, so replaced by an empty folder: {}"].append(str(path))
             return Mount(path, Origin.EMPTY_FOLDER)
         return mount
 
 
 def mounted_sockets(body: Body) -> list[Path]:
-    paths = (Path(os.path.normpath(each["source"])) for each in body.get("volumes") or () if each["type"] == "bind")
-    return list(filter(_is_socket, paths))
+    return list(filter(_is_socket, (Path(os.path.normpath(bind["source"])) for bind in binds_of(body))))
 
 
 def unavailable_files(name: str, body: Body, merged: Merged, old_folder: Path) -> Iterator[str]:
@@ -145,7 +144,7 @@ def unavailable_files(name: str, body: Body, merged: Merged, old_folder: Path) -
             yield f"the {kind[:-1]} {key} is external: give it a `file` in a second Compose file"
         elif "content" not in declared and (problem := payload_problem(Path(declared["file"]))):
             yield f"the {kind[:-1]} {key}: {problem}: {remedy}"
-    for each in (each for each in body.get("volumes") or () if each["type"] == "bind"):
+    for each in binds_of(body):
         # A second checkout shares what it lacks with the first.
         paths = each["source"], old_folder / os.path.relpath(each["source"], merged.folder)
         if not any(map(os.path.exists, paths)) and (problem := find_mount(each["source"], each["target"]).problem):

@@ -129,7 +129,7 @@ def _why_no_sql(backend: ComposeBackend, logs: StatementLogs) -> str:
         return f"In-process tests are judged by their SQL, but {name} cannot log that: {why}"
     if not logs.recordings:
         return "In-process tests need PostgreSQL, MySQL or MariaDB in the stack: their SQL cannot be read from SQLite"
-    pooler = ", and through no pooler" * any(each.of_services for each in logs.recordings.values())
+    pooler = ", and through no pooler" if any(each.of_services for each in logs.recordings.values()) else ""
     return (
         f"It sent no SQL to {' or '.join(logs.recordings)} either: let in-process tests connect to that server, not to "
         f"SQLite or another one{pooler}"

@@ -72,4 +72,4 @@ class Health:
         if has_failed or is_excused:  # a copy may have failed only because the old version still ran
             return min(self._timeout, round(_RETRY_SECONDS + 2 * self._seconds.get(template.service, 0.0)))
         start_period: float = template.healthcheck.get("StartPeriod", 0) / NANOSECONDS
-        return max(self._timeout, start_period) + template.health_interval * task.is_monitored
+        return max(self._timeout, start_period) + (template.health_interval if task.is_monitored else 0.0)

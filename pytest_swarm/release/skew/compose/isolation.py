@@ -87,11 +87,8 @@ def differences(model: Mapping[str, Any]) -> Iterator[str]:
     def having(*keys: str) -> list[str]:
         return [name for name, body in services.items() if any(map(body.get, keys))]
 
-    foreign = [
-        name
-        for name, body in (model.get("volumes") or {}).items()
-        if body and any(map(body.get, ("external", "driver_opts")))
-    ]
+    volumes = model.get("volumes") or {}
+    foreign = [name for name, body in volumes.items() if body and (body.get("external") or body.get("driver_opts"))]
     yield from note("these volumes are replaced by empty ones: {}", foreign)
     yield from note("post_start and pre_stop do not run: {}", having("post_start", "pre_stop"))
     fixed = [name for name in services if "_address" in str(services[name].get("networks"))]

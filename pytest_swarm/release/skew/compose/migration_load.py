@@ -32,10 +32,9 @@ _EXAMPLES = 3
 
 class MigrationLoad:
     def __init__(self, old: Send, routes: Sequence[RouteSettings]) -> None:
-        kinds = (
-            [each for each in dict.fromkeys(routes) if (each.method in SAFE_METHODS) is safe] for safe in (False, True)
-        )
-        self._routes = [each for kind in kinds for each in kind[:_MAX_ROUTES]]
+        reads = [route for route in dict.fromkeys(routes) if route.method in SAFE_METHODS]
+        writes = [route for route in dict.fromkeys(routes) if route.method not in SAFE_METHODS]
+        self._routes = writes[:_MAX_ROUTES] + reads[:_MAX_ROUTES]
         self._old = old
         self._records: list[ClientRecord] = []
         self._numbers = itertools.count(1)

@@ -16,10 +16,8 @@ from pytest_swarm.release.skew.compose.isolation import shared_with_machine
 
 def require_no_obstacles(versions: Sequence[Merged], others: Sequence[str] = ()) -> None:
     """Raise BadStack with the obstacles of all versions, and the `others`."""
-    found = list(
-        dict.fromkeys([*(each for merged in versions for each in _obstacles(merged, versions[0].folder)), *others])
-    )
-    if found:
+    obstacles = (obstacle for merged in versions for obstacle in _obstacles(merged, versions[0].folder))
+    if found := list(dict.fromkeys([*obstacles, *others])):
         numbered = "; ".join(f"({number}) {each}" for number, each in enumerate(found, 1))
         raise BadStack(f"the stack has {len(found)} obstacles: {numbered}" if found[1:] else found[0])
 

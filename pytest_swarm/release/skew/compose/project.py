@@ -92,9 +92,11 @@ def create_project(
         engine.client.api.put_archive(containers[RELAY], "/", content)
 
     def template(name: str, service: _Service, is_new: bool | None) -> Template:
-        container = containers[name + _NEW * bool(is_new)]
+        container = containers[name + _NEW if is_new else name]
         return Template(engine, name, service.body["image"], container, is_new, service.aliases, service.files)
 
+    notes = [*isolation.differences(before.model), *isolation.differences(after.model), *files.notes, *removed]
+    notes += [*source.notes, *filter(None, [before.hint, after.hint])]
     return Project(
         old={name: template(name, each, False if name in new else None) for name, each in old.items()},
         new={name: template(name, each, True) for name, each in new.items()},
@@ -106,18 +108,7 @@ def create_project(
         separate=files.separate,
         same_code=same_code(engine.client.api, engine.labels, changes),
         confidential={value for merged in (before, after) for value in _confidential(merged)},
-        notes=[
-            *dict.fromkeys(
-                [
-                    *isolation.differences(before.model),
-                    *isolation.differences(after.model),
-                    *files.notes,
-                    *removed,
-                    *source.notes,
-                    *filter(None, [before.hint, after.hint]),
-                ]
-            )
-        ],
+        notes=list(dict.fromkeys(notes)),
     )
 
 

@@ -136,7 +136,8 @@ def _members(stack: Stack, sockets: Mapping[str, Sockets]) -> dict[str, Member]:
             exits = name in project.new and not stack.is_idle(project.new[name]) and is_migration(name, body)
         else:
             if name in project.new and not sockets[name].ports:
-                seconds = _MIGRATION_EXIT_SECONDS if appears_to_migrate(name, body) else _EXIT_SECONDS * member.may_exit
+                usual = _EXIT_SECONDS if member.may_exit else 0.0
+                seconds = _MIGRATION_EXIT_SECONDS if appears_to_migrate(name, body) else usual
                 with contextlib.suppress(DeadlineExceeded):
                     task.wait_until_exited(task.started + seconds - time.monotonic())
             exits = task.exit_code() == 0

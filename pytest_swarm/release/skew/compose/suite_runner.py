@@ -86,7 +86,7 @@ class SuiteRunner:
         if not project.runner and name not in project.old:
             raise BadStack(f"the old version does not run {name}: name another service with --run-in")
         versions = project.runner or [project.old[name], project.newest(name)]
-        template = versions[-1 if suite.is_new else 0]
+        template = versions[-1] if suite.is_new else versions[0]
         hosts = _hosts([*_LOOPBACK, *self._entrance_names], self._routed_ports)
         if base_url:
             proxy.also_serving(base_url, hosts)

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import hashlib
+import io
 import itertools
 import re
 from collections.abc import Iterator
+from typing import cast
 
 from pytest_swarm.cluster.compose.translation import note
 from pytest_swarm.release.database.container_access import Container
@@ -30,7 +32,8 @@ def kept_volumes(project: Project) -> tuple[dict[Template, dict[str, str]], list
                 own[path] = inherited[path]
             else:
                 own[path] = template.engine.owner.name_of(f"volume{next(numbers)}")
-                separate += [f"{path} of {template.service}"] * (path in inherited)
+                if path in inherited:
+                    separate.append(f"{path} of {template.service}")
         volumes[template] = own
     return volumes, note("the images differ there, so these volumes are renewed, as by `up -V`: {}", separate)
 
@@ -49,7 +52,4 @@ def _files(template: Template, path: str) -> Iterator[tuple[str, bytes]]:
     with Container(template.service, template.engine.client.api, template.container).archive(path) as entries:
         for entry, file in entries:
             if file:
-                digest = hashlib.sha256()
-                while chunk := file.read(1 << 20):
-                    digest.update(chunk)
-                yield entry.name, digest.digest()
+                yield entry.name, hashlib.file_digest(cast(io.BufferedReader, file), "sha256").digest()

@@ -101,7 +101,9 @@ def find_request_path(
             task = next(filter(is_running, service.tasks()), None)
             if task is not None and (service.name in new_specs or is_between):
                 container = _Container.of(cluster, task)
-                services += [service] if (container.ports() if service is measured else container.speaks_http()) else []
+                is_on_path = container.ports() if service is measured else container.speaks_http()
+                if is_on_path:
+                    services.append(service)
     except api_errors(RuntimeError) as error:
         raise CopyFailed(one_line(error)) from None
     changed = {each.name: new_specs[each.name] for each in services if each.name in new_specs}
