@@ -50,7 +50,8 @@ def watch(args: argparse.Namespace, progress: Progress) -> int:
         args.visit.append(args.command.pop(0))
         if args.command[0].startswith("-") and args.command[0] != "--":
             raise UsageError("write the options before the URLs: swarm-rollout watch OPTIONS URL URL -- COMMAND")
-    command, undo = _deploy_command(args), args.undo or ""
+    command = _deploy_command(args)
+    undo = args.undo or ""
     session_options = options_from(args, engines=())
     given = {field.name: getattr(args, field.name) for field in dataclasses.fields(WatchOptions)}
     try:
@@ -96,7 +97,8 @@ def watch(args: argparse.Namespace, progress: Progress) -> int:
 
 def _require_own_origin(stages: Stages, workload: LoadSettings) -> None:
     """Raise InvalidRun if the URL redirects to another origin: a recording would measure only the redirect."""
-    headers, hop = workload.request.with_user_agent("swarm-rollout").headers, workload
+    headers = workload.request.with_user_agent("swarm-rollout").headers
+    hop = workload
     for _ in range(_MAX_REDIRECTS if workload.method == "GET" else 0):
         response = stages.live().send(Request("GET", hop.path, headers=tuple(headers.items())))
         location = preconditions.redirect_target([record_of(response, Mask.of_request(headers, None, hop.path))], hop)
@@ -127,7 +129,8 @@ def _deploy_command(args: argparse.Namespace) -> list[str]:
 
 def _announce(workload: LoadSettings, options: WatchOptions, undo: str, console: Console) -> None:
     """Print what will be sent where, and warn about what may surprise the user."""
-    fixed, destination = fixed_rate(workload, options), workload.destination
+    fixed = fixed_rate(workload, options)
+    destination = workload.destination
     assert destination is not None
     rate = f"{fixed:g}" if fixed else f"{rate_selection.FIRST_RATE:g} to {rate_selection.HIGHEST_RATE:g}"
     where = f" at {destination.host}:{destination.port}" if destination.has_explicit_host else ""

@@ -50,7 +50,8 @@ class ComposeSwitch:
         headers: Mapping[str, str] | None = None,
     ) -> str:
         """Start the old version, and return the base URL. The arguments are those of `swarm-rollout skew`."""
-        progress, enter = self._session.progress, self._cleanup.enter_context
+        progress = self._session.progress
+        enter = self._cleanup.enter_context
         named, new = ([Path(path) for path in read("files", paths, Sequence[str | Path])] for paths in (files, to))
         selection = Selection(tuple(profiles), tuple(services), tuple(without))
         with as_failure(self._session):
@@ -78,5 +79,5 @@ class ComposeSwitch:
         return self._switch.base_url
 
     def _notes(self, *notes: str) -> None:
-        for each in notes:
-            self._session.progress(each)
+        for note in notes:
+            self._session.progress(note)

@@ -67,8 +67,7 @@ def advise(deploying: Deploying, config: AdviseConfig, reporter: Reporter) -> in
     is_unproven = all(trial.is_unproven for trial in trials)
     if_not_passed = UNPROVEN if is_unproven else FAILED
     status = reporter.write(PASSED if best and deployment.is_restored else if_not_passed)
-    cluster = deployment.service.cluster
-    engine = cluster.engine.title_on(cluster.docker_version)
+    engine = deployment.service.cluster.engine.title_on(deployment.service.cluster.docker_version)
     unproven = f"unproven: no update showed what {deployment.name} loses"
     reporter.console.result([_table(trials), "", unproven if is_unproven else _advice(best, engine, reporter.session)])
     return status
@@ -131,7 +130,8 @@ def _advice(best: Trial | None, engine: str, session: Session) -> str:
         causes = {finding.cause: str(finding) for run in session.runs for finding in run.causes}
         return "\n".join([f"No policy stays within {budget}: the service needs another change.", *causes.values()])
     what = "lost nothing" if budget.limits.get("lost") == 0 else f"stayed within {budget}"
-    runs, seconds = len(best.seconds), statistics.median(best.seconds)
+    runs = len(best.seconds)
+    seconds = statistics.median(best.seconds)
     return (
         f"The fastest update by {engine} that {what}, in {runs} runs, takes {seconds:.1f} s:\n\n{best.compose_lines()}"
     )

@@ -141,7 +141,8 @@ def _deployment(args: argparse.Namespace) -> tuple[DeploymentConfig, Options]:
         raise UsageError(f"{name} applies to a new cluster: on an existing swarm, use --image or --update")
     if args.stack and not options.is_existing:
         raise UsageError("--stack applies to an existing swarm: remove it, or name one with --context NAME")
-    release, workload = _release(args), _workload(args)
+    release = _release(args)
+    workload = _workload(args)
     if workload.remote_workers and not options.is_existing:
         raise UsageError(NOT_ON_LOCAL_CLUSTER)
     return DeploymentConfig(
@@ -159,7 +160,7 @@ def _deployment(args: argparse.Namespace) -> tuple[DeploymentConfig, Options]:
 
 
 def _names(values: list[str]) -> tuple[str, ...]:
-    return tuple(name for each in values for name in each.replace(",", " ").split())
+    return tuple(name for value in values for name in value.replace(",", " ").split())
 
 
 def _seed(command: str) -> tuple[str, ...]:

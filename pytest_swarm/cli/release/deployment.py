@@ -63,8 +63,10 @@ Deploying = contextlib.AbstractContextManager[Deployment]
 @contextlib.contextmanager
 def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Deployment]:
     """Boot a cluster, deploy the stack, and remove both at the end unless the options keep them."""
-    session, notes = reporter.session, reporter.console.notes
-    options, progress = session.options, session.progress
+    session = reporter.session
+    notes = reporter.console.notes
+    options = session.options
+    progress = session.progress
     with contextlib.ExitStack() as resources:
         host = resources.enter_context(contextlib.closing(connect_host()))
         notes(docker_host_warning(host))
@@ -72,7 +74,8 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
         node_image = usable_node_image(host, progress, options.docker_version)
         engine = engine_on(options.engines[0], host, node_image)
         plans = plan_versions(config, engine.publish_mode(), progress)
-        plan, main = plans.old, plans.request.service
+        plan = plans.old
+        main = plans.request.service
         entrance, port = find_entrance(
             plan.configuration["services"], main, config.through, config.workload.destination
         )
@@ -97,7 +100,8 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
             stack = deploy(cluster, plan, config.start_timeout, MIGRATION_SECONDS, notes)
         if has_run_once(stack[main].inspect(), stack[main].tasks()) and not config.release.service:
             main = entrance  # the file did not declare it as one-shot
-        service, through = stack[main], stack[entrance] if entrance != main else None
+        service = stack[main]
+        through = stack[entrance] if entrance != main else None
         workload, note = discover_port(
             cluster,
             stack[entrance],

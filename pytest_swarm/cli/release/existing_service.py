@@ -42,7 +42,8 @@ def on_existing_swarm(config: DeploymentConfig, reporter: Reporter) -> Iterator[
         release = prepare(swarm, _services_in_scope(swarm, config), config.release, through=name)
         service = release.services[release.main]
         through = swarm.service(name) if name and name != release.main else None
-        entrance, number = through or service, int(port) if port else None
+        entrance = through or service
+        number = int(port) if port else None
         workload, note = discover_port(
             swarm, entrance, config.workload, number, is_proxied=bool(through), scheme_is_given=config.scheme_is_given
         )
@@ -95,7 +96,8 @@ def _services_in_scope(swarm: ExistingSwarm, config: DeploymentConfig) -> dict[s
 
 
 def _announcement(release: Release, config: DeploymentConfig) -> str:
-    text, count = release.summary(), len(release.changes)
+    text = release.summary()
+    count = len(release.changes)
     if isinstance(config, AdviseConfig):
         text += " and back several times, with other update policies; its image and its policy are restored afterwards"
     elif config.restore and count:
@@ -122,7 +124,8 @@ def _restorable(service: ExistingService, settings: Collection[str], console: Co
 
 def _restore_all(services: Sequence[ExistingService], settings: Collection[str], console: Console) -> bool:
     """Restore these settings, wait until the old images run, and return whether everything was restored."""
-    is_restored, replacing = True, []
+    is_restored = True
+    replacing = []
     # All requests are sent before the first wait, which may fail or be interrupted.
     with defer_interrupts():
         for service in services:

@@ -20,7 +20,8 @@ class FirstProblem:
 
     def __call__(self, audits: Audits) -> bool:
         """Return whether the check should stop."""
-        skew, replay = audits.skew, audits.replay
+        skew = audits.skew
+        replay = audits.replay
         if not (skew and replay and skew.problems) or self.budget.allows(audits.metrics(), skew.covered()):
             return False
         if not self.is_printed:

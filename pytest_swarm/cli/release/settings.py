@@ -58,8 +58,8 @@ def _values(parser: argparse.ArgumentParser, table: Mapping[str, object]) -> dic
         if key not in actions:
             advice = _closest(key, [*actions, _ACCEPT]) or "use files, accept, or a long option of swarm-rollout skew"
             raise UsageError(f"unknown key {key!r}: {advice}")
-        for each in _occurrences(key, actions[key], value):
-            actions[key](parser, values, each, f"--{key}")
+        for argument in _occurrences(key, actions[key], value):
+            actions[key](parser, values, argument, f"--{key}")
     return vars(values)
 
 

@@ -12,7 +12,8 @@ from typing import Any
 from pytest_swarm.runtime.host.entry_point import UsageError
 
 _TOOL = "swarm-rollout"
-_OWN, _SHARED = Path(f"{_TOOL}.toml"), Path("pyproject.toml")
+_OWN = Path(f"{_TOOL}.toml")
+_SHARED = Path("pyproject.toml")
 _MENTION = re.compile(r"""^[ \t\[]*(tool\s*\.\s*)?["']?swarm[-_]rollout["']?\s*[\].=]""", re.MULTILINE)
 
 

@@ -128,12 +128,11 @@ def _add_release_options(add: Callable[..., object]) -> None:
 def _add_stack_options(command: argparse.ArgumentParser) -> argparse._ArgumentGroup:
     command.add_argument("files", nargs="*", metavar="FILE", type=Path, help="Compose file; several files are merged")
     group = command.add_argument_group("stack and release")
-    add = group.add_argument
     text = "Compose file, as in docker stack deploy; may be repeated"
-    add("-c", "--compose-file", action="append", default=[], metavar="FILE", type=Path, help=text)
+    group.add_argument("-c", "--compose-file", action="append", default=[], metavar="FILE", type=Path, help=text)
     for kind in ("secret", "config"):
         text = f"content of the external {kind} NAME; may be repeated"
-        add(f"--{kind}", action="append", default=[], type=_named_file, metavar="NAME=FILE", help=text)
+        group.add_argument(f"--{kind}", action="append", default=[], type=_named_file, metavar="NAME=FILE", help=text)
     return group
 
 

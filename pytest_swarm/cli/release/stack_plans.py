@@ -31,9 +31,11 @@ class Plans:
 def plan_versions(config: DeploymentConfig, publish_mode: PublishMode, progress: Callable[[str], None]) -> Plans:
     """Read the compose files, and choose the service to measure. Raises BadStack."""
     request = config.release
-    files, next_files = ([find_file(path) for path in each] for each in (config.files, request.to))
-    name, given = stack_name(files[0].parent), config.external_files
-    merged, next_merged = resolve(files, progress), resolve(next_files, progress) if next_files else None
+    files, next_files = ([find_file(path) for path in paths] for paths in (config.files, request.to))
+    name = stack_name(files[0].parent)
+    given = config.external_files
+    merged = resolve(files, progress)
+    next_merged = resolve(next_files, progress) if next_files else None
 
     def plan(updated: Collection[str]) -> tuple[StackPlan, StackPlan | None]:
         old = plan_stack(name, merged, publish_mode, given, updated)
@@ -41,7 +43,8 @@ def plan_versions(config: DeploymentConfig, publish_mode: PublishMode, progress:
 
     # Placement depends on which services change, and the first plan shows that.
     old, new = plan(())
-    members, before = planned_members(old), old.configuration["services"]
+    members = planned_members(old)
+    before = old.configuration["services"]
     final = new or old
     after = final.configuration["services"]
     changed = [*new_images(request, members | planned_members(final))]

@@ -42,7 +42,8 @@ def built_images(
 
     The engine's cache gives unchanged sources the same layers, so a service that the release keeps has the same name.
     """
-    services, images = merged.configuration["services"], dict[str, str]()
+    services = merged.configuration["services"]
+    images = dict[str, str]()
     built: list[tuple[Body, str]] = []
     for name in sorted(each for each in names if services[each].get("build")):
         recipe = {key: value for key, value in merged.model["services"][name].items() if key in ("build", "platform")}
@@ -83,7 +84,8 @@ def _built(
     service = {"image": draft, "build": settings | {"labels": IMAGE_LABELS}}
     if platform:
         service["platform"] = platform
-    secrets, variables = merged.model.get("secrets") or {}, dict(environment or engine_environment())
+    secrets = merged.model.get("secrets") or {}
+    variables = dict(environment or engine_environment())
     for key, secret in secrets.items():
         if "environment" in secret:  # its value may come from `.env`
             variables[secret["environment"]] = merged.configuration["secrets"][key].get("content", "")

@@ -24,7 +24,9 @@ class NothingToRelease(BadStack):
 
     def __init__(self, subject: str, doubt: str, notes: Sequence[str]) -> None:
         super().__init__(doubt or "nothing to release: no service has changed")
-        self.subject, self.doubt, self.notes = subject, doubt, tuple(filter(None, notes))
+        self.subject = subject
+        self.doubt = doubt
+        self.notes = tuple(filter(None, notes))
 
 
 @dataclasses.dataclass(frozen=True)
@@ -88,7 +90,7 @@ class Built:
         twins = (other for other, each in self.active.items() if "build" in body and each.get("build") == body["build"])
         if image := self.images.get(name) or self.images.get(next(twins, "")):
             body |= {"image": image, "build": None}
-        payloads = [self._payload(kind, each) for kind in ("configs", "secrets") for each in body.get(kind) or ()]
+        payloads = [self._payload(kind, entry) for kind in ("configs", "secrets") for entry in body.get(kind) or ()]
         paths = [*_sources(body), *(each.get("file", "") for each in payloads)]
         settings = json.dumps([body, payloads], sort_keys=True)
         return _State(settings.replace(json.dumps(str(self.root.parent))[1:-1], ""), self.contents(paths))
@@ -110,7 +112,8 @@ class Built:
 
     def _own(self, path: str) -> Path | None:
         """Return the part of the export that a path covers. All else, such as a URL, is the same for both versions."""
-        real, root = Path(os.path.realpath(path)), self.root.resolve()
+        real = Path(os.path.realpath(path))
+        root = self.root.resolve()
         if real == root.parent:
             return self.root
         return self.root / real.relative_to(root) if os.path.isabs(path) and real.is_relative_to(root) else None

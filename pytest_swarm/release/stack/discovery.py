@@ -22,10 +22,10 @@ def default_files(folder: Path, progress: Callable[[str], None]) -> list[Path]:
             return [find_file(folder / each) for each in named.split(separator or os.pathsep)]
         except BadStack as error:
             raise BadStack(f"correct COMPOSE_FILE: {error}") from None
-    for each in (folder, *folder.parents):
-        if found := files_in(each):
+    for candidate in (folder, *folder.parents):
+        if found := files_in(candidate):
             return found
-    others = [str(each.relative_to(folder)) for up in ("", "*/") for each in sorted(folder.glob(f"{up}*compose*.y*ml"))]
+    others = [str(path.relative_to(folder)) for up in ("", "*/") for path in sorted(folder.glob(f"{up}*compose*.y*ml"))]
     example = f", such as {' or '.join(others[:_MAX_SUGGESTED])}" if others else ""
     raise BadStack(f"there is no compose.yaml or docker-compose.yml in or above {folder}: name a Compose file{example}")
 

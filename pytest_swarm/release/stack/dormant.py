@@ -53,7 +53,8 @@ def with_dormant_migration(
 
 def _read(paths: Sequence[Path], progress: Callable[[str], None]) -> _Declared:
     merged = resolve(files := [find_file(each) for each in paths], progress)
-    active, services = merged.model.get("services") or {}, dict(merged.all_services)
+    active = merged.model.get("services") or {}
+    services = dict(merged.all_services)
     if files[1:] and (inactive := services.keys() - active.keys()):
         # A later file, such as that of --from, may replace a shared image only in the active services.
         first = declared_services(files[0], progress)

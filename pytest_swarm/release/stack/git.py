@@ -59,7 +59,7 @@ def _parents_of_roots(repository: Path) -> list[str]:
     """The commits at which a shallow history ends still name their parents, such as the base of a pull request."""
     roots = _answer(repository, "rev-list", "--max-parents=0", "HEAD", "--").split()
     headers = (git(repository, "cat-file", "commit", each).partition("\n\n")[0] for each in roots)
-    return [parent for each in headers for parent in re.findall(r"^parent (\w+)$", each, re.MULTILINE)]
+    return [parent for header in headers for parent in re.findall(r"^parent (\w+)$", header, re.MULTILINE)]
 
 
 def _missing_ref_message(ref: str, *, is_shallow: bool) -> str:

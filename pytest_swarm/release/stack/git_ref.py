@@ -64,7 +64,8 @@ class Checkout:
 
         If Compose has found the files, it finds the export's own: a release may add, remove or rename one.
         """
-        found, own = files_in(files[0].parent), files_in(self.path_of(files[0]).parent)
+        found = files_in(files[0].parent)
+        own = files_in(self.path_of(files[0]).parent)
         if are_default and own and list(files[: len(found)]) == found:
             untracked = [each for each in found[1:] if not (own[1:] or git(each.parent, "ls-files", "--", each.name))]
             return [*own, *untracked, *files[len(found) :]]
@@ -158,21 +159,22 @@ def versions_from(
     """
 
     def built(checkout: Checkout) -> tuple[list[Path], Built]:
-        own, folder = checkout.compose_files(files, are_default=are_default), checkout.root.parents[1]
+        own = checkout.compose_files(files, are_default=are_default)
+        folder = checkout.root.parents[1]
         own.append(checkout.view())
-        merged, prefix = resolve(own, progress), checkout.root.parent.name
+        merged = resolve(own, progress)
         model = {
             "services": checkout.with_own_paths(merged),
             **{kind: checkout.with_own_payloads(merged.model.get(kind)) for kind in ("configs", "secrets")},
             HINT_KEY: ignored_files.left_out_hint(checkout.left_out),
         }
         if any(model.values()):
-            own.append(_write_override(folder / f"{prefix}-paths.yml", model))
+            own.append(_write_override(folder / f"{checkout.root.parent.name}-paths.yml", model))
             merged = resolve(own, progress)
         images = built_images(merged, merged.configuration["services"], client, environment, progress)
         # The steps of pre_start are no services of the file, and inherit the image.
         changes = {name: {"image": images[name], "build": None} for name in images if owner_of(name) == name}
-        own.append(_write_override(folder / f"{prefix}-images.yml", {"services": changes}))
+        own.append(_write_override(folder / f"{checkout.root.parent.name}-images.yml", {"services": changes}))
         return own, Built(checkout.root, merged, images)
 
     files = list(map(find_file, paths))
@@ -183,11 +185,13 @@ def versions_from(
             raise BadStack(f"{old.base.name} has no {files[0].name}: commit it there, or use --to instead of --from")
         if old.base.note:
             notes(old.base.note)
-        for each in borrowed:
-            notes(f"{old.base.name} has no {each.name}, so that of the working tree applies to both versions")
+        for file in borrowed:
+            notes(f"{old.base.name} has no {file.name}, so that of the working tree applies to both versions")
         vet(of_ref)
-        (old_files, before), (new_files, after) = built(old), built(new)
-        changed, names = changed_services(before, after), _names(old.base, before, after, request)
+        old_files, before = built(old)
+        new_files, after = built(new)
+        changed = changed_services(before, after)
+        names = _names(old.base, before, after, request)
         if not (changed or request.images or request.updates or is_schema_change(request.migrate)):
             raise _nothing_to_release(names, new, before, after, changed)
         for checkout in (old, new):  # a mount of both must not differ by the links
@@ -210,7 +214,8 @@ def _names(base: Base, before: Built, after: Built, request: ReleaseRequest) -> 
 def _nothing_to_release(
     names: VersionNames, new: Checkout, before: Built, built: Built, changed: Sequence[str]
 ) -> NothingToRelease:
-    own, doubt = built.with_own_code(), ""
+    own = built.with_own_code()
+    doubt = ""
     files = changed_files(before, built)
     untested = [path for path in files if may_be_released(path) and not built.is_left_out(path)]
     if absent := _absent_submodules(new.working_tree, new.base.commit):
@@ -274,7 +279,8 @@ def _export(repository: Path, commit: str, root: Path, index: Path) -> None:
 
 def _copy_working_tree(repository: Path, root: Path) -> None:
     for name in _files(repository, "--cached", "--others"):
-        source, target = repository / name, root / name
+        source = repository / name
+        target = root / name
         if (source / ".git").exists():
             _copy_working_tree(source, target)
         elif source.is_symlink() or source.is_file():  # a tracked file may have been deleted

@@ -13,7 +13,8 @@ from pathlib import Path
 from pytest_swarm.cluster.compose.mounts import DATA_SUFFIXES
 from pytest_swarm.release.stack.file_kinds import HEAD_BYTES, is_build_output
 
-_MAX_SETTINGS_BYTES, _MAX_SETTINGS_FILES = 1_000_000, 100
+_MAX_SETTINGS_BYTES = 1_000_000
+_MAX_SETTINGS_FILES = 100
 _MAX_NAMED = 5
 _ENVIRONMENTS = frozenset([".venv", "venv", "node_modules"])
 """Ignored folders that the tests of any version need."""
@@ -65,15 +66,16 @@ def link_environments(working_tree: Path, names: Iterable[str], root: Path) -> N
     def link(folder: Path) -> None:
         # A package manager that empties the folder then removes only links.
         (root / folder).mkdir()
-        for each in (working_tree / folder).iterdir():
-            real, own = Path(os.path.realpath(each)), root / folder / each.name
+        for entry in (working_tree / folder).iterdir():
+            real = Path(os.path.realpath(entry))
+            own = root / folder / entry.name
             if real.is_relative_to(working_tree) and _ENVIRONMENTS.isdisjoint(real.relative_to(working_tree).parts):
                 # A workspace package, of which the export has its own version.
-                own.symlink_to(os.path.relpath(real, each.parent) if each.is_symlink() else each)
-            elif each.name.startswith("@") and each.is_dir():
-                link(folder / each.name)
+                own.symlink_to(os.path.relpath(real, entry.parent) if entry.is_symlink() else entry)
+            elif entry.name.startswith("@") and entry.is_dir():
+                link(folder / entry.name)
             else:
-                own.symlink_to(each)
+                own.symlink_to(entry)
 
     for folder in map(Path, names):
         is_environment = folder.name in _ENVIRONMENTS and (working_tree / folder).is_dir()

@@ -36,7 +36,7 @@ def find_entrance(
             name = updated if updated in owners else next(iter(owners), "")
         ports = published.get(name) or []
         if not ports or (port and port not in map(str, ports)):
-            available = ", ".join(f"{each}:{number}" for each, numbers in published.items() for number in numbers)
+            available = ", ".join(f"{service}:{number}" for service, numbers in published.items() for number in numbers)
             option = f"--through is {through}" if through[0] != ":" else f"--port is {port}"
             raise BadStack(f"{option}, but the published TCP ports are: {available or 'none'}")
         return name, int(port) if port else None

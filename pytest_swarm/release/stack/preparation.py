@@ -62,7 +62,8 @@ def prepare(
     found = {name: service.inspect() for name, service in services.items()}
     running = {name: running_member(found[name], services[name].tasks(), declared.get(name)) for name in found}
     old = {name: each["Spec"] for name, each in found.items()}
-    members, new = dict(running), {}
+    members = dict(running)
+    new = {}
     if plan and next_plan:
         specs = _next_specs(swarm, services, old, plan, next_plan)
         new = {name: spec for name, spec in specs.items() if spec != old.get(name)}
@@ -121,7 +122,8 @@ def _let_one_shots_exit(
         is_affected = bool(request.to) or shares_build or repository_of(pinned_image_of(spec)) in repositories
         if not is_affected or service.published_ports or not _node_of(service):
             continue
-        condition, waited = lookup(spec, "TaskTemplate.RestartPolicy.Condition"), time.monotonic() - began
+        condition = lookup(spec, "TaskTemplate.RestartPolicy.Condition")
+        waited = time.monotonic() - began
         with contextlib.suppress(DeadlineExceeded):
             if condition == "none":
                 service.wait_converged(timeout=max(0.0, _EXIT_SECONDS - waited), ends=AT_REST, to_complete=True)

@@ -128,7 +128,8 @@ def new_images(request: ReleaseRequest, members: Mapping[str, Member]) -> dict[s
         if name not in members:
             template = "{name.update} names {service}, but the stack has only {services}"
             raise BadStack(Message(template, service=name, services=", ".join(members)))
-    images, seen = dict(request.updates), dict[str, str]()
+    images = dict(request.updates)
+    seen = dict[str, str]()
     for name, member in members.items():
         if (owner := owner_of(name)) in request.updates and member.image == members[owner].image:
             images.setdefault(name, request.updates[owner])
@@ -160,7 +161,7 @@ def left_behind(members: Mapping[str, Member], images: Mapping[str, str], change
         return lags or _tag_of(member.image) == _tag_of(other.image)
 
     unchanged = [name for name in members if name not in changed]
-    return [name for name in unchanged if any(is_behind(members[name], *each) for each in replaced)]
+    return [name for name in unchanged if any(is_behind(members[name], *change) for change in replaced)]
 
 
 def have_one_build(first: Member, second: Member) -> bool:
@@ -234,11 +235,12 @@ def main_service(request: ReleaseRequest, members: Mapping[str, Member], changed
         return request.service
     if not lasting:
         raise BadStack("the stack has only one-shot services: add the service that receives the requests")
-    upstreams = {each for member in members.values() if member.publishes for each in member.depends_on}
+    upstreams = {dependency for member in members.values() if member.publishes for dependency in member.depends_on}
 
     def rank(name: str) -> tuple[int, ...]:
         member = members[name]
-        is_entrance, is_named = name == through, name in request.updates
+        is_entrance = name == through
+        is_named = name in request.updates
         hints = name in upstreams, member.has_healthcheck, not member.may_exit
         return is_entrance, member.replicas != 0, member.publishes, is_named, *hints
 

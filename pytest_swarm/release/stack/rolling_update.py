@@ -19,9 +19,8 @@ class RollingUpdate:
     image: str
 
     def __call__(self, target: ServiceTarget) -> ChangeOutcome:
-        service = target.service
         try:
-            service.update(image=self.image, timeout=update_timeout(service))
+            target.service.update(image=self.image, timeout=update_timeout(target.service))
         except (OperationFailed, DeadlineExceeded) as error:
             # The load continues: the losses so far count, and are reported.
             return ChangeOutcome(failure=str(error))

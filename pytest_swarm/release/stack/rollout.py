@@ -67,12 +67,12 @@ def roll_out(steps: Sequence[Step], hold: float, timeout: float) -> None:
     before = {service: service.inspect()["Spec"] for service in held}
     for step in steps:
         step.service.spec_before_hold = None
-    for service, each in held.items():
+    for service, step_hold in held.items():
         # A service's pause must outlast the wait for all the others.
-        service.reconfigure(each.begin(hold + timeout * len(held)), timeout=timeout)
-    for service, each in held.items():
+        service.reconfigure(step_hold.begin(hold + timeout * len(held)), timeout=timeout)
+    for service, step_hold in held.items():
         with explaining_delays(service, started):
-            each.wait_halfway(timeout)
+            step_hold.wait_halfway(timeout)
     time.sleep(hold)
     for step in steps:
         if step.service in held:

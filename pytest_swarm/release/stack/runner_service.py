@@ -53,7 +53,7 @@ def overrides(name: str, services: Mapping[str, Body], active: Collection[str]) 
 def _inactive_dependencies(name: str, services: Mapping[str, Body], active: Collection[str]) -> list[str]:
     """Return the inactive services that `docker compose run` would start."""
     found = [name] if name in services else []
-    for each in found:
-        needs = (services[each].get("depends_on") or {}).items()
+    for dependent in found:
+        needs = (services[dependent].get("depends_on") or {}).items()
         found += [other for other, how in needs if how.get("required", True) and other not in found]
     return [each for each in found if each not in active]

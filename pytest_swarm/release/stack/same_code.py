@@ -73,12 +73,13 @@ def _files_in(
     api: docker.APIClient, labels: Mapping[str, str], version: ServiceVersion, targets: Iterable[PurePosixPath]
 ) -> set[_File]:
     """Return the image's files below the targets."""
-    config, files = api.inspect_image(version.image).get("Config") or {}, set()
+    config = api.inspect_image(version.image).get("Config") or {}
+    files = set()
     with opened(api, version.image, labels) as container:
         # The official images name their runtime in a variable; distributions install it in /usr/bin.
         is_named = _JAVASCRIPT_RUNTIME.search(str([config.get(key) for key in ("Cmd", "Entrypoint", "Env")]))
         runs_javascript = bool(is_named or list(files_at(api, container, PurePosixPath("/usr/bin/node"))))
-        for path, content in (each for target in targets for each in files_at(api, container, target)):
+        for path, content in (file for target in targets for file in files_at(api, container, target)):
             digest = hashlib.sha256(head := content.read(HEAD_BYTES))
             while chunk := content.read(_CHUNK_BYTES):
                 digest.update(chunk)

@@ -92,7 +92,9 @@ class Stack(Mapping[str, Service]):
         request = ReleaseRequest(images, dict(update or {}), files, parse_command(migrate), service)
         if not (images or update or files or request.migrate):
             raise BadStack("a release needs image=, update=, to= or migrate=")
-        swarm, plan, next_plan = self._swarm, self._plan, None
+        swarm = self._swarm
+        plan = self._plan
+        next_plan = None
         if plan is None:
             if files:
                 raise BadStack("to= needs a stack from deploy_stack: on an existing swarm, use image= or update=")
@@ -180,7 +182,8 @@ def deploy(
 
     Raises BadStack if Docker rejects the stack, OperationFailed if a task cannot start, and DeadlineExceeded.
     """
-    local, bodies = cast(StackCluster, cluster), plan.configuration["services"]
+    local = cast(StackCluster, cluster)
+    bodies = plan.configuration["services"]
     with cluster.progress.durations.of(f"deploying {plan.name}"):
         provide(local, plan)
         for step in start_order(plan.depends_on, bodies):

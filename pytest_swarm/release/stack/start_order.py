@@ -21,7 +21,7 @@ class Wait(NamedTuple):
 def start_order(depends_on: Mapping[str, Dependencies], services: Collection[str]) -> Iterator[list[str] | Wait]:
     """Yield the services to start together, and the waits between them. In the end, every service is ready."""
     pending = {
-        name: {Wait(how["condition"] != STARTED, each) for each, how in depends_on.get(name, {}).items()}
+        name: {Wait(how["condition"] != STARTED, dependency) for dependency, how in depends_on.get(name, {}).items()}
         for name in services
     }
     waits = {Wait(until_ready, name) for name in services for until_ready in (False, True)}
@@ -42,7 +42,12 @@ def start_order(depends_on: Mapping[str, Dependencies], services: Collection[str
 
 def awaited_until_healthy(depends_on: Mapping[str, Dependencies]) -> set[str]:
     """Return the services whose healthcheck decides when another one starts."""
-    return {name for each in depends_on.values() for name, how in each.items() if how["condition"] == "service_healthy"}
+    return {
+        name
+        for dependencies in depends_on.values()
+        for name, how in dependencies.items()
+        if how["condition"] == "service_healthy"
+    }
 
 
 def is_optional(service: str, depends_on: Mapping[str, Dependencies]) -> bool:

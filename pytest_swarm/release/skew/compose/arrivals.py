@@ -30,5 +30,5 @@ class Arrivals:
 
     def _was_called(self, task: Task, callers: Collection[Task]) -> bool:
         passing = (each for each in callers if each.template.is_new is None or each in self._changed)
-        addresses = {address for each in passing if each not in self._waiting for address in each.addresses}
+        addresses = {address for caller in passing if caller not in self._waiting for address in caller.addresses}
         return was_called(self._waiting[task], self._stack.sockets_of(task), addresses)

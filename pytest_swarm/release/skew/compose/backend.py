@@ -87,7 +87,8 @@ class ComposeBackend:
         if self._release.entrance is None:
             assert self.no_entrance is not None
             raise self.no_entrance
-        stack, path = self._stack, self._release.path or [self._release.entrance.service]
+        stack = self._stack
+        path = self._release.path or [self._release.entrance.service]
         if not self._due:
             return self._site.version(name, stack.live[path[0]])
         try:
@@ -124,10 +125,10 @@ class ComposeBackend:
         return self._arrivals.has_any(self._stack.live.values())
 
     def start(self, *, is_new: bool, with_back_ends: bool) -> Copy:
-        project, release = self._stack.project, self._release
-        if not release.path:
+        project = self._stack.project
+        if not self._release.path:
             raise CopyFailed("no service that the release changes accepts connections")
-        names = [each for each in release.path if with_back_ends or each not in self.layout.back_ends]
+        names = [each for each in self._release.path if with_back_ends or each not in self.layout.back_ends]
         templates = [project.newest(service) if is_new else project.old[service] for service in names]
         name = self.layout.new if is_new else self.layout.old
         copy = ComposeCopy(self._site, name, templates, self._threads)
@@ -140,8 +141,8 @@ class ComposeBackend:
         self._schemas_read.result()
         self._excuse_helpers()
         self._failed_before = {task: task.failures() for task in self._stack.live.values()}
-        for each in self._release.migrations:
-            self._migrate(each, mask)
+        for migration in self._release.migrations:
+            self._migrate(migration, mask)
         self._start_new(self._release.early)
         if self.no_entrance and not self._release.migrations:
             self._migrate_by_starting(mask)
@@ -165,14 +166,15 @@ class ComposeBackend:
                     raise CopyFailed(task.explain_exit(self.confidential), has_exited=True)
             yield
         finally:
-            tasks, self._overlapping = self._overlapping, []
+            tasks = self._overlapping
+            self._overlapping = []
             list(self._threads.map(lambda task: task.remove(gracefully=True), tasks))
 
     def update(self) -> None:
         self._note_failures()
-        project, live = self._stack.project, self._stack.live
+        live = self._stack.live
         current = {name for name in live if live[name].template.is_new}
-        self._due = {name: project.new[name] for name in self._release.lasting if name not in current}
+        self._due = {name: self._stack.project.new[name] for name in self._release.lasting if name not in current}
         self._when = "after the update"
         started = [each for each in self._due.values() if each and not self._stack.is_idle(each)]
         # No later combination may start these.
@@ -206,7 +208,8 @@ class ComposeBackend:
 
     def release_audit(self) -> ReleaseAudit:
         """Return what the release changes, and what has been observed of it so far."""
-        stack, release = self._stack, self._release
+        stack = self._stack
+        release = self._release
         late = set() if release.migrations else (self._completed & release.application).difference(release.early)
 
         def released(name: str) -> ReleasedService:
@@ -230,12 +233,11 @@ class ComposeBackend:
 
     def audits(self) -> Audits:
         """Return what the release changes, the services that crashed, and the changes of the schemas."""
-        project, release = self._stack.project, self._release
         require_shared_data(self._stack)
         self._schemas_read.result()
         if self._failed_before:
             self._note_failures()
-        watched = tuple(name for name in project.members if name not in release.one_shots)
+        watched = tuple(name for name in self._stack.project.members if name not in self._release.one_shots)
         return Audits(
             release=self.release_audit(),
             services=ServicesAudit(watched=watched, failures=tuple(self._failures.values())),
@@ -251,11 +253,13 @@ class ComposeBackend:
         self._threads.shutdown()
 
     def _replace(self) -> None:
-        due, self._due, stack, path = self._due, {}, self._stack, self._release.path
+        due = self._due
+        self._due = {}
+        stack = self._stack
         self._note_failures()
         # A proxy may have resolved its upstreams only once.
-        proxies = {each: stack.project.old[each] for each in path if each not in stack.project.new}
-        stack.stop([each for each in path if each in due or each in proxies], gracefully=False)
+        proxies = {each: stack.project.old[each] for each in self._release.path if each not in stack.project.new}
+        stack.stop([each for each in self._release.path if each in due or each in proxies], gracefully=False)
         stack.stop(due)
         stack.start({each: one for each, one in due.items() if one}, stack.project.after.depends_on)
         stack.start(proxies, {})
@@ -268,10 +272,10 @@ class ComposeBackend:
             self._arrivals = Arrivals(stack, [stack.live[each] for each in self._release.path])
 
     def _migrate(self, migration: PlannedMigration, mask: Callable[[str], str]) -> None:
-        stack = self._stack
-        template = stack.project.newest(migration.service)
+        template = self._stack.project.newest(migration.service)
         self._start_new(migration.needs)
-        started, task = clock.now(), template.launch(volumes=stack.volumes[template], command=migration.command)
+        started = clock.now()
+        task = template.launch(volumes=self._stack.volumes[template], command=migration.command)
         try:
             failure = f"exit code {code}" if (code := task.wait_until_exited(MIGRATION_SECONDS)) else ""
         except DeadlineExceeded:
@@ -291,7 +295,8 @@ class ComposeBackend:
 
     def _excuse_helpers(self) -> None:
         """The release cannot break what does not work. An install without a route out may take minutes to fail."""
-        stack, release = self._stack, self._release
+        stack = self._stack
+        release = self._release
         serving = {*release.path, release.main} if release.entrance else set()
         for name in sorted(stack.dispensable.intersection(stack.live) - serving):
             task = stack.live[name]
@@ -301,10 +306,12 @@ class ComposeBackend:
 
     def _migrate_by_starting(self, mask: Callable[[str], str]) -> None:
         """The application may migrate as it starts, and without an entrance no copy of it does so."""
-        stack, release = self._stack, self._release
+        stack = self._stack
+        release = self._release
         names = [name for name in release.lasting if name in release.application and name in stack.live]
         for name in sorted(names, key=lambda name: name != release.main):
-            template, old = stack.project.new[name], stack.live[name]
+            template = stack.project.new[name]
+            old = stack.live[name]
             task = template.launch(volumes=stack.volumes[template], links={})
             reason = "" if wait_until_started(stack, task) else "did not finish starting"
             if not task.exit_code():

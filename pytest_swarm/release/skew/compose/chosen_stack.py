@@ -85,7 +85,7 @@ def _outline(files: Sequence[Path], run_in: str, progress: Progress) -> Merged:
 
 
 def _unknown_names(selection: Selection, services: Mapping[str, Body]) -> Iterator[str]:
-    profiles = {each for body in services.values() for each in body.get("profiles") or ()}
+    profiles = {profile for body in services.values() for profile in body.get("profiles") or ()}
     for option, names, known in (
         ("--services", selection.services, set(services)),
         ("--profile", [each for each in selection.profiles if each != "*"], profiles),
@@ -96,7 +96,9 @@ def _unknown_names(selection: Selection, services: Mapping[str, Body]) -> Iterat
 
 def _entrance_problems(merged: Merged, config: ComposeConfig) -> Iterator[str]:
     """Judge the stack that remains without the refused services. Only the builds will show which services change."""
-    declared, release, named = merged.model["services"], config.release, config.through.partition(":")[0]
+    declared = merged.model["services"]
+    release = config.release
+    named = config.through.partition(":")[0]
     bodies = {
         name: body
         for name, body in merged.configuration["services"].items()

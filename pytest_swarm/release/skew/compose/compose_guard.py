@@ -58,7 +58,8 @@ exec "$real" "$@"
 def guarding_compose(services: Collection[str] = ()) -> Iterator[dict[str, str]]:
     """Yield variables for the command, given the stack's services. Raises BadStack if a Compose was stopped."""
     with scratch_folder() as folder:
-        stopped, limit = folder / "stopped", os.environ.get("COMPOSE_PARALLEL_LIMIT", "")
+        stopped = folder / "stopped"
+        limit = os.environ.get("COMPOSE_PARALLEL_LIMIT", "")
         for program in ("docker", "docker-compose"):
             if real := shutil.which(program):
                 values = {"program": program, "real": os.path.abspath(real), "stopped": str(stopped), "is_value": ""}

@@ -99,7 +99,9 @@ class Template:
         under them instead of the live ones. `command` replaces the service's, as in `docker compose run`.
         `volumes` name the anonymous volumes, by path. The engine runs the healthcheck only if it `is_monitored`.
         """
-        api, config, name = self.engine.client.api, dict(self.details["Config"]), name or self.new_name()
+        api = self.engine.client.api
+        config = dict(self.details["Config"])
+        name = name or self.new_name()
         config |= {"Cmd": arguments_of(command, config["Entrypoint"] or ())} if command else {}
         # The command stays behind NONE, because it may name the database's user.
         disabled = {"Test": ["NONE", *(self.healthcheck.get("Test") or ())]}
@@ -112,7 +114,8 @@ class Template:
         first, *others = self.details["NetworkSettings"]["Networks"]
         host = {**self.details["HostConfig"], "RestartPolicy": policy, "NetworkMode": first}
         host["Mounts"] = self.mounts(volumes)
-        aliases, linked = list(self.aliases if is_live else ()), [(to, alias) for alias, to in (links or {}).items()]
+        aliases = list(self.aliases if is_live else ())
+        linked = [(to, alias) for alias, to in (links or {}).items()]
         endpoints = api.create_networking_config({first: api.create_endpoint_config(aliases, linked)})
         try:
             with defer_interrupts():  # an interrupted request would create the container after the cleanup
@@ -167,10 +170,10 @@ class Task:
     @property
     def spec(self) -> Mapping[str, Any]:
         """What masking needs, in the format of a service's specification."""
-        template, config = self.template, self.template.details["Config"]
+        config = self.template.details["Config"]
         words = [*(config["Entrypoint"] or ()), *(config["Cmd"] or ()), *self.command]
-        container = {"Image": template.image, "Env": config["Env"], "Args": words}
-        return {"Name": template.service, "TaskTemplate": {"ContainerSpec": container}}
+        container = {"Image": self.template.image, "Env": config["Env"], "Args": words}
+        return {"Name": self.template.service, "TaskTemplate": {"ContainerSpec": container}}
 
     @property
     def container(self) -> Container:
@@ -204,7 +207,8 @@ class Task:
             if (code := self.exit_code()) is not None or self.failures() > failures:
                 return Done(code != 0)
             details = self.container.details
-            created, started = parse_timestamp(details["Created"]), parse_timestamp(details["State"]["StartedAt"])
+            created = parse_timestamp(details["Created"])
+            started = parse_timestamp(details["State"]["StartedAt"])
             has_outlived = clock.now() + offset - started > 2 * (started - created) / failures + 1
             return Done(False) if has_outlived and not details["State"]["Restarting"] else NotYet("it has restarted")
 
@@ -220,8 +224,10 @@ class Task:
 
     def log(self, since: float, confidential: Collection[str], offset: float = 0.0) -> list[LogLine]:
         """Return the lines since a Unix time. The engine's clock is `offset` seconds ahead."""
-        template, redact = self.template, OutputFilter(self.spec, confidential)
-        api, start = template.engine.client.api, max(0.0, since + offset)
+        template = self.template
+        redact = OutputFilter(self.spec, confidential)
+        api = template.engine.client.api
+        start = max(0.0, since + offset)
         lines = read_lines(api, f"containers/{self.name}", _MAX_LOG_LINES, _LOG_READ_SECONDS, start)
         return [
             LogLine(at - offset, text, redact, template.service, template.is_new) for at, text in lines if at >= start
@@ -254,9 +260,11 @@ class Task:
         else:  # the engine would first wait for the interval, and cannot change that of a running container
             try:
                 status, text, errors = self.container.run(self.template.health_command, seconds=_HEALTHCHECK_SECONDS)
-                is_healthy, output = status == 0, f"{text}\n{errors}".strip() or f"exit code {status}"
+                is_healthy = status == 0
+                output = f"{text}\n{errors}".strip() or f"exit code {status}"
             except read_errors() as error:  # the container is restarting, or the command hangs
-                is_healthy, output = False, one_line(error)
+                is_healthy = False
+                output = one_line(error)
         if is_healthy:
             return ""
         shown = one_line(OutputFilter(self.spec, confidential)(output))[-_MAX_OUTPUT_CHARACTERS:]

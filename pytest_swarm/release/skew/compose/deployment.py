@@ -100,7 +100,8 @@ def _deployed(
             project = create_project(engine, files, request, progress, dormant.runner)
         notes(*dormant.notes, *project.notes)
         main = main_of(project.before, project.members, project.new, request, config.through.partition(":")[0])
-        entrance, entrances = None, []
+        entrance = None
+        entrances = []
         no_entrance: ExpectedError | None = None
         try:
             entrances = entrances_of(project.before, main, config.through, config.workload.destination)
@@ -135,7 +136,7 @@ def _deployed(
             if config.results is not None:
                 notes(*notes_on_logs(config.results, stack.save_logs(config.results)))
             tasks = [*stack.failed_commands, *stack.live.values()]
-            reasons = dict.fromkeys(each for task in tasks for each in explanations(project, task))
+            reasons = dict.fromkeys(reason for task in tasks for reason in explanations(project, task))
             raise NotStarted("; ".join([str(error), *reasons])) from None
         notes(*stack.notes, *(f"before the release, waited for {each}" for each in stack.health.excused.values()))
         others = [] if config.through else [name for name in web_ports(project.before) if name not in front]
@@ -183,15 +184,17 @@ def _first_to_respond(stack: Stack, entrances: Sequence[Entrance], workload: Loa
 
     def responds() -> Done[Entrance] | NotYet:
         statuses = {}
-        for each in entrances:
-            if (task := stack.live.get(each.service)) is None or task.exit_code() is not None:
+        for entrance in entrances:
+            if (task := stack.live.get(entrance.service)) is None or task.exit_code() is not None:
                 reason = task.explain_exit(stack.project.confidential) if task else "it has 0 replicas"
-                raise OperationFailed(f"{each.service} does not run: {reason}")
+                raise OperationFailed(f"{entrance.service} does not run: {reason}")
             if is_placeholder(task):
-                raise OperationFailed(f"{each.service} starts no server: give it a command in a second Compose file")
-            upstream = upstream_at("127.0.0.1", stack.tunnel.forward(task.address, each.port), workload)
-            request = Probe.of_origin(public_origin(workload, each.published), workload.path).request
-            statuses[each] = Version("", upstream).send(request).status
+                raise OperationFailed(
+                    f"{entrance.service} starts no server: give it a command in a second Compose file"
+                )
+            upstream = upstream_at("127.0.0.1", stack.tunnel.forward(task.address, entrance.port), workload)
+            request = Probe.of_origin(public_origin(workload, entrance.published), workload.path).request
+            statuses[entrance] = Version("", upstream).send(request).status
         serving = [each for each, status in statuses.items() if status == 404 or status not in (0, *NO_ROUTE)]
         best = min(serving, key=lambda each: statuses[each] >= 400, default=None)
         return Done(best) if best else NotYet(f"its statuses are {sorted(statuses.values())}, where 0 is no response")

@@ -70,7 +70,9 @@ class Engine:
 
     def clock_offset(self) -> float:
         """Return how far the engine's clock is ahead, if that is more than the request can explain."""
-        sent, engine, received = clock.now(), parse_timestamp(self.client.info()["SystemTime"]), clock.now()
+        sent = clock.now()
+        engine = parse_timestamp(self.client.info()["SystemTime"])
+        received = clock.now()
         is_same = sent - _SAME_CLOCK_SECONDS <= engine <= received + _SAME_CLOCK_SECONDS
         return 0.0 if is_same else engine - (sent + received) / 2
 
@@ -108,7 +110,8 @@ def connected() -> Iterator[Engine]:
         "" if environment.get("DOCKER_HOST") else environment.get("DOCKER_CONTEXT") or current_context(environment)
     )
     if context == "default":  # the socket of rootless Docker may be the only one
-        environment["DOCKER_HOST"], context = engine_address().url, ""
+        environment["DOCKER_HOST"] = engine_address().url
+        context = ""
         environment.pop("DOCKER_CONTEXT", None)
     endpoint = endpoint_of_context(context) if context else endpoint_of_host(environment["DOCKER_HOST"])
     try:

@@ -72,7 +72,7 @@ def web_ports(merged: Merged) -> dict[str, list[dict[str, int]]]:
     bodies = {name: body for name, body in merged.configuration["services"].items() if not is_accessory(name, body)}
     for ports_of in (_ports, _labelled_ports):
         found = {
-            name: [each for each in ports_of(body) if each["target"] not in STORE_PORTS | _MAIL_PORTS]
+            name: [port for port in ports_of(body) if port["target"] not in STORE_PORTS | _MAIL_PORTS]
             for name, body in bodies.items()
         }
         if any(found.values()):

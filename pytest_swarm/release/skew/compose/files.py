@@ -63,13 +63,15 @@ class Files:
 
     def of_service(self, name: str, body: Mapping[str, Any], merged: Merged) -> tuple[list[Body], list[File]]:
         """Return a service's volumes and files. Raises BadStack."""
-        volumes, files = [], [*_payloads("secrets", body, merged), *_payloads("configs", body, merged)]
+        volumes = []
+        files = [*_payloads("secrets", body, merged), *_payloads("configs", body, merged)]
         targets = [*(each.path for each in files), *(each["target"] for each in body.get("volumes") or ())]
         for entry in body.get("volumes") or ():
             if entry["type"] != "bind":
                 volumes.append(entry)
             elif mount := self._find(name, entry, merged.folder):
-                target, is_writable = entry["target"], not entry.get("read_only")
+                target = entry["target"]
+                is_writable = not entry.get("read_only")
                 is_data = mount.origin is Origin.EMPTY_FILE or mount.path.suffix.lower() in DATA_SUFFIXES
                 if mount.is_file and not (is_data and is_writable):
                     files.append(_copy_of(mount, target))
@@ -138,16 +140,16 @@ def mounted_sockets(body: Body) -> list[Path]:
 def unavailable_files(name: str, body: Body, merged: Merged, old_folder: Path) -> Iterator[str]:
     """Yield a message for each secret, config and mounted file that cannot be copied."""
     remedy = f"supply it, or pass --without {name}"
-    for kind, key in ((one, each["source"]) for one in ("secrets", "configs") for each in body.get(one) or ()):
+    for kind, key in ((kind, entry["source"]) for kind in ("secrets", "configs") for entry in body.get(kind) or ()):
         declared = (merged.configuration.get(kind) or {}).get(key) or {}
         if "content" not in declared and "file" not in declared:
             yield f"the {kind[:-1]} {key} is external: give it a `file` in a second Compose file"
         elif "content" not in declared and (problem := payload_problem(Path(declared["file"]))):
             yield f"the {kind[:-1]} {key}: {problem}: {remedy}"
-    for each in binds_of(body):
+    for bind in binds_of(body):
         # A second checkout shares what it lacks with the first.
-        paths = each["source"], old_folder / os.path.relpath(each["source"], merged.folder)
-        if not any(map(os.path.exists, paths)) and (problem := find_mount(each["source"], each["target"]).problem):
+        paths = bind["source"], old_folder / os.path.relpath(bind["source"], merged.folder)
+        if not any(map(os.path.exists, paths)) and (problem := find_mount(bind["source"], bind["target"]).problem):
             yield f"a volume of service {name}: {problem}: {remedy}"
 
 
@@ -166,14 +168,17 @@ def place_in_volume(file: File, mounts: Iterable[Body]) -> tuple[str, str] | Non
 def archive_of(files: Iterable[File]) -> bytes:
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
-        for each in files:
-            _add(archive, each, tarfile.SYMTYPE if each.link else tarfile.REGTYPE)
+        for file in files:
+            _add(archive, file, tarfile.SYMTYPE if file.link else tarfile.REGTYPE)
     return buffer.getvalue()
 
 
 def _add(archive: tarfile.TarFile, file: File, kind: bytes = tarfile.REGTYPE) -> None:
     entry = tarfile.TarInfo(file.path.lstrip("/"))
-    entry.type, entry.mode, entry.size, entry.linkname = kind, file.mode, len(file.content), file.link
+    entry.type = kind
+    entry.mode = file.mode
+    entry.size = len(file.content)
+    entry.linkname = file.link
     entry.uid, entry.gid = file.owner
     archive.addfile(entry, io.BytesIO(file.content))
 
@@ -196,6 +201,7 @@ def _payloads(kind: str, body: Mapping[str, Any], merged: Merged) -> list[File]:
         declared = merged.configuration[kind][name]
         content = str(declared["content"]).encode() if "content" in declared else Path(declared["file"]).read_bytes()
         target = PurePosixPath("/run/secrets" if kind == "secrets" else "/", entry.get("target") or name)
-        mode, owner = entry.get("mode", 0o444), (int(entry.get("uid") or 0), int(entry.get("gid") or 0))
+        mode = entry.get("mode", 0o444)
+        owner = (int(entry.get("uid") or 0), int(entry.get("gid") or 0))
         files.append(File(str(target), content, mode if isinstance(mode, int) else int(mode, 8), owner))
     return files

@@ -14,7 +14,8 @@ NETWORK_HOST_CONFIG = ("ExtraHosts", "Dns", "DnsOptions", "DnsSearch", "Sysctls"
 
 def start_gateway(template: Template, relay: str, local_names: Sequence[str]) -> str:
     """Start a BusyBox container with a service's network settings, and return its name. It goes with the project."""
-    api, name = template.engine.client.api, template.new_name()
+    api = template.engine.client.api
+    name = template.new_name()
     first, *others = template.details["NetworkSettings"]["Networks"]
     host = {key: template.details["HostConfig"].get(key) for key in NETWORK_HOST_CONFIG}
     host["ExtraHosts"] = [*(f"{each}:127.0.0.1" for each in local_names), *(host["ExtraHosts"] or ())]

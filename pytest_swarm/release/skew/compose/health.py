@@ -46,7 +46,8 @@ class Health:
                 raise OperationFailed(str(error)) from None
 
     def _wait(self, task: Task) -> None:
-        template, started = task.template, time.monotonic()
+        template = task.template
+        started = time.monotonic()
         if task in self._healthy or not template.health_command:
             return
 
@@ -57,7 +58,8 @@ class Health:
             self._seconds.setdefault(template.service, time.monotonic() - started)
             return Done(None)
 
-        what, timeout = f"{template.service} ({template.image}) to be healthy", self._limit(task)
+        what = f"{template.service} ({template.image}) to be healthy"
+        timeout = self._limit(task)
         try:
             wait_until(has_settled, what=what, timeout=timeout, interval=POLL_SECONDS)
         except DeadlineExceeded:
@@ -66,7 +68,8 @@ class Health:
 
     def _limit(self, task: Task) -> float:
         template = task.template
-        has_failed, is_excused = template in self._failed, template.service in self.excused
+        has_failed = template in self._failed
+        is_excused = template.service in self.excused
         if has_failed and is_excused:
             return 0.0
         if has_failed or is_excused:  # a copy may have failed only because the old version still ran

@@ -25,7 +25,8 @@ class Images:
 
     def of_version(self, merged: Merged, other: Merged, request: ReleaseRequest) -> dict[str, str]:
         """Return each service's image, having obtained those with a `build`. `other` is the other version."""
-        names, wanted = _names(merged), []
+        names = _names(merged)
+        wanted = []
         for name, body in merged.model["services"].items():
             if not body.get("build"):
                 continue

@@ -47,12 +47,13 @@ class InitialData:
             name
             for name in stack.project.old
             if not members[name].is_one_shot
-            if any(are_related(members[name], members[each]) for each in (service, *front))
+            if any(are_related(members[name], members[other]) for other in (service, *front))
         }
 
     def up(self, migrate: Sequence[str], seeds: Sequence[Sequence[str]]) -> None:
         """Raises NotForOldVersion, and as `Stack.up` does."""
-        stack, project = self._stack, self._stack.project
+        stack = self._stack
+        project = self._stack.project
         migrate = () if is_schema_change(migrate) else migrate
         if not (migrate or seeds):
             stack.up()
@@ -62,7 +63,7 @@ class InitialData:
         waiting = {
             name
             for name, own in project.before.depends_on.items()
-            if any(how["condition"] != STARTED for each, how in own.items() if each in self._application)
+            if any(how["condition"] != STARTED for dependency, how in own.items() if dependency in self._application)
         }
         stack.up(without=self._with_dependants(waiting), unawaited=self._with_dependants(self._application))
         # A database may still be initialising its data.
@@ -73,18 +74,20 @@ class InitialData:
             self._migrate(migrate)
         elif migrate:
             stack.notes.append("the old version has tables, so only the new one runs --migrate; --seed runs in the old")
-        for each in seeds:
+        for command in seeds:
             self._progress("seeding the old version")
-            if failure := self._run(each):
+            if failure := self._run(command):
                 raise OperationFailed(f"--seed failed in {self._service}: {failure}")
         stack.stop(self._with_dependants(self._failing()), gracefully=False)
         stack.up()
 
     def _migrate(self, command: Sequence[str]) -> None:
-        stack, failing = self._stack, self._failing()
+        stack = self._stack
+        failing = self._failing()
         self._progress("migrating the old version")
         # A process may have given up without exiting, and a proxy may have resolved its upstreams only once.
-        restarted, absent = self._with_dependants(self._application | failing), stack.project.old.keys() - stack.live
+        restarted = self._with_dependants(self._application | failing)
+        absent = stack.project.old.keys() - stack.live
         stack.stop(failing - {self._service}, gracefully=False)
         if failure := self._run(command):
             if self._has_tables():
@@ -119,12 +122,11 @@ class InitialData:
 
     def _has_tables(self) -> bool:
         """The databases that the service depends on decide, if there are any: an identity provider has its own."""
-        stack, members = self._stack, self._stack.project.members
-        running = [task.container for task in stack.live.values() if task.exit_code() is None]
-        schemas = Schemas(lambda: running, stack.project.confidential)
+        running = [task.container for task in self._stack.live.values() if task.exit_code() is None]
+        schemas = Schemas(lambda: running, self._stack.project.confidential)
         schemas.read_before()
         found = schemas.table_names()
-        own = found.keys() & {self._service, *members[self._service].depends_on} or found.keys()
+        own = found.keys() & {self._service, *self._stack.project.members[self._service].depends_on} or found.keys()
         return any(not _NOT_THE_APPLICATION.fullmatch(table) for name in own for table in found[name])
 
     def _failing(self) -> set[str]:

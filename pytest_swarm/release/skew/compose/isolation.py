@@ -53,7 +53,7 @@ def isolated(
         kept.pop("read_only", None)
         mounts = [kept["tmpfs"]] if isinstance(kept.get("tmpfs"), str) else kept.get("tmpfs") or ()
         kept["tmpfs"] = [
-            each for each in mounts if not any(file.startswith(f"{each.partition(':')[0]}/") for file in files)
+            mount for mount in mounts if not any(file.startswith(f"{mount.partition(':')[0]}/") for file in files)
         ]
     limits = lookup(body, "deploy.resources.limits")
     return {
@@ -71,7 +71,7 @@ def isolated(
 def project(services: Mapping[str, Body], labels: Mapping[str, str]) -> Body:
     """Return a model whose networks and volumes are new, whatever the file declares. No network has a route out."""
     networks = {network for body in services.values() for network in body["networks"]}
-    mounts = (each for body in services.values() for each in body["volumes"])
+    mounts = (volume for body in services.values() for volume in body["volumes"])
     volumes = {each["source"] for each in mounts if each["type"] == "volume" and each.get("source")}
     return {
         "services": dict(services),

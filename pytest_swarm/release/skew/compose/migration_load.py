@@ -45,7 +45,8 @@ class MigrationLoad:
         """Send each route once, and then those that succeeded again and again until the block ends."""
         self._records = [each for each in map(self._send, self._routes) if each.request_class == ANSWERED]
         usable = {(each.method, each.path) for each in self._records}
-        routes, has_ended = [each for each in self._routes if (each.method, each.name) in usable], threading.Event()
+        routes = [each for each in self._routes if (each.method, each.name) in usable]
+        has_ended = threading.Event()
 
         def repeat(position: int) -> None:
             pause = _INTERVAL_SECONDS * (position + 1) / len(routes)
@@ -113,6 +114,8 @@ def causes_of(ledger: Ledger, known: dict[tuple[str, str, int | None], Cause]) -
         cause = known.get((record.method, record.path, record.status), Cause.DURING_MIGRATION)
         lost.setdefault(cause, []).append(entry)
     return tuple(
-        Finding(cause, len(own), tuple(one.record.request_id for one in own[:_EXAMPLES]), str(cause.advice), losses=own)
+        Finding(
+            cause, len(own), tuple(entry.record.request_id for entry in own[:_EXAMPLES]), str(cause.advice), losses=own
+        )
         for cause, own in lost.items()
     )

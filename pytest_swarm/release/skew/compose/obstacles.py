@@ -27,9 +27,9 @@ def _obstacles(merged: Merged, old_folder: Path) -> Iterator[str]:
         advice = "no service would start: choose some with --profile or --services"
         yield advice if merged.all_services else "the Compose file has no services"
     for name, body in merged.model["services"].items():
-        for each in body.get("env_file") or ():
-            if each.get("required", True) and not os.path.exists(each["path"]):
-                yield missing_env_file(Path(each["path"]))
+        for env_file in body.get("env_file") or ():
+            if env_file.get("required", True) and not os.path.exists(env_file["path"]):
+                yield missing_env_file(Path(env_file["path"]))
         if shared := not_isolated(body):
             remedy = f"pass --without {owner_of(name)}, or change that in a second Compose file"
             if body.get("network_mode") == "host" and body.get("build"):  # probably the application itself

@@ -114,8 +114,8 @@ def create_project(
 
 def _without(service: str, merged: Merged) -> Merged:
     model, configuration = (
-        {**each, "services": {name: body for name, body in each["services"].items() if name != service}}
-        for each in (merged.model, merged.configuration)
+        {**document, "services": {name: body for name, body in document["services"].items() if name != service}}
+        for document in (merged.model, merged.configuration)
     )
     return dataclasses.replace(merged, model=model, configuration=configuration)
 
@@ -140,7 +140,7 @@ def _version(service: _Service) -> ServiceVersion:
 
 def _confidential(merged: Merged) -> Iterator[str]:
     yield from merged.confidential
-    used = {each["source"] for body in merged.model["services"].values() for each in body.get("secrets") or ()}
+    used = {entry["source"] for body in merged.model["services"].values() for entry in body.get("secrets") or ()}
     for secret in (merged.configuration["secrets"][name] for name in used):
         yield from values_in_file(
             str(secret["content"]).encode() if "content" in secret else Path(secret["file"]).read_bytes()

@@ -26,12 +26,13 @@ def published_in(services: Mapping[str, Body]) -> list[Published]:
     """Return the fixed TCP ports of Compose's model."""
     found = {}
     for name, body in services.items():
-        for each in body.get("ports") or ():
-            port, address = str(each.get("published", "")).partition("-")[0], each.get("host_ip", "")
-            if port.isdecimal() and int(port) and each.get("protocol", "tcp") == "tcp":
+        for entry in body.get("ports") or ():
+            port = str(entry.get("published", "")).partition("-")[0]
+            address = entry.get("host_ip", "")
+            if port.isdecimal() and int(port) and entry.get("protocol", "tcp") == "tcp":
                 is_own = address.startswith("127.") and address != "127.0.0.1"
                 addresses = (address,) if is_own else Published.addresses
-                found[port, addresses] = Published(name, each["target"], int(port), addresses)
+                found[port, addresses] = Published(name, entry["target"], int(port), addresses)
     return list(found.values())
 
 
@@ -58,7 +59,7 @@ def listening(
                     threading.Thread(target=handle, args=(listeners[listener], connection), daemon=True).start()
 
     with contextlib.ExitStack() as resources:
-        for port, address in ((each, one) for each in ports for one in each.addresses):
+        for port, address in ((port, address) for port in ports for address in port.addresses):
             family = socket.AF_INET6 if ":" in address else socket.AF_INET
             try:
                 listener = resources.enter_context(socket.create_server((address, port.port), family=family))

@@ -22,7 +22,8 @@ from pytest_swarm.runtime.one_line import one_line
 if TYPE_CHECKING:
     import docker
 
-OWN, OFFICIAL = "swarm-rollout-relay:2", "busybox:1.37"
+OWN = "swarm-rollout-relay:2"
+OFFICIAL = "busybox:1.37"
 _PROGRAMS = ("sh", "nc", "cat", "dd", "sleep", "find", "head")
 _DOWNLOAD_SECONDS = 60
 

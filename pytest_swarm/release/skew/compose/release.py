@@ -105,7 +105,8 @@ def require_shared_data(stack: Stack) -> None:
 
     def is_written(path: str, copy: SeparateCopy) -> bool:
         source = copy.source / posixpath.relpath(path, copy.in_relay)
-        now, journal = relay.stat(path), relay.stat(f"{path}-wal")
+        now = relay.stat(path)
+        journal = relay.stat(f"{path}-wal")
         if not (now and source.is_file()) or (journal and journal["size"]):
             return True
         # An archive may round the time.
@@ -129,9 +130,11 @@ def command_service(project: Project, request: ReleaseRequest, main: str, run_in
 
 def _members(stack: Stack, sockets: Mapping[str, Sockets]) -> dict[str, Member]:
     """Return the services with the new version's dependencies, and with the undeclared one-shot services marked."""
-    project, members = stack.project, {}
+    project = stack.project
+    members = {}
     for name, member in project.members.items():
-        body, task = project.after.model["services"].get(name, {}), stack.live.get(name)
+        body = project.after.model["services"].get(name, {})
+        task = stack.live.get(name)
         if task is None:
             exits = name in project.new and not stack.is_idle(project.new[name]) and is_migration(name, body)
         else:
@@ -171,7 +174,8 @@ def _path(
         return bool(is_seen) or server in members[client].depends_on
 
     calls = {client: [server for server in sockets if has_called(client, server)] for client in sockets}
-    proxies, order = between(entrance, project.new, calls), [*called_from(entrance, calls), *sockets]
+    proxies = between(entrance, project.new, calls)
+    order = [*called_from(entrance, calls), *sockets]
 
     def is_on_path(name: str) -> bool:
         if name == main:

@@ -19,8 +19,8 @@ def keeps_data(body: Body, mounted: Collection[str]) -> bool:
 def called_from(name: str, calls: Mapping[str, Collection[str]]) -> list[str]:
     """Return the services that this one calls, directly or not, with the nearest first."""
     found = [name]
-    for each in found:
-        found.extend(sorted(set(calls.get(each, ())).difference(found)))
+    for caller in found:
+        found.extend(sorted(set(calls.get(caller, ())).difference(found)))
     return found[1:]
 
 

@@ -9,7 +9,8 @@ from pytest_swarm.release.skew.compose.startup import is_placeholder, wait_until
 
 def restart_old(stack: Stack, service: str) -> Restart:
     """Raises OperationFailed."""
-    running, template = stack.live.get(service), stack.project.old[service]
+    running = stack.live.get(service)
+    template = stack.project.old[service]
     if running is None or running.exit_code() is not None or is_placeholder(running) or running.is_failing():
         return Restart(service, untested=f"{service} does not run the application")
 

@@ -34,7 +34,8 @@ class Sockets:
 def parse_sockets(tables: str) -> Sockets:
     """Parse the concatenated `TABLES`."""
     rows = [line.split() for line in tables.splitlines() if line.startswith("Tcp:")]
-    counters, ports = dict(zip(*rows, strict=False)) if rows[1:] else {}, listening_ports(tables)
+    counters = dict(zip(*rows, strict=False)) if rows[1:] else {}
+    ports = listening_ports(tables)
     found = [
         (int(port, 16) in ports, ".".join(map(str, bytes.fromhex(peer)[::-1])), state)
         for port, peer, state in _SOCKET.findall(tables)

@@ -52,7 +52,9 @@ class SqlCheck:
     """`audits` returns the results so far, also after the migration has failed."""
 
     def __init__(self, backend: ComposeBackend, sql: SuiteSql, progress: Progress) -> None:
-        self._backend, self._sql, self._progress = backend, sql, progress
+        self._backend = backend
+        self._sql = sql
+        self._progress = progress
         self._servers = backend.schemas.servers()
         self._unreadable = dict(sql.unreadable)
         self._baselines: list[Baseline] = []
@@ -157,11 +159,13 @@ class SqlCheck:
                     self._rows[bare(table)] = max(self._rows[bare(table)], count.rows or 0)
 
     def _replay_on_new(self, name: str) -> None:
-        (server, new), old = self._backend.schemas.server_now(name), self._servers[name][1]
+        server, new = self._backend.schemas.server_now(name)
+        old = self._servers[name][1]
         self._changed |= {(name, each) for each in {*old, *new} if old.get(each) != new.get(each)}
         changes = list(breaking_changes(name, old, new))
         for baseline in (each for each in self._baselines if each.service == name and each.judged):
-            tables, own = new.get(baseline.database, {}), [one for one in changes if one.database == baseline.database]
+            tables = new.get(baseline.database, {})
+            own = [one for one in changes if one.database == baseline.database]
             self._failures += replay.on_new_schema(server, baseline, self._sql.recordings[name], tables, own)
             self._uses |= {each: baseline.use_of(each, tables) for each in own}
             self._touched |= {bare(table) for table, before in baseline.tables.items() if tables.get(table) != before}
@@ -169,15 +173,16 @@ class SqlCheck:
             self._is_replayed = True
 
     def _audit(self) -> StatementsAudit:
-        recordings, run = self._sql.recordings.values(), self._sql.run
+        recordings = self._sql.recordings.values()
+        run = self._sql.run
         used = [each for each in self._baselines if each.judged]
-        judged = {shape: tables for each in used for shape, tables in each.judged.items()}
+        judged = {shape: tables for baseline in used for shape, tables in baseline.judged.items()}
         rejections = {
             shape: FailedStatement(
-                service=each.service, statement=quoted(shape), error=error, doubt="it fails on the old schema"
+                service=baseline.service, statement=quoted(shape), error=error, doubt="it fails on the old schema"
             )
-            for each in used or self._baselines
-            for shape, error in each.rejected().items()
+            for baseline in used or self._baselines
+            for shape, error in baseline.rejected().items()
             if shape not in judged
         }
         is_elsewhere = self._changed.isdisjoint((each.service, each.database) for each in used)
@@ -189,7 +194,7 @@ class SqlCheck:
             judged=len(judged),
             rejected=len(rejections),
             rejections=tuple(rejections.values())[:_REJECTIONS_SHOWN],
-            tables=len({table for each in used for table in each.tables}),
+            tables=len({table for baseline in used for table in baseline.tables}),
             tables_used=len({table for tables in judged.values() for table in tables}),
             tables_written=len({shape.written for shape in judged} - {""}),
             without_rows=len(judged.keys() - {shape for old in used for shape in old.judged.keys() - old.without_rows}),

@@ -44,11 +44,11 @@ def is_installing(task: Task) -> bool:
 
 
 def explanations(project: Project, task: Task) -> list[str]:
-    name, lines = task.template.service, [" ".join(task.template.details["Config"]["Cmd"] or ())]
+    lines = [" ".join(task.template.details["Config"]["Cmd"] or ())]
     with contextlib.suppress(*read_errors()):
         lines += [each.text for each in task.log(0.0, ())]
-    body = project.before.model["services"].get(name, {})
-    return list(explain(name, body, "\n".join(lines), still_installs=is_installing(task)))
+    body = project.before.model["services"].get(task.template.service, {})
+    return list(explain(task.template.service, body, "\n".join(lines), still_installs=is_installing(task)))
 
 
 def explain(service: str, body: Body, log: str, *, still_installs: bool = False) -> Iterator[str]:

@@ -42,7 +42,10 @@ def wait_until_all_started(stack: Stack, names: Collection[str], *, until_quiet:
 
 def wait_until_started(stack: Stack, task: Task, *, until_quiet: bool = False) -> bool:
     """Wait until it serves, is healthy, has ended or failed again, or does nothing new. False after the timeout."""
-    failures, seen, active, was_busy = task.failures(), set[str](), time.monotonic(), False
+    failures = task.failures()
+    seen = set[str]()
+    active = time.monotonic()
+    was_busy = False
     name = task.template.service
 
     def is_ready() -> bool:

@@ -28,7 +28,8 @@ _FOLDER = PurePosixPath("/.swarm-rollout-tests/run")
 """Its parent is a volume, because the root may be read-only."""
 _SHELL = "/bin/sh"
 # The command must not be process 1, which ignores signals.
-_ONE_LINE, _LINES = '/bin/sh -c "$1"; exit', '"$(command -v bash || echo /bin/sh)" -ec "$1"; exit'
+_ONE_LINE = '/bin/sh -c "$1"; exit'
+_LINES = '"$(command -v bash || echo /bin/sh)" -ec "$1"; exit'
 _POLL_SECONDS = 0.5
 
 
@@ -44,7 +45,8 @@ class SuiteContainer:
 
     def run(self, suite: Suite, base_url: str) -> SuiteRun:
         """Raises BadStack, and the engine's errors."""
-        task, offset = Task(self.template, self.template.new_name()), self.template.engine.clock_offset()
+        task = Task(self.template, self.template.new_name())
+        offset = self.template.engine.clock_offset()
         with scratch_folder() as own:
             results = Results(suite, own)
             try:
@@ -55,11 +57,16 @@ class SuiteContainer:
                 with defer_interrupts():
                     task.remove()
             run = results.finish(status, base_url)
-        cases = [dataclasses.replace(e, started=e.started - offset, finished=e.finished - offset) for e in run.cases]
+        cases = [
+            dataclasses.replace(case, started=case.started - offset, finished=case.finished - offset)
+            for case in run.cases
+        ]
         return dataclasses.replace(run, cases=cases)
 
     def _start(self, task: Task, suite: Suite, base_url: str, own: Path) -> None:
-        template, details, engine = self.template, self.template.details, self.template.engine
+        template = self.template
+        details = self.template.details
+        engine = self.template.engine
         volume = {"Type": "volume", "Target": str(_FOLDER.parent), "VolumeOptions": {"Labels": engine.labels}}
         config = {key: value for key, value in details["Config"].items() if key not in NETWORK_CONFIG} | {
             "Image": details["Image"],
@@ -95,7 +102,9 @@ class SuiteContainer:
 
 def _follow(task: Task, results: Results, own: Path, timeout: float) -> int | None:
     """Return the exit status, or None at the time limit."""
-    container, deadline, seen = task.container, time.monotonic() + timeout, None
+    container = task.container
+    deadline = time.monotonic() + timeout
+    seen = None
     output = threading.Thread(target=_copy_output, args=(container, own / OUTPUT), name="tests", daemon=True)
     output.start()
     while (status := task.exit_code()) is None and time.monotonic() < deadline:
@@ -123,7 +132,9 @@ def _copy_output(container: Container, file: Path) -> None:
 
 def _archive(own: Path) -> bytes:
     def for_any_user(entry: tarfile.TarInfo) -> tarfile.TarInfo:
-        entry.mode, entry.uid, entry.gid = 0o777, 0, 0
+        entry.mode = 0o777
+        entry.uid = 0
+        entry.gid = 0
         return entry
 
     buffer = io.BytesIO()
@@ -140,7 +151,8 @@ def _download(container: Container, path: PurePosixPath, own: Path) -> None:
         for entry, content in entries:
             source = path.parent / entry.name
             if content and source.suffix in (".xml", ".jsonl") and ".." not in source.parts:
-                file, data = own / source.relative_to(_FOLDER), content.read()
+                file = own / source.relative_to(_FOLDER)
+                data = content.read()
                 if not (file.exists() and file.read_bytes() == data):
                     file.parent.mkdir(parents=True, exist_ok=True)
                     file.write_bytes(data)

@@ -38,7 +38,9 @@ class SuiteRunner:
         run_in: str = "",
         warn: Callable[[str], None] = lambda _: None,
     ) -> None:
-        self._stack, self._entrance, self._run_in = stack, entrance, run_in
+        self._stack = stack
+        self._entrance = entrance
+        self._run_in = run_in
         self._warn = functools.cache(warn)  # each warning is given once
         # A pool of idle database connections must neither expire, nor use up the router's channels.
         self._tunnel = Tunnel(stack.engine.client.api, stack.project.relay, MAX_SECONDS)
@@ -57,15 +59,18 @@ class SuiteRunner:
             raise OperationFailed(f"the tests cannot run in {self._run_in}: {one_line(error)}") from None
 
     def close(self) -> None:
-        for each in self._tunnels:
-            each.close()
+        for tunnel in self._tunnels:
+            tunnel.close()
 
     def _on_host(self, suite: Suite, base_url: str) -> SuiteRun:
-        stack, entrance = self._stack, self._entrance
+        stack = self._stack
+        entrance = self._entrance
         services = (stack.project.after if suite.is_new else stack.project.before).model["services"]
         ports = published_in({name: body for name, body in services.items() if name in stack.live})
-        routed = [e for e in ports if entrance and (e.service, e.target) == (entrance.service, entrance.port)]
-        hosts = [host for each in routed for host in _hosts([*_LOOPBACK, each.addresses[0]], [each.port])]
+        routed = [
+            port for port in ports if entrance and (port.service, port.target) == (entrance.service, entrance.port)
+        ]
+        hosts = [host for port in routed for host in _hosts([*_LOOPBACK, port.addresses[0]], [port.port])]
         route = proxy.also_serving(base_url, hosts) if base_url else None
 
         def serve(port: Published, connection: socket.socket) -> None:
@@ -82,7 +87,8 @@ class SuiteRunner:
             return run_suite(suite, base_url, variables)
 
     def _in_container(self, suite: Suite, base_url: str) -> SuiteRun:
-        project, name = self._stack.project, self._run_in
+        project = self._stack.project
+        name = self._run_in
         if not project.runner and name not in project.old:
             raise BadStack(f"the old version does not run {name}: name another service with --run-in")
         versions = project.runner or [project.old[name], project.newest(name)]
@@ -103,7 +109,8 @@ class SuiteRunner:
         return {_ROUTER_PORT, self._entrance.port, self._entrance.published} if self._entrance else set()
 
     def _gateway(self, template: Template) -> str:
-        stack, entrance = self._stack, self._entrance
+        stack = self._stack
+        entrance = self._entrance
         if template not in self._gateways:
             gateway = self._gateways[template] = start_gateway(template, stack.project.relay, self._entrance_names)
             if entrance:

@@ -176,7 +176,8 @@ class _Shell:
     def carry(self, client: socket.socket, target: bytes, idle_seconds: float) -> bool:
         """Copy both ways until the server has closed the connection. Returns whether the shell is ready for another."""
         self._socket.sendall(target)
-        sources, output = [self._socket, client], b""
+        sources = [self._socket, client]
+        output = b""
         while not output.endswith(self._boundary):
             is_buffered = getattr(self._socket, "pending", int)()  # TLS
             limit = idle_seconds if client in sources or self._passes_end else _CLOSE_SECONDS
@@ -205,12 +206,14 @@ class _Shell:
         """Return the payload of the engine's complete frames."""
         if not (data := self._socket.recv(_CHUNK_BYTES)):
             raise ConnectionResetError
-        self._received, payload = self._received + data, b""
+        self._received = self._received + data
+        payload = b""
         while len(self._received) >= _FRAME.size:
             end = _FRAME.size + _FRAME.unpack_from(self._received)[1]
             if len(self._received) < end:
                 break
-            payload, self._received = payload + self._received[_FRAME.size : end], self._received[end:]
+            payload = payload + self._received[_FRAME.size : end]
+            self._received = self._received[end:]
         return payload
 
 

@@ -23,10 +23,12 @@ def kept_volumes(project: Project) -> tuple[dict[Template, dict[str, str]], list
     The versions do not share a volume that their images fill differently: it would hide the new version's code.
     """
     volumes: dict[Template, dict[str, str]] = {}
-    numbers, separate = itertools.count(1), []
+    numbers = itertools.count(1)
+    separate = []
     for template in (*project.old.values(), *project.new.values()):
         old = project.old.get(template.service, template)
-        inherited, own = volumes.get(old, {}), {}
+        inherited = volumes.get(old, {})
+        own = {}
         for path in _anonymous_paths(template):
             if path in inherited and _have_same_content(old, template, path):
                 own[path] = inherited[path]
@@ -39,7 +41,8 @@ def kept_volumes(project: Project) -> tuple[dict[Template, dict[str, str]], list
 
 
 def _anonymous_paths(template: Template) -> list[str]:
-    mounts, in_memory = template.details["Mounts"], template.details["HostConfig"].get("Tmpfs") or ()
+    mounts = template.details["Mounts"]
+    in_memory = template.details["HostConfig"].get("Tmpfs") or ()
     paths = (each["Destination"] for each in mounts if _ANONYMOUS.fullmatch(each.get("Name", "")))
     return [each for each in paths if each not in in_memory]
 

@@ -52,10 +52,10 @@ class SwarmBackend:
 
     def live(self, name: str) -> Version:
         """A host-mode port is open only on a node with a task."""
-        swarm, entrance = self._release.swarm, self._entrance
-        nodes = [swarm.node_of(task) for task in entrance.tasks() if is_running(task)]
+        entrance = self._entrance
+        nodes = [self._release.swarm.node_of(task) for task in entrance.tasks() if is_running(task)]
         is_anywhere = entrance.deployment.publish_mode != "host" or not nodes
-        node = (swarm.nodes if is_anywhere else nodes)[0]
+        node = (self._release.swarm.nodes if is_anywhere else nodes)[0]
         host, port = node.forward(self._workload.port or entrance.published_ports[0])
         return Version(name, upstream_at(host, port, self._workload))
 
@@ -142,7 +142,8 @@ class SwarmBackend:
         if not isinstance(release.swarm, Cluster):
             return "no copies are started on an existing swarm"
         specs = {each.service.name: each.new_spec for each in release.changes.values()}
-        stack, measured = list(release.services.values()), release.services[release.main]
+        stack = list(release.services.values())
+        measured = release.services[release.main]
         try:
             return find_request_path(release.swarm, stack, self._entrance, measured, specs, self._workload)
         except CopyFailed as error:

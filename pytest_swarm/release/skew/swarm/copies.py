@@ -33,7 +33,8 @@ from pytest_swarm.release.skew.swarm import copy_specs
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
-_FIRST_PORT, _PORTS = 20000, 9000  # below the ports that swarms and kernels assign
+_FIRST_PORT = 20000  # below the ports that swarms and kernels assign
+_PORTS = 9000
 _POLL_SECONDS = 0.1
 _LOG_SECONDS = 10.0
 _MAX_PROBED_PORTS = 4
@@ -135,13 +136,13 @@ class SwarmCopy:
 
     def start(self) -> None:
         """Create the services, without waiting for them. Raises CopyFailed."""
-        cluster, entrance = self._path.cluster, self._path.services[0]
+        entrance = self._path.services[0]
         target = entrance.deployment.publish[self._path.workload.port or entrance.published_ports[0]]
         try:
             for service in self._path.services:
                 ports = {self._port: target} if service is entrance else {}
                 spec = copy_spec(self._specs[service.name], f"copy{self._port}", node_of(service), STACK_LABELS, ports)
-                self.ids[service.name] = cluster.create_service(spec)
+                self.ids[service.name] = self._path.cluster.create_service(spec)
         except api_errors(StopIteration, DeadlineExceeded) as error:
             raise CopyFailed(f"a copy of {self._name} cannot be created: {one_line(error)}") from None
 
@@ -192,12 +193,11 @@ class SwarmCopy:
                 self._path.cluster.api.remove_service(service_id)
 
     def _listen(self) -> Done[None] | NotYet:
-        cluster = self._path.cluster
         for name, task in self._tasks().items():
             if task is None or not (task["Status"].get("ContainerStatus") or {}).get("ContainerID"):
                 return NotYet(f"{name} has no container")
             if not (name in self._containers and self._containers[name].pid):
-                self._containers[name] = _Container.of(cluster, task)
+                self._containers[name] = _Container.of(self._path.cluster, task)
             if not (self._containers[name].pid and self._containers[name].ports()):
                 return NotYet(f"{name} accepts no connections")
         return Done(None)

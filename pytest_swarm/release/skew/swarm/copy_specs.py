@@ -17,7 +17,7 @@ def redirections(service: ApiObject, tasks: Sequence[ApiObject], copy_task: ApiO
     virtual = [
         (each["NetworkID"], each.get("Addr", "")) for each in service.get("Endpoint", {}).get("VirtualIPs") or ()
     ]
-    real = [*virtual, *(each for task in tasks for each in _addresses(task))]
+    real = [*virtual, *(pair for task in tasks for pair in _addresses(task))]
     return {address.partition("/")[0]: copies[network] for network, address in real if address and network in copies}
 
 

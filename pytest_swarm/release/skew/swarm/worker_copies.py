@@ -30,8 +30,8 @@ def new_workers(swarm: Swarm, changes: Mapping[str, ServiceChange]) -> Iterator[
                 container = {**change.new_spec["TaskTemplate"]["ContainerSpec"], "Labels": {}}
                 spec["TaskTemplate"]["ContainerSpec"] = container
                 ids[name] = swarm.create_service(spec)
-            for each in ids.values():
-                swarm.service(each).wait_converged(timeout=START_SECONDS)
+            for service_id in ids.values():
+                swarm.service(service_id).wait_converged(timeout=START_SECONDS)
         except api_errors(StopIteration, OperationFailed, DeadlineExceeded) as error:
             raise CopyFailed(one_line(error)) from None
         yield ids
