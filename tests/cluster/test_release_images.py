@@ -12,7 +12,7 @@ import pytest
 
 from pytest_swarm.analysis.audits.release import SameCode
 from pytest_swarm.cluster.compose.translation import BadStack
-from pytest_swarm.release.skew.compose.engine import Engine, connected, owning
+from pytest_swarm.release.skew.compose.engine import ComposeEngine, connected, owning
 from pytest_swarm.release.skew.compose.files import File, archive_of
 from pytest_swarm.release.skew.compose.project import Project, create_project
 from pytest_swarm.release.skew.compose.volumes import kept_volumes
@@ -25,7 +25,7 @@ FILES = ("src/app.py", "static/app.js", "config/gunicorn.py", "data/seed.json")
 
 
 @pytest.fixture
-def engine() -> Iterator[Engine]:
+def engine() -> Iterator[ComposeEngine]:
     with connected() as engine, owning(engine, Progress(None)):
         yield engine
 
@@ -44,12 +44,12 @@ def app() -> Iterator[str]:
             engine.client.api.remove_image(f"{name}:{tag}")
 
 
-def project_of(engine: Engine, folder: Path, services: dict, request: ReleaseRequest) -> Project:
+def project_of(engine: ComposeEngine, folder: Path, services: dict, request: ReleaseRequest) -> Project:
     (folder / "compose.yml").write_text(json.dumps({"services": services, "volumes": {"kept": {}}}))
     return create_project(engine, [folder / "compose.yml"], request, Progress(None))
 
 
-def test_only_a_mount_over_changed_code_hides_it(engine: Engine, app: str, tmp_path: Path) -> None:
+def test_only_a_mount_over_changed_code_hides_it(engine: ComposeEngine, app: str, tmp_path: Path) -> None:
     (tmp_path / "app.py").touch()
     mounts = {
         "anonymous": ["/app/src"],
@@ -71,7 +71,7 @@ def test_only_a_mount_over_changed_code_hides_it(engine: Engine, app: str, tmp_p
     assert "/app/src of anonymous" in notes[0]
 
 
-def test_equal_images_count_only_with_equal_settings(engine: Engine, app: str, tmp_path: Path) -> None:
+def test_equal_images_count_only_with_equal_settings(engine: ComposeEngine, app: str, tmp_path: Path) -> None:
     old, new = {"image": f"{app}:1"}, {"image": f"{app}:rebuilt"}
     (tmp_path / "new.yml").write_text(json.dumps({"services": {"web": new, "worker": new | {"command": "work"}}}))
 
@@ -81,7 +81,7 @@ def test_equal_images_count_only_with_equal_settings(engine: Engine, app: str, t
 
 
 @pytest.mark.parametrize("policy", ["missing", "never"])
-def test_a_missing_old_image_is_pulled_and_not_built(engine: Engine, tmp_path: Path, policy: str) -> None:
+def test_a_missing_old_image_is_pulled_and_not_built(engine: ComposeEngine, tmp_path: Path, policy: str) -> None:
     connections = []
 
     with socketserver.TCPServer(("127.0.0.1", 0), lambda *each: connections.append(each)) as server:

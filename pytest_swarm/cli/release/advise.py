@@ -11,7 +11,7 @@ from tabulate import tabulate
 
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.cli.release.check_config import AdviseConfig
-from pytest_swarm.cli.release.deployment import Deploying, Deployment
+from pytest_swarm.cli.release.deployment import DeployedStack, Deploying
 from pytest_swarm.cli.reporting import FAILED, PASSED, UNPROVEN, Reporter
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.cluster.conditions import is_running
@@ -25,7 +25,7 @@ from pytest_swarm.session.session import Session
 
 
 @dataclasses.dataclass
-class Trial:
+class PolicyTrial:
     """One update policy, and the results of its runs."""
 
     order: str
@@ -41,10 +41,10 @@ class Trial:
         return f"deploy:\n  update_config:\n    order: {self.order}\n    parallelism: {self.parallelism}\n    delay: 0s"
 
 
-def candidates(replicas: int) -> Iterator[Trial]:
+def candidates(replicas: int) -> Iterator[PolicyTrial]:
     """Yield each update order with three values of parallelism: all replicas, half of them, and one."""
     sizes = dict.fromkeys([max(1, replicas), max(1, (replicas + 1) // 2), 1])
-    return itertools.starmap(Trial, itertools.product(("start-first", "stop-first"), sizes))
+    return itertools.starmap(PolicyTrial, itertools.product(("start-first", "stop-first"), sizes))
 
 
 def advise(deploying: Deploying, config: AdviseConfig, reporter: Reporter) -> int:
@@ -73,7 +73,7 @@ def advise(deploying: Deploying, config: AdviseConfig, reporter: Reporter) -> in
     return status
 
 
-def _allowed(deployment: Deployment, config: AdviseConfig, reporter: Reporter) -> Iterator[Trial]:
+def _allowed(deployment: DeployedStack, config: AdviseConfig, reporter: Reporter) -> Iterator[PolicyTrial]:
     """Yield the policies to try. One that takes the service down needs the user's consent."""
     for trial in candidates(deployment.service.deployment.replicas):
         is_risky = trial.order == "stop-first" and not config.allow_downtime
@@ -86,7 +86,7 @@ def _allowed(deployment: Deployment, config: AdviseConfig, reporter: Reporter) -
             yield trial
 
 
-def _try(trial: Trial, image: str, deployment: Deployment, session: Session) -> None:
+def _try(trial: PolicyTrial, image: str, deployment: DeployedStack, session: Session) -> None:
     """Measure one update with the trial's policy."""
     session.progress(f"trying {trial.order} with parallelism {trial.parallelism}")
     deployment.service.reconfigure(lambda spec: with_policy(spec, trial.order, trial.parallelism))
@@ -109,7 +109,7 @@ def _try(trial: Trial, image: str, deployment: Deployment, session: Session) -> 
         trial.problem = result.verdict(session.dialect)
 
 
-def _table(trials: Sequence[Trial]) -> str:
+def _table(trials: Sequence[PolicyTrial]) -> str:
     rows = [
         {
             "order": trial.order,
@@ -124,7 +124,7 @@ def _table(trials: Sequence[Trial]) -> str:
     return tabulate(rows, headers="keys", floatfmt=".1f", missingval="-")
 
 
-def _advice(best: Trial | None, engine: str, session: Session) -> str:
+def _advice(best: PolicyTrial | None, engine: str, session: Session) -> str:
     budget = session.options.loss_budget
     if best is None:
         causes = {finding.cause: str(finding) for run in session.runs for finding in run.causes}

@@ -7,7 +7,7 @@ import functools
 from collections.abc import Iterator
 
 from pytest_swarm.cli.release.check_config import CheckConfig
-from pytest_swarm.cli.release.deployment import Deploying, Deployment
+from pytest_swarm.cli.release.deployment import DeployedStack, Deploying
 from pytest_swarm.cli.reporting import FAILED, PASSED, Reporter, exit_status
 from pytest_swarm.load.generator import InvalidRun, LoadFailed, Overloaded
 from pytest_swarm.measure.result import Result
@@ -29,7 +29,7 @@ def check(deploying: Deploying, config: CheckConfig, reporter: Reporter) -> int:
     return reporter.write(status or (PASSED if deployment.is_restored else FAILED))
 
 
-def _measure(deployment: Deployment, config: CheckConfig, reporter: Reporter) -> int:
+def _measure(deployment: DeployedStack, config: CheckConfig, reporter: Reporter) -> int:
     dialect = reporter.session.dialect
     began = clock.now()
     try:
@@ -44,7 +44,7 @@ def _measure(deployment: Deployment, config: CheckConfig, reporter: Reporter) ->
     return reporter.record(result, exit_status(result, if_invalid=FAILED))
 
 
-def _with_shutdown(result: Result, deployment: Deployment, reporter: Reporter) -> Result:
+def _with_shutdown(result: Result, deployment: DeployedStack, reporter: Reporter) -> Result:
     check = ShutdownAfterLoads(
         deployment.swarm,
         obstacle="the release failed" if result.change.failure else "",
@@ -56,7 +56,7 @@ def _with_shutdown(result: Result, deployment: Deployment, reporter: Reporter) -
 
 
 @contextlib.contextmanager
-def _change(deployment: Deployment, config: CheckConfig) -> Iterator[ReleaseChange]:
+def _change(deployment: DeployedStack, config: CheckConfig) -> Iterator[ReleaseChange]:
     """Record a visit, if the configuration has a source for one, and make it the deployment's load."""
     steps = ReleaseSteps(deployment.release, config.hold)
     if config.sources is None:

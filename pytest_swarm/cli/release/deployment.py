@@ -38,7 +38,7 @@ from pytest_swarm.session.outcome import noting_kept_clusters
 
 
 @dataclasses.dataclass
-class Deployment:
+class DeployedStack:
     """A running stack with a prepared release. The load measures `service`, and its requests enter at `through`."""
 
     series: Series
@@ -57,11 +57,11 @@ class Deployment:
         return self.series.add(self.service, self.workload, self.through).run(change)
 
 
-Deploying = contextlib.AbstractContextManager[Deployment]
+Deploying = contextlib.AbstractContextManager[DeployedStack]
 
 
 @contextlib.contextmanager
-def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Deployment]:
+def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[DeployedStack]:
     """Boot a cluster, deploy the stack, and remove both at the end unless the options keep them."""
     session = reporter.session
     notes = reporter.console.notes
@@ -116,7 +116,7 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
         with starting():  # this waits for one-shot services that the file does not declare
             release = prepare(cluster, dict(stack), request, plan, plans.new)
         notes(*caveats_of(stack))
-        yield Deployment(series, cluster, release, main, service, through, workload, hint)
+        yield DeployedStack(series, cluster, release, main, service, through, workload, hint)
 
 
 def _reuse_hint(options: Options, name: str, boot_seconds: float) -> str:

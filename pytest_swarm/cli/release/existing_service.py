@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator, Sequence
 from typing import cast
 
 from pytest_swarm.cli.release.check_config import AdviseConfig, DeploymentConfig
-from pytest_swarm.cli.release.deployment import Deployment
+from pytest_swarm.cli.release.deployment import DeployedStack
 from pytest_swarm.cli.reporting import Reporter
 from pytest_swarm.cluster.change_log import IMAGE, POLICY
 from pytest_swarm.cluster.compose.translation import BadStack
@@ -32,7 +32,7 @@ from pytest_swarm.session.clusters import existing_swarm
 
 
 @contextlib.contextmanager
-def on_existing_swarm(config: DeploymentConfig, reporter: Reporter) -> Iterator[Deployment]:
+def on_existing_swarm(config: DeploymentConfig, reporter: Reporter) -> Iterator[DeployedStack]:
     """Yield the running services. Their update policies are restored at the end, and with `restore` their images."""
     console = reporter.console
     with existing_swarm(reporter.session) as swarm:
@@ -53,7 +53,7 @@ def on_existing_swarm(config: DeploymentConfig, reporter: Reporter) -> Iterator[
         series = Series(
             swarm, functools.partial(reporter.configure, f"{swarm.name}::{release.main}"), schemas=StackSchemas
         )
-        deployment = Deployment(series, swarm, release, release.main, service, through, workload)
+        deployment = DeployedStack(series, swarm, release, release.main, service, through, workload)
         try:
             with contextlib.closing(series):
                 yield deployment

@@ -22,7 +22,7 @@ from pytest_swarm.measure.result import ChangeOutcome, Observation, Result, eval
 from pytest_swarm.release.skew.compose.backend import ComposeBackend
 from pytest_swarm.release.skew.compose.chosen_stack import chosen_stack
 from pytest_swarm.release.skew.compose.deployment import ComposeConfig, another_stack, deployed
-from pytest_swarm.release.skew.compose.engine import Engine, connected
+from pytest_swarm.release.skew.compose.engine import ComposeEngine, connected
 from pytest_swarm.release.skew.compose.first_run import SuiteSql, first_run
 from pytest_swarm.release.skew.compose.migration_load import MigrationLoad, causes_of
 from pytest_swarm.release.skew.compose.sql_check import SqlCheck, is_intact
@@ -59,7 +59,9 @@ def skew(config: SkewConfig, reporter: Reporter) -> int:
 class _SkewRun:
     """Judges the release by the tests' requests, or else by their SQL. `stacks` removes what this starts."""
 
-    def __init__(self, engine: Engine, config: SkewConfig, reporter: Reporter, stacks: contextlib.ExitStack) -> None:
+    def __init__(
+        self, engine: ComposeEngine, config: SkewConfig, reporter: Reporter, stacks: contextlib.ExitStack
+    ) -> None:
         self._engine = engine
         self._config = config
         self._reporter = reporter

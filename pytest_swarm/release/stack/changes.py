@@ -36,7 +36,7 @@ class _State:
 
 
 @dataclasses.dataclass(frozen=True)
-class Built:
+class BuiltVersion:
     """One version: the root of its export, its Compose model, and the images that were built, by service."""
 
     root: Path
@@ -123,16 +123,16 @@ class Built:
             yield from (each for each in (path, *path.rglob("*")) if each.is_symlink() or each.is_file())
 
 
-def changed_services(old: Built, new: Built) -> list[str]:
+def changed_services(old: BuiltVersion, new: BuiltVersion) -> list[str]:
     return [name for name in sorted({*old.services, *new.services}) if old.state_of(name) != new.state_of(name)]
 
 
-def changed_files(old: Built, new: Built) -> list[Path]:
+def changed_files(old: BuiltVersion, new: BuiltVersion) -> list[Path]:
     before, after = (version.contents([str(version.root)]) for version in (old, new))
     return sorted(path for path in before.keys() | after.keys() if before.get(path) != after.get(path))
 
 
-def with_changed_files(old: Built, new: Built) -> list[str]:
+def with_changed_files(old: BuiltVersion, new: BuiltVersion) -> list[str]:
     return [name for name in new.released if old.state_of(name).files != new.state_of(name).files]
 
 

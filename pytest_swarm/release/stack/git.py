@@ -22,7 +22,7 @@ class _Refused(BadStack):
     """Git has exited with an error."""
 
 
-class Base(NamedTuple):
+class BaseCommit(NamedTuple):
     """The old version. `note` says why it is not the ref itself, or may not be the right one."""
 
     commit: str
@@ -30,7 +30,7 @@ class Base(NamedTuple):
     note: str = ""
 
 
-def base_of(ref: str, repository: Path) -> Base:
+def base_of(ref: str, repository: Path) -> BaseCommit:
     """Return the ref, or its merge base if it is no ancestor: the release would undo its commits. Raises BadStack."""
     is_shallow = git(repository, "rev-parse", "--is-shallow-repository").strip() == "true"
     if not (commit := commit_of(ref, repository)):
@@ -40,14 +40,14 @@ def base_of(ref: str, repository: Path) -> Base:
     heads = [found for each in ("HEAD", "MERGE_HEAD") if (found := commit_of(each, repository))]
     base = _answer(repository, "merge-base", commit, *heads)
     if base == commit or (is_shallow and commit in _parents_of_roots(repository)):
-        return Base(commit, name)
+        return BaseCommit(commit, name)
     if base:
         note = f"{name} is not an ancestor of HEAD, so the old version is their merge base, {base[:_SHORT_ID]}"
-        return Base(base, f"the merge base with {name}", note)
+        return BaseCommit(base, f"the merge base with {name}", note)
     if is_shallow:
         note = f"this shallow clone has no merge base with {name}, so this may test a downgrade"
-        return Base(commit, name, f"{note}: run `git fetch --unshallow`")
-    return Base(commit, name, f"{name} has no merge base with HEAD, so it is compared as it is")
+        return BaseCommit(commit, name, f"{note}: run `git fetch --unshallow`")
+    return BaseCommit(commit, name, f"{name} has no merge base with HEAD, so it is compared as it is")
 
 
 def commit_of(ref: str, repository: Path) -> str:

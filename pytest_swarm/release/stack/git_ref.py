@@ -24,7 +24,7 @@ from pytest_swarm.cluster.compose.translation import BadStack, Body, note
 from pytest_swarm.release.stack import ignored_files
 from pytest_swarm.release.stack.builds import built_images
 from pytest_swarm.release.stack.changes import (
-    Built,
+    BuiltVersion,
     NothingToRelease,
     binds_of,
     changed_files,
@@ -33,7 +33,7 @@ from pytest_swarm.release.stack.changes import (
 )
 from pytest_swarm.release.stack.discovery import files_in
 from pytest_swarm.release.stack.file_kinds import may_be_migration, may_be_released
-from pytest_swarm.release.stack.git import Base, base_of, commit_of, git
+from pytest_swarm.release.stack.git import BaseCommit, base_of, commit_of, git
 from pytest_swarm.release.stack.ignored_files import first_of
 from pytest_swarm.release.stack.migrations import is_schema_change
 from pytest_swarm.release.stack.release_plan import NoChange, ReleaseRequest
@@ -49,7 +49,7 @@ class Checkout:
 
     root: Path
     working_tree: Path
-    base: Base
+    base: BaseCommit
     ignored: Sequence[str]
     left_out: Sequence[str] = ()
     """The ignored paths that it lacks because they contain code."""
@@ -158,7 +158,7 @@ def versions_from(
     If the `paths` `are_default`, the user has named none, so each version has those that Compose finds in it.
     """
 
-    def built(checkout: Checkout) -> tuple[list[Path], Built]:
+    def built(checkout: Checkout) -> tuple[list[Path], BuiltVersion]:
         own = checkout.compose_files(files, are_default=are_default)
         folder = checkout.root.parents[1]
         own.append(checkout.view())
@@ -175,7 +175,7 @@ def versions_from(
         # The steps of pre_start are no services of the file, and inherit the image.
         changes = {name: {"image": images[name], "build": None} for name in images if owner_of(name) == name}
         own.append(_write_override(folder / f"{checkout.root.parent.name}-images.yml", {"services": changes}))
-        return own, Built(checkout.root, merged, images)
+        return own, BuiltVersion(checkout.root, merged, images)
 
     files = list(map(find_file, paths))
     with checked_out(ref, files[0].parent) as (old, new):
@@ -204,7 +204,7 @@ def versions_from(
             raise _nothing_to_release(names, new, before, after, changed) from None
 
 
-def _names(base: Base, before: Built, after: Built, request: ReleaseRequest) -> VersionNames:
+def _names(base: BaseCommit, before: BuiltVersion, after: BuiltVersion, request: ReleaseRequest) -> VersionNames:
     given = ", ".join(dict.fromkeys([*request.images, *request.updates.values()]))
     old, new = (tuple(sorted(set(each.images.values()))) for each in (before, after))
     name = f"the working tree with {given}" if given else "the working tree"
@@ -212,7 +212,7 @@ def _names(base: Base, before: Built, after: Built, request: ReleaseRequest) -> 
 
 
 def _nothing_to_release(
-    names: VersionNames, new: Checkout, before: Built, built: Built, changed: Sequence[str]
+    names: VersionNames, new: Checkout, before: BuiltVersion, built: BuiltVersion, changed: Sequence[str]
 ) -> NothingToRelease:
     own = built.with_own_code()
     doubt = ""
@@ -242,7 +242,7 @@ def _nothing_to_release(
     return NothingToRelease(str(names), doubt, [names.note, *notes, built.merged.hint])
 
 
-def _remedy(built: Built, files: Sequence[Path]) -> str:
+def _remedy(built: BuiltVersion, files: Sequence[Path]) -> str:
     if names := list(built.dormant_with(files[0])):
         return f"start {' or '.join(names)} with COMPOSE_PROFILES, or pass --without to skew if that is not released"
     if any(map(may_be_migration, files)):

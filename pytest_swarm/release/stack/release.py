@@ -25,7 +25,7 @@ from pytest_swarm.cluster.service_spec import Spec, pinned_image_of, replaces_ta
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.release.stack.rolling_update import update_timeout
-from pytest_swarm.release.stack.rollout import Step, recorded, roll_out
+from pytest_swarm.release.stack.rollout import ServiceStep, recorded, roll_out
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
@@ -232,11 +232,11 @@ def _live_tasks(service: Service) -> frozenset[str]:
     return frozenset(task["ID"] for task in service.tasks() if is_live(task))
 
 
-def _step(change: ServiceChange, target: Spec, tasks: Collection[str]) -> Step:
+def _step(change: ServiceChange, target: Spec, tasks: Collection[str]) -> ServiceStep:
     """Return the step to the `target` specification, which replaces these tasks."""
     image = pinned_image_of(target)
     if change.is_image_only:
         # Other clients of an existing swarm may change other settings meanwhile.
-        return Step(change.service, lambda spec: with_image(spec, image), image)
+        return ServiceStep(change.service, lambda spec: with_image(spec, image), image)
     superseded = tasks if replaces_tasks(change.old_spec, change.new_spec) else ()
-    return Step(change.service, lambda _: target, image, superseded)
+    return ServiceStep(change.service, lambda _: target, image, superseded)

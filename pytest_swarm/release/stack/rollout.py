@@ -21,7 +21,7 @@ __tracebackhide__ = is_expected
 
 
 @dataclasses.dataclass(frozen=True)
-class Step:
+class ServiceStep:
     """The change of one service. `superseded` are the tasks to replace although they run `image`."""
 
     service: Service
@@ -31,7 +31,7 @@ class Step:
 
 
 @contextlib.contextmanager
-def recorded(swarm: SwarmAccess, name: str, steps: Sequence[Step], main: Service) -> Iterator[list[Operation]]:
+def recorded(swarm: SwarmAccess, name: str, steps: Sequence[ServiceStep], main: Service) -> Iterator[list[Operation]]:
     """Record the block as one operation, also if it fails, and add that to the yielded list.
 
     A load compares the versions of one service, so only the `main` service provides the images. It also provides the
@@ -55,7 +55,7 @@ def recorded(swarm: SwarmAccess, name: str, steps: Sequence[Step], main: Service
             swarm.operations += result
 
 
-def roll_out(steps: Sequence[Step], hold: float, timeout: float) -> None:
+def roll_out(steps: Sequence[ServiceStep], hold: float, timeout: float) -> None:
     """Submit all changes, as `docker stack deploy` does, and wait until every service has converged.
 
     With `hold`, half of each service's tasks are replaced first; a single task keeps the old version until the hold

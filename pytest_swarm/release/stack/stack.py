@@ -25,7 +25,7 @@ from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.release.stack.preparation import prepare, with_new_images
 from pytest_swarm.release.stack.release import Release
 from pytest_swarm.release.stack.release_plan import ReleaseRequest, parse_command
-from pytest_swarm.release.stack.start_order import Wait, is_optional, start_order
+from pytest_swarm.release.stack.start_order import StartWait, is_optional, start_order
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import ExpectedError, is_expected
 from pytest_swarm.runtime.one_line import one_line
@@ -187,7 +187,7 @@ def deploy(
     with cluster.progress.durations.of(f"deploying {plan.name}"):
         provide(local, plan)
         for step in start_order(plan.depends_on, bodies):
-            if not isinstance(step, Wait):
+            if not isinstance(step, StartWait):
                 run_stack_deploy(local.nodes[0], plan, {name: bodies[name] for name in step})
                 continue
             service = cluster.service(f"{plan.name}_{step.service}")
@@ -202,7 +202,7 @@ def deploy(
         return find_stack(cluster, plan.name, plan)
 
 
-def _wait(service: Service, wait: Wait, timeout: float | None) -> None:
+def _wait(service: Service, wait: StartWait, timeout: float | None) -> None:
     def has_started() -> Done[None] | NotYet:
         tasks = service.tasks()
         return NotYet(describe_tasks(tasks)) if {*map(state_of, tasks)} <= _NOT_STARTED else Done(None)

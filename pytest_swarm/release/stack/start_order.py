@@ -11,27 +11,29 @@ from typing import NamedTuple
 from pytest_swarm.cluster.compose.translation import STARTED, Dependencies
 
 
-class Wait(NamedTuple):
+class StartWait(NamedTuple):
     """Wait until the service has started or, with `until_ready`, until it is healthy or has completed."""
 
     until_ready: bool
     service: str
 
 
-def start_order(depends_on: Mapping[str, Dependencies], services: Collection[str]) -> Iterator[list[str] | Wait]:
+def start_order(depends_on: Mapping[str, Dependencies], services: Collection[str]) -> Iterator[list[str] | StartWait]:
     """Yield the services to start together, and the waits between them. In the end, every service is ready."""
     pending = {
-        name: {Wait(how["condition"] != STARTED, dependency) for dependency, how in depends_on.get(name, {}).items()}
+        name: {
+            StartWait(how["condition"] != STARTED, dependency) for dependency, how in depends_on.get(name, {}).items()
+        }
         for name in services
     }
-    waits = {Wait(until_ready, name) for name in services for until_ready in (False, True)}
+    waits = {StartWait(until_ready, name) for name in services for until_ready in (False, True)}
     while pending:
         needed = waits & set().union(*pending.values())
         possible = [each for each in needed if each.service not in pending]
         ready = [name for name, own in pending.items() if own.isdisjoint(waits)]
         if possible and not ready:
             wait = min(possible)  # the short waits first
-            waits -= {wait, Wait(False, wait.service)}
+            waits -= {wait, StartWait(False, wait.service)}
             yield wait
         else:
             ready = ready or list(pending)  # a cycle, which a swarm accepts

@@ -6,13 +6,13 @@ from collections.abc import Collection, Sequence
 
 from pytest_swarm.release.skew.compose.containers import Task
 from pytest_swarm.release.skew.compose.sockets import was_called
-from pytest_swarm.release.skew.compose.stack import Stack
+from pytest_swarm.release.skew.compose.stack import ComposeStack
 
 
-class Arrivals:
+class RequestArrivals:
     """`path` has the entrance first. Create this once it is ready, so that probes and healthchecks do not count."""
 
-    def __init__(self, stack: Stack, path: Sequence[Task]) -> None:
+    def __init__(self, stack: ComposeStack, path: Sequence[Task]) -> None:
         self._stack = stack
         self._changed = [task for task in path if task.template.is_new is not None]
         self._waiting = {task: stack.sockets_of(task) for task in self._changed if task is not path[0]}

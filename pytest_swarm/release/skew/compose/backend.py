@@ -23,12 +23,12 @@ from pytest_swarm.analysis.phases import MIGRATION, Operation
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.release.database.container_access import Container
 from pytest_swarm.release.database.schemas import Schemas
-from pytest_swarm.release.skew.compose.arrivals import Arrivals
+from pytest_swarm.release.skew.compose.arrivals import RequestArrivals
 from pytest_swarm.release.skew.compose.containers import Task, Template
 from pytest_swarm.release.skew.compose.copies import ComposeCopy, Site
 from pytest_swarm.release.skew.compose.release import ComposeRelease, require_shared_data
 from pytest_swarm.release.skew.compose.restart import restart_old
-from pytest_swarm.release.skew.compose.stack import Stack
+from pytest_swarm.release.skew.compose.stack import ComposeStack
 from pytest_swarm.release.skew.compose.start_failures import explanations, is_installing
 from pytest_swarm.release.skew.compose.startup import is_placeholder, wait_until_all_started, wait_until_started
 from pytest_swarm.release.skew.compose.suite_runner import SuiteRunner
@@ -50,7 +50,7 @@ class ComposeBackend:
 
     def __init__(
         self,
-        stack: Stack,
+        stack: ComposeStack,
         release: ComposeRelease,
         workload: LoadSettings,
         runner: SuiteRunner,
@@ -66,7 +66,7 @@ class ComposeBackend:
         self._offset = stack.engine.clock_offset()
         self._copies: list[ComposeCopy] = []
         self._overlapping: list[Task] = []
-        self._arrivals = Arrivals(stack, [stack.live[each] for each in release.path])
+        self._arrivals = RequestArrivals(stack, [stack.live[each] for each in release.path])
         self._completed: set[str] = set()
         self._due: Mapping[str, Template | None] = {}
         self._failures: dict[Task, ServiceFailure] = {}
@@ -97,7 +97,7 @@ class ComposeBackend:
             version = self._site.ready(name, tasks, Probe.of_origin(self.origin), stack.timeout)
         except (CopyFailed, OperationFailed, DeadlineExceeded) as error:
             raise OperationFailed(f"{name} does not start {self._when}: {error}") from None
-        self._arrivals = Arrivals(stack, tasks)
+        self._arrivals = RequestArrivals(stack, tasks)
         return version
 
     def run_tests(self, suite: Suite, base_url: str) -> SuiteRun:
@@ -269,7 +269,7 @@ class ComposeBackend:
         waiting = [name for name in names if not (name in stack.live and stack.live[name].template.is_new)]
         stack.start({name: stack.project.new[name] for name in waiting}, stack.project.after.depends_on)
         if not set(waiting).isdisjoint(self._release.path):
-            self._arrivals = Arrivals(stack, [stack.live[each] for each in self._release.path])
+            self._arrivals = RequestArrivals(stack, [stack.live[each] for each in self._release.path])
 
     def _migrate(self, migration: PlannedMigration, mask: Callable[[str], str]) -> None:
         template = self._stack.project.newest(migration.service)

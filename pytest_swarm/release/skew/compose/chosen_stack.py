@@ -14,7 +14,7 @@ from pytest_swarm.cluster.compose.compose_files import Merged, find_file, outlin
 from pytest_swarm.cluster.compose.selection import SELECTION_FILE, Selection
 from pytest_swarm.cluster.compose.translation import BadStack, Body
 from pytest_swarm.release.skew.compose.deployment import ComposeConfig
-from pytest_swarm.release.skew.compose.engine import Engine
+from pytest_swarm.release.skew.compose.engine import ComposeEngine
 from pytest_swarm.release.skew.compose.entrance import NoEntrance, entrances_of, main_of, web_ports
 from pytest_swarm.release.skew.compose.obstacles import not_isolated, require_no_obstacles
 from pytest_swarm.release.stack.discovery import default_files, env_files_for, unread_override
@@ -28,7 +28,7 @@ from pytest_swarm.runtime.progress import Progress
 
 @contextlib.contextmanager
 def chosen_stack(
-    engine: Engine, config: ComposeConfig, progress: Progress, notes: Callable[..., None]
+    engine: ComposeEngine, config: ComposeConfig, progress: Progress, notes: Callable[..., None]
 ) -> Iterator[tuple[ComposeConfig, Checkout | None]]:
     """Yield the configuration with the files of both versions, and the checkout of `from_ref`. Raises BadStack."""
 

@@ -18,7 +18,7 @@ from pytest_swarm.cluster.logs.log_files import LogSource
 from pytest_swarm.cluster.logs.task_output import read_lines
 from pytest_swarm.release.database.container_access import Container, read_errors
 from pytest_swarm.release.database.servers import server_processes
-from pytest_swarm.release.skew.compose.engine import Engine
+from pytest_swarm.release.skew.compose.engine import ComposeEngine
 from pytest_swarm.release.skew.compose.files import File
 from pytest_swarm.release.skew.replay.versions import LogLine
 from pytest_swarm.release.stack.migrations import may_migrate
@@ -45,7 +45,7 @@ _numbers = itertools.count(1)
 class Template:
     """One version of a service, as a container that never starts. `is_new` is None if the release keeps the service."""
 
-    engine: Engine
+    engine: ComposeEngine
     service: str
     image: str
     container: str

@@ -9,9 +9,9 @@ from concurrent.futures import Executor
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.cluster.conditions import OperationFailed
-from pytest_swarm.release.skew.compose.arrivals import Arrivals
+from pytest_swarm.release.skew.compose.arrivals import RequestArrivals
 from pytest_swarm.release.skew.compose.containers import POLL_SECONDS, Task, Template
-from pytest_swarm.release.skew.compose.stack import Stack
+from pytest_swarm.release.skew.compose.stack import ComposeStack
 from pytest_swarm.release.skew.core.backend import START_SECONDS, CopyFailed
 from pytest_swarm.release.skew.replay.versions import Probe, Version, upstream_at, wait_until_serving
 from pytest_swarm.runtime.host.engine_client import engine_errors
@@ -25,7 +25,7 @@ _GATEWAY_ERRORS = (502, 503, 504)
 class Site:
     """How requests reach a container of the entrance, which listens on `port`."""
 
-    stack: Stack
+    stack: ComposeStack
     port: int
     workload: LoadSettings
 
@@ -67,7 +67,7 @@ class ComposeCopy:
         self._name = name
         self._threads = threads
         self._launching = threads.submit(_launch, site.stack, templates)
-        self._arrivals: Arrivals | None = None
+        self._arrivals: RequestArrivals | None = None
         self.tasks: list[Task] = []
         """Empty until the copy is needed."""
 
@@ -78,7 +78,7 @@ class ComposeCopy:
             raise CopyFailed(str(error)) from None
         timeout *= max(1.0, self._site.stack.timeout / START_SECONDS)  # callers do not know --start-timeout
         version = self._site.ready(self._name, self.tasks, probe, timeout)
-        self._arrivals = self._arrivals or Arrivals(self._site.stack, self.tasks)
+        self._arrivals = self._arrivals or RequestArrivals(self._site.stack, self.tasks)
         return version
 
     def was_reached(self) -> bool:
@@ -91,7 +91,7 @@ class ComposeCopy:
                 self._threads.submit(task.remove)
 
 
-def _launch(stack: Stack, templates: Sequence[Template]) -> list[Task]:
+def _launch(stack: ComposeStack, templates: Sequence[Template]) -> list[Task]:
     """Start the containers of a request path, the entrance last: a proxy may resolve its upstreams as it starts."""
     named = [(each, each.new_name()) for each in templates]
     links = {alias: name for template, name in named for alias in template.aliases}

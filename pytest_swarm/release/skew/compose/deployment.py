@@ -14,12 +14,12 @@ from pytest_swarm.load.proxy_route import NO_ROUTE
 from pytest_swarm.measure.saved_logs import notes_on_logs
 from pytest_swarm.release.skew.compose.backend import ComposeBackend
 from pytest_swarm.release.skew.compose.containers import POLL_SECONDS
-from pytest_swarm.release.skew.compose.engine import Engine, owning
+from pytest_swarm.release.skew.compose.engine import ComposeEngine, owning
 from pytest_swarm.release.skew.compose.entrance import Entrance, NoEntrance, entrances_of, main_of, web_ports
 from pytest_swarm.release.skew.compose.initial_data import InitialData, NotForOldVersion
 from pytest_swarm.release.skew.compose.project import Project, create_project
 from pytest_swarm.release.skew.compose.release import command_service, prepare_release
-from pytest_swarm.release.skew.compose.stack import Stack
+from pytest_swarm.release.skew.compose.stack import ComposeStack
 from pytest_swarm.release.skew.compose.start_failures import explanations
 from pytest_swarm.release.skew.compose.startup import is_placeholder, wait_until_all_started
 from pytest_swarm.release.skew.compose.suite_runner import SuiteRunner
@@ -61,7 +61,7 @@ class ComposeConfig:
 
 @contextlib.contextmanager
 def deployed(
-    engine: Engine, config: ComposeConfig, progress: Progress, notes: Callable[..., None]
+    engine: ComposeEngine, config: ComposeConfig, progress: Progress, notes: Callable[..., None]
 ) -> Iterator[ComposeBackend]:
     """Raises BadStack, and NotStarted if the old version does not serve."""
     shown: set[str] = set()
@@ -80,14 +80,14 @@ def deployed(
         yield backend
 
 
-def another_stack(engine: Engine, config: ComposeConfig) -> contextlib.AbstractContextManager[ComposeBackend]:
+def another_stack(engine: ComposeEngine, config: ComposeConfig) -> contextlib.AbstractContextManager[ComposeBackend]:
     """Start the old version quietly: the first stack has printed the same steps and notes."""
     return deployed(engine.for_another_stack(), config, Progress(None), lambda *_: None)
 
 
 @contextlib.contextmanager
 def _deployed(
-    engine: Engine, config: ComposeConfig, migrate: Sequence[str], progress: Progress, notes: Callable[..., None]
+    engine: ComposeEngine, config: ComposeConfig, migrate: Sequence[str], progress: Progress, notes: Callable[..., None]
 ) -> Iterator[ComposeBackend]:
     with contextlib.ExitStack() as resources:
         resources.enter_context(owning(engine, progress))
@@ -109,7 +109,7 @@ def _deployed(
             if config.needs_entrance:
                 raise
             no_entrance = error
-        stack = Stack(project, config.start_timeout or START_SECONDS)
+        stack = ComposeStack(project, config.start_timeout or START_SECONDS)
         resources.callback(stack.tunnel.close)
         front = {main, *(each.service for each in entrances)}
         stack.dispensable = _helpers(project) - front
@@ -166,7 +166,7 @@ def _helpers(project: Project) -> set[str]:
     }
 
 
-def _in_use(stack: Stack, entrances: list[Entrance]) -> list[Entrance]:
+def _in_use(stack: ComposeStack, entrances: list[Entrance]) -> list[Entrance]:
     """A published port may be that of a debugger. Once the service is idle, the ports that it serves replace it."""
     name = entrances[0].service
     if (task := stack.live.get(name)) is None:
@@ -179,7 +179,7 @@ def _in_use(stack: Stack, entrances: list[Entrance]) -> list[Entrance]:
     return [Entrance(name, port, port) for port in sorted(ports) if stack.speaks_http(task, port)] or entrances
 
 
-def _first_to_respond(stack: Stack, entrances: Sequence[Entrance], workload: LoadSettings) -> Entrance:
+def _first_to_respond(stack: ComposeStack, entrances: Sequence[Entrance], workload: LoadSettings) -> Entrance:
     """Raises OperationFailed and DeadlineExceeded."""
 
     def responds() -> Done[Entrance] | NotYet:

@@ -38,7 +38,7 @@ _SAME_CLOCK_SECONDS = 0.02
 
 
 @dataclasses.dataclass(frozen=True)
-class Engine:
+class ComposeEngine:
     """`environment` makes Docker's own programs use the same engine."""
 
     client: docker.DockerClient
@@ -54,8 +54,8 @@ class Engine:
     def labels(self) -> dict[str, str]:
         return {**self.owner.labels, PROJECT_LABEL: ""}
 
-    def for_another_stack(self) -> Engine:
-        return Engine(self.client, self.environment)
+    def for_another_stack(self) -> ComposeEngine:
+        return ComposeEngine(self.client, self.environment)
 
     def copy_files(self, container: str, files: Sequence[File]) -> None:
         """A file inside a shared volume is copied only once: another container may be writing or reading it."""
@@ -103,7 +103,7 @@ class Engine:
 
 
 @contextlib.contextmanager
-def connected() -> Iterator[Engine]:
+def connected() -> Iterator[ComposeEngine]:
     """Connect as the Docker CLI does. Raises an ExpectedError."""
     environment = dict(os.environ)
     context = (
@@ -120,11 +120,11 @@ def connected() -> Iterator[Engine]:
         raise NoSwarm(f"{error}; start the Docker Engine, or correct DOCKER_HOST or the Docker context") from None
     with contextlib.closing(client):
         allow_slow_transfers(client.api)
-        yield Engine(client, environment)
+        yield ComposeEngine(client, environment)
 
 
 @contextlib.contextmanager
-def owning(engine: Engine, progress: Progress) -> Iterator[None]:
+def owning(engine: ComposeEngine, progress: Progress) -> Iterator[None]:
     """Remove the projects of killed runs now, and this run's at the end."""
     labels = (each["Labels"].get(LABEL, "") for each in engine.client.api.networks(filters={"label": PROJECT_LABEL}))
     for owner in filter(None, set(map(Owner.parse, labels))):

@@ -140,7 +140,8 @@ def mounted_sockets(body: Body) -> list[Path]:
 def unavailable_files(name: str, body: Body, merged: Merged, old_folder: Path) -> Iterator[str]:
     """Yield a message for each secret, config and mounted file that cannot be copied."""
     remedy = f"supply it, or pass --without {name}"
-    for kind, key in ((kind, entry["source"]) for kind in ("secrets", "configs") for entry in body.get(kind) or ()):
+    payloads = [(kind, entry["source"]) for kind in ("secrets", "configs") for entry in body.get(kind) or ()]
+    for kind, key in payloads:
         declared = (merged.configuration.get(kind) or {}).get(key) or {}
         if "content" not in declared and "file" not in declared:
             yield f"the {kind[:-1]} {key} is external: give it a `file` in a second Compose file"

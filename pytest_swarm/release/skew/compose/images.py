@@ -8,7 +8,7 @@ from pytest_swarm.cluster.compose.compose_files import Merged
 from pytest_swarm.cluster.compose.compose_program import run_on_model
 from pytest_swarm.cluster.compose.translation import BadStack, Body
 from pytest_swarm.cluster.images.services import has_image
-from pytest_swarm.release.skew.compose.engine import Engine
+from pytest_swarm.release.skew.compose.engine import ComposeEngine
 from pytest_swarm.release.stack.builds import built_images
 from pytest_swarm.release.stack.release_plan import ReleaseRequest, repository_of
 from pytest_swarm.runtime.progress import Progress
@@ -17,7 +17,7 @@ from pytest_swarm.runtime.progress import Progress
 class Images:
     """Takes each image from the engine, else from its registry, else from its build. Methods raise BadStack."""
 
-    def __init__(self, engine: Engine, progress: Progress) -> None:
+    def __init__(self, engine: ComposeEngine, progress: Progress) -> None:
         self._engine = engine
         self._progress = progress
         self._problems: dict[str, str] = {}

@@ -15,7 +15,7 @@ from pytest_swarm.cluster.compose.translation import STARTED
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.release.database.schemas import Schemas
 from pytest_swarm.release.skew.compose.containers import Task
-from pytest_swarm.release.skew.compose.stack import Stack
+from pytest_swarm.release.skew.compose.stack import ComposeStack
 from pytest_swarm.release.skew.compose.startup import runs_store, wait_until_all_started
 from pytest_swarm.release.stack.migrations import is_schema_change
 from pytest_swarm.release.stack.release import MIGRATION_SECONDS
@@ -37,7 +37,9 @@ class NotForOldVersion(Exception):
 class InitialData:
     """The commands run in `service`. `front` has the main service and the entrance."""
 
-    def __init__(self, stack: Stack, service: str, front: Collection[str], progress: Callable[[str], None]) -> None:
+    def __init__(
+        self, stack: ComposeStack, service: str, front: Collection[str], progress: Callable[[str], None]
+    ) -> None:
         self._stack = stack
         self._service = service
         self._progress = progress
@@ -51,7 +53,7 @@ class InitialData:
         }
 
     def up(self, migrate: Sequence[str], seeds: Sequence[Sequence[str]]) -> None:
-        """Raises NotForOldVersion, and as `Stack.up` does."""
+        """Raises NotForOldVersion, and as `ComposeStack.up` does."""
         stack = self._stack
         project = self._stack.project
         migrate = () if is_schema_change(migrate) else migrate

@@ -12,7 +12,7 @@ from pytest_swarm.cluster.compose.translation import Body, note
 from pytest_swarm.cluster.confidential import values_in_file
 from pytest_swarm.release.skew.compose import isolation
 from pytest_swarm.release.skew.compose.containers import Template
-from pytest_swarm.release.skew.compose.engine import Engine
+from pytest_swarm.release.skew.compose.engine import ComposeEngine
 from pytest_swarm.release.skew.compose.files import File, Files, SeparateCopy
 from pytest_swarm.release.skew.compose.images import Images
 from pytest_swarm.release.skew.compose.obstacles import require_no_obstacles
@@ -57,7 +57,7 @@ class _Service:
 
 
 def create_project(
-    engine: Engine, paths: Sequence[Path], request: ReleaseRequest, progress: Progress, runner: str = ""
+    engine: ComposeEngine, paths: Sequence[Path], request: ReleaseRequest, progress: Progress, runner: str = ""
 ) -> Project:
     """Raises BadStack before anything is created, unless Docker Compose itself fails."""
     before = resolve([find_file(each) for each in paths], progress, needs_dotenv=True)
@@ -121,7 +121,7 @@ def _without(service: str, merged: Merged) -> Merged:
 
 
 def _services(
-    merged: Merged, images: Mapping[str, str], files: Files, engine: Engine
+    merged: Merged, images: Mapping[str, str], files: Files, engine: ComposeEngine
 ) -> Iterator[tuple[str, _Service]]:
     declared = merged.model["services"]
     for name, body in declared.items():

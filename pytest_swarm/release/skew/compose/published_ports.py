@@ -59,7 +59,8 @@ def listening(
                     threading.Thread(target=handle, args=(listeners[listener], connection), daemon=True).start()
 
     with contextlib.ExitStack() as resources:
-        for port, address in ((port, address) for port in ports for address in port.addresses):
+        wanted = [(port, address) for port in ports for address in port.addresses]
+        for port, address in wanted:
             family = socket.AF_INET6 if ":" in address else socket.AF_INET
             try:
                 listener = resources.enter_context(socket.create_server((address, port.port), family=family))

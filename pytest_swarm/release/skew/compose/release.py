@@ -18,8 +18,8 @@ from pytest_swarm.release.skew.compose.entrance import Entrance, main_of
 from pytest_swarm.release.skew.compose.files import SeparateCopy
 from pytest_swarm.release.skew.compose.project import RELAY, Project
 from pytest_swarm.release.skew.compose.request_path import between, called_from, keeps_data
-from pytest_swarm.release.skew.compose.sockets import Sockets
-from pytest_swarm.release.skew.compose.stack import Stack
+from pytest_swarm.release.skew.compose.sockets import ContainerSockets
+from pytest_swarm.release.skew.compose.stack import ComposeStack
 from pytest_swarm.release.skew.core.backend import UNNAMED
 from pytest_swarm.release.skew.core.plan import Layout
 from pytest_swarm.release.stack.members import has_overlap
@@ -57,7 +57,11 @@ class ComposeRelease(ReleasePlan):
 
 
 def prepare_release(
-    stack: Stack, request: ReleaseRequest, entrance: Entrance | None, skipped: Sequence[SkippedMigration], run_in: str
+    stack: ComposeStack,
+    request: ReleaseRequest,
+    entrance: Entrance | None,
+    skipped: Sequence[SkippedMigration],
+    run_in: str,
 ) -> ComposeRelease:
     """Call this when the old version serves. Raises BadStack."""
     project = stack.project
@@ -99,7 +103,7 @@ def prepare_release(
     )
 
 
-def require_shared_data(stack: Stack) -> None:
+def require_shared_data(stack: ComposeStack) -> None:
     """Raise BadStack if a version has written to its own copy of a SQLite file, which the other one cannot see."""
     relay = Container(RELAY, stack.engine.client.api, stack.project.relay)
 
@@ -128,7 +132,7 @@ def command_service(project: Project, request: ReleaseRequest, main: str, run_in
     return request.service or (run_in if has_code else main)
 
 
-def _members(stack: Stack, sockets: Mapping[str, Sockets]) -> dict[str, Member]:
+def _members(stack: ComposeStack, sockets: Mapping[str, ContainerSockets]) -> dict[str, Member]:
     """Return the services with the new version's dependencies, and with the undeclared one-shot services marked."""
     project = stack.project
     members = {}
@@ -154,14 +158,18 @@ def _keeps_data(project: Project, name: str) -> bool:
     return keeps_data(project.before.model["services"][name], mounted)
 
 
-def _is_database(stack: Stack, name: str, *, may_be_store: bool) -> bool:
+def _is_database(stack: ComposeStack, name: str, *, may_be_store: bool) -> bool:
     """Two servers on one volume would corrupt it."""
     has_data = may_be_store and any(mount["RW"] for mount in stack.project.old[name].details["Mounts"])
     return stack.live[name].runs_database_server() or has_data
 
 
 def _path(
-    stack: Stack, members: Mapping[str, Member], sockets: Mapping[str, Sockets], entrance: str, main: str
+    stack: ComposeStack,
+    members: Mapping[str, Member],
+    sockets: Mapping[str, ContainerSockets],
+    entrance: str,
+    main: str,
 ) -> list[str]:
     project = stack.project
     if entrance not in stack.live:

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from pytest_swarm.analysis.audits.services import Restart
-from pytest_swarm.release.skew.compose.stack import Stack
+from pytest_swarm.release.skew.compose.stack import ComposeStack
 from pytest_swarm.release.skew.compose.startup import is_placeholder, wait_until_started
 
 
-def restart_old(stack: Stack, service: str) -> Restart:
+def restart_old(stack: ComposeStack, service: str) -> Restart:
     """Raises OperationFailed."""
     running = stack.live.get(service)
     template = stack.project.old[service]

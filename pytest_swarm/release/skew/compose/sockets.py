@@ -15,7 +15,7 @@ _ESTABLISHED = "01"
 
 
 @dataclasses.dataclass(frozen=True)
-class Sockets:
+class ContainerSockets:
     """The state of a container's network. A closed connection stays listed for a minute, at one of its ends."""
 
     ports: frozenset[int] = frozenset()
@@ -31,7 +31,7 @@ class Sockets:
     """The addresses with which it has exchanged packets."""
 
 
-def parse_sockets(tables: str) -> Sockets:
+def parse_sockets(tables: str) -> ContainerSockets:
     """Parse the concatenated `TABLES`."""
     rows = [line.split() for line in tables.splitlines() if line.startswith("Tcp:")]
     counters = dict(zip(*rows, strict=False)) if rows[1:] else {}
@@ -40,7 +40,7 @@ def parse_sockets(tables: str) -> Sockets:
         (int(port, 16) in ports, ".".join(map(str, bytes.fromhex(peer)[::-1])), state)
         for port, peer, state in _SOCKET.findall(tables)
     ]
-    return Sockets(
+    return ContainerSockets(
         ports=frozenset(ports),
         accepted=int(counters.get("PassiveOpens", 0)),
         segments=int(counters.get("InSegs", 0)),
@@ -51,7 +51,7 @@ def parse_sockets(tables: str) -> Sockets:
     )
 
 
-def was_called(before: Sockets, now: Sockets, callers: Collection[str]) -> bool:
+def was_called(before: ContainerSockets, now: ContainerSockets, callers: Collection[str]) -> bool:
     """Whether a container at one of these addresses has connected since, or has used a keep-alive connection."""
     peers = before.clients | now.clients | ((before.neighbours | now.neighbours) - now.servers)
     # A restart resets the counters.

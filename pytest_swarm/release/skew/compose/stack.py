@@ -17,11 +17,11 @@ from pytest_swarm.release.database.container_access import read_errors
 from pytest_swarm.release.skew.compose.containers import Task, Template
 from pytest_swarm.release.skew.compose.health import Health
 from pytest_swarm.release.skew.compose.project import Project
-from pytest_swarm.release.skew.compose.sockets import TABLES, Sockets, parse_sockets
+from pytest_swarm.release.skew.compose.sockets import TABLES, ContainerSockets, parse_sockets
 from pytest_swarm.release.skew.compose.tunnel import Tunnel
 from pytest_swarm.release.skew.compose.volumes import kept_volumes
 from pytest_swarm.release.stack.release import MIGRATION_SECONDS
-from pytest_swarm.release.stack.start_order import Wait, awaited_until_healthy, is_optional, start_order
+from pytest_swarm.release.stack.start_order import StartWait, awaited_until_healthy, is_optional, start_order
 from pytest_swarm.runtime.host.short_lived import output_of
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
@@ -32,7 +32,7 @@ _MAX_PROBED_PORTS = 4
 _THREADS = 6
 
 
-class Stack:
+class ComposeStack:
     """`timeout` is the time that each service has to start. The caller closes the stack's tunnel."""
 
     def __init__(self, project: Project, timeout: float) -> None:
@@ -81,7 +81,7 @@ class Stack:
             return template.launch(volumes=self.volumes[template], is_live=True, is_monitored=name in monitored)
 
         for step in start_order(depends_on, names):
-            if isinstance(step, Wait):
+            if isinstance(step, StartWait):
                 if step.service not in unawaited:
                     self._wait(step, depends_on)
                 continue
@@ -119,7 +119,7 @@ class Stack:
         engine.log_archive.read(engine.client.api, list(engine.started.values()))
         return write_logs(engine.log_archive, results, self.project.confidential)
 
-    def sockets_of(self, task: Task) -> Sockets:
+    def sockets_of(self, task: Task) -> ContainerSockets:
         """Return nothing for a container that has exited."""
         with contextlib.suppress(*read_errors()):
             if "Tcp:" not in (tables := task.container.run(["cat", *TABLES]).text):  # the image has no `cat`
@@ -128,7 +128,7 @@ class Stack:
                 options = {"network_mode": f"container:{task.name}", "labels": self.engine.labels}
                 tables = output_of(client, relay, ["sh", "-c", f"cat {' '.join(TABLES)}; exit 0"], **options).decode()
             return parse_sockets(tables)
-        return Sockets()
+        return ContainerSockets()
 
     def speaks_http(self, task: Task, port: int) -> bool:
         # Redis takes a Host header for an attack. Without one, a web server still responds.
@@ -141,7 +141,7 @@ class Stack:
     def serves_http(self, task: Task, ports: Collection[int]) -> bool:
         return any(self.speaks_http(task, port) for port in sorted(ports)[:_MAX_PROBED_PORTS])
 
-    def _wait(self, wait: Wait, depends_on: Mapping[str, Dependencies]) -> None:
+    def _wait(self, wait: StartWait, depends_on: Mapping[str, Dependencies]) -> None:
         task = self.live[wait.service]
         if not wait.until_ready:
             return

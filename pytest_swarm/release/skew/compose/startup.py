@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from pytest_swarm.release.database.container_access import read_errors
 from pytest_swarm.release.skew.compose.containers import Task
-from pytest_swarm.release.skew.compose.stack import Stack
+from pytest_swarm.release.skew.compose.stack import ComposeStack
 from pytest_swarm.release.stack.accessories import is_store
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
@@ -26,12 +26,12 @@ def is_placeholder(task: Task) -> bool:
     return bool(_PLACEHOLDER.fullmatch(" ".join([*(config["Entrypoint"] or ()), *(config["Cmd"] or ())])))
 
 
-def runs_store(stack: Stack, task: Task) -> bool:
+def runs_store(stack: ComposeStack, task: Task) -> bool:
     body = stack.project.before.configuration["services"].get(task.template.service, {})
     return is_store(body) or task.runs_database_server()
 
 
-def wait_until_all_started(stack: Stack, names: Collection[str], *, until_quiet: bool = False) -> None:
+def wait_until_all_started(stack: ComposeStack, names: Collection[str], *, until_quiet: bool = False) -> None:
     """The stores come first: until they listen, an application may only seem to do nothing."""
     tasks = [task for name, task in stack.live.items() if name in names]
     stores = [task for task in stack.live.values() if runs_store(stack, task)]
@@ -40,7 +40,7 @@ def wait_until_all_started(stack: Stack, names: Collection[str], *, until_quiet:
         list(threads.map(lambda task: wait_until_started(stack, task, until_quiet=until_quiet), {*tasks} - {*stores}))
 
 
-def wait_until_started(stack: Stack, task: Task, *, until_quiet: bool = False) -> bool:
+def wait_until_started(stack: ComposeStack, task: Task, *, until_quiet: bool = False) -> bool:
     """Wait until it serves, is healthy, has ended or failed again, or does nothing new. False after the timeout."""
     failures = task.failures()
     seen = set[str]()

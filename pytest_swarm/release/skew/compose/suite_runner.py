@@ -15,7 +15,7 @@ from pytest_swarm.release.skew.compose.containers import Template
 from pytest_swarm.release.skew.compose.entrance import Entrance
 from pytest_swarm.release.skew.compose.gateway import start_gateway
 from pytest_swarm.release.skew.compose.published_ports import Published, listening, published_in
-from pytest_swarm.release.skew.compose.stack import Stack
+from pytest_swarm.release.skew.compose.stack import ComposeStack
 from pytest_swarm.release.skew.compose.suite_container import SuiteContainer
 from pytest_swarm.release.skew.compose.tunnel import ReverseTunnel, Tunnel
 from pytest_swarm.release.skew.replay import proxy
@@ -33,7 +33,7 @@ class SuiteRunner:
 
     def __init__(
         self,
-        stack: Stack,
+        stack: ComposeStack,
         entrance: Entrance | None = None,
         run_in: str = "",
         warn: Callable[[str], None] = lambda _: None,

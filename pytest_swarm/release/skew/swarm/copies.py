@@ -41,13 +41,13 @@ _MAX_PROBED_PORTS = 4
 
 
 @dataclasses.dataclass(frozen=True)
-class _Container:
+class _TaskContainer:
     task: Mapping[str, Any]
     node: Node
     pid: int
 
     @classmethod
-    def of(cls, cluster: Cluster, task: Mapping[str, Any]) -> _Container:
+    def of(cls, cluster: Cluster, task: Mapping[str, Any]) -> _TaskContainer:
         node = cluster.node(cluster.node_of(task).name)
         state = node.client.api.inspect_container(task["Status"]["ContainerStatus"]["ContainerID"])["State"]
         return cls(task, node, state["Pid"])
@@ -101,7 +101,7 @@ def find_request_path(
             is_between = entrance.name not in new_specs and not has_writable_volume(specs[service.name])
             task = next(filter(is_running, service.tasks()), None)
             if task is not None and (service.name in new_specs or is_between):
-                container = _Container.of(cluster, task)
+                container = _TaskContainer.of(cluster, task)
                 is_on_path = container.ports() if service is measured else container.speaks_http()
                 if is_on_path:
                     services.append(service)
@@ -131,7 +131,7 @@ class SwarmCopy:
         """The last result of `was_reached`, which outlasts the copy."""
         self.ids: dict[str, str] = {}
         """The IDs of the copies, by the name of their service."""
-        self._containers: dict[str, _Container] = {}
+        self._containers: dict[str, _TaskContainer] = {}
         self._redirected: dict[str, dict[str, str]] = {}
 
     def start(self) -> None:
@@ -197,7 +197,7 @@ class SwarmCopy:
             if task is None or not (task["Status"].get("ContainerStatus") or {}).get("ContainerID"):
                 return NotYet(f"{name} has no container")
             if not (name in self._containers and self._containers[name].pid):
-                self._containers[name] = _Container.of(self._path.cluster, task)
+                self._containers[name] = _TaskContainer.of(self._path.cluster, task)
             if not (self._containers[name].pid and self._containers[name].ports()):
                 return NotYet(f"{name} accepts no connections")
         return Done(None)

@@ -12,7 +12,7 @@ import pytest
 
 from pytest_swarm.analysis.causes import Cause, Finding
 from pytest_swarm.analysis.findings import Code
-from pytest_swarm.cli.release.advise import Trial, advise, candidates
+from pytest_swarm.cli.release.advise import PolicyTrial, advise, candidates
 from pytest_swarm.cli.release.check_config import advise_config
 from pytest_swarm.cli.reporting import FAILED, UNPROVEN, Reporter
 from pytest_swarm.cluster.engines import DockerSwarm
@@ -68,7 +68,7 @@ def test_the_fastest_policy_that_always_passes_is_advised(capsys: pytest.Capture
 
     printed = capsys.readouterr().out
     assert status == 0
-    assert Trial(*best).compose_lines() in printed
+    assert PolicyTrial(*best).compose_lines() in printed
     assert "in 3 runs" in printed
     assert images[:4] == ["shop:2", "shop:1"] * 2
 

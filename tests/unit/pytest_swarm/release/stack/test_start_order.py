@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from pytest_swarm.release.stack.start_order import Wait, is_optional, start_order
+from pytest_swarm.release.stack.start_order import StartWait, is_optional, start_order
 
 
 def on(*, required: bool = True, **conditions: str) -> dict[str, Any]:
@@ -13,7 +13,9 @@ def on(*, required: bool = True, **conditions: str) -> dict[str, Any]:
 
 def order(**depends_on: dict[str, Any]) -> list[str]:
     return [
-        f"{step.service} is {'ready' if step.until_ready else 'started'}" if isinstance(step, Wait) else "+".join(step)
+        f"{step.service} is {'ready' if step.until_ready else 'started'}"
+        if isinstance(step, StartWait)
+        else "+".join(step)
         for step in start_order(depends_on, list(depends_on))
     ]
 

@@ -8,7 +8,7 @@ import pytest
 from docker.errors import APIError
 
 from pytest_swarm.cluster.compose.translation import BadStack
-from pytest_swarm.release.skew.compose.engine import Engine, owning
+from pytest_swarm.release.skew.compose.engine import ComposeEngine, owning
 
 
 def test_a_container_that_appears_during_the_cleanup_is_removed_and_hides_no_error() -> None:
@@ -18,7 +18,7 @@ def test_a_container_that_appears_during_the_cleanup_is_removed_and_hides_no_err
     with (
         mock.patch("pytest_swarm.release.skew.compose.engine.remove_owned", side_effect=attempts) as remove,
         pytest.raises(BadStack, match="no such image"),
-        owning(Engine(client, {}), mock.MagicMock()),
+        owning(ComposeEngine(client, {}), mock.MagicMock()),
     ):
         raise BadStack("no such image")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_swarm.release.skew.compose.request_path import between, keeps_data
-from pytest_swarm.release.skew.compose.sockets import Sockets, parse_sockets, was_called
+from pytest_swarm.release.skew.compose.sockets import ContainerSockets, parse_sockets, was_called
 
 PROXY = "10.0.0.2 0x1 0x2 02:42:0a:00:00:02 * eth0"
 KEEP_ALIVE = " 1: 0900000A:1F40 0200000A:9000 01 0"
@@ -13,7 +13,7 @@ DATABASE = "10.0.0.3 0x1 0x2 02:42:0a:00:00:03 * eth0\n 2: 0900000A:9000 0300000
 HEALTHCHECK = " 3: 0100007F:1F40 0100007F:9000 06 0"
 
 
-def sockets(accepted: int, segments: int, *lines: str) -> Sockets:
+def sockets(accepted: int, segments: int, *lines: str) -> ContainerSockets:
     head = ["Tcp: PassiveOpens InSegs", f"Tcp: {accepted} {segments}", " 0: 00000000:1F40 00000000:0000 0A 0"]
     return parse_sockets("\n".join([*head, *lines]))
 
@@ -29,7 +29,9 @@ def sockets(accepted: int, segments: int, *lines: str) -> Sockets:
         (sockets(1, 5, PROXY), parse_sockets(""), False),
     ],
 )
-def test_only_requests_from_other_containers_count(before: Sockets, now: Sockets, expected: bool) -> None:
+def test_only_requests_from_other_containers_count(
+    before: ContainerSockets, now: ContainerSockets, expected: bool
+) -> None:
     assert was_called(before, now, {"10.0.0.2", "10.0.0.3"}) is expected
 
 
