@@ -23,9 +23,8 @@ from pytest_swarm.release.database.schemas import StackSchemas
 from pytest_swarm.release.stack.members import running_member
 from pytest_swarm.release.stack.port_discovery import discover_port
 from pytest_swarm.release.stack.preparation import prepare
-from pytest_swarm.release.stack.release import Release
+from pytest_swarm.release.stack.release import Release, update_timeout
 from pytest_swarm.release.stack.release_plan import repository_of
-from pytest_swarm.release.stack.rolling_update import update_timeout
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.session.clusters import existing_swarm

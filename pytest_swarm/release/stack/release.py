@@ -15,6 +15,7 @@ from pytest_swarm.analysis.audits.release import (
     SkippedMigration,
     VersionNames,
 )
+from pytest_swarm.analysis.load_settings.settings import MAX_LOAD_SECONDS
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.conditions import OperationFailed, has_run_once, is_live
 from pytest_swarm.cluster.logs.swarm_logs import Logged, keep_log
@@ -24,7 +25,6 @@ from pytest_swarm.cluster.service_options import lookup
 from pytest_swarm.cluster.service_spec import Spec, pinned_image_of, replaces_tasks, with_image
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.release.stack.rolling_update import update_timeout
 from pytest_swarm.release.stack.rollout import ServiceStep, recorded, roll_out
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
@@ -222,6 +222,11 @@ class Release:
 
     def _longest_update(self) -> float:
         return max((update_timeout(change.service) for change in self.changes.values()), default=CONVERGE_SECONDS)
+
+
+def update_timeout(service: Service) -> float:
+    """Return how many seconds an update may take. No load lasts longer than MAX_LOAD_SECONDS."""
+    return min(service.longest_update(), MAX_LOAD_SECONDS)
 
 
 def _is_idle(spec: Spec) -> bool:

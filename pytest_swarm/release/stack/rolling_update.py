@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import dataclasses
 
-from pytest_swarm.analysis.load_settings.settings import MAX_LOAD_SECONDS
 from pytest_swarm.cluster.conditions import OperationFailed
-from pytest_swarm.cluster.service import Service
 from pytest_swarm.measure.result import ChangeOutcome
 from pytest_swarm.measure.service_target import ServiceTarget
+from pytest_swarm.release.stack.release import update_timeout
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 
 
@@ -25,8 +24,3 @@ class RollingUpdate:
             # The load continues: the losses so far count, and are reported.
             return ChangeOutcome(failure=str(error))
         return ChangeOutcome()
-
-
-def update_timeout(service: Service) -> float:
-    """Return how many seconds an update may take. No load lasts longer than MAX_LOAD_SECONDS."""
-    return min(service.longest_update(), MAX_LOAD_SECONDS)

@@ -165,7 +165,7 @@ class SqlCheck:
         changes = list(breaking_changes(name, old, new))
         for baseline in (each for each in self._baselines if each.service == name and each.judged):
             tables = new.get(baseline.database, {})
-            own = [one for one in changes if one.database == baseline.database]
+            own = [change for change in changes if change.database == baseline.database]
             self._failures += replay.on_new_schema(server, baseline, self._sql.recordings[name], tables, own)
             self._uses |= {each: baseline.use_of(each, tables) for each in own}
             self._touched |= {bare(table) for table, before in baseline.tables.items() if tables.get(table) != before}
