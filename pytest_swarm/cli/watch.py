@@ -21,7 +21,7 @@ from pytest_swarm.measure.process import CannotRun, display_name, require_comman
 from pytest_swarm.measure.result import ChangeOutcome
 from pytest_swarm.release.skew.core.backend import UrlBackend
 from pytest_swarm.release.skew.core.check import Check
-from pytest_swarm.release.skew.core.control import establish, record
+from pytest_swarm.release.skew.core.entry import prepare_check
 from pytest_swarm.release.skew.core.plan import Choices
 from pytest_swarm.release.skew.core.stages import Stages
 from pytest_swarm.release.skew.replay.comparison import record_of
@@ -50,7 +50,8 @@ def watch(args: argparse.Namespace, progress: Progress) -> int:
         args.visit.append(args.command.pop(0))
         if args.command[0].startswith("-") and args.command[0] != "--":
             raise UsageError("write the options before the URLs: swarm-rollout watch OPTIONS URL URL -- COMMAND")
-    command, undo = _deploy_command(args), args.undo or ""
+    command = _deploy_command(args)
+    undo = args.undo or ""
     session_options = options_from(args, engines=())
     given = {field.name: getattr(args, field.name) for field in dataclasses.fields(WatchOptions)}
     try:
@@ -72,9 +73,8 @@ def watch(args: argparse.Namespace, progress: Progress) -> int:
             change: Callable[[UrlTarget], ChangeOutcome] = deploy
             if sources is not None:
                 _require_own_origin(stages := Stages(UrlBackend(workload)), workload)
-                visit = record(stages, sources, workload, progress)
-                control = establish(stages, visit, workload, options.rate, Choices(), progress)
-                workload, skew = control.workload, Check(stages, control, Choices(), progress)
+                skew, control = prepare_check(stages, sources, workload, options.rate, Choices(), progress)
+                workload = control.workload
                 options = dataclasses.replace(options, rate=workload.rate)
                 change = functools.partial(_deploy_and_replay, deploy, skew)
             target = cleanup.enter_context(contextlib.closing(UrlTarget(options, console)))
@@ -97,7 +97,8 @@ def watch(args: argparse.Namespace, progress: Progress) -> int:
 
 def _require_own_origin(stages: Stages, workload: LoadSettings) -> None:
     """Raise InvalidRun if the URL redirects to another origin: a recording would measure only the redirect."""
-    headers, hop = workload.request.with_user_agent("swarm-rollout").headers, workload
+    headers = workload.request.with_user_agent("swarm-rollout").headers
+    hop = workload
     for _ in range(_MAX_REDIRECTS if workload.method == "GET" else 0):
         response = stages.live().send(Request("GET", hop.path, headers=tuple(headers.items())))
         location = preconditions.redirect_target([record_of(response, Mask.of_request(headers, None, hop.path))], hop)
@@ -120,7 +121,7 @@ def _deploy_and_replay(deploy: DeployCommand, skew: Check, target: UrlTarget) ->
 
 
 def _deploy_command(args: argparse.Namespace) -> list[str]:
-    command: list[str] = args.command[args.command[0] == "--" :]
+    command: list[str] = args.command[1:] if args.command[0] == "--" else args.command
     if not args.has_separator and any(word.startswith("-") for word in command):
         raise UsageError(f"write -- before the deploy command: swarm-rollout watch URL -- {command[0]} ...")
     return command
@@ -128,7 +129,8 @@ def _deploy_command(args: argparse.Namespace) -> list[str]:
 
 def _announce(workload: LoadSettings, options: WatchOptions, undo: str, console: Console) -> None:
     """Print what will be sent where, and warn about what may surprise the user."""
-    fixed, destination = fixed_rate(workload, options), workload.destination
+    fixed = fixed_rate(workload, options)
+    destination = workload.destination
     assert destination is not None
     rate = f"{fixed:g}" if fixed else f"{rate_selection.FIRST_RATE:g} to {rate_selection.HIGHEST_RATE:g}"
     where = f" at {destination.host}:{destination.port}" if destination.has_explicit_host else ""

@@ -9,7 +9,7 @@ import os
 from collections.abc import Callable, Iterator
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
-from pytest_swarm.cli.release.check_config import CheckConfig
+from pytest_swarm.cli.release.check_config import DeploymentConfig
 from pytest_swarm.cli.release.stack_plans import plan_versions
 from pytest_swarm.cli.reporting import Reporter
 from pytest_swarm.cluster.compose.compose_files import find_file
@@ -38,7 +38,7 @@ from pytest_swarm.session.outcome import noting_kept_clusters
 
 
 @dataclasses.dataclass
-class Deployment:
+class DeployedStack:
     """A running stack with a prepared release. The load measures `service`, and its requests enter at `through`."""
 
     series: Series
@@ -57,14 +57,16 @@ class Deployment:
         return self.series.add(self.service, self.workload, self.through).run(change)
 
 
-Deploying = contextlib.AbstractContextManager[Deployment]
+Deploying = contextlib.AbstractContextManager[DeployedStack]
 
 
 @contextlib.contextmanager
-def on_new_cluster(config: CheckConfig, reporter: Reporter) -> Iterator[Deployment]:
+def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[DeployedStack]:
     """Boot a cluster, deploy the stack, and remove both at the end unless the options keep them."""
-    session, notes = reporter.session, reporter.console.notes
-    options, progress = session.options, session.progress
+    session = reporter.session
+    notes = reporter.console.notes
+    options = session.options
+    progress = session.progress
     with contextlib.ExitStack() as resources:
         host = resources.enter_context(contextlib.closing(connect_host()))
         notes(docker_host_warning(host))
@@ -72,7 +74,8 @@ def on_new_cluster(config: CheckConfig, reporter: Reporter) -> Iterator[Deployme
         node_image = usable_node_image(host, progress, options.docker_version)
         engine = engine_on(options.engines[0], host, node_image)
         plans = plan_versions(config, engine.publish_mode(), progress)
-        plan, main = plans.old, plans.request.service
+        plan = plans.old
+        main = plans.request.service
         entrance, port = find_entrance(
             plan.configuration["services"], main, config.through, config.workload.destination
         )
@@ -97,7 +100,8 @@ def on_new_cluster(config: CheckConfig, reporter: Reporter) -> Iterator[Deployme
             stack = deploy(cluster, plan, config.start_timeout, MIGRATION_SECONDS, notes)
         if has_run_once(stack[main].inspect(), stack[main].tasks()) and not config.release.service:
             main = entrance  # the file did not declare it as one-shot
-        service, through = stack[main], stack[entrance] if entrance != main else None
+        service = stack[main]
+        through = stack[entrance] if entrance != main else None
         workload, note = discover_port(
             cluster,
             stack[entrance],
@@ -112,7 +116,7 @@ def on_new_cluster(config: CheckConfig, reporter: Reporter) -> Iterator[Deployme
         with starting():  # this waits for one-shot services that the file does not declare
             release = prepare(cluster, dict(stack), request, plan, plans.new)
         notes(*caveats_of(stack))
-        yield Deployment(series, cluster, release, main, service, through, workload, hint)
+        yield DeployedStack(series, cluster, release, main, service, through, workload, hint)
 
 
 def _reuse_hint(options: Options, name: str, boot_seconds: float) -> str:

@@ -7,8 +7,8 @@ import functools
 from collections.abc import Collection, Iterator, Sequence
 from typing import cast
 
-from pytest_swarm.cli.release.check_config import CheckConfig
-from pytest_swarm.cli.release.deployment import Deployment
+from pytest_swarm.cli.release.check_config import AdviseConfig, DeploymentConfig
+from pytest_swarm.cli.release.deployment import DeployedStack
 from pytest_swarm.cli.reporting import Reporter
 from pytest_swarm.cluster.change_log import IMAGE, POLICY
 from pytest_swarm.cluster.compose.translation import BadStack
@@ -23,16 +23,15 @@ from pytest_swarm.release.database.schemas import StackSchemas
 from pytest_swarm.release.stack.members import running_member
 from pytest_swarm.release.stack.port_discovery import discover_port
 from pytest_swarm.release.stack.preparation import prepare
-from pytest_swarm.release.stack.release import Release
+from pytest_swarm.release.stack.release import Release, update_timeout
 from pytest_swarm.release.stack.release_plan import repository_of
-from pytest_swarm.release.stack.rolling_update import update_timeout
 from pytest_swarm.runtime.console import Console
 from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.session.clusters import existing_swarm
 
 
 @contextlib.contextmanager
-def on_existing_swarm(config: CheckConfig, reporter: Reporter) -> Iterator[Deployment]:
+def on_existing_swarm(config: DeploymentConfig, reporter: Reporter) -> Iterator[DeployedStack]:
     """Yield the running services. Their update policies are restored at the end, and with `restore` their images."""
     console = reporter.console
     with existing_swarm(reporter.session) as swarm:
@@ -42,7 +41,8 @@ def on_existing_swarm(config: CheckConfig, reporter: Reporter) -> Iterator[Deplo
         release = prepare(swarm, _services_in_scope(swarm, config), config.release, through=name)
         service = release.services[release.main]
         through = swarm.service(name) if name and name != release.main else None
-        entrance, number = through or service, int(port) if port else None
+        entrance = through or service
+        number = int(port) if port else None
         workload, note = discover_port(
             swarm, entrance, config.workload, number, is_proxied=bool(through), scheme_is_given=config.scheme_is_given
         )
@@ -52,7 +52,7 @@ def on_existing_swarm(config: CheckConfig, reporter: Reporter) -> Iterator[Deplo
         series = Series(
             swarm, functools.partial(reporter.configure, f"{swarm.name}::{release.main}"), schemas=StackSchemas
         )
-        deployment = Deployment(series, swarm, release, release.main, service, through, workload)
+        deployment = DeployedStack(series, swarm, release, release.main, service, through, workload)
         try:
             with contextlib.closing(series):
                 yield deployment
@@ -61,7 +61,7 @@ def on_existing_swarm(config: CheckConfig, reporter: Reporter) -> Iterator[Deplo
             deployment.is_restored = _restore_all(changed, (IMAGE, *POLICY) if config.restore else POLICY, console)
 
 
-def _services_in_scope(swarm: ExistingSwarm, config: CheckConfig) -> dict[str, Service]:
+def _services_in_scope(swarm: ExistingSwarm, config: DeploymentConfig) -> dict[str, Service]:
     """Return the services that the user named, and those of their stack that run one of the repositories."""
     request = config.release
     named = {name: swarm.service(name) for name in filter(None, [*request.updates, request.service])}
@@ -94,9 +94,10 @@ def _services_in_scope(swarm: ExistingSwarm, config: CheckConfig) -> dict[str, S
     return services
 
 
-def _announcement(release: Release, config: CheckConfig) -> str:
-    text, count = release.summary(), len(release.changes)
-    if config.runs:
+def _announcement(release: Release, config: DeploymentConfig) -> str:
+    text = release.summary()
+    count = len(release.changes)
+    if isinstance(config, AdviseConfig):
         text += " and back several times, with other update policies; its image and its policy are restored afterwards"
     elif config.restore and count:
         text += ", and back afterwards" if count == 1 else "; their images are restored afterwards"
@@ -122,7 +123,8 @@ def _restorable(service: ExistingService, settings: Collection[str], console: Co
 
 def _restore_all(services: Sequence[ExistingService], settings: Collection[str], console: Console) -> bool:
     """Restore these settings, wait until the old images run, and return whether everything was restored."""
-    is_restored, replacing = True, []
+    is_restored = True
+    replacing = []
     # All requests are sent before the first wait, which may fail or be interrupted.
     with defer_interrupts():
         for service in services:

@@ -58,8 +58,8 @@ def _values(parser: argparse.ArgumentParser, table: Mapping[str, object]) -> dic
         if key not in actions:
             advice = _closest(key, [*actions, _ACCEPT]) or "use files, accept, or a long option of swarm-rollout skew"
             raise UsageError(f"unknown key {key!r}: {advice}")
-        for each in _occurrences(key, actions[key], value):
-            actions[key](parser, values, each, f"--{key}")
+        for argument in _occurrences(key, actions[key], value):
+            actions[key](parser, values, argument, f"--{key}")
     return vars(values)
 
 
@@ -68,7 +68,7 @@ def _occurrences(key: str, action: argparse.Action, value: object) -> list[Any]:
     if action.nargs == 0:
         if not isinstance(value, bool):
             raise UsageError(f"{key} must be true or false, without quotes: write {key} = true")
-        return [[]] * value
+        return [[]] if value else []
     items = value if isinstance(value, list) else [value]
     takes_several = action.nargs in ("*", "+")
     placeholder = str(action.metavar or next(iter(action.choices or [key.upper()]))).strip("'")

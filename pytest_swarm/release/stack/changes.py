@@ -24,7 +24,9 @@ class NothingToRelease(BadStack):
 
     def __init__(self, subject: str, doubt: str, notes: Sequence[str]) -> None:
         super().__init__(doubt or "nothing to release: no service has changed")
-        self.subject, self.doubt, self.notes = subject, doubt, tuple(filter(None, notes))
+        self.subject = subject
+        self.doubt = doubt
+        self.notes = tuple(filter(None, notes))
 
 
 @dataclasses.dataclass(frozen=True)
@@ -34,7 +36,7 @@ class _State:
 
 
 @dataclasses.dataclass(frozen=True)
-class Built:
+class BuiltVersion:
     """One version: the root of its export, its Compose model, and the images that were built, by service."""
 
     root: Path
@@ -88,7 +90,7 @@ class Built:
         twins = (other for other, each in self.active.items() if "build" in body and each.get("build") == body["build"])
         if image := self.images.get(name) or self.images.get(next(twins, "")):
             body |= {"image": image, "build": None}
-        payloads = [self._payload(kind, each) for kind in ("configs", "secrets") for each in body.get(kind) or ()]
+        payloads = [self._payload(kind, entry) for kind in ("configs", "secrets") for entry in body.get(kind) or ()]
         paths = [*_sources(body), *(each.get("file", "") for each in payloads)]
         settings = json.dumps([body, payloads], sort_keys=True)
         return _State(settings.replace(json.dumps(str(self.root.parent))[1:-1], ""), self.contents(paths))
@@ -100,7 +102,7 @@ class Built:
         return (self.merged.configuration.get(kind) or {}).get(entry["source"]) or {}
 
     def _mounts_code(self, body: Body) -> bool:
-        paths = [each["source"] for each in _binds(body) if not each["target"].startswith(_DATABASE_SETUP)]
+        paths = [each["source"] for each in binds_of(body) if not each["target"].startswith(_DATABASE_SETUP)]
         paths += [self._payload("configs", each).get("file", "") for each in body.get("configs") or ()]
         files = (file for file in self._files(paths) if not file.is_symlink())
         return any(is_application_code(file.relative_to(self.root), _head(file)) for file in files)
@@ -110,7 +112,8 @@ class Built:
 
     def _own(self, path: str) -> Path | None:
         """Return the part of the export that a path covers. All else, such as a URL, is the same for both versions."""
-        real, root = Path(os.path.realpath(path)), self.root.resolve()
+        real = Path(os.path.realpath(path))
+        root = self.root.resolve()
         if real == root.parent:
             return self.root
         return self.root / real.relative_to(root) if os.path.isabs(path) and real.is_relative_to(root) else None
@@ -120,20 +123,20 @@ class Built:
             yield from (each for each in (path, *path.rglob("*")) if each.is_symlink() or each.is_file())
 
 
-def changed_services(old: Built, new: Built) -> list[str]:
+def changed_services(old: BuiltVersion, new: BuiltVersion) -> list[str]:
     return [name for name in sorted({*old.services, *new.services}) if old.state_of(name) != new.state_of(name)]
 
 
-def changed_files(old: Built, new: Built) -> list[Path]:
+def changed_files(old: BuiltVersion, new: BuiltVersion) -> list[Path]:
     before, after = (version.contents([str(version.root)]) for version in (old, new))
     return sorted(path for path in before.keys() | after.keys() if before.get(path) != after.get(path))
 
 
-def with_changed_files(old: Built, new: Built) -> list[str]:
+def with_changed_files(old: BuiltVersion, new: BuiltVersion) -> list[str]:
     return [name for name in new.released if old.state_of(name).files != new.state_of(name).files]
 
 
-def _binds(body: Body) -> list[Body]:
+def binds_of(body: Body) -> list[Body]:
     return [each for each in body.get("volumes") or () if each["type"] == "bind"]
 
 
@@ -143,7 +146,7 @@ def _contexts(body: Body) -> list[str]:
 
 
 def _sources(body: Body) -> list[str]:
-    return [*(each["source"] for each in _binds(body)), *_contexts(body)]
+    return [*(each["source"] for each in binds_of(body)), *_contexts(body)]
 
 
 def _head(path: Path) -> bytes:

@@ -24,15 +24,16 @@ from pytest_swarm.cluster.compose.translation import BadStack, Body, note
 from pytest_swarm.release.stack import ignored_files
 from pytest_swarm.release.stack.builds import built_images
 from pytest_swarm.release.stack.changes import (
-    Built,
+    BuiltVersion,
     NothingToRelease,
+    binds_of,
     changed_files,
     changed_services,
     with_changed_files,
 )
 from pytest_swarm.release.stack.discovery import files_in
 from pytest_swarm.release.stack.file_kinds import may_be_migration, may_be_released
-from pytest_swarm.release.stack.git import Base, base_of, commit_of, git
+from pytest_swarm.release.stack.git import BaseCommit, base_of, commit_of, git
 from pytest_swarm.release.stack.ignored_files import first_of
 from pytest_swarm.release.stack.migrations import is_schema_change
 from pytest_swarm.release.stack.release_plan import NoChange, ReleaseRequest
@@ -48,7 +49,7 @@ class Checkout:
 
     root: Path
     working_tree: Path
-    base: Base
+    base: BaseCommit
     ignored: Sequence[str]
     left_out: Sequence[str] = ()
     """The ignored paths that it lacks because they contain code."""
@@ -63,7 +64,8 @@ class Checkout:
 
         If Compose has found the files, it finds the export's own: a release may add, remove or rename one.
         """
-        found, own = files_in(files[0].parent), files_in(self.path_of(files[0]).parent)
+        found = files_in(files[0].parent)
+        own = files_in(self.path_of(files[0]).parent)
         if are_default and own and list(files[: len(found)]) == found:
             untracked = [each for each in found[1:] if not (own[1:] or git(each.parent, "ls-files", "--", each.name))]
             return [*own, *untracked, *files[len(found) :]]
@@ -83,7 +85,7 @@ class Checkout:
         """Return the settings that replace paths in the working tree, as `${PWD}` gives them, by service."""
         changes: dict[str, dict[str, object]] = {}
         for name, body in merged.model["services"].items():
-            binds = [each for each in body.get("volumes") or () if each["type"] == "bind"]
+            binds = binds_of(body)
             moved = [each | {"source": self._own(each["source"])} for each in binds]
             if owner_of(name) == name and moved != binds:
                 changes.setdefault(name, {})["volumes"] = moved
@@ -148,31 +150,34 @@ def versions_from(
     progress: Callable[[str], None],
     notes: Callable[[str], None],
     vet: Callable[[Sequence[Path]], None] = lambda _: None,
+    are_default: bool = False,
 ) -> Iterator[tuple[Checkout, list[Path], ReleaseRequest]]:
     """Build both versions, and yield the ref's checkout, its Compose files, and the release of the working tree.
 
     Raises BadStack, which is NothingToRelease if no service has changed. `vet` sees the ref's files before any build.
+    If the `paths` `are_default`, the user has named none, so each version has those that Compose finds in it.
     """
 
-    def built(checkout: Checkout) -> tuple[list[Path], Built]:
-        own, folder = checkout.compose_files(files, are_default=are_default), checkout.root.parents[1]
+    def built(checkout: Checkout) -> tuple[list[Path], BuiltVersion]:
+        own = checkout.compose_files(files, are_default=are_default)
+        folder = checkout.root.parents[1]
         own.append(checkout.view())
-        merged, prefix = resolve(own, progress), checkout.root.parent.name
+        merged = resolve(own, progress)
         model = {
             "services": checkout.with_own_paths(merged),
             **{kind: checkout.with_own_payloads(merged.model.get(kind)) for kind in ("configs", "secrets")},
             HINT_KEY: ignored_files.left_out_hint(checkout.left_out),
         }
         if any(model.values()):
-            own.append(_write_override(folder / f"{prefix}-paths.yml", model))
+            own.append(_write_override(folder / f"{checkout.root.parent.name}-paths.yml", model))
             merged = resolve(own, progress)
         images = built_images(merged, merged.configuration["services"], client, environment, progress)
         # The steps of pre_start are no services of the file, and inherit the image.
         changes = {name: {"image": images[name], "build": None} for name in images if owner_of(name) == name}
-        own.append(_write_override(folder / f"{prefix}-images.yml", {"services": changes}))
-        return own, Built(checkout.root, merged, images)
+        own.append(_write_override(folder / f"{checkout.root.parent.name}-images.yml", {"services": changes}))
+        return own, BuiltVersion(checkout.root, merged, images)
 
-    files, are_default = [find_file(each) for each in paths], request.has_default_files
+    files = list(map(find_file, paths))
     with checked_out(ref, files[0].parent) as (old, new):
         of_ref = old.compose_files(files, are_default=are_default)
         borrowed = [each for each in of_ref if old.path_of(each) != each]
@@ -180,11 +185,13 @@ def versions_from(
             raise BadStack(f"{old.base.name} has no {files[0].name}: commit it there, or use --to instead of --from")
         if old.base.note:
             notes(old.base.note)
-        for each in borrowed:
-            notes(f"{old.base.name} has no {each.name}, so that of the working tree applies to both versions")
+        for file in borrowed:
+            notes(f"{old.base.name} has no {file.name}, so that of the working tree applies to both versions")
         vet(of_ref)
-        (old_files, before), (new_files, after) = built(old), built(new)
-        changed, names = changed_services(before, after), _names(old.base, before, after, request)
+        old_files, before = built(old)
+        new_files, after = built(new)
+        changed = changed_services(before, after)
+        names = _names(old.base, before, after, request)
         if not (changed or request.images or request.updates or is_schema_change(request.migrate)):
             raise _nothing_to_release(names, new, before, after, changed)
         for checkout in (old, new):  # a mount of both must not differ by the links
@@ -197,16 +204,18 @@ def versions_from(
             raise _nothing_to_release(names, new, before, after, changed) from None
 
 
-def _names(base: Base, before: Built, after: Built, request: ReleaseRequest) -> VersionNames:
+def _names(base: BaseCommit, before: BuiltVersion, after: BuiltVersion, request: ReleaseRequest) -> VersionNames:
     given = ", ".join(dict.fromkeys([*request.images, *request.updates.values()]))
     old, new = (tuple(sorted(set(each.images.values()))) for each in (before, after))
-    return VersionNames(base.name, "the working tree" + f" with {given}" * bool(given), old, new, base.note)
+    name = f"the working tree with {given}" if given else "the working tree"
+    return VersionNames(base.name, name, old, new, base.note)
 
 
 def _nothing_to_release(
-    names: VersionNames, new: Checkout, before: Built, built: Built, changed: Sequence[str]
+    names: VersionNames, new: Checkout, before: BuiltVersion, built: BuiltVersion, changed: Sequence[str]
 ) -> NothingToRelease:
-    own, doubt = built.with_own_code(), ""
+    own = built.with_own_code()
+    doubt = ""
     files = changed_files(before, built)
     untested = [path for path in files if may_be_released(path) and not built.is_left_out(path)]
     if absent := _absent_submodules(new.working_tree, new.base.commit):
@@ -233,7 +242,7 @@ def _nothing_to_release(
     return NothingToRelease(str(names), doubt, [names.note, *notes, built.merged.hint])
 
 
-def _remedy(built: Built, files: Sequence[Path]) -> str:
+def _remedy(built: BuiltVersion, files: Sequence[Path]) -> str:
     if names := list(built.dormant_with(files[0])):
         return f"start {' or '.join(names)} with COMPOSE_PROFILES, or pass --without to skew if that is not released"
     if any(map(may_be_migration, files)):
@@ -270,7 +279,8 @@ def _export(repository: Path, commit: str, root: Path, index: Path) -> None:
 
 def _copy_working_tree(repository: Path, root: Path) -> None:
     for name in _files(repository, "--cached", "--others"):
-        source, target = repository / name, root / name
+        source = repository / name
+        target = root / name
         if (source / ".git").exists():
             _copy_working_tree(source, target)
         elif source.is_symlink() or source.is_file():  # a tracked file may have been deleted

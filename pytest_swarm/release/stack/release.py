@@ -15,6 +15,7 @@ from pytest_swarm.analysis.audits.release import (
     SkippedMigration,
     VersionNames,
 )
+from pytest_swarm.analysis.load_settings.settings import MAX_LOAD_SECONDS
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.conditions import OperationFailed, has_run_once, is_live
 from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
@@ -24,7 +25,7 @@ from pytest_swarm.cluster.service_options import lookup
 from pytest_swarm.cluster.service_spec import Spec, pinned_image_of, replaces_tasks, with_image
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.release.stack.rollout import Step, recorded, roll_out
+from pytest_swarm.release.stack.rollout import ServiceStep, recorded, roll_out
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
@@ -32,7 +33,6 @@ from pytest_swarm.runtime.values import Duration
 
 __tracebackhide__ = is_expected
 MIGRATION_SECONDS = 900.0
-_MAX_UPDATE_SECONDS = 3600.0  # no load lasts longer
 
 
 class MigrationFailed(OperationFailed):
@@ -141,28 +141,15 @@ class Release:
     def audit(self) -> ReleaseAudit:
         """Return what the release changes, and how its migrations have ended so far."""
         self._find_exited()
-        changed = [
-            ReleasedService(
-                name,
-                pinned_image_of(each.old_spec),
-                pinned_image_of(each.new_spec),
-                name in self._exited,
-                is_idle=_is_idle(each.old_spec) and _is_idle(each.new_spec),
-                is_healthy=self._is_healthy(name, each.new_spec),
-            )
-            for name, each in self.changes.items()
-        ]
-        added = [
-            ReleasedService(
-                name,
-                None,
-                pinned_image_of(spec),
-                name in self._exited,
-                is_idle=_is_idle(spec),
-                is_healthy=self._is_healthy(name, spec),
-            )
-            for name, spec in self.added.items()
-        ]
+
+        def released(name: str, old: Spec | None, new: Spec) -> ReleasedService:
+            images = pinned_image_of(old) if old else None, pinned_image_of(new)
+            is_idle = _is_idle(new) and (old is None or _is_idle(old))
+            is_healthy = self._is_healthy(name, new)
+            return ReleasedService(name, *images, name in self._exited, is_idle=is_idle, is_healthy=is_healthy)
+
+        changed = [released(name, change.old_spec, change.new_spec) for name, change in self.changes.items()]
+        added = [released(name, None, spec) for name, spec in self.added.items()]
         kept = [KeptService(each.name, each.image, each.is_one_shot or each.name in self._exited) for each in self.kept]
         return ReleaseAudit(
             services=(*changed, *added),
@@ -234,8 +221,12 @@ class Release:
             self.services[name].wait_converged(timeout=timeout)
 
     def _longest_update(self) -> float:
-        longest = max((each.service.longest_update() for each in self.changes.values()), default=CONVERGE_SECONDS)
-        return min(longest, _MAX_UPDATE_SECONDS)
+        return max((update_timeout(change.service) for change in self.changes.values()), default=CONVERGE_SECONDS)
+
+
+def update_timeout(service: Service) -> float:
+    """Return how many seconds an update may take. No load lasts longer than MAX_LOAD_SECONDS."""
+    return min(service.longest_update(), MAX_LOAD_SECONDS)
 
 
 def _is_idle(spec: Spec) -> bool:
@@ -246,11 +237,11 @@ def _live_tasks(service: Service) -> frozenset[str]:
     return frozenset(task["ID"] for task in service.tasks() if is_live(task))
 
 
-def _step(change: ServiceChange, target: Spec, tasks: Collection[str]) -> Step:
+def _step(change: ServiceChange, target: Spec, tasks: Collection[str]) -> ServiceStep:
     """Return the step to the `target` specification, which replaces these tasks."""
     image = pinned_image_of(target)
     if change.is_image_only:
         # Other clients of an existing swarm may change other settings meanwhile.
-        return Step(change.service, lambda spec: with_image(spec, image), image)
+        return ServiceStep(change.service, lambda spec: with_image(spec, image), image)
     superseded = tasks if replaces_tasks(change.old_spec, change.new_spec) else ()
-    return Step(change.service, lambda _: target, image, superseded)
+    return ServiceStep(change.service, lambda _: target, image, superseded)

@@ -7,7 +7,7 @@ import graphlib
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
-from pytest_swarm.analysis.audits.release import VersionNames
+from pytest_swarm.analysis.audits.release import KeptService, VersionNames
 from pytest_swarm.cluster.compose.hooks import owner_of
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.runtime.arguments import read_command
@@ -34,8 +34,6 @@ class ReleaseRequest:
     service: str = ""
     """The main service, if the user has chosen it."""
     names: VersionNames | None = None
-    has_default_files: bool = False
-    """The user has named no Compose file, so each version has those that Compose finds in it."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -52,6 +50,56 @@ class Member:
     depends_on: tuple[str, ...] = ()
     build: object = None
     """How its image is built, if that is known. Equal builds give one image under several names."""
+
+
+@dataclasses.dataclass(frozen=True)
+class PlannedMigration:
+    """A one-shot service, or a `command` to run in a service."""
+
+    service: str
+    needs: tuple[str, ...]
+    """The new and changed long-running services that must be up to date before it runs."""
+    command: tuple[str, ...] = dataclasses.field(default=(), repr=False)
+
+
+@dataclasses.dataclass(frozen=True)
+class ReleasePlan:
+    migrations: Sequence[PlannedMigration]
+    lasting: Sequence[str]
+    """The long-running services that change or are added."""
+    kept: Sequence[KeptService]
+
+
+def plan_release(
+    running: Mapping[str, Member],
+    members: Mapping[str, Member],
+    images: Mapping[str, str],
+    command: tuple[str, ...],
+    main: str,
+) -> ReleasePlan:
+    """`members` adds the new services and dependencies to the `running` ones. Raises BadStack.
+
+    `images` has each service that changes or is added. The migration `command`, if any, runs in `main`.
+    """
+    lasting = [name for name in images if not members[name].is_one_shot]
+
+    def needs(name: str) -> tuple[str, ...]:
+        added = dependencies_of([name], members).difference(running)
+        return tuple(sorted((prerequisites(name, members, main) | added).intersection(lasting)))
+
+    migrations = [PlannedMigration(name, needs(name)) for name in in_dependency_order(images.keys() - lasting, members)]
+    if command:
+        migrations.append(PlannedMigration(main, needs(main), command))
+    behind = left_behind(running, images, images)
+    kept = [KeptService(name, running[name].image, running[name].is_one_shot) for name in behind]
+    return ReleasePlan(migrations, lasting, kept)
+
+
+def names_of_versions(given: VersionNames | None, old_image: str, new_image: str) -> tuple[str, str] | None:
+    """Without `given` names, the main service's images name the versions, if they differ."""
+    if given:
+        return given.pair
+    return (old_image, new_image) if old_image != new_image else None
 
 
 def parse_command(command: str | Sequence[str], setting: str = "migrate") -> tuple[str, ...]:
@@ -80,7 +128,8 @@ def new_images(request: ReleaseRequest, members: Mapping[str, Member]) -> dict[s
         if name not in members:
             template = "{name.update} names {service}, but the stack has only {services}"
             raise BadStack(Message(template, service=name, services=", ".join(members)))
-    images, seen = dict(request.updates), dict[str, str]()
+    images = dict(request.updates)
+    seen = dict[str, str]()
     for name, member in members.items():
         if (owner := owner_of(name)) in request.updates and member.image == members[owner].image:
             images.setdefault(name, request.updates[owner])
@@ -112,7 +161,7 @@ def left_behind(members: Mapping[str, Member], images: Mapping[str, str], change
         return lags or _tag_of(member.image) == _tag_of(other.image)
 
     unchanged = [name for name in members if name not in changed]
-    return [name for name in unchanged if any(is_behind(members[name], *each) for each in replaced)]
+    return [name for name in unchanged if any(is_behind(members[name], *change) for change in replaced)]
 
 
 def have_one_build(first: Member, second: Member) -> bool:
@@ -186,11 +235,12 @@ def main_service(request: ReleaseRequest, members: Mapping[str, Member], changed
         return request.service
     if not lasting:
         raise BadStack("the stack has only one-shot services: add the service that receives the requests")
-    upstreams = {each for member in members.values() if member.publishes for each in member.depends_on}
+    upstreams = {dependency for member in members.values() if member.publishes for dependency in member.depends_on}
 
     def rank(name: str) -> tuple[int, ...]:
         member = members[name]
-        is_entrance, is_named = name == through, name in request.updates
+        is_entrance = name == through
+        is_named = name in request.updates
         hints = name in upstreams, member.has_healthcheck, not member.may_exit
         return is_entrance, member.replicas != 0, member.publishes, is_named, *hints
 

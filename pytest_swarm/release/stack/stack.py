@@ -25,7 +25,7 @@ from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.release.stack.preparation import prepare, with_new_images
 from pytest_swarm.release.stack.release import Release
 from pytest_swarm.release.stack.release_plan import ReleaseRequest, parse_command
-from pytest_swarm.release.stack.start_order import Wait, is_optional, start_order
+from pytest_swarm.release.stack.start_order import StartWait, is_optional, start_order
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import ExpectedError, is_expected
 from pytest_swarm.runtime.one_line import one_line
@@ -92,7 +92,9 @@ class Stack(Mapping[str, Service]):
         request = ReleaseRequest(images, dict(update or {}), files, parse_command(migrate), service)
         if not (images or update or files or request.migrate):
             raise BadStack("a release needs image=, update=, to= or migrate=")
-        swarm, plan, next_plan = self._swarm, self._plan, None
+        swarm = self._swarm
+        plan = self._plan
+        next_plan = None
         if plan is None:
             if files:
                 raise BadStack("to= needs a stack from deploy_stack: on an existing swarm, use image= or update=")
@@ -180,11 +182,12 @@ def deploy(
 
     Raises BadStack if Docker rejects the stack, OperationFailed if a task cannot start, and DeadlineExceeded.
     """
-    local, bodies = cast(StackCluster, cluster), plan.configuration["services"]
+    local = cast(StackCluster, cluster)
+    bodies = plan.configuration["services"]
     with cluster.progress.durations.of(f"deploying {plan.name}"):
         provide(local, plan)
         for step in start_order(plan.depends_on, bodies):
-            if not isinstance(step, Wait):
+            if not isinstance(step, StartWait):
                 run_stack_deploy(local.nodes[0], plan, {name: bodies[name] for name in step})
                 continue
             service = cluster.service(f"{plan.name}_{step.service}")
@@ -199,7 +202,7 @@ def deploy(
         return find_stack(cluster, plan.name, plan)
 
 
-def _wait(service: Service, wait: Wait, timeout: float | None) -> None:
+def _wait(service: Service, wait: StartWait, timeout: float | None) -> None:
     def has_started() -> Done[None] | NotYet:
         tasks = service.tasks()
         return NotYet(describe_tasks(tasks)) if {*map(state_of, tasks)} <= _NOT_STARTED else Done(None)

@@ -10,7 +10,6 @@ from pathlib import Path
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release import (
-    KeptService,
     MigrationRun,
     ReleaseAudit,
     ReleasedService,
@@ -24,12 +23,12 @@ from pytest_swarm.analysis.phases import MIGRATION, Operation
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.release.database.container_access import Container
 from pytest_swarm.release.database.schemas import Schemas
-from pytest_swarm.release.skew.compose.arrivals import Arrivals
+from pytest_swarm.release.skew.compose.arrivals import RequestArrivals
 from pytest_swarm.release.skew.compose.containers import Task, Template
 from pytest_swarm.release.skew.compose.copies import ComposeCopy, Site
-from pytest_swarm.release.skew.compose.release import Migration, Release, require_shared_data
+from pytest_swarm.release.skew.compose.release import ComposeRelease, require_shared_data
 from pytest_swarm.release.skew.compose.restart import restart_old
-from pytest_swarm.release.skew.compose.stack import Stack
+from pytest_swarm.release.skew.compose.stack import ComposeStack
 from pytest_swarm.release.skew.compose.start_failures import explanations, is_installing
 from pytest_swarm.release.skew.compose.startup import is_placeholder, wait_until_all_started, wait_until_started
 from pytest_swarm.release.skew.compose.suite_runner import SuiteRunner
@@ -37,6 +36,7 @@ from pytest_swarm.release.skew.core.backend import Copy, CopyFailed
 from pytest_swarm.release.skew.replay.suite import Suite, SuiteRun
 from pytest_swarm.release.skew.replay.versions import Probe, ServiceLine, Version, public_origin
 from pytest_swarm.release.stack.release import MIGRATION_SECONDS, MigrationFailed
+from pytest_swarm.release.stack.release_plan import PlannedMigration
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.waiting import DeadlineExceeded
@@ -50,8 +50,8 @@ class ComposeBackend:
 
     def __init__(
         self,
-        stack: Stack,
-        release: Release,
+        stack: ComposeStack,
+        release: ComposeRelease,
         workload: LoadSettings,
         runner: SuiteRunner,
         no_entrance: ExpectedError | None = None,
@@ -66,7 +66,7 @@ class ComposeBackend:
         self._offset = stack.engine.clock_offset()
         self._copies: list[ComposeCopy] = []
         self._overlapping: list[Task] = []
-        self._arrivals = Arrivals(stack, [stack.live[each] for each in release.path])
+        self._arrivals = RequestArrivals(stack, [stack.live[each] for each in release.path])
         self._completed: set[str] = set()
         self._due: Mapping[str, Template | None] = {}
         self._failures: dict[Task, ServiceFailure] = {}
@@ -87,7 +87,8 @@ class ComposeBackend:
         if self._release.entrance is None:
             assert self.no_entrance is not None
             raise self.no_entrance
-        stack, path = self._stack, self._release.path or [self._release.entrance.service]
+        stack = self._stack
+        path = self._release.path or [self._release.entrance.service]
         if not self._due:
             return self._site.version(name, stack.live[path[0]])
         try:
@@ -96,7 +97,7 @@ class ComposeBackend:
             version = self._site.ready(name, tasks, Probe.of_origin(self.origin), stack.timeout)
         except (CopyFailed, OperationFailed, DeadlineExceeded) as error:
             raise OperationFailed(f"{name} does not start {self._when}: {error}") from None
-        self._arrivals = Arrivals(stack, tasks)
+        self._arrivals = RequestArrivals(stack, tasks)
         return version
 
     def run_tests(self, suite: Suite, base_url: str) -> SuiteRun:
@@ -117,34 +118,34 @@ class ComposeBackend:
 
     def declares_migration(self) -> bool:
         """Whether the release has a migration step, or the web service's command migrates before it serves."""
-        main, project = self._release.main, self._stack.project
-        return self.layout.has_migration or project.new.get(main, project.old[main]).may_migrate
+        return self.layout.has_migration or self._stack.project.newest(self._release.main).may_migrate
 
     def was_reached(self) -> bool:
         """Whether requests have arrived at the live containers of a changed service; True if none accepts any."""
         return self._arrivals.has_any(self._stack.live.values())
 
     def start(self, *, is_new: bool, with_back_ends: bool) -> Copy:
-        project, release = self._stack.project, self._release
-        if not release.path:
+        project = self._stack.project
+        if not self._release.path:
             raise CopyFailed("no service that the release changes accepts connections")
-        names = [each for each in release.path if with_back_ends or each not in self.layout.back_ends]
-        templates = [(project.new.get(each) if is_new else None) or project.old[each] for each in names]
+        names = [each for each in self._release.path if with_back_ends or each not in self.layout.back_ends]
+        templates = [project.newest(service) if is_new else project.old[service] for service in names]
         name = self.layout.new if is_new else self.layout.old
         copy = ComposeCopy(self._site, name, templates, self._threads)
         self._copies.append(copy)
         return copy
 
-    def migrate(self) -> None:
+    def migrate(self, mask: Callable[[str], str] = str) -> None:
+        """`mask` rewrites each line that is quoted from the log of a failed migration."""
         require_shared_data(self._stack)
         self._schemas_read.result()
         self._excuse_helpers()
         self._failed_before = {task: task.failures() for task in self._stack.live.values()}
-        for each in self._release.migrations:
-            self._migrate(each)
+        for migration in self._release.migrations:
+            self._migrate(migration, mask)
         self._start_new(self._release.early)
         if self.no_entrance and not self._release.migrations:
-            self._migrate_by_starting()
+            self._migrate_by_starting(mask)
 
     @contextlib.contextmanager
     def overlapping_workers(self) -> Iterator[None]:
@@ -152,10 +153,10 @@ class ComposeBackend:
         stack = self._stack
         try:
             try:
-                for template in (
-                    stack.project.new[name] for name in self.layout.overlapping_workers if name not in stack.failing
-                ):
-                    self._overlapping.append(template.launch(volumes=stack.volumes[template], links={}))
+                for name in self.layout.overlapping_workers:
+                    if name not in stack.failing:
+                        template = stack.project.new[name]
+                        self._overlapping.append(template.launch(volumes=stack.volumes[template], links={}))
                 for task in self._overlapping:
                     stack.wait_until_working(task)
             except OperationFailed as error:
@@ -165,14 +166,15 @@ class ComposeBackend:
                     raise CopyFailed(task.explain_exit(self.confidential), has_exited=True)
             yield
         finally:
-            tasks, self._overlapping = self._overlapping, []
+            tasks = self._overlapping
+            self._overlapping = []
             list(self._threads.map(lambda task: task.remove(gracefully=True), tasks))
 
     def update(self) -> None:
         self._note_failures()
-        project, live = self._stack.project, self._stack.live
+        live = self._stack.live
         current = {name for name in live if live[name].template.is_new}
-        self._due = {name: project.new[name] for name in self._release.lasting if name not in current}
+        self._due = {name: self._stack.project.new[name] for name in self._release.lasting if name not in current}
         self._when = "after the update"
         started = [each for each in self._due.values() if each and not self._stack.is_idle(each)]
         # No later combination may start these.
@@ -206,28 +208,24 @@ class ComposeBackend:
 
     def release_audit(self) -> ReleaseAudit:
         """Return what the release changes, and what has been observed of it so far."""
-        stack, release = self._stack, self._release
-        images = {name: template.image for name, template in stack.project.old.items()}
+        stack = self._stack
+        release = self._release
         late = set() if release.migrations else (self._completed & release.application).difference(release.early)
 
         def released(name: str) -> ReleasedService:
             new = stack.project.new[name]
-            is_healthy = (
-                None if stack.is_idle(new) or name in {*self._completed, *stack.failing} else stack.health.of(new)
-            )
+            is_unjudged = stack.is_idle(new) or name in self._completed or name in stack.failing
+            is_healthy = None if is_unjudged else stack.health.of(new)
+            old_image = stack.project.old[name].image if name in stack.project.old else None
+            was_reached = stack.reached.get(new)
             return ReleasedService(
-                name,
-                images.get(name),
-                new.image,
-                name in late,
-                is_healthy=is_healthy,
-                was_reached=stack.reached.get(new),
+                name, old_image, new.image, name in late, is_healthy=is_healthy, was_reached=was_reached
             )
 
         return ReleaseAudit(
             services=tuple(map(released, release.lasting)),
             migrations=tuple(self._runs),
-            kept=tuple(KeptService(name, images[name], name in release.one_shots) for name in release.kept),
+            kept=tuple(release.kept),
             same_code=stack.project.same_code,
             skipped_migrations=tuple(self._skipped),
             failing_before=dict(stack.failing),
@@ -235,12 +233,11 @@ class ComposeBackend:
 
     def audits(self) -> Audits:
         """Return what the release changes, the services that crashed, and the changes of the schemas."""
-        project, release = self._stack.project, self._release
         require_shared_data(self._stack)
         self._schemas_read.result()
         if self._failed_before:
             self._note_failures()
-        watched = tuple(name for name in project.members if name not in release.one_shots)
+        watched = tuple(name for name in self._stack.project.members if name not in self._release.one_shots)
         return Audits(
             release=self.release_audit(),
             services=ServicesAudit(watched=watched, failures=tuple(self._failures.values())),
@@ -256,11 +253,13 @@ class ComposeBackend:
         self._threads.shutdown()
 
     def _replace(self) -> None:
-        due, self._due, stack, path = self._due, {}, self._stack, self._release.path
+        due = self._due
+        self._due = {}
+        stack = self._stack
         self._note_failures()
         # A proxy may have resolved its upstreams only once.
-        proxies = {each: stack.project.old[each] for each in path if each not in stack.project.new}
-        stack.stop([each for each in path if each in due or each in proxies], gracefully=False)
+        proxies = {each: stack.project.old[each] for each in self._release.path if each not in stack.project.new}
+        stack.stop([each for each in self._release.path if each in due or each in proxies], gracefully=False)
         stack.stop(due)
         stack.start({each: one for each, one in due.items() if one}, stack.project.after.depends_on)
         stack.start(proxies, {})
@@ -270,31 +269,34 @@ class ComposeBackend:
         waiting = [name for name in names if not (name in stack.live and stack.live[name].template.is_new)]
         stack.start({name: stack.project.new[name] for name in waiting}, stack.project.after.depends_on)
         if not set(waiting).isdisjoint(self._release.path):
-            self._arrivals = Arrivals(stack, [stack.live[each] for each in self._release.path])
+            self._arrivals = RequestArrivals(stack, [stack.live[each] for each in self._release.path])
 
-    def _migrate(self, migration: Migration) -> None:
-        stack, template = self._stack, migration.template
+    def _migrate(self, migration: PlannedMigration, mask: Callable[[str], str]) -> None:
+        template = self._stack.project.newest(migration.service)
         self._start_new(migration.needs)
-        started, task = clock.now(), template.launch(volumes=stack.volumes[template], command=migration.command)
+        started = clock.now()
+        task = template.launch(volumes=self._stack.volumes[template], command=migration.command)
         try:
             failure = f"exit code {code}" if (code := task.wait_until_exited(MIGRATION_SECONDS)) else ""
         except DeadlineExceeded:
             failure = f"it did not end within {MIGRATION_SECONDS:g} s"
-        operation = Operation(f"{'failed ' * bool(failure)}{MIGRATION}", started, clock.now(), has_failed=bool(failure))
+        name = f"failed {MIGRATION}" if failure else MIGRATION
+        operation = Operation(name, started, clock.now(), has_failed=bool(failure))
         self.operations.append(operation)
         lines = task.log(0.0, self.confidential)[-SEARCHED_LINES:] if failure else []
-        log = tuple(excerpt([each.text for each in lines], _LOG_LINES, lines[0].redact)) if lines else ()
+        log = tuple(map(mask, excerpt([line.text for line in lines], _LOG_LINES, lines[0].redact))) if lines else ()
         seconds = round(operation.seconds, 3)
         self._runs.append(
             MigrationRun(template.service, template.image, bool(migration.command), seconds, failure, log)
         )
         if failure:
-            line = task.explain_exit(self.confidential)
+            line = task.explain_exit(self.confidential, mask)
             raise MigrationFailed(f"the migration in {template.service} failed with {template.image}: {line}")
 
     def _excuse_helpers(self) -> None:
         """The release cannot break what does not work. An install without a route out may take minutes to fail."""
-        stack, release = self._stack, self._release
+        stack = self._stack
+        release = self._release
         serving = {*release.path, release.main} if release.entrance else set()
         for name in sorted(stack.dispensable.intersection(stack.live) - serving):
             task = stack.live[name]
@@ -302,21 +304,22 @@ class ComposeBackend:
                 reasons = explanations(stack.project, task) or [task.explain_exit(self.confidential)]
                 stack.failing[name] = "; ".join(reasons)
 
-    def _migrate_by_starting(self) -> None:
+    def _migrate_by_starting(self, mask: Callable[[str], str]) -> None:
         """The application may migrate as it starts, and without an entrance no copy of it does so."""
-        stack, release = self._stack, self._release
+        stack = self._stack
+        release = self._release
         names = [name for name in release.lasting if name in release.application and name in stack.live]
         for name in sorted(names, key=lambda name: name != release.main):
-            template, old = stack.project.new[name], stack.live[name]
+            template = stack.project.new[name]
+            old = stack.live[name]
             task = template.launch(volumes=stack.volumes[template], links={})
             reason = "" if wait_until_started(stack, task) else "did not finish starting"
             if not task.exit_code():
                 stack.health.wait(task)
             if task.exit_code():
                 if name not in stack.failing and not old.is_failing():
-                    raise MigrationFailed(
-                        f"the new version of {name} does not start: {task.explain_exit(self.confidential)}"
-                    )
+                    line = task.explain_exit(self.confidential, mask)
+                    raise MigrationFailed(f"the new version of {name} does not start: {line}")
                 reason = "starts in neither version"
             elif is_placeholder(task):
                 reason = "does not start the application"

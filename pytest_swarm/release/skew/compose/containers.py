@@ -8,7 +8,7 @@ import functools
 import itertools
 import posixpath
 import time
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
 from pytest_swarm.analysis.exceptions import relevant_line
@@ -17,7 +17,8 @@ from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.logs.log_files import LogSource
 from pytest_swarm.cluster.logs.task_logs import read_lines
 from pytest_swarm.release.database.container_access import Container, read_errors
-from pytest_swarm.release.skew.compose.engine import Engine
+from pytest_swarm.release.database.servers import server_processes
+from pytest_swarm.release.skew.compose.engine import ComposeEngine
 from pytest_swarm.release.skew.compose.files import File
 from pytest_swarm.release.skew.replay.versions import ServiceLine
 from pytest_swarm.release.stack.migrations import may_migrate
@@ -44,7 +45,7 @@ _numbers = itertools.count(1)
 class Template:
     """One version of a service, as a container that never starts. `is_new` is None if the release keeps the service."""
 
-    engine: Engine
+    engine: ComposeEngine
     service: str
     image: str
     container: str
@@ -98,7 +99,9 @@ class Template:
         under them instead of the live ones. `command` replaces the service's, as in `docker compose run`.
         `volumes` name the anonymous volumes, by path. The engine runs the healthcheck only if it `is_monitored`.
         """
-        api, config, name = self.engine.client.api, dict(self.details["Config"]), name or self.new_name()
+        api = self.engine.client.api
+        config = dict(self.details["Config"])
+        name = name or self.new_name()
         config |= {"Cmd": arguments_of(command, config["Entrypoint"] or ())} if command else {}
         # The command stays behind NONE, because it may name the database's user.
         disabled = {"Test": ["NONE", *(self.healthcheck.get("Test") or ())]}
@@ -111,7 +114,8 @@ class Template:
         first, *others = self.details["NetworkSettings"]["Networks"]
         host = {**self.details["HostConfig"], "RestartPolicy": policy, "NetworkMode": first}
         host["Mounts"] = self.mounts(volumes)
-        aliases, linked = list(self.aliases if is_live else ()), [(to, alias) for alias, to in (links or {}).items()]
+        aliases = list(self.aliases if is_live else ())
+        linked = [(to, alias) for alias, to in (links or {}).items()]
         endpoints = api.create_networking_config({first: api.create_endpoint_config(aliases, linked)})
         try:
             with defer_interrupts():  # an interrupted request would create the container after the cleanup
@@ -123,9 +127,11 @@ class Template:
         except engine_errors() as error:
             raise OperationFailed(f"{self.service} ({self.image}) cannot be started: {one_line(error)}") from None
         task = Task(self, name, tuple(command), is_monitored)
-        role = "" if is_live else "migration" if links is None else "copy"
+        role = "migration" if links is None else "copy"
         label = f"{self.service}.{name.rpartition('-')[2]}"
-        self.engine.started[name] = LogSource(self.service, label, f"containers/{name}", task.spec, role)
+        self.engine.started[name] = LogSource(
+            self.service, label, f"containers/{name}", task.spec, "" if is_live else role
+        )
         return task
 
     def mounts(self, volumes: Mapping[str, str]) -> list[dict[str, Any]]:
@@ -146,7 +152,8 @@ def arguments_of(command: Sequence[str], entrypoint: Sequence[str]) -> list[str]
 def repeats_program(command: Sequence[str], entrypoint: Sequence[str]) -> bool:
     """Whether a command passes the entrypoint's program to itself, as `./manage.py` behind `python manage.py` does."""
     program = posixpath.basename(entrypoint[-1]) if entrypoint else ""
-    words = arguments_of(command, entrypoint)[: 2 if "." in program else 1]  # a script may follow its interpreter
+    count = 2 if "." in program else 1  # a script may follow its interpreter
+    words = arguments_of(command, entrypoint)[:count]
     return bool(program) and program in map(posixpath.basename, words)
 
 
@@ -163,10 +170,10 @@ class Task:
     @property
     def spec(self) -> Mapping[str, Any]:
         """What masking needs, in the format of a service's specification."""
-        template, config = self.template, self.template.details["Config"]
+        config = self.template.details["Config"]
         words = [*(config["Entrypoint"] or ()), *(config["Cmd"] or ()), *self.command]
-        container = {"Image": template.image, "Env": config["Env"], "Args": words}
-        return {"Name": template.service, "TaskTemplate": {"ContainerSpec": container}}
+        container = {"Image": self.template.image, "Env": config["Env"], "Args": words}
+        return {"Name": self.template.service, "TaskTemplate": {"ContainerSpec": container}}
 
     @property
     def container(self) -> Container:
@@ -200,7 +207,8 @@ class Task:
             if (code := self.exit_code()) is not None or self.failures() > failures:
                 return Done(code != 0)
             details = self.container.details
-            created, started = parse_timestamp(details["Created"]), parse_timestamp(details["State"]["StartedAt"])
+            created = parse_timestamp(details["Created"])
+            started = parse_timestamp(details["State"]["StartedAt"])
             has_outlived = clock.now() + offset - started > 2 * (started - created) / failures + 1
             return Done(False) if has_outlived and not details["State"]["Restarting"] else NotYet("it has restarted")
 
@@ -209,10 +217,17 @@ class Task:
             return wait_until(is_decided, what=what, timeout=_RELAPSE_SECONDS, interval=POLL_SECONDS)
         return False
 
+    def runs_database_server(self) -> bool:
+        with contextlib.suppress(*read_errors()):  # it may have exited
+            return bool(server_processes(self.container))
+        return False
+
     def log(self, since: float, confidential: Collection[str], offset: float = 0.0) -> list[ServiceLine]:
         """Return the lines since a Unix time. The engine's clock is `offset` seconds ahead."""
-        template, redact = self.template, OutputFilter(self.spec, confidential)
-        api, start = template.engine.client.api, max(0.0, since + offset)
+        template = self.template
+        redact = OutputFilter(self.spec, confidential)
+        api = template.engine.client.api
+        start = max(0.0, since + offset)
         lines = read_lines(api, f"containers/{self.name}", _MAX_LOG_LINES, _LOG_READ_SECONDS, start)
         return [
             ServiceLine(at - offset, text, redact, template.service, template.is_new)
@@ -220,10 +235,10 @@ class Task:
             if at >= start
         ]
 
-    def explain_exit(self, confidential: Collection[str]) -> str:
+    def explain_exit(self, confidential: Collection[str], mask: Callable[[str], str] = str) -> str:
         log = self.log(0.0, confidential)
         line = relevant_line([each.text for each in log], log[0].redact) if log else ""
-        line = line or f"exit code {self.exit_code()}"
+        line = mask(line) if line else f"exit code {self.exit_code()}"
         if repeats_program(self.command, self.template.details["Config"]["Entrypoint"] or ()):
             return f"{line}; the image's entrypoint already runs that program: pass only its arguments"
         return line
@@ -247,9 +262,11 @@ class Task:
         else:  # the engine would first wait for the interval, and cannot change that of a running container
             try:
                 status, text, errors = self.container.run(self.template.health_command, seconds=_HEALTHCHECK_SECONDS)
-                is_healthy, output = status == 0, f"{text}\n{errors}".strip() or f"exit code {status}"
+                is_healthy = status == 0
+                output = f"{text}\n{errors}".strip() or f"exit code {status}"
             except read_errors() as error:  # the container is restarting, or the command hangs
-                is_healthy, output = False, one_line(error)
+                is_healthy = False
+                output = one_line(error)
         if is_healthy:
             return ""
         shown = one_line(OutputFilter(self.spec, confidential)(output))[-_MAX_OUTPUT_CHARACTERS:]

@@ -8,17 +8,18 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.cluster.compose.selection import Selection
 from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.load.proxy_route import NO_ROUTE
 from pytest_swarm.measure.saved_logs import notes_on_logs
 from pytest_swarm.release.skew.compose.backend import ComposeBackend
 from pytest_swarm.release.skew.compose.containers import POLL_SECONDS
-from pytest_swarm.release.skew.compose.engine import Engine, owning
+from pytest_swarm.release.skew.compose.engine import ComposeEngine, owning
 from pytest_swarm.release.skew.compose.entrance import Entrance, NoEntrance, entrances_of, main_of, web_ports
 from pytest_swarm.release.skew.compose.initial_data import InitialData, NotForOldVersion
 from pytest_swarm.release.skew.compose.project import Project, create_project
-from pytest_swarm.release.skew.compose.release import command_service, plan_release
-from pytest_swarm.release.skew.compose.stack import Stack
+from pytest_swarm.release.skew.compose.release import command_service, prepare_release
+from pytest_swarm.release.skew.compose.stack import ComposeStack
 from pytest_swarm.release.skew.compose.start_failures import explanations
 from pytest_swarm.release.skew.compose.startup import is_placeholder, wait_until_all_started
 from pytest_swarm.release.skew.compose.suite_runner import SuiteRunner
@@ -41,6 +42,7 @@ class ComposeConfig:
     """`through` is SERVICE, SERVICE:PORT or :PORT; by default, a service that publishes a port gets the requests."""
 
     files: Sequence[Path]
+    """Before `chosen_stack`, these may be empty, or those of the working tree."""
     release: ReleaseRequest
     workload: LoadSettings
     through: str = ""
@@ -53,11 +55,13 @@ class ComposeConfig:
     """Otherwise the stack may publish no web port or, with `run_in`, one that never responds."""
     seeds: Sequence[Sequence[str]] = dataclasses.field(default=(), repr=False)
     """Commands to run in the old version, once it has its schema."""
+    selection: Selection = dataclasses.field(default_factory=Selection)
+    from_ref: str = ""
 
 
 @contextlib.contextmanager
 def deployed(
-    engine: Engine, config: ComposeConfig, progress: Progress, notes: Callable[..., None]
+    engine: ComposeEngine, config: ComposeConfig, progress: Progress, notes: Callable[..., None]
 ) -> Iterator[ComposeBackend]:
     """Raises BadStack, and NotStarted if the old version does not serve."""
     shown: set[str] = set()
@@ -76,9 +80,14 @@ def deployed(
         yield backend
 
 
+def another_stack(engine: ComposeEngine, config: ComposeConfig) -> contextlib.AbstractContextManager[ComposeBackend]:
+    """Start the old version quietly: the first stack has printed the same steps and notes."""
+    return deployed(engine.for_another_stack(), config, Progress(None), lambda *_: None)
+
+
 @contextlib.contextmanager
 def _deployed(
-    engine: Engine, config: ComposeConfig, migrate: Sequence[str], progress: Progress, notes: Callable[..., None]
+    engine: ComposeEngine, config: ComposeConfig, migrate: Sequence[str], progress: Progress, notes: Callable[..., None]
 ) -> Iterator[ComposeBackend]:
     with contextlib.ExitStack() as resources:
         resources.enter_context(owning(engine, progress))
@@ -91,7 +100,8 @@ def _deployed(
             project = create_project(engine, files, request, progress, dormant.runner)
         notes(*dormant.notes, *project.notes)
         main = main_of(project.before, project.members, project.new, request, config.through.partition(":")[0])
-        entrance, entrances = None, []
+        entrance = None
+        entrances = []
         no_entrance: ExpectedError | None = None
         try:
             entrances = entrances_of(project.before, main, config.through, config.workload.destination)
@@ -99,13 +109,13 @@ def _deployed(
             if config.needs_entrance:
                 raise
             no_entrance = error
-        stack = Stack(project, config.start_timeout or START_SECONDS)
+        stack = ComposeStack(project, config.start_timeout or START_SECONDS)
+        resources.callback(stack.tunnel.close)
         front = {main, *(each.service for each in entrances)}
         stack.dispensable = _helpers(project) - front
         if may_not_serve := bool(config.run_in) and not config.needs_entrance:
             stack.dispensable |= {*front, config.run_in}
         data = InitialData(stack, command_service(project, request, main, config.run_in), front, progress)
-        resources.callback(stack.tunnel.close)
         progress("starting the old version")
         try:
             with progress.durations.of("starting the old version"), starting():
@@ -126,17 +136,15 @@ def _deployed(
             if config.results is not None:
                 notes(*notes_on_logs(config.results, stack.save_logs(config.results)))
             tasks = [*stack.failed_commands, *stack.live.values()]
-            reasons = dict.fromkeys(each for task in tasks for each in explanations(project, task))
+            reasons = dict.fromkeys(reason for task in tasks for reason in explanations(project, task))
             raise NotStarted("; ".join([str(error), *reasons])) from None
         notes(*stack.notes, *(f"before the release, waited for {each}" for each in stack.health.excused.values()))
         others = [] if config.through else [name for name in web_ports(project.before) if name not in front]
         if entrance and (others or entrances[1:] or not (entrance.service in project.new or config.through)):
-            where = f"port {entrance.published} of {entrance.service}" + f", not to {' or '.join(others)}" * bool(
-                others
-            )
-            notes(f"requests go to {where}: change that with --through")
+            not_to = f", not to {' or '.join(others)}" if others else ""
+            notes(f"requests go to port {entrance.published} of {entrance.service}{not_to}: change that with --through")
         with progress.durations.of("planning the release"):
-            release = plan_release(stack, request, entrance, dormant.skipped, config.run_in)
+            release = prepare_release(stack, request, entrance, dormant.skipped, config.run_in)
             runner = resources.enter_context(contextlib.closing(SuiteRunner(stack, entrance, config.run_in, notes)))
             backend = ComposeBackend(stack, release, config.workload, runner, no_entrance)
         yield resources.enter_context(contextlib.closing(backend))
@@ -158,7 +166,7 @@ def _helpers(project: Project) -> set[str]:
     }
 
 
-def _in_use(stack: Stack, entrances: list[Entrance]) -> list[Entrance]:
+def _in_use(stack: ComposeStack, entrances: list[Entrance]) -> list[Entrance]:
     """A published port may be that of a debugger. Once the service is idle, the ports that it serves replace it."""
     name = entrances[0].service
     if (task := stack.live.get(name)) is None:
@@ -171,20 +179,22 @@ def _in_use(stack: Stack, entrances: list[Entrance]) -> list[Entrance]:
     return [Entrance(name, port, port) for port in sorted(ports) if stack.speaks_http(task, port)] or entrances
 
 
-def _first_to_respond(stack: Stack, entrances: Sequence[Entrance], workload: LoadSettings) -> Entrance:
+def _first_to_respond(stack: ComposeStack, entrances: Sequence[Entrance], workload: LoadSettings) -> Entrance:
     """Raises OperationFailed and DeadlineExceeded."""
 
     def responds() -> Done[Entrance] | NotYet:
         statuses = {}
-        for each in entrances:
-            if (task := stack.live.get(each.service)) is None or task.exit_code() is not None:
+        for entrance in entrances:
+            if (task := stack.live.get(entrance.service)) is None or task.exit_code() is not None:
                 reason = task.explain_exit(stack.project.confidential) if task else "it has 0 replicas"
-                raise OperationFailed(f"{each.service} does not run: {reason}")
+                raise OperationFailed(f"{entrance.service} does not run: {reason}")
             if is_placeholder(task):
-                raise OperationFailed(f"{each.service} starts no server: give it a command in a second Compose file")
-            upstream = upstream_at("127.0.0.1", stack.tunnel.forward(task.address, each.port), workload)
-            request = Probe.of_origin(public_origin(workload, each.published), workload.path).request
-            statuses[each] = Version("", upstream).send(request).status
+                raise OperationFailed(
+                    f"{entrance.service} starts no server: give it a command in a second Compose file"
+                )
+            upstream = upstream_at("127.0.0.1", stack.tunnel.forward(task.address, entrance.port), workload)
+            request = Probe.of_origin(public_origin(workload, entrance.published), workload.path).request
+            statuses[entrance] = Version("", upstream).send(request).status
         serving = [each for each, status in statuses.items() if status == 404 or status not in (0, *NO_ROUTE)]
         best = min(serving, key=lambda each: statuses[each] >= 400, default=None)
         return Done(best) if best else NotYet(f"its statuses are {sorted(statuses.values())}, where 0 is no response")

@@ -16,6 +16,7 @@ from pytest_swarm.cluster.compose.compose_program import compose_command
 from pytest_swarm.cluster.compose.translation import BadStack, Body
 from pytest_swarm.cluster.conditions import parse_timestamp
 from pytest_swarm.cluster.endpoints import NoSwarm, endpoint_of_context, endpoint_of_host, open_client
+from pytest_swarm.cluster.leftovers import repeat_removal
 from pytest_swarm.cluster.logs.log_archive import LogArchive
 from pytest_swarm.cluster.logs.log_files import LogSource
 from pytest_swarm.release.skew.compose.files import File, archive_of, place_in_volume
@@ -23,10 +24,9 @@ from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.host.engine_address import current_context, engine_address
 from pytest_swarm.runtime.host.engine_client import allow_slow_transfers, engine_errors
 from pytest_swarm.runtime.host.ownership import LABEL, Owner, OwnerState, owner_state
-from pytest_swarm.runtime.one_line import failure_line, one_line
+from pytest_swarm.runtime.one_line import failure_line
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.signals import defer_interrupts
-from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 if TYPE_CHECKING:
     import docker
@@ -38,7 +38,7 @@ _SAME_CLOCK_SECONDS = 0.02
 
 
 @dataclasses.dataclass(frozen=True)
-class Engine:
+class ComposeEngine:
     """`environment` makes Docker's own programs use the same engine."""
 
     client: docker.DockerClient
@@ -54,8 +54,8 @@ class Engine:
     def labels(self) -> dict[str, str]:
         return {**self.owner.labels, PROJECT_LABEL: ""}
 
-    def for_another_stack(self) -> Engine:
-        return Engine(self.client, self.environment)
+    def for_another_stack(self) -> ComposeEngine:
+        return ComposeEngine(self.client, self.environment)
 
     def copy_files(self, container: str, files: Sequence[File]) -> None:
         """A file inside a shared volume is copied only once: another container may be writing or reading it."""
@@ -70,7 +70,9 @@ class Engine:
 
     def clock_offset(self) -> float:
         """Return how far the engine's clock is ahead, if that is more than the request can explain."""
-        sent, engine, received = clock.now(), parse_timestamp(self.client.info()["SystemTime"]), clock.now()
+        sent = clock.now()
+        engine = parse_timestamp(self.client.info()["SystemTime"])
+        received = clock.now()
         is_same = sent - _SAME_CLOCK_SECONDS <= engine <= received + _SAME_CLOCK_SECONDS
         return 0.0 if is_same else engine - (sent + received) / 2
 
@@ -101,14 +103,15 @@ class Engine:
 
 
 @contextlib.contextmanager
-def connected() -> Iterator[Engine]:
+def connected() -> Iterator[ComposeEngine]:
     """Connect as the Docker CLI does. Raises an ExpectedError."""
     environment = dict(os.environ)
     context = (
         "" if environment.get("DOCKER_HOST") else environment.get("DOCKER_CONTEXT") or current_context(environment)
     )
     if context == "default":  # the socket of rootless Docker may be the only one
-        environment["DOCKER_HOST"], context = engine_address().url, ""
+        environment["DOCKER_HOST"] = engine_address().url
+        context = ""
         environment.pop("DOCKER_CONTEXT", None)
     endpoint = endpoint_of_context(context) if context else endpoint_of_host(environment["DOCKER_HOST"])
     try:
@@ -117,11 +120,11 @@ def connected() -> Iterator[Engine]:
         raise NoSwarm(f"{error}; start the Docker Engine, or correct DOCKER_HOST or the Docker context") from None
     with contextlib.closing(client):
         allow_slow_transfers(client.api)
-        yield Engine(client, environment)
+        yield ComposeEngine(client, environment)
 
 
 @contextlib.contextmanager
-def owning(engine: Engine, progress: Progress) -> Iterator[None]:
+def owning(engine: ComposeEngine, progress: Progress) -> Iterator[None]:
     """Remove the projects of killed runs now, and this run's at the end."""
     labels = (each["Labels"].get(LABEL, "") for each in engine.client.api.networks(filters={"label": PROJECT_LABEL}))
     for owner in filter(None, set(map(Owner.parse, labels))):
@@ -133,19 +136,5 @@ def owning(engine: Engine, progress: Progress) -> Iterator[None]:
         yield
     finally:
         with defer_interrupts(), progress.durations.of("removing the stack"):
-            _remove_project(engine)
-
-
-def _remove_project(engine: Engine) -> None:
-    """Repeat until nothing is left: after Compose has failed, the engine may still be creating its containers."""
-
-    def attempt() -> Done[None] | NotYet:
-        from docker.errors import APIError
-
-        try:
-            removed = remove_owned(engine.client, engine.owner)
-        except APIError as error:
-            return NotYet(one_line(error))
-        return NotYet(f"it still had {removed[0]}") if removed else Done(None)
-
-    wait_until(attempt, what="the removal of the stack", timeout=_REMOVAL_SECONDS)
+            # After Compose has failed, the engine may still be creating its containers.
+            repeat_removal("stack", lambda: remove_owned(engine.client, engine.owner), _REMOVAL_SECONDS)

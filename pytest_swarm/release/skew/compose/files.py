@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import collections
 import dataclasses
 import io
 import os
@@ -13,6 +14,7 @@ from typing import Any, NamedTuple
 from pytest_swarm.cluster.compose.compose_files import Merged
 from pytest_swarm.cluster.compose.mounts import DATA_SUFFIXES, Mount, Origin, adds_nothing, find_mount, payload_problem
 from pytest_swarm.cluster.compose.translation import BadStack, Body, note
+from pytest_swarm.release.stack.changes import binds_of
 
 SHARED_FOLDER = "/.swarm-rollout"
 """Where containers find the volumes of single data files, and where the relay fills all volumes."""
@@ -45,11 +47,11 @@ class Files:
         self._old_folder = old_folder
         self._volumes: dict[Path, tuple[str, Mount]] = {}
         self._separate: dict[Path, str] = {}
-        self._notes: dict[str, dict[str, None]] = {}
+        self._notes: dict[str, list[str]] = collections.defaultdict(list)
 
     @property
     def notes(self) -> list[str]:
-        return [line for template, paths in self._notes.items() for line in note(template, paths)]
+        return [line for template, paths in self._notes.items() for line in note(template, list(dict.fromkeys(paths)))]
 
     @property
     def separate(self) -> list[SeparateCopy]:
@@ -61,13 +63,15 @@ class Files:
 
     def of_service(self, name: str, body: Mapping[str, Any], merged: Merged) -> tuple[list[Body], list[File]]:
         """Return a service's volumes and files. Raises BadStack."""
-        volumes, files = [], [*_payloads("secrets", body, merged), *_payloads("configs", body, merged)]
+        volumes = []
+        files = [*_payloads("secrets", body, merged), *_payloads("configs", body, merged)]
         targets = [*(each.path for each in files), *(each["target"] for each in body.get("volumes") or ())]
         for entry in body.get("volumes") or ():
             if entry["type"] != "bind":
                 volumes.append(entry)
             elif mount := self._find(name, entry, merged.folder):
-                target, is_writable = entry["target"], not entry.get("read_only")
+                target = entry["target"]
+                is_writable = not entry.get("read_only")
                 is_data = mount.origin is Origin.EMPTY_FILE or mount.path.suffix.lower() in DATA_SUFFIXES
                 if mount.is_file and not (is_data and is_writable):
                     files.append(_copy_of(mount, target))
@@ -114,41 +118,39 @@ class Files:
             path = old if is_used and (is_data or adds_nothing(path, old)) else path
             if path != old and old in self._volumes and not entry.get("read_only"):
                 self._separate |= dict.fromkeys([old, path], f"{entry['target']} of {service}")
-                self._notes.setdefault("changed, so the versions do not share what they write to: {}", {})[
-                    entry["target"]
-                ] = None
+                self._notes["changed, so the versions do not share what they write to: {}"].append(entry["target"])
         mount = find_mount(str(path), entry["target"])
         if mount.origin in (Origin.NODE, Origin.NO_DEVICE) or _is_socket(path):
-            self._notes.setdefault("these paths of the machine are not mounted: {}", {})[str(path)] = None
+            self._notes["these paths of the machine are not mounted: {}"].append(str(path))
             return None
         if mount.origin is Origin.EMPTY_FOLDER:
-            self._notes.setdefault("these mounts start empty: {}", {})[entry["target"]] = None
+            self._notes["these mounts start empty: {}"].append(entry["target"])
         if mount.origin is Origin.MISSING and (entry.get("read_only") or not os.path.isdir(path)):
             raise BadStack(f"a volume of service {service}: {mount.problem}")
         if mount.origin is Origin.MISSING:
-            self._notes.setdefault("too large or unreadable, so replaced by an empty folder: {}", {})[str(path)] = None
+            self._notes["too large or unreadable, so replaced by an empty folder: {}"].append(str(path))
             return Mount(path, Origin.EMPTY_FOLDER)
         return mount
 
 
 def mounted_sockets(body: Body) -> list[Path]:
-    paths = (Path(os.path.normpath(each["source"])) for each in body.get("volumes") or () if each["type"] == "bind")
-    return list(filter(_is_socket, paths))
+    return list(filter(_is_socket, (Path(os.path.normpath(bind["source"])) for bind in binds_of(body))))
 
 
 def unavailable_files(name: str, body: Body, merged: Merged, old_folder: Path) -> Iterator[str]:
     """Yield a message for each secret, config and mounted file that cannot be copied."""
     remedy = f"supply it, or pass --without {name}"
-    for kind, key in ((one, each["source"]) for one in ("secrets", "configs") for each in body.get(one) or ()):
+    payloads = [(kind, entry["source"]) for kind in ("secrets", "configs") for entry in body.get(kind) or ()]
+    for kind, key in payloads:
         declared = (merged.configuration.get(kind) or {}).get(key) or {}
         if "content" not in declared and "file" not in declared:
             yield f"the {kind[:-1]} {key} is external: give it a `file` in a second Compose file"
         elif "content" not in declared and (problem := payload_problem(Path(declared["file"]))):
             yield f"the {kind[:-1]} {key}: {problem}: {remedy}"
-    for each in (each for each in body.get("volumes") or () if each["type"] == "bind"):
+    for bind in binds_of(body):
         # A second checkout shares what it lacks with the first.
-        paths = each["source"], old_folder / os.path.relpath(each["source"], merged.folder)
-        if not any(map(os.path.exists, paths)) and (problem := find_mount(each["source"], each["target"]).problem):
+        paths = bind["source"], old_folder / os.path.relpath(bind["source"], merged.folder)
+        if not any(map(os.path.exists, paths)) and (problem := find_mount(bind["source"], bind["target"]).problem):
             yield f"a volume of service {name}: {problem}: {remedy}"
 
 
@@ -167,14 +169,17 @@ def place_in_volume(file: File, mounts: Iterable[Body]) -> tuple[str, str] | Non
 def archive_of(files: Iterable[File]) -> bytes:
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
-        for each in files:
-            _add(archive, each, tarfile.SYMTYPE if each.link else tarfile.REGTYPE)
+        for file in files:
+            _add(archive, file, tarfile.SYMTYPE if file.link else tarfile.REGTYPE)
     return buffer.getvalue()
 
 
 def _add(archive: tarfile.TarFile, file: File, kind: bytes = tarfile.REGTYPE) -> None:
     entry = tarfile.TarInfo(file.path.lstrip("/"))
-    entry.type, entry.mode, entry.size, entry.linkname = kind, file.mode, len(file.content), file.link
+    entry.type = kind
+    entry.mode = file.mode
+    entry.size = len(file.content)
+    entry.linkname = file.link
     entry.uid, entry.gid = file.owner
     archive.addfile(entry, io.BytesIO(file.content))
 
@@ -197,6 +202,7 @@ def _payloads(kind: str, body: Mapping[str, Any], merged: Merged) -> list[File]:
         declared = merged.configuration[kind][name]
         content = str(declared["content"]).encode() if "content" in declared else Path(declared["file"]).read_bytes()
         target = PurePosixPath("/run/secrets" if kind == "secrets" else "/", entry.get("target") or name)
-        mode, owner = entry.get("mode", 0o444), (int(entry.get("uid") or 0), int(entry.get("gid") or 0))
+        mode = entry.get("mode", 0o444)
+        owner = (int(entry.get("uid") or 0), int(entry.get("gid") or 0))
         files.append(File(str(target), content, mode if isinstance(mode, int) else int(mode, 8), owner))
     return files

@@ -32,10 +32,9 @@ _EXAMPLES = 3
 
 class MigrationLoad:
     def __init__(self, old: Send, routes: Sequence[RouteSettings]) -> None:
-        kinds = (
-            [each for each in dict.fromkeys(routes) if (each.method in SAFE_METHODS) is safe] for safe in (False, True)
-        )
-        self._routes = [each for kind in kinds for each in kind[:_MAX_ROUTES]]
+        reads = [route for route in dict.fromkeys(routes) if route.method in SAFE_METHODS]
+        writes = [route for route in dict.fromkeys(routes) if route.method not in SAFE_METHODS]
+        self._routes = writes[:_MAX_ROUTES] + reads[:_MAX_ROUTES]
         self._old = old
         self._records: list[ClientRecord] = []
         self._numbers = itertools.count(1)
@@ -46,7 +45,8 @@ class MigrationLoad:
         """Send each route once, and then those that succeeded again and again until the block ends."""
         self._records = [each for each in map(self._send, self._routes) if each.request_class == ANSWERED]
         usable = {(each.method, each.path) for each in self._records}
-        routes, has_ended = [each for each in self._routes if (each.method, each.name) in usable], threading.Event()
+        routes = [each for each in self._routes if (each.method, each.name) in usable]
+        has_ended = threading.Event()
 
         def repeat(position: int) -> None:
             pause = _INTERVAL_SECONDS * (position + 1) / len(routes)
@@ -114,6 +114,8 @@ def causes_of(ledger: Ledger, known: dict[tuple[str, str, int | None], Cause]) -
         cause = known.get((record.method, record.path, record.status), Cause.DURING_MIGRATION)
         lost.setdefault(cause, []).append(entry)
     return tuple(
-        Finding(cause, len(own), tuple(one.record.request_id for one in own[:_EXAMPLES]), str(cause.advice), losses=own)
+        Finding(
+            cause, len(own), tuple(entry.record.request_id for entry in own[:_EXAMPLES]), str(cause.advice), losses=own
+        )
         for cause, own in lost.items()
     )

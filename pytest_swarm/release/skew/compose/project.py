@@ -12,7 +12,7 @@ from pytest_swarm.cluster.compose.translation import Body, note
 from pytest_swarm.cluster.confidential import values_in_file
 from pytest_swarm.release.skew.compose import isolation
 from pytest_swarm.release.skew.compose.containers import Template
-from pytest_swarm.release.skew.compose.engine import Engine
+from pytest_swarm.release.skew.compose.engine import ComposeEngine
 from pytest_swarm.release.skew.compose.files import File, Files, SeparateCopy
 from pytest_swarm.release.skew.compose.images import Images
 from pytest_swarm.release.skew.compose.obstacles import require_no_obstacles
@@ -45,6 +45,9 @@ class Project:
     runner: Sequence[Template] = ()
     """The old and the new version of a service that only runs tests. It is no member."""
 
+    def newest(self, service: str) -> Template:
+        return self.new.get(service) or self.old[service]
+
 
 @dataclasses.dataclass(frozen=True)
 class _Service:
@@ -54,7 +57,7 @@ class _Service:
 
 
 def create_project(
-    engine: Engine, paths: Sequence[Path], request: ReleaseRequest, progress: Progress, runner: str = ""
+    engine: ComposeEngine, paths: Sequence[Path], request: ReleaseRequest, progress: Progress, runner: str = ""
 ) -> Project:
     """Raises BadStack before anything is created, unless Docker Compose itself fails."""
     before = resolve([find_file(each) for each in paths], progress, needs_dotenv=True)
@@ -89,9 +92,11 @@ def create_project(
         engine.client.api.put_archive(containers[RELAY], "/", content)
 
     def template(name: str, service: _Service, is_new: bool | None) -> Template:
-        container = containers[name + _NEW * bool(is_new)]
+        container = containers[name + _NEW if is_new else name]
         return Template(engine, name, service.body["image"], container, is_new, service.aliases, service.files)
 
+    notes = [*isolation.differences(before.model), *isolation.differences(after.model), *files.notes, *removed]
+    notes += [*source.notes, *filter(None, [before.hint, after.hint])]
     return Project(
         old={name: template(name, each, False if name in new else None) for name, each in old.items()},
         new={name: template(name, each, True) for name, each in new.items()},
@@ -103,31 +108,20 @@ def create_project(
         separate=files.separate,
         same_code=same_code(engine.client.api, engine.labels, changes),
         confidential={value for merged in (before, after) for value in _confidential(merged)},
-        notes=[
-            *dict.fromkeys(
-                [
-                    *isolation.differences(before.model),
-                    *isolation.differences(after.model),
-                    *files.notes,
-                    *removed,
-                    *source.notes,
-                    *filter(None, [before.hint, after.hint]),
-                ]
-            )
-        ],
+        notes=list(dict.fromkeys(notes)),
     )
 
 
 def _without(service: str, merged: Merged) -> Merged:
     model, configuration = (
-        {**each, "services": {name: body for name, body in each["services"].items() if name != service}}
-        for each in (merged.model, merged.configuration)
+        {**document, "services": {name: body for name, body in document["services"].items() if name != service}}
+        for document in (merged.model, merged.configuration)
     )
     return dataclasses.replace(merged, model=model, configuration=configuration)
 
 
 def _services(
-    merged: Merged, images: Mapping[str, str], files: Files, engine: Engine
+    merged: Merged, images: Mapping[str, str], files: Files, engine: ComposeEngine
 ) -> Iterator[tuple[str, _Service]]:
     declared = merged.model["services"]
     for name, body in declared.items():
@@ -146,7 +140,7 @@ def _version(service: _Service) -> ServiceVersion:
 
 def _confidential(merged: Merged) -> Iterator[str]:
     yield from merged.confidential
-    used = {each["source"] for body in merged.model["services"].values() for each in body.get("secrets") or ()}
+    used = {entry["source"] for body in merged.model["services"].values() for entry in body.get("secrets") or ()}
     for secret in (merged.configuration["secrets"][name] for name in used):
         yield from values_in_file(
             str(secret["content"]).encode() if "content" in secret else Path(secret["file"]).read_bytes()

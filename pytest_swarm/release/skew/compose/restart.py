@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from pytest_swarm.analysis.audits.services import Restart
-from pytest_swarm.release.skew.compose.stack import Stack
+from pytest_swarm.release.skew.compose.stack import ComposeStack
 from pytest_swarm.release.skew.compose.startup import is_placeholder, wait_until_started
 
 
-def restart_old(stack: Stack, service: str) -> Restart:
+def restart_old(stack: ComposeStack, service: str) -> Restart:
     """Raises OperationFailed."""
-    running, template = stack.live.get(service), stack.project.old[service]
+    running = stack.live.get(service)
+    template = stack.project.old[service]
     if running is None or running.exit_code() is not None or is_placeholder(running) or running.is_failing():
         return Restart(service, untested=f"{service} does not run the application")
 

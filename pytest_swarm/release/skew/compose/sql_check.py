@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.combinations import Outcome
 from pytest_swarm.analysis.audits.schema import SchemaChange, TableUse
+from pytest_swarm.analysis.audits.services import Restart
 from pytest_swarm.analysis.audits.statements import ON_ROWS, FailedStatement, StatementsAudit
 from pytest_swarm.analysis.exceptions import relevant_line
 from pytest_swarm.cluster.conditions import OperationFailed
@@ -50,7 +52,9 @@ class SqlCheck:
     """`audits` returns the results so far, also after the migration has failed."""
 
     def __init__(self, backend: ComposeBackend, sql: SuiteSql, progress: Progress) -> None:
-        self._backend, self._sql, self._progress = backend, sql, progress
+        self._backend = backend
+        self._sql = sql
+        self._progress = progress
         self._servers = backend.schemas.servers()
         self._unreadable = dict(sql.unreadable)
         self._baselines: list[SqlBaseline] = []
@@ -75,10 +79,15 @@ class SqlCheck:
             return
         with self._step("migrating"):
             self._count_rows(self._backend)
-            logs = StatementLogs(self._backend)
+            read_logs = functools.cache(StatementLogs(self._backend).read)
+
+            def mask(line: str) -> str:
+                """Called only after a failure, so the logs then have the names that the migration has used."""
+                return self._masked(line, (shape for recording in read_logs().values() for shape in recording.shapes))
+
             with self._backend.watching_migration():
-                self._migrate(self._backend)
-            sent = [recording for name, recording in logs.read().items() if name in self._sql.recordings]
+                self._migrate(self._backend, mask)
+            sent = [recording for name, recording in read_logs().items() if name in self._sql.recordings]
             self._is_migrated = bool(sent) and self._backend.declares_migration()
             self._migration = {shape for recording in sent if recording.has_changed_data for shape in recording.shapes}
         with self._step("replaying the tests' SQL on the new schema"):
@@ -89,6 +98,10 @@ class SqlCheck:
         if self._touched & inserted and not (self._failures or self._unreadable):
             with self._step("migrating the tests' rows in a second stack"), another_stack() as backend:
                 self._migrate_rows(backend)
+
+    def restart_old(self) -> Restart:
+        with self._step("starting the old version on the new schema"):
+            return self._backend.restart_old()
 
     def audits(self) -> Audits:
         audits = structs.replace(self._backend.audits(), statements=self._audit())
@@ -108,15 +121,15 @@ class SqlCheck:
         for database, tables in schema.items():
             self._baselines.append(replay.on_old_schema(server, database, tables, self._sql.recordings[name]))
 
-    def _migrate(self, backend: ComposeBackend) -> None:
-        backend.migrate()
+    def _migrate(self, backend: ComposeBackend, mask: Callable[[str], str] = str) -> None:
+        backend.migrate(mask)
         if backend.layout.has_migration or backend.no_entrance:
             return
         try:  # it may migrate as it starts
             backend.start(is_new=True, with_back_ends=True).ready(Probe.of_origin(backend.origin), START_SECONDS)
         except CopyFailed as error:
             if error.has_exited:
-                raise OperationFailed(f"the new version does not start: {error}") from None
+                raise OperationFailed(f"the new version does not start: {mask(str(error))}") from None
             why = f"the new version may migrate as it starts, but {error}; pass --migrate"
             self._unreadable |= dict.fromkeys(self._sql.recordings, why)
 
@@ -131,9 +144,13 @@ class SqlCheck:
             self._migrate(backend)
         except OperationFailed as error:
             log = [line for run in backend.release_audit().migrations for line in run.log] or [str(error)]
-            names = " ".join(shape.text for shape in self._migration)
-            reason = used[0].masked(relevant_line(log) or log[-1], names)
+            reason = self._masked(relevant_line(log) or log[-1], self._migration)
             self._failures.append(FailedStatement(service=used[0].service, statement=ON_ROWS, error=reason))
+
+    def _masked(self, line: str, statements: Iterable[Shape]) -> str:
+        """A migration's log may quote any row. The names in the old schema and in the `statements` remain."""
+        baseline = next(baseline for baseline in self._baselines if baseline.judged)
+        return baseline.masked(line, " ".join(shape.text for shape in statements))
 
     def _count_rows(self, backend: ComposeBackend) -> None:
         for server, schema in backend.schemas.servers().values():
@@ -142,11 +159,13 @@ class SqlCheck:
                     self._rows[bare(table)] = max(self._rows[bare(table)], count.rows or 0)
 
     def _replay_on_new(self, name: str) -> None:
-        (server, new), old = self._backend.schemas.server_now(name), self._servers[name][1]
+        server, new = self._backend.schemas.server_now(name)
+        old = self._servers[name][1]
         self._changed |= {(name, each) for each in {*old, *new} if old.get(each) != new.get(each)}
         changes = list(breaking_changes(name, old, new))
         for baseline in (each for each in self._baselines if each.service == name and each.judged):
-            tables, own = new.get(baseline.database, {}), [one for one in changes if one.database == baseline.database]
+            tables = new.get(baseline.database, {})
+            own = [change for change in changes if change.database == baseline.database]
             self._failures += replay.on_new_schema(server, baseline, self._sql.recordings[name], tables, own)
             self._uses |= {each: baseline.use_of(each, tables) for each in own}
             self._touched |= {bare(table) for table, before in baseline.tables.items() if tables.get(table) != before}
@@ -154,15 +173,16 @@ class SqlCheck:
             self._is_replayed = True
 
     def _audit(self) -> StatementsAudit:
-        recordings, run = self._sql.recordings.values(), self._sql.run
+        recordings = self._sql.recordings.values()
+        run = self._sql.run
         used = [each for each in self._baselines if each.judged]
-        judged = {shape: tables for each in used for shape, tables in each.judged.items()}
+        judged = {shape: tables for baseline in used for shape, tables in baseline.judged.items()}
         rejections = {
             shape: FailedStatement(
-                service=each.service, statement=quoted(shape), error=error, doubt="it fails on the old schema"
+                service=baseline.service, statement=quoted(shape), error=error, doubt="it fails on the old schema"
             )
-            for each in used or self._baselines
-            for shape, error in each.rejected().items()
+            for baseline in used or self._baselines
+            for shape, error in baseline.rejected().items()
             if shape not in judged
         }
         is_elsewhere = self._changed.isdisjoint((each.service, each.database) for each in used)
@@ -174,7 +194,7 @@ class SqlCheck:
             judged=len(judged),
             rejected=len(rejections),
             rejections=tuple(rejections.values())[:_REJECTIONS_SHOWN],
-            tables=len({table for each in used for table in each.tables}),
+            tables=len({table for baseline in used for table in baseline.tables}),
             tables_used=len({table for tables in judged.values() for table in tables}),
             tables_written=len({shape.written for shape in judged} - {""}),
             without_rows=len(judged.keys() - {shape for old in used for shape in old.judged.keys() - old.without_rows}),

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import hashlib
+import io
 import itertools
 import re
 from collections.abc import Iterator
+from typing import cast
 
 from pytest_swarm.cluster.compose.translation import note
 from pytest_swarm.release.database.container_access import Container
@@ -21,22 +23,26 @@ def kept_volumes(project: Project) -> tuple[dict[Template, dict[str, str]], list
     The versions do not share a volume that their images fill differently: it would hide the new version's code.
     """
     volumes: dict[Template, dict[str, str]] = {}
-    numbers, separate = itertools.count(1), []
+    numbers = itertools.count(1)
+    separate = []
     for template in (*project.old.values(), *project.new.values()):
         old = project.old.get(template.service, template)
-        inherited, own = volumes.get(old, {}), {}
+        inherited = volumes.get(old, {})
+        own = {}
         for path in _anonymous_paths(template):
             if path in inherited and _have_same_content(old, template, path):
                 own[path] = inherited[path]
             else:
                 own[path] = template.engine.owner.name_of(f"volume{next(numbers)}")
-                separate += [f"{path} of {template.service}"] * (path in inherited)
+                if path in inherited:
+                    separate.append(f"{path} of {template.service}")
         volumes[template] = own
     return volumes, note("the images differ there, so these volumes are renewed, as by `up -V`: {}", separate)
 
 
 def _anonymous_paths(template: Template) -> list[str]:
-    mounts, in_memory = template.details["Mounts"], template.details["HostConfig"].get("Tmpfs") or ()
+    mounts = template.details["Mounts"]
+    in_memory = template.details["HostConfig"].get("Tmpfs") or ()
     paths = (each["Destination"] for each in mounts if _ANONYMOUS.fullmatch(each.get("Name", "")))
     return [each for each in paths if each not in in_memory]
 
@@ -49,7 +55,4 @@ def _files(template: Template, path: str) -> Iterator[tuple[str, bytes]]:
     with Container(template.service, template.engine.client.api, template.container).archive(path) as entries:
         for entry, file in entries:
             if file:
-                digest = hashlib.sha256()
-                while chunk := file.read(1 << 20):
-                    digest.update(chunk)
-                yield entry.name, digest.digest()
+                yield entry.name, hashlib.file_digest(cast(io.BufferedReader, file), "sha256").digest()

@@ -16,6 +16,8 @@ from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_copy import has_writable_volume
 from pytest_swarm.cluster.service_spec import Spec, image_of, update_policy
 from pytest_swarm.cluster.submission import api_errors
+from pytest_swarm.load.node_targets import published_port, resolve_url
+from pytest_swarm.load.proxy_route import wait_for_route
 from pytest_swarm.release.skew.core.backend import UNNAMED, Copy, CopyFailed
 from pytest_swarm.release.skew.core.plan import Layout
 from pytest_swarm.release.skew.replay.suite import Suite, SuiteRun, run_suite
@@ -23,7 +25,7 @@ from pytest_swarm.release.skew.replay.versions import ServiceLine, Version, publ
 from pytest_swarm.release.skew.swarm.copies import RequestPath, SwarmCopy, find_request_path
 from pytest_swarm.release.skew.swarm.worker_copies import new_workers
 from pytest_swarm.release.stack.release_change import ReleaseSteps
-from pytest_swarm.release.stack.release_plan import repository_of
+from pytest_swarm.release.stack.release_plan import names_of_versions, repository_of
 
 _MAX_LOG_LINES = 20_000
 _LOG_READ_SECONDS = 10.0
@@ -31,27 +33,29 @@ _LOG_READERS = 8
 
 
 class SwarmBackend:
-    """Create it before the release. The requests enter at `entrance`."""
+    """Create it before the release. The requests enter at `through`, or else at the main service. Raises BadLoad."""
 
-    def __init__(self, steps: ReleaseSteps, entrance: Service, workload: LoadSettings) -> None:
+    def __init__(self, steps: ReleaseSteps, through: Service | None, workload: LoadSettings) -> None:
         release = self._release = steps.release
         self._steps = steps
-        self._entrance = entrance
-        self._workload = workload
+        self._entrance = through or release.services[release.main]
+        self._workload = resolve_url(release.swarm, self._entrance, workload)
+        self._port = published_port(self._entrance, self._workload.port)
+        wait_for_route(release.swarm, release.services[release.main], self._entrance, self._workload)
         self._copies: list[SwarmCopy] = []
         self._new_workers: dict[str, str] = {}
         self._is_updated = False
         self._path = self._find_path()
-        self.origin = public_origin(workload, workload.port or entrance.published_ports[0])
+        self.origin = public_origin(self._workload, self._port)
         self.confidential = release.swarm.confidential
         self.layout = self._layout()
 
     def live(self, name: str) -> Version:
         """A host-mode port is open only on a node with a task."""
-        swarm, entrance = self._release.swarm, self._entrance
-        nodes = [swarm.node_of(task) for task in entrance.tasks() if is_running(task)]
+        entrance = self._entrance
+        nodes = [self._release.swarm.node_of(task) for task in entrance.tasks() if is_running(task)]
         is_anywhere = entrance.deployment.publish_mode != "host" or not nodes
-        node = (swarm.nodes if is_anywhere else nodes)[0]
+        node = (self._release.swarm.nodes if is_anywhere else nodes)[0]
         host, port = node.forward(self._workload.port or entrance.published_ports[0])
         return Version(name, upstream_at(host, port, self._workload))
 
@@ -138,7 +142,8 @@ class SwarmBackend:
         if not isinstance(release.swarm, Cluster):
             return "no copies are started on an existing swarm"
         specs = {each.service.name: each.new_spec for each in release.changes.values()}
-        stack, measured = list(release.services.values()), release.services[release.main]
+        stack = list(release.services.values())
+        measured = release.services[release.main]
         try:
             return find_request_path(release.swarm, stack, self._entrance, measured, specs, self._workload)
         except CopyFailed as error:
@@ -153,7 +158,7 @@ class SwarmBackend:
         others = {name: each for name, each in others.items() if each is not self._entrance}
         workers = [name for name, each in others.items() if each not in copied]
         return Layout(
-            *(release.names.pair if release.names else images if images[0] != images[1] else UNNAMED),
+            *(names_of_versions(release.names, *images) or UNNAMED),
             has_migration=bool(release.migrations),
             back_ends=tuple(name for name, each in others.items() if each in copied),
             workers=(*workers, *release.added),

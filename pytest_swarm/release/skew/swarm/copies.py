@@ -33,20 +33,21 @@ from pytest_swarm.release.skew.swarm import copy_specs
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
-_FIRST_PORT, _PORTS = 20000, 9000  # below the ports that swarms and kernels assign
+_FIRST_PORT = 20000  # below the ports that swarms and kernels assign
+_PORTS = 9000
 _POLL_SECONDS = 0.1
 _LOG_SECONDS = 10.0
 _MAX_PROBED_PORTS = 4
 
 
 @dataclasses.dataclass(frozen=True)
-class _Container:
+class _TaskContainer:
     task: Mapping[str, Any]
     node: Node
     pid: int
 
     @classmethod
-    def of(cls, cluster: Cluster, task: Mapping[str, Any]) -> _Container:
+    def of(cls, cluster: Cluster, task: Mapping[str, Any]) -> _TaskContainer:
         node = cluster.node(cluster.node_of(task).name)
         state = node.client.api.inspect_container(task["Status"]["ContainerStatus"]["ContainerID"])["State"]
         return cls(task, node, state["Pid"])
@@ -100,8 +101,10 @@ def find_request_path(
             is_between = entrance.name not in new_specs and not has_writable_volume(specs[service.name])
             task = next(filter(is_running, service.tasks()), None)
             if task is not None and (service.name in new_specs or is_between):
-                container = _Container.of(cluster, task)
-                services += [service] if (container.ports() if service is measured else container.speaks_http()) else []
+                container = _TaskContainer.of(cluster, task)
+                is_on_path = container.ports() if service is measured else container.speaks_http()
+                if is_on_path:
+                    services.append(service)
     except api_errors(RuntimeError) as error:
         raise CopyFailed(one_line(error)) from None
     changed = {each.name: new_specs[each.name] for each in services if each.name in new_specs}
@@ -128,18 +131,18 @@ class SwarmCopy:
         """The last result of `was_reached`, which outlasts the copy."""
         self.ids: dict[str, str] = {}
         """The IDs of the copies, by the name of their service."""
-        self._containers: dict[str, _Container] = {}
+        self._containers: dict[str, _TaskContainer] = {}
         self._redirected: dict[str, dict[str, str]] = {}
 
     def start(self) -> None:
         """Create the services, without waiting for them. Raises CopyFailed."""
-        cluster, entrance = self._path.cluster, self._path.services[0]
+        entrance = self._path.services[0]
         target = entrance.deployment.publish[self._path.workload.port or entrance.published_ports[0]]
         try:
             for service in self._path.services:
                 ports = {self._port: target} if service is entrance else {}
                 spec = copy_spec(self._specs[service.name], f"copy{self._port}", node_of(service), STACK_LABELS, ports)
-                self.ids[service.name] = cluster.create_service(spec)
+                self.ids[service.name] = self._path.cluster.create_service(spec)
         except api_errors(StopIteration, DeadlineExceeded) as error:
             raise CopyFailed(f"a copy of {self._name} cannot be created: {one_line(error)}") from None
 
@@ -190,12 +193,11 @@ class SwarmCopy:
                 self._path.cluster.api.remove_service(service_id)
 
     def _listen(self) -> Done[None] | NotYet:
-        cluster = self._path.cluster
         for name, task in self._tasks().items():
             if task is None or not (task["Status"].get("ContainerStatus") or {}).get("ContainerID"):
                 return NotYet(f"{name} has no container")
             if not (name in self._containers and self._containers[name].pid):
-                self._containers[name] = _Container.of(cluster, task)
+                self._containers[name] = _TaskContainer.of(self._path.cluster, task)
             if not (self._containers[name].pid and self._containers[name].ports()):
                 return NotYet(f"{name} accepts no connections")
         return Done(None)
