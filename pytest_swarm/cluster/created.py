@@ -16,8 +16,8 @@ from pytest_swarm.cluster.leftovers import (
     remove_volumes,
 )
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.service_options import lookup
 from pytest_swarm.runtime.host.ownership import LABEL
+from pytest_swarm.runtime.nested import lookup
 
 _TEST_LABEL = f"{LABEL}.test"
 

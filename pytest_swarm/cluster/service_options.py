@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Annotated, Any, Literal, TypeAlias, TypedDict
 
 from pytest_swarm.runtime.arguments import Command, annotations_of, read, read_keywords
+from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.runtime.values import Duration, Port, invalid, read_text, unexpected
 
 Order = Literal["stop-first", "start-first"]
@@ -191,13 +192,6 @@ def with_options(spec: Mapping[str, Any], options: Mapping[str, Any], translated
             field = _field_value(name, value, lookup(spec, path))
         _set_field(changed, path, field)
     return changed
-
-
-def lookup(body: Any, path: str) -> Any:
-    """Return the value at a dotted path such as `deploy.mode`, or None."""
-    for key in path.split("."):
-        body = (body or {}).get(key)
-    return body
 
 
 def nanoseconds(seconds: float) -> int:

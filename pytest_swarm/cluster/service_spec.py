@@ -11,11 +11,11 @@ from pytest_swarm.cluster.service_options import (
     Healthcheck,
     Order,
     ServiceOptions,
-    lookup,
     nanoseconds,
     with_options,
 )
 from pytest_swarm.cluster.service_options import Spec as Spec
+from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.runtime.values import integer_between
 
 PublishMode = Literal["ingress", "host"]

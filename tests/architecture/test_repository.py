@@ -43,13 +43,13 @@ def test_no_catch_all_modules() -> None:
     assert [str(path) for path in sources() if path.stem in catch_all_names] == []
 
 
-@pytest.mark.parametrize("package", ["orchestrator", "pytest_swarm"])
+@pytest.mark.parametrize("package", ["orchestrator", "pytest_swarm", "pytest_swarm/release"])
 def test_files_named_in_architecture_pages_exist(package: str) -> None:
     folder = ROOT / package
     for page in (folder / "ARCHITECTURE.md", *sorted((folder / "design").glob("*.md"))):
         named = re.findall(r"`([\w.-]+/[\w./-]*|\w+\.py)`", page.read_text("utf-8"))
         assert named, f"{page.name} names no file"
-        absent = [each for each in named if not ((folder / each).exists() or (ROOT / each).exists())]
+        absent = [name for name in named if not any((base / name).exists() for base in (folder, folder.parent, ROOT))]
         assert [each for each in absent if not _is_a_test(each)] == [], page.name
 
 

@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping
 from typing import Any
 
 from pytest_swarm.cluster.compose.translation import note
-from pytest_swarm.cluster.service_options import lookup
+from pytest_swarm.runtime.nested import lookup
 
 VOLUME_PIN = "the-machine-with-"
 """Part of each constraint that keeps a service on the node with its volumes."""

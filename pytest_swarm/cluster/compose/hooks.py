@@ -5,7 +5,7 @@ from __future__ import annotations
 import copy
 
 from pytest_swarm.cluster.compose.translation import COMPLETED, Body, awaited_services, note, word_set
-from pytest_swarm.cluster.service_options import lookup
+from pytest_swarm.runtime.nested import lookup
 
 _STEP = "-pre-start-"
 _INHERITED = word_set("configs dns dns_search extra_hosts secrets volumes working_dir")

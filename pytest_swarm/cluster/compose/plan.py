@@ -20,7 +20,7 @@ from pytest_swarm.cluster.compose.mounts import Mount, Origin, adds_nothing, fin
 from pytest_swarm.cluster.compose.translation import Dependencies, note, word_set
 from pytest_swarm.cluster.engines import PublishMode, host_mode_note
 from pytest_swarm.cluster.images.services import Build
-from pytest_swarm.cluster.service_options import lookup
+from pytest_swarm.runtime.nested import lookup
 
 _BUILD_KEYS = word_set("args cache_from cache_to context dockerfile labels no_cache platforms pull tags target")
 """The keys of `build` that the local engine's builder supports or can ignore."""

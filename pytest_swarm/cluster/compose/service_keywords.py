@@ -24,10 +24,11 @@ from pytest_swarm.cluster.compose.plan import StackPlan, plan_stack
 from pytest_swarm.cluster.compose.provisioning import StackCluster, provide, run_stack_deploy
 from pytest_swarm.cluster.compose.translation import BadStack, Body, translate
 from pytest_swarm.cluster.one_shot import remove_service
-from pytest_swarm.cluster.service_options import COMPOSE_FIELDS, Spec, lookup
+from pytest_swarm.cluster.service_options import COMPOSE_FIELDS, Spec
 from pytest_swarm.cluster.service_spec import pinned_image_of
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.runtime.values import BadArgument, invalid, unexpected
 
 __tracebackhide__ = is_expected

@@ -12,8 +12,8 @@ from collections.abc import Collection, Mapping, Sequence
 from pytest_swarm.analysis.audits.release import SkippedMigration
 from pytest_swarm.cluster.compose.selection import LEFT_OUT, NOT_CHOSEN
 from pytest_swarm.cluster.compose.translation import Body, note
-from pytest_swarm.cluster.service_options import lookup
 from pytest_swarm.release.stack.release_plan import ReleaseRequest, repository_of
+from pytest_swarm.runtime.nested import lookup
 
 _NAME = re.compile(r"(?:.*[-_.]|db)?migrat(?:e|ions?|or)(?:[-_.](?:db|database|job|schema|up))?")
 _COMMAND = re.compile(

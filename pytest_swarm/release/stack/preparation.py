@@ -18,7 +18,6 @@ from pytest_swarm.cluster.conditions import AT_REST, has_run_once, is_running, p
 from pytest_swarm.cluster.leftovers import STACK_LABELS
 from pytest_swarm.cluster.one_shot import remove_service, with_command
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_options import lookup
 from pytest_swarm.cluster.service_spec import Spec, pinned_image_of, with_image
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.release.stack.members import planned_members, running_member
@@ -37,6 +36,7 @@ from pytest_swarm.release.stack.release_plan import (
 from pytest_swarm.release.stack.same_code import ServiceVersion, same_code
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
 __tracebackhide__ = is_expected

@@ -21,7 +21,6 @@ from pytest_swarm.cluster.conditions import OperationFailed, has_run_once, is_li
 from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
 from pytest_swarm.cluster.one_shot import run_once
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
-from pytest_swarm.cluster.service_options import lookup
 from pytest_swarm.cluster.service_spec import Spec, pinned_image_of, replaces_tasks, with_image
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
@@ -29,6 +28,7 @@ from pytest_swarm.release.stack.rollout import ServiceStep, recorded, roll_out
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.runtime.values import Duration
 
 __tracebackhide__ = is_expected

@@ -19,7 +19,6 @@ from pytest_swarm.cluster.conditions import LIVE_STATES, OperationFailed, descri
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.images.services import has_image
 from pytest_swarm.cluster.service import CONVERGE_SECONDS, QUOTED_LINES, Service, removal_steps
-from pytest_swarm.cluster.service_options import lookup
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.release.stack.preparation import prepare, with_new_images
@@ -28,6 +27,7 @@ from pytest_swarm.release.stack.release_plan import ReleaseRequest, parse_comman
 from pytest_swarm.release.stack.start_order import StartWait, is_optional, start_order
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import ExpectedError, is_expected
+from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.values import Duration
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until

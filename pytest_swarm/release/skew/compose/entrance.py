@@ -9,11 +9,11 @@ from collections.abc import Collection, Mapping
 from pytest_swarm.analysis.load_settings.url import Destination
 from pytest_swarm.cluster.compose.compose_files import Merged
 from pytest_swarm.cluster.compose.translation import BadStack, Body
-from pytest_swarm.cluster.service_options import lookup
 from pytest_swarm.release.stack.accessories import STORE_PORTS, is_accessory
 from pytest_swarm.release.stack.migrations import appears_to_migrate
 from pytest_swarm.release.stack.port_discovery import find_entrance
 from pytest_swarm.release.stack.release_plan import Member, ReleaseRequest, main_service
+from pytest_swarm.runtime.nested import lookup
 
 _TRAEFIK_PORT = re.compile(r"traefik\.http\.services\..+\.loadbalancer\.server\.port")
 _MAIL_PORTS = frozenset([25, 1025])

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from pytest_swarm.cluster.compose.translation import Body, note, word_set
-from pytest_swarm.cluster.service_options import lookup
+from pytest_swarm.runtime.nested import lookup
 
 _NAMESPACES = word_set("cgroup ipc network_mode pid userns_mode uts")
 _PRIVILEGES = word_set("device_cgroup_rules devices gpus privileged provider use_api_socket volumes_from")

@@ -11,7 +11,6 @@ from pathlib import Path
 from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.cluster.compose.translation import Dependencies
 from pytest_swarm.cluster.conditions import OperationFailed
-from pytest_swarm.cluster.service_options import lookup
 from pytest_swarm.measure.saved_logs import write_logs
 from pytest_swarm.release.database.container_access import read_errors
 from pytest_swarm.release.skew.compose.containers import Task, Template
@@ -23,6 +22,7 @@ from pytest_swarm.release.skew.compose.volumes import kept_volumes
 from pytest_swarm.release.stack.release import MIGRATION_SECONDS
 from pytest_swarm.release.stack.start_order import StartWait, awaited_until_healthy, is_optional, start_order
 from pytest_swarm.runtime.host.short_lived import output_of
+from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
 _PROBE_SECONDS = 2.0

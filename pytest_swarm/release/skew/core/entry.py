@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.release.skew.core.check import Check
-from pytest_swarm.release.skew.core.control import Control, Resources, Visit, establish, record
+from pytest_swarm.release.skew.core.control import Resources, SkewControl, Visit, establish, record
 from pytest_swarm.release.skew.core.plan import Choices
 from pytest_swarm.release.skew.core.stages import Stages
 from pytest_swarm.release.skew.replay.recording import Sources
@@ -19,7 +19,7 @@ def prepare_check(
     choices: Choices,
     progress: Progress,
     resources: Resources | None = None,
-) -> tuple[Check, Control]:
+) -> tuple[Check, SkewControl]:
     """Record a visit unless one is given, and run the controls. Raises NothingRecorded."""
     visit = source if isinstance(source, Visit) else record(stages, source, workload, progress)
     control = establish(stages, visit, workload, rate, choices, progress, resources)

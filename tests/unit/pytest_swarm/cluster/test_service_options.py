@@ -9,9 +9,10 @@ import pytest
 
 from pytest_swarm import BadArgument, Healthcheck
 from pytest_swarm.cluster.conditions import tasks_unlike, was_updating_at
-from pytest_swarm.cluster.service_options import Ports, lookup, read_options, with_options
+from pytest_swarm.cluster.service_options import Ports, read_options, with_options
 from pytest_swarm.cluster.service_spec import Deployment, replaces_tasks, service_spec
 from pytest_swarm.runtime.arguments import read
+from pytest_swarm.runtime.nested import lookup
 
 SPEC = service_spec(Deployment("app:1", "web", env={"POOL": "1", "URL": "a=b"}, command=["serve"]))
 
