@@ -24,8 +24,9 @@ LATENCY = rm -f $(1)/rows.jsonl; for turn in $$(seq $(TURNS)); do \
 
 SOAK := soak-parts soak-updates soak-changes soak-faults soak-clusters soak-kernel soak-lasting
 TIMES ?= 10
-CHANGES := $(addprefix tests/cluster/test_, $(addsuffix .py, planned_changes failing_versions scale_and_drain single_replica slow_requests \
-  healthcheck source_ports traffic_shapes edge http_ingress)) tests/cluster/proxies/test_updates.py tests/cluster/proxies/test_advice.py
+CHANGES := $(addprefix tests/cluster/orchestrator/test_, $(addsuffix .py, planned_changes failing_versions single_replica \
+  slow_requests healthcheck source_ports traffic_shapes edge http_ingress)) \
+  $(addprefix tests/cluster/, test_scale_and_drain.py proxies/test_updates.py proxies/test_advice.py)
 TURNS ?= 5
 FAULTS ?= 20
 MESH_PROXIES := (traefik or nginx) and first and not volume and not two
@@ -66,9 +67,10 @@ SHUTDOWN := tests/unit/pytest_swarm/cluster/shutdown
 API := tests/fuzz tests/unit/api tests/unit/executor tests/unit/raft
 MANAGER := $(addprefix tests/unit/,admission assignments control manager state)
 CLUSTERS := clusters-shared clusters-own
+ALL_CLUSTERS := clusters-core clusters-orchestrator clusters-release
 CURRENT_DOCKER := 28
 # Tests that boot their own small clusters, or need none. All others share one.
-OWN := $(addprefix tests/cluster/test_, cluster_command.py example.py generated_stacks.py tunnel.py)
+OWN := $(addprefix tests/cluster/, test_cluster_command.py release/test_example.py release/test_tunnel.py)
 # The test files that use a given marker. Collecting the other files would add seconds to each process.
 MARKED = $(shell grep -rl --include='test_*.py' 'pytest.mark.$(1)' tests/cluster tests/seed)
 GATE = $(call MARKED,gate)
@@ -83,12 +85,13 @@ IN_SHOP = printf '\n%s\n' "\$$ $(1)" && (source .venv/bin/activate && cd $(SHOP)
 SKEW_SHOP = swarm-rollout skew compose.yml --image shop:$(1) --run 'pytest tests'
 
 .PHONY: help setup example example-breaking example-corrected example-images \
-  demo test checks parts $(PARTS) clusters $(CLUSTERS) clusters-current article clusters-all clusters-network weekly soak $(SOAK) \
+  demo test checks parts $(PARTS) clusters $(CLUSTERS) clusters-current article clusters-all $(ALL_CLUSTERS) \
+  clusters-network weekly soak $(SOAK) \
   bench bench-publish bench-latency bench-parts bench-proxies bench-deploys bench-releases bench-shutdown bench-mesh $(MESH) lint environment lock lock-lowest reference images package browser clean
 
 ## List the main targets.
 help:
-	@awk '/^## / { text = substr($$0, 4) } /^[a-z-]+:/ && text { printf "%-17s %s\n", substr($$1, 1, length($$1) - 1), text; text = "" }' Makefile
+	@awk '/^## / { text = substr($$0, 4) } /^[a-z-]+:/ && text { printf "%-22s %s\n", substr($$1, 1, length($$1) - 1), text; text = "" }' Makefile
 
 ## Test an update, DNS and a leader failover under load, on four nodes.
 demo: images
@@ -181,12 +184,27 @@ article: images
 	$(CLUSTER)
 
 ## Run every cluster test except the soaks and benchmarks. Takes over two hours on two cores.
-clusters-all: images
-	$(CLUSTER) -ra tests/cluster tests/seed
+clusters-all:
+	@$(MAKE) --no-print-directory --keep-going $(ALL_CLUSTERS)
+
+## Run the plugin's part of clusters-all.
+clusters-core: WITHIN_REPORT := /core
+clusters-core: images
+	$(CLUSTER) -ra --durations=20 tests/cluster --ignore=tests/cluster/orchestrator --ignore=tests/cluster/release
+
+## Run swarmd's part of clusters-all.
+clusters-orchestrator: WITHIN_REPORT := /orchestrator
+clusters-orchestrator: images
+	$(CLUSTER) -ra --durations=20 tests/cluster/orchestrator tests/seed
+
+## Run the release checks' part of clusters-all.
+clusters-release: WITHIN_REPORT := /release
+clusters-release: images
+	$(CLUSTER) -ra --durations=20 tests/cluster/release
 
 ## Run the data plane's tests, which clusters-all skips without root. Needs ip, nft and iptables.
 clusters-network: environment
-	$(ON_CLUSTERS) -ra tests/cluster/network
+	$(ON_CLUSTERS) -ra tests/cluster/orchestrator/network
 
 ## Run ten times the gate's simulation and fuzz cases, and the cluster tests marked `weekly`.
 weekly: images

@@ -74,7 +74,11 @@ jobs:
   all-clusters:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-latest
-    timeout-minutes: 240
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [core, orchestrator, release]
     steps:
       - uses: actions/checkout@v6
         with:
@@ -83,15 +87,15 @@ jobs:
         with:
           python-version: "3.13"
       - run: sudo modprobe ip_vs
-      - run: make clusters-all PYTHON=python3.13
-        timeout-minutes: 210
-      - if: ${{ !cancelled() }}
+      - run: make clusters-${{ matrix.part }} PYTHON=python3.13
+        timeout-minutes: 150
+      - if: ${{ !cancelled() && matrix.part == 'core' }}
         run: make bench
         timeout-minutes: 15
       - if: always()
         uses: actions/upload-artifact@v6
         with:
-          name: swarm-report-all-clusters
+          name: swarm-report-clusters-${{ matrix.part }}
           path: |
             swarm-report
             bench-report

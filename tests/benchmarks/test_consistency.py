@@ -1,4 +1,4 @@
-"""The long form of `tests/cluster/faults/test_consistency.py`: twenty seeds of a minute, in a table.
+"""The long form of `tests/cluster/orchestrator/faults/test_consistency.py`: twenty seeds of a minute, in a table.
 
 `CONSISTENCY_SEEDS=5-8` runs a subset.
 """

@@ -31,7 +31,7 @@ from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.benchmarks.result_log import ResultLog, print_uncaptured
 from tests.benchmarks.results import fault_table, table_of
 from tests.cluster.conftest import COMMAND, IMAGE, swarm_images
-from tests.cluster.faults.tasks import mesh_addresses, mesh_rules
+from tests.cluster.orchestrator.faults.tasks import mesh_addresses, mesh_rules
 
 pytestmark = [
     pytest.mark.benchmark,

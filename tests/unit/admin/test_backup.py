@@ -1,4 +1,4 @@
-"""The file that `swarmd backup` writes. That a manager starts from it again is tested in tests/cluster/hosts."""
+"""The file that `swarmd backup` writes. tests/cluster/orchestrator/hosts starts a manager from it."""
 
 import errno
 import os

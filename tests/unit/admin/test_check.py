@@ -1,4 +1,4 @@
-"""The individual checks of `swarmd check`. tests/cluster/hosts runs the whole command on real machines."""
+"""The individual checks of `swarmd check`. tests/cluster/orchestrator/hosts runs the whole command on real machines."""
 
 import socket
 from pathlib import Path

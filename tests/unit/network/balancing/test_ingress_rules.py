@@ -1,4 +1,4 @@
-"""The text of the nftables script. tests/cluster/network checks that the kernel accepts and enforces it."""
+"""The text of the nftables script. tests/cluster/orchestrator/network checks that the kernel enforces it."""
 
 import collections
 import re
