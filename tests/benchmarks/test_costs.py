@@ -10,10 +10,10 @@ from functools import partial
 import pytest
 
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service_spec import with_image, with_replicas
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.benchmarks.one_service import TIMEOUT_SECONDS, change, mode, template, until_running, usage, wait_gone
+from tests.benchmarks.test_failover import kill_the_leader
 from tests.cluster.conftest import IMAGE
 
 pytestmark = [
@@ -157,27 +157,5 @@ def run_elsewhere(swarm: Cluster, service_id: str, node_id: str) -> bool:
 
 def test_the_leader_is_lost(swarm: Cluster, record_cost: Callable[..., None]) -> None:
     """Seconds from the kill of the leader until a survivor acknowledges a write under a new one."""
-    from docker.errors import DockerException
-
-    seconds: list[float] = []
-    made: list[str] = []
-    for number in range(ROUNDS):
-        leader = swarm.leader
-        survivor = next(node for node in swarm.nodes[: swarm.managers] if node is not leader)
-
-        def written(survivor: Node = survivor, leader: Node = leader, number: int = number) -> bool:
-            api = survivor.client.api
-            try:
-                made.append(api.create_config(f"failover-{number}-{time.monotonic_ns()}", b"x")["ID"])
-                nodes = api.nodes()
-            except (DockerException, OSError):
-                return False
-            leaders = [node for node in nodes if (node.get("ManagerStatus") or {}).get("Leader")]
-            return bool(leaders) and leaders[0]["Description"]["Hostname"] != leader.name
-
-        began = time.monotonic()
-        with swarm.kill(leader, limit=TIMEOUT_SECONDS):
-            seconds.append(until(written, began, "a new leader"))
-    for config in made:
-        swarm.api.remove_config(config)
+    seconds = [kill_the_leader(swarm, f"failover-{number}").write for number in range(ROUNDS)]
     record_cost("a killed leader's successor takes writes", "s", seconds)

@@ -40,7 +40,7 @@ class Failover:
 def test_a_new_leader_accepts_writes_quickly(
     swarm: Cluster, record_property: Callable[[str, object], None], capsys: pytest.CaptureFixture[str]
 ) -> None:
-    failovers = [_kill_the_leader(swarm, number) for number in range(KILLS[swarm.engine.name])]
+    failovers = [kill_the_leader(swarm, f"kill-{number}") for number in range(KILLS[swarm.engine.name])]
     writes = sorted(failover.write for failover in failovers)
     slowest_response = max(failover.slowest_response for failover in failovers)
     row = [swarm.engine.name, len(writes), writes[0], statistics.median(writes), writes[-1], slowest_response]
@@ -54,11 +54,12 @@ def test_a_new_leader_accepts_writes_quickly(
         assert slowest_response <= RESPONSE_SECONDS_MAX
 
 
-def _kill_the_leader(swarm: Cluster, number: int) -> Failover:
+def kill_the_leader(swarm: Cluster, name: str) -> Failover:
+    """Time one failover, and start the old leader again. The writes create configs whose names begin with `name`."""
     leader = swarm.leader
     survivors = [node for node in swarm.nodes[: swarm.managers] if node is not leader]
     with ThreadPoolExecutor(len(survivors)) as pool:
-        writers = [_Writer(node, f"kill-{number}", leader.name) for node in survivors]
+        writers = [_Writer(node, name, leader.name) for node in survivors]
         written = threading.Event()
         ended = [pool.submit(writer.run, time.monotonic(), written) for writer in writers]
         leader.container.kill()

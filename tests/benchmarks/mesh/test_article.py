@@ -7,18 +7,17 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Callable
 from pathlib import Path
 
 import pytest
 
 from pytest_swarm import InvalidRun, Load
+from pytest_swarm.bench.scenarios import SCENARIOS
+from pytest_swarm.bench.stage import prepare_stage
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import Service
 from tests.benchmarks.mesh.guest import LOAD
 from tests.benchmarks.result_log import ResultLog
 from tests.benchmarks.test_matrix import figures
-from tests.cluster.conftest import NEXT_IMAGE
 
 pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(1800)]
 
@@ -26,15 +25,16 @@ ARTICLE_SECONDS = 50.0
 """The time that ten users take for 500 requests."""
 
 
-def test_the_article(swarm: Cluster, deploy: Callable[..., Service], load: Load, result_log: ResultLog) -> None:
-    web = deploy(replicas=3)
+def test_the_article(swarm: Cluster, load: Load, result_log: ResultLog) -> None:
+    stage = prepare_stage(swarm, SCENARIOS["article"])
     # In the guest, an update may outlast 500 requests, which would then miss its end.
-    run = load(web, users=10, requests=None, targets="one-node")
+    # The scenario's own load options would also shorten the article's connect timeout.
+    run = load(stage.service, users=10, requests=None, targets="one-node")
     note = ""
     try:
         with run:
             end = time.monotonic() + ARTICLE_SECONDS
-            web.update(image=NEXT_IMAGE)
+            stage.apply()
             time.sleep(max(0.0, end - time.monotonic()))
     except InvalidRun as error:
         note = str(error).splitlines()[0]
