@@ -27,7 +27,7 @@ class Client(HttpUser):
         form, headers = {"grant_type": "client_credentials"}, {"Connection": "close"}
         self.client.post("/o/token/", form, auth=("backend", "client-secret"), timeout=10, headers=headers)
 """
-COLUMN = "new column oauth2_provider_accesstoken.token_checksum is required and has no default"
+NEW_COLUMN = ("required-column-added", "oauth2_provider_accesstoken", "token_checksum")
 
 
 def check(name: str, engine: str, folder: Path, *options: str) -> tuple[int, str, dict[str, Any]]:
@@ -52,11 +52,16 @@ def test_the_old_version_fails_after_the_migration(tmp_path: Path, swarm_engine:
     assert run["problems"][0]["title"].startswith(title), output
 
 
-@pytest.mark.parametrize(("name", "warnings"), [("oauth-3.0.1", [COLUMN]), ("oauth-3.2.0", [])])
-def test_only_a_breaking_schema_is_warned_of(tmp_path: Path, swarm_engine: str, name: str, warnings: list[str]) -> None:
+@pytest.mark.parametrize(("name", "changes"), [("oauth-3.0.1", [NEW_COLUMN]), ("oauth-3.2.0", [])])
+def test_only_a_breaking_schema_is_warned_of(
+    tmp_path: Path, swarm_engine: str, name: str, changes: list[tuple[str, str, str]]
+) -> None:
     status, output, run = check(name, swarm_engine, tmp_path)
 
-    assert (status, run["audits"]["schema"]["compared"]) == (0, ["db"]), output
-    found = [each for each in run["conclusion"]["warnings"] if "schema" in each]
-    assert [each.partition("old version: ")[2].partition("; ")[0] for each in found] == warnings, output
-    assert all(f"warning: {each}" in unwrapped(output) for each in found), output
+    schema = run["audits"]["schema"]
+    assert (status, schema["compared"]) == (0, ["db"]), output
+    found = [(change["kind"], change["table"], change.get("column")) for change in schema.get("changes", [])]
+    assert found == changes, output
+    warnings = [warning for warning in run["conclusion"]["warnings"] if "schema" in warning]
+    assert len(warnings) == len(changes), output
+    assert all(f"warning: {warning}" in unwrapped(output) for warning in warnings), output

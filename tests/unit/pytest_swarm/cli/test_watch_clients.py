@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import threading
 import time
 from collections import Counter
@@ -62,8 +63,9 @@ def test_a_request_that_races_with_the_close_of_an_idle_connection_is_retried(
     assert (status, run["lost"]) == (int(bool(late)), len(late))
     assert {identity for identity, count in seen.items() if count == 2} == closing.closed - late
     assert len(seen) == run["sent"]
-    output = unwrapped(capfd.readouterr().out)
-    assert f" {5 - len(late)} requests met a keep-alive connection that was closing, and were retried, " in output
+    retried = {record["request_id"] for record in records() if record.get("sent_again")}
+    assert retried == closing.closed - late
+    assert re.search(rf" {len(retried)} requests? met a keep-alive connection ", unwrapped(capfd.readouterr().out))
 
 
 def test_an_in_flight_request_on_a_keep_alive_connection_is_lost(capfd: pytest.CaptureFixture[str]) -> None:

@@ -186,6 +186,8 @@ def test_containers_and_networks_are_made_where_the_cluster_is(
     """Not where testcontainers would: at the node that `cluster env` put into the shell, or a context's engine."""
     node = f"unix://{tempfile.gettempdir()}/swarm-0badcafe-x/n1/docker.sock"
     monkeypatch.setenv("DOCKER_HOST", node)
+    # A new client asks the engine for its version.
+    monkeypatch.setattr("docker.APIClient.version", lambda *_, **__: {"ApiVersion": "1.41"})
     if context is not None:
         monkeypatch.setattr(testcontainers.core.docker_client, "get_docker_host", lambda: context)
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import secrets
-import uuid
 from typing import Any
 
 import pytest
@@ -11,7 +10,8 @@ import pytest
 from pytest_swarm.release.skew.replay.messages import Request, Response
 from tests.unit.pytest_swarm.release.skew.replay.visits import Client, Visit, reply, to
 
-PROJECT, NOTE = str(uuid.uuid4()), str(uuid.uuid4())
+PROJECT = "7c9e6679-7425-40de-944b-e07fc1f90ae7"
+NOTE = "f47ac10b-58cc-4372-a567-0e02b2c3d479"
 
 
 @pytest.mark.parametrize(
