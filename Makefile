@@ -248,7 +248,7 @@ soak-kernel: clusters
 soak-lasting: images
 	$(CLUSTER) -m soak tests/benchmarks/test_lasting.py
 
-## Rewrite tests/benchmarks/RESULTS.md: losses, DNS and costs. Takes an hour, and needs wrk.
+## Rewrite docs/benchmarks/results.md: losses, DNS and costs. Takes an hour, and needs wrk.
 # A failure leaves the page as it is. BENCH=full tries all pairs of settings, and takes hours.
 bench-publish: images
 	@rm -f $(BENCH_REPORT)/rows.jsonl
@@ -256,21 +256,21 @@ bench-publish: images
 	BENCH=$(BENCH) $(BOTH) $(addprefix tests/benchmarks/test_,matrix.py costs.py published_ports.py shared_connections.py)
 	$(BOTH) --swarm-repeat=3 tests/benchmarks/test_names.py
 	.venv/bin/python -m tests.benchmarks.suite_page $(BENCH_REPORT)/suite
-	.venv/bin/python -m tests.benchmarks.results $(BENCH_REPORT) --write tests/benchmarks/RESULTS.md \
+	.venv/bin/python -m tests.benchmarks.results $(BENCH_REPORT) --write docs/benchmarks/results.md \
 	  --command "make bench-publish$(patsubst %, BENCH=%,$(filter-out short,$(BENCH)))"
 
-## Rewrite the latency section of RESULTS.md.
+## Rewrite the latency section of docs/benchmarks/results.md.
 # The orchestrators take TURNS turns, on a quiet and on a busy machine.
 bench-latency: images
 	@$(call LATENCY,$(BENCH_REPORT)/latency)
 	@.venv/bin/python -m tests.benchmarks.latency_page $(BENCH_REPORT)/latency
 
-# The benchmarks that are not part of RESULTS.md. Each writes its figures to the report folder.
+# The benchmarks that are not part of docs/benchmarks/results.md. Each writes its figures to the report folder.
 bench-parts: images
 	$(CLUSTER) -m benchmark \
 	  $(addprefix tests/benchmarks/test_,agents.py keep_alive.py long_runs.py overhead.py replaced_tasks.py ruler.py scale.py statement_log.py workers.py)
 
-## Rewrite the proxy section of RESULTS.md: losses behind Traefik, nginx, haproxy and Caddy.
+## Rewrite the proxy section of docs/benchmarks/results.md: losses behind Traefik, nginx, haproxy and Caddy.
 # PROXY=traefik measures only that one. An interrupted run keeps its results so far.
 bench-proxies: images
 	@status=0; for proxy in $(or $(PROXY),traefik nginx haproxy caddy); do \
@@ -278,13 +278,13 @@ bench-proxies: images
 	  .venv/bin/python -m tests.cluster.proxies.page; \
 	done; exit $$status
 
-## Rewrite DEPLOYS.md: the requests that single-machine deploy methods lose. Takes an hour.
+## Rewrite docs/benchmarks/deploys.md: the requests that single-machine deploy methods lose. Takes an hour.
 # Each runs TIMES times; DEPLOY=nginx measures only that one. REMARK adds a note about the machine to the page.
 bench-deploys: images
 	@TIMES=$(TIMES) REMARK='$(REMARK)' $(BOTH) tests/benchmarks/deploys $(if $(DEPLOY),-k '$(DEPLOY)'); status=$$?; \
 	.venv/bin/python -m tests.benchmarks.deploys.page && exit $$status
 
-## Rewrite RELEASES.md: `skew` on releases of real applications. Takes hours, and needs micromamba.
+## Rewrite docs/benchmarks/releases.md: `skew` on releases of real applications. Takes hours, and needs micromamba.
 # PAIR=wagtail checks only those pairs. REMARK adds a note about the machine to the page.
 bench-releases: images browser
 	.venv/bin/python -m tests.benchmarks.releases $(PAIR) --times $(TIMES) --remark '$(REMARK)'
@@ -294,7 +294,7 @@ bench-shutdown: images
 	$(ON_CLUSTERS) -s -m benchmark --swarm-nodes=1 --swarm-engine=docker tests/benchmarks/shutdown/test_servers.py
 	$(ON_CLUSTERS) -s -m benchmark --swarm-nodes=3 --swarm-engine=orchestrator,docker tests/benchmarks/shutdown/test_cost.py
 
-## Rewrite MESH.md: both orchestrators on a guest kernel with IPVS. Takes two hours.
+## Rewrite docs/benchmarks/mesh.md: both orchestrators on a guest kernel with IPVS. Takes two hours.
 # PART=article measures only that part. An interrupted run keeps its results so far. REMARK adds a note about the
 # machine to the page.
 bench-mesh: images
@@ -309,7 +309,7 @@ bench-mesh: images
 	  echo '$(REMARK)' >$(MESH_REPORT)/$$part/remark; \
 	  .venv/bin/python -m tests.benchmarks.mesh.page $(MESH_REPORT); \
 	  [ $$status != $(INTERRUPTED) ] || break; \
-	done; echo "after $$((SECONDS / 60)) minutes, tests/benchmarks/MESH.md has what was measured"; exit $$status
+	done; echo "after $$((SECONDS / 60)) minutes, docs/benchmarks/mesh.md has what was measured"; exit $$status
 
 # These run in the guest.
 mesh-article:

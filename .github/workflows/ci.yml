@@ -188,7 +188,7 @@ jobs:
           name: mesh-report
           path: |
             mesh-report
-            tests/benchmarks/MESH.md
+            docs/benchmarks/mesh.md
           if-no-files-found: ignore
 
   # An example of the reusable workflow: rolling updates with a loss budget, compared with the main branch.
