@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-import threading
+import socket
 from collections.abc import Callable, Iterator, Mapping
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import NamedTuple
+
+from tests.unit.pytest_swarm.scripted_server import on_a_thread
 
 
 class Received(NamedTuple):
@@ -18,6 +20,21 @@ class Received(NamedTuple):
 
 Reply = tuple[int, Mapping[str, str], str]
 """The status, the headers and the body. Status 0 closes the connection without a response."""
+
+
+class _Server(ThreadingHTTPServer):
+    """Blocks in `accept`. `serve_forever` would poll, and a test may run dozens of these servers."""
+
+    request_queue_size = 256
+
+    def run(self) -> None:
+        with contextlib.suppress(OSError):
+            while True:
+                self.process_request(*self.get_request())
+
+    def close(self) -> None:
+        self.socket.shutdown(socket.SHUT_RDWR)
+        self.server_close()
 
 
 @contextlib.contextmanager
@@ -44,12 +61,5 @@ def function_server(respond: Callable[[Received], Reply]) -> Iterator[int]:
         def log_message(self, *_: object) -> None:
             pass
 
-    class Server(ThreadingHTTPServer):
-        request_queue_size = 256
-
-    with Server(("127.0.0.1", 0), Handler) as server:
-        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
-        try:
-            yield server.server_port
-        finally:
-            server.shutdown()
+    with on_a_thread(_Server(("127.0.0.1", 0), Handler)) as server:
+        yield server.server_port

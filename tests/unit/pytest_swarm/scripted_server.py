@@ -146,7 +146,10 @@ def _read_request(connection: socket.socket) -> dict[str, str] | None:
         headers.setdefault("connection", "close")
     missing = int(headers.get("content-length", "0")) - len(body)
     while missing > 0:
-        missing -= len(connection.recv(missing))
+        chunk = connection.recv(missing)
+        if not chunk:
+            return None
+        missing -= len(chunk)
     return headers
 
 

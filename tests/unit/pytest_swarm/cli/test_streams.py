@@ -56,7 +56,11 @@ class EventServer:
     def _serve(self, connection: socket.socket) -> None:
         request = b""
         while b"\r\n\r\n" not in request:
-            request += connection.recv(65536)
+            received = connection.recv(65536)
+            if not received:
+                connection.close()
+                return
+            request += received
         self.seen += 1
         self.open.append(connection)
         self.most_open = max(self.most_open, len(self.open))
