@@ -1,6 +1,8 @@
 """Shared by the tests that need no cluster."""
 
+import functools
 import signal
+import socket
 from collections.abc import Iterator
 
 import pytest
@@ -25,3 +27,9 @@ def steady() -> Iterator[None]:
     """A timeout in an event loop counts no time in which the machine did other work."""
     with steady_time.patch_event_loops():
         yield
+
+
+@pytest.fixture
+def without_dns(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Only addresses resolve. Every name is unknown, and no DNS server is asked."""
+    monkeypatch.setattr(socket, "getaddrinfo", functools.partial(socket.getaddrinfo, flags=socket.AI_NUMERICHOST))

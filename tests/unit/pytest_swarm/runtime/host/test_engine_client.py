@@ -179,6 +179,13 @@ def test_a_node_of_a_cluster_hosts_no_cluster(monkeypatch: pytest.MonkeyPatch) -
     assert addresses == ["unix:///var/run/docker.sock"]
 
 
+@pytest.fixture
+def known_version(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A new client of docker-py would ask the engine for its version."""
+    monkeypatch.setattr("docker.APIClient.version", lambda *_, **__: {"ApiVersion": "1.41"})
+
+
+@pytest.mark.usefixtures("known_version")
 @pytest.mark.parametrize("context", [None, "tcp://127.0.0.1:1"], ids=["a-node", "a-context"])
 def test_containers_and_networks_are_made_where_the_cluster_is(
     monkeypatch: pytest.MonkeyPatch, context: str | None
@@ -186,8 +193,6 @@ def test_containers_and_networks_are_made_where_the_cluster_is(
     """Not where testcontainers would: at the node that `cluster env` put into the shell, or a context's engine."""
     node = f"unix://{tempfile.gettempdir()}/swarm-0badcafe-x/n1/docker.sock"
     monkeypatch.setenv("DOCKER_HOST", node)
-    # A new client asks the engine for its version.
-    monkeypatch.setattr("docker.APIClient.version", lambda *_, **__: {"ApiVersion": "1.41"})
     if context is not None:
         monkeypatch.setattr(testcontainers.core.docker_client, "get_docker_host", lambda: context)
 
@@ -203,6 +208,7 @@ def test_containers_and_networks_are_made_where_the_cluster_is(
     not hasattr(testcontainers.core.docker_client.DockerClient, "create"),
     reason="it patches a method of testcontainers 4.15",
 )
+@pytest.mark.usefixtures("known_version")
 def test_the_reaper_of_the_user_s_own_containers_stays(monkeypatch: pytest.MonkeyPatch) -> None:
     """The user's own testcontainers are still reaped, and ours are left alone."""
     monkeypatch.setattr(testcontainers_config, "_ryuk_disabled", False)

@@ -122,6 +122,7 @@ def test_the_time_of_a_request_counts_from_when_it_was_due() -> None:
     assert (outcome.scheduled, outcome.started_monotonic) == due
 
 
+@pytest.mark.usefixtures("without_dns")
 def test_a_dns_failure_differs_from_a_refused_connection() -> None:
     client = SingleShotClient("u", Settings())
     with socket.socket() as taken:
