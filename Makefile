@@ -51,13 +51,17 @@ unexport PYTHONDONTWRITEBYTECODE
 
 # The gate (`make test`) runs in parallel parts of about equal duration, one for each group of folders. With xdist
 # alone, every worker would collect all tests, which takes a quarter longer.
-# The longest parts come first, so that no core is idle at the end. The last two time real processes, which stall for
-# seconds beside the clusters on a slow machine.
-PARTS := parts-skew parts-plugin parts-load parts-api parts-whole parts-others parts-commands parts-manager
+# The parts that mostly wait come first, and those that compute follow, so that no core is idle at the end. The commands
+# and the manager's part time real processes, which stall for seconds while the clusters boot: they start later.
+PARTS := parts-load parts-others parts-api parts-whole parts-commands parts-manager parts-skew parts-plugin
 # Linux may give all containers together the CPU share of one process. Beside all parts at normal priority, the clusters
 # would get a tenth of a core, and their updates would time out. So fewer parts run at once, and at a lower priority.
 CHECK_JOBS ?= 4
 $(PARTS) lint: SHELL := nice -n 5 $(SHELL)
+# Docker Compose runs hundreds of times, for some milliseconds. Go's collector and threads would add a fifth to that.
+$(PARTS): export GOGC := off
+$(PARTS): export GOMAXPROCS := 1
+NOT_WEEKLY := -m "not weekly"
 # These tests mostly wait, so they run on several xdist workers.
 COMMANDS := tests/unit/pytest_swarm/cli
 LOAD := $(addprefix tests/unit/,pytest_swarm/load pytest_swarm/measure pytest_swarm/test_ruler.py workloads)
@@ -71,9 +75,9 @@ ALL_CLUSTERS := clusters-core clusters-orchestrator clusters-release
 CURRENT_DOCKER := 28
 # Tests that boot their own small clusters, or need none. All others share one.
 OWN := $(addprefix tests/cluster/, test_cluster_command.py release/test_example.py release/test_tunnel.py)
-# The test files that use a given marker. Collecting the other files would add seconds to each process.
-MARKED = $(shell grep -rl --include='test_*.py' 'pytest.mark.$(1)' tests/cluster tests/seed)
-GATE = $(call MARKED,gate)
+# The test files in the folders $(2) that use the marker $(1). Collecting the others would add seconds to each process.
+MARKED = $(shell grep -rl --include='test_*.py' 'pytest.mark.$(1)' $(2) | sort)
+GATE = $(call MARKED,gate,tests/cluster tests/seed)
 
 # An update, DNS and a leader failover: three of the tests of `pytest --swarm-nodes=4`.
 DEMO := $(addprefix tests/cluster/,test_rolling_update.py::test_the_article_loses_nothing \
@@ -137,28 +141,28 @@ checks: environment
 parts: $(PARTS)
 
 parts-commands: environment
-	$(PYTEST) -p xdist -n 3 --dist worksteal $(COMMANDS)
+	$(PYTEST) $(NOT_WEEKLY) -p xdist -n 3 --dist worksteal $(COMMANDS)
 
 parts-load: environment
-	$(PYTEST) $(LOAD)
+	$(PYTEST) $(NOT_WEEKLY) $(LOAD)
 
 parts-plugin: environment
-	$(PYTEST) $(PLUGIN) $(addprefix --ignore=, $(COMMANDS) $(LOAD) $(SKEW) $(SHUTDOWN))
+	$(PYTEST) $(NOT_WEEKLY) $(PLUGIN) $(addprefix --ignore=, $(COMMANDS) $(LOAD) $(SKEW) $(SHUTDOWN))
 
 parts-skew: environment
-	$(PYTEST) $(SKEW)
+	$(PYTEST) $(NOT_WEEKLY) $(SKEW)
 
 parts-api: environment
-	$(PYTEST) -p schemathesis $(API)
+	$(PYTEST) $(NOT_WEEKLY) -p schemathesis $(API)
 
 parts-manager: environment
-	$(PYTEST) $(MANAGER) $(SHUTDOWN)
+	$(PYTEST) $(NOT_WEEKLY) $(MANAGER) $(SHUTDOWN)
 
 parts-others: environment
-	$(PYTEST) tests/unit $(addprefix --ignore=, $(LOAD) $(PLUGIN) $(API) $(MANAGER))
+	$(PYTEST) $(NOT_WEEKLY) tests/unit $(addprefix --ignore=, $(LOAD) $(PLUGIN) $(API) $(MANAGER))
 
 parts-whole: environment
-	$(PYTEST_ALONE) -q tests/architecture tests/simulation tests/plugin
+	$(PYTEST_ALONE) -q $(NOT_WEEKLY) tests/architecture tests/simulation tests/plugin
 
 clusters: images
 	@$(MAKE) --no-print-directory --output-sync=target -j 2 $(CLUSTERS)
@@ -206,10 +210,11 @@ clusters-release: images
 clusters-network: environment
 	$(ON_CLUSTERS) -ra tests/cluster/orchestrator/network
 
-## Run ten times the gate's simulation and fuzz cases, and the cluster tests marked `weekly`.
+## Run ten times the gate's simulation and fuzz cases, and all tests marked `weekly`.
 weekly: images
 	SIMULATION_TIMES=10 FUZZ_TIMES=10 $(PYTEST) -p schemathesis tests/simulation tests/fuzz
-	$(CLUSTER) -m weekly $(call MARKED,weekly)
+	$(PYTEST) -m weekly tests/unit tests/architecture tests/plugin
+	$(CLUSTER) -m weekly $(call MARKED,weekly,tests/cluster tests/seed)
 
 ## Run the long and the repeated tests. Takes hours.
 # Each part can also run by itself, for example `make soak-faults`.

@@ -13,7 +13,7 @@ pytest_plugins = ["pytester"]
 # Disabled during collection: imports create almost no garbage, and scanning for it takes a fifth of the time.
 gc.disable()
 
-CLUSTER_MARKERS = ("cluster", "gate", "weekly", "benchmark", "soak")
+CLUSTER_MARKERS = ("cluster", "gate", "benchmark", "soak")
 
 UNCLOSED_SOCKET_FILTERS = ("ignore:unclosed <socket:ResourceWarning", "ignore::pytest.PytestUnraisableExceptionWarning")
 """docker-py leaves the sockets of `exec` and of rejected requests to the garbage collector."""

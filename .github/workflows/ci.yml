@@ -120,7 +120,7 @@ jobs:
   newest-versions:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 75
     steps:
       - uses: actions/checkout@v6
         with:
@@ -135,7 +135,7 @@ jobs:
       # The tests that `make test` omits. They run even if the latest versions broke the previous step.
       - if: ${{ !cancelled() }}
         run: make weekly
-        timeout-minutes: 25
+        timeout-minutes: 40
       # Check that the simulations detect deliberately injected bugs.
       - if: ${{ !cancelled() }}
         run: .venv/bin/pytest -m soak tests/simulation

@@ -50,6 +50,7 @@ def test_another_plugin_s_session_wins(pytester: pytest.Pytester) -> None:
     result.stdout.fnmatch_lines(["*session of the database FastHttpSession"])
 
 
+@pytest.mark.weekly
 def test_locust_s_session_works_by_default(pytester: pytest.Pytester) -> None:
     pytester.makepyfile("def test_it(session):\n    print('session', type(session).__name__)")
 

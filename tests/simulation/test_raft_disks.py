@@ -28,7 +28,17 @@ def start_with_leader(group: SimulatedManagers) -> tuple[SafetyChecker, str, lis
 
 
 @pytest.mark.parametrize("seed", seeds(1))
-@pytest.mark.parametrize("slow", [(0,), (1,), (1, 2), (0, 1), (0, 1, 2)], ids=str)
+@pytest.mark.parametrize(
+    "slow",
+    [
+        (0,),
+        pytest.param((1,), marks=pytest.mark.weekly),
+        pytest.param((1, 2), marks=pytest.mark.weekly),
+        pytest.param((0, 1), marks=pytest.mark.weekly),
+        (0, 1, 2),
+    ],
+    ids=str,
+)
 def test_slow_disk_causes_no_leader_change(managers: Managers, seed: int, slow: tuple[int, ...]) -> None:
     """Manager 0 is the leader. Any two disks form a quorum."""
     group = managers(seed)

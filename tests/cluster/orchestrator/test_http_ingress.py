@@ -46,7 +46,7 @@ def _requires_swarmd(swarm: Cluster) -> None:
     [
         pytest.param({}, "stop-first", marks=pytest.mark.weekly),
         ({}, "start-first"),
-        pytest.param({"swarm.ingress.reuse": "safe"}, "stop-first", marks=pytest.mark.gate),
+        pytest.param({"swarm.ingress.reuse": "safe"}, "stop-first", marks=pytest.mark.weekly),
         ({"swarm.ingress.reuse": "safe"}, "start-first"),
     ],
     ids=lambda value: value if isinstance(value, str) else "shared connections" if value else "own connections",

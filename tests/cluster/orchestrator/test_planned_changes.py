@@ -28,6 +28,20 @@ MONITOR = ["--update-monitor", "1s", "--rollback-monitor", "1s"]
 
 
 @pytest.mark.gate
+def test_a_short_scaling_loses_nothing(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
+    """The gate's form of the next test. Its update under load is in `test_dns`."""
+    web = deploy(replicas=2, env=QUICK)
+
+    with load(web, users=USERS, requests=None, targets="all-nodes") as run:
+        web.scale(4)
+        web.scale(2)
+
+    assert run.duplicates == 0, run.explain()
+    if swarm.engine.name == "orchestrator":  # Docker's swarm mode sends requests to tasks that start or stop
+        assert run.lost == 0, run.explain()
+
+
+@pytest.mark.weekly
 def test_one_change_after_another_loses_nothing(swarm: Cluster, deploy: Callable[..., Service], load: Load) -> None:
     """The updates are stop-first: `test_fresh_project` has one that is start-first."""
     web = deploy(replicas=2, env=QUICK)

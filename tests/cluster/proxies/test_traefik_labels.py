@@ -26,8 +26,9 @@ from pytest_swarm.analysis.service_facts import ServiceFacts
 from pytest_swarm.runtime.host.folders import cache_directory
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.proxies.images import NoBinary, Wheel, program_of
+from tests.conftest import UNCLOSED_SOCKET_FILTERS
 
-pytestmark = pytest.mark.weekly
+pytestmark = [pytest.mark.weekly, pytest.mark.filterwarnings(*UNCLOSED_SOCKET_FILTERS)]
 
 VIRTUAL_IP, TASK_ADDRESS = "127.0.0.2", "127.0.0.3"
 NETWORK = {"Id": "net1", "Name": "edge", "Driver": "overlay", "Scope": "swarm"}

@@ -22,19 +22,33 @@ def run_in(report: Path) -> dict[str, Any]:
     return run
 
 
-@pytest.mark.gate
-def test_the_breaking_release_fails_and_the_corrected_one_passes() -> None:
-    # Both checks mostly wait, so they run in parallel.
-    command = ["make", "--jobs=2", "--output-sync", "example"]
-
+def make(target: str) -> str:
+    command = ["make", target]
     result = subprocess.run(command, cwd=CHECKOUT, capture_output=True, text=True, timeout=TIMEOUT, check=False)
-
     assert result.returncode == 0, result.stdout + result.stderr
-    breaking, corrected = run_in(SHOP / "swarm-report"), run_in(SHOP / "swarm-report/corrected")
-    assert breaking["status"] == "over-budget"
-    assert [each["code"] for each in breaking["problems"]] == ["migration"]
-    assert (corrected["status"], corrected["problems"]) == ("passed", [])
-    starts = ("FAILED", "PASSED", "1. ", "   log ", "   fix ")
-    sample = [each for each in (SHOP / "README.md").read_text().splitlines() if each.startswith(starts)]
-    # The title may end with a count of lost requests.
-    assert (len(sample), [each for each in sample if each not in result.stdout]) == (len(starts), [])
+    return result.stdout
+
+
+def assert_prints_the_sample(output: str, *starts: str) -> None:
+    """The output has the README's line for each start. A title may go on with a count of lost requests."""
+    sample = [line for line in (SHOP / "README.md").read_text().splitlines() if line.startswith(starts)]
+    assert (len(sample), [line for line in sample if line not in output]) == (len(starts), [])
+
+
+@pytest.mark.gate
+def test_the_breaking_release_fails() -> None:
+    output = make("example-breaking")
+
+    run = run_in(SHOP / "swarm-report")
+    assert run["status"] == "over-budget"
+    assert [problem["code"] for problem in run["problems"]] == ["migration"]
+    assert_prints_the_sample(output, "FAILED", "1. ", "   log ", "   fix ")
+
+
+@pytest.mark.weekly
+def test_the_corrected_release_passes() -> None:
+    output = make("example")
+
+    run = run_in(SHOP / "swarm-report/corrected")
+    assert (run["status"], run["problems"]) == ("passed", [])
+    assert_prints_the_sample(output, "PASSED")

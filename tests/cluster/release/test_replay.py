@@ -69,7 +69,7 @@ def _on_one_node(swarm_engine: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("ORDER", "stop-first" if swarm_engine == "docker" else "start-first")
 
 
-@pytest.mark.gate
+@pytest.mark.weekly
 def test_a_recording_finds_the_write_that_the_migration_breaks(swarm: Cluster, record: Record) -> None:
     stack = swarm.deploy_stack(COMPOSE)
     with record(stack.prepare_release("stack-shop:2")) as recording, requests.Session() as client:

@@ -44,7 +44,7 @@ def release_until_failure(stack: Stack, failing: str, *others: str) -> None:
     wait_for_failure(stack[failing], NEXT_IMAGE)
 
 
-@pytest.mark.gate
+@pytest.mark.weekly
 def test_a_crashing_worker_fails_the_run_and_both_exceptions_are_quoted(
     swarm: Cluster, load: Load, tmp_path: Path
 ) -> None:

@@ -57,7 +57,7 @@ def test_a_failing_disk_stops_the_store(tmp_path: Path, monkeypatch: pytest.Monk
     asyncio.run(scenario())
 
 
-@pytest.mark.parametrize("slow", [(1,), (2, 3), (1, 2, 3)], ids=str)
+@pytest.mark.parametrize("slow", [(1,), pytest.param((2, 3), marks=pytest.mark.weekly), (1, 2, 3)], ids=str)
 def test_slow_disk_causes_no_election(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, slow: tuple[int, ...]) -> None:
     """Entries, snapshots and the list of managers are written while heartbeats continue."""
     slow_for = 1.5 * TIMING.election_timeout_max

@@ -120,6 +120,7 @@ def test_each_cut_is_counted_once(capfd: pytest.CaptureFixture[str]) -> None:
     assert "7 of 10 cut: 4 closed-1001, 1 dropped, 2 reset" in Path("swarm-report/report.html").read_text()
 
 
+@pytest.mark.weekly
 def test_websockets_that_stay_open_are_no_loss(certificate: Path, capfd: pytest.CaptureFixture[str]) -> None:
     with visited_server(respond, certificate) as server:
         # Each request is a TLS handshake for this process. A busy machine has no time for 20 a second.
@@ -196,7 +197,10 @@ def test_a_server_gets_the_message_that_it_waits_for(capfd: pytest.CaptureFixtur
 ORIGIN = "use another --websocket, or send your pages' origin with --header, such as 'Origin: https://shop.example'"
 
 
-@pytest.mark.parametrize(("status_of_path", "advice"), [(200, "use another --websocket"), (404, ORIGIN)])
+@pytest.mark.parametrize(
+    ("status_of_path", "advice"),
+    [(200, "use another --websocket"), pytest.param(404, ORIGIN, marks=pytest.mark.weekly)],
+)
 def test_the_deploy_does_not_run_if_no_websocket_opens(
     capfd: pytest.CaptureFixture[str], status_of_path: int, advice: str
 ) -> None:

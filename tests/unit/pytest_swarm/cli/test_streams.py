@@ -114,6 +114,7 @@ def test_each_stream_that_is_cut_is_counted_once(capfd: pytest.CaptureFixture[st
     assert "4 of 10 cut: 1 dropped, 2 ended, 1 reset" in Path("swarm-report/report.html").read_text()
 
 
+@pytest.mark.weekly
 def test_any_endless_response_is_a_stream(capfd: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
     # As in reality: a single response before the command is no baseline.
     monkeypatch.setattr(pytest_swarm.watch.url_target, "_MEASURE_SECONDS", 2.0)

@@ -39,11 +39,15 @@ def in_turn(*replies: Reply) -> Callable[[str], Reply]:
     ("script", "complaint"),
     [
         (in_turn(OK, *[(429, "text/plain", "slow down")] * 3), "a rate limit rejected"),
-        (in_turn(*[OK] * 3, (503, "text/plain", "")), "if that is a rate limit, use --rate "),
+        pytest.param(
+            in_turn(*[OK] * 3, (503, "text/plain", "")),
+            "if that is a rate limit, use --rate ",
+            marks=pytest.mark.weekly,
+        ),
         (in_turn(*[OK] * 9, (500, "text/plain", "")), "500): fix that first"),
         (in_turn((301, "", "https://127.0.0.1/")), "/ redirects to https://127.0.0.1/: use that URL"),
-        (in_turn((302, "", "/")), "/ redirects to itself: use --cookies"),
-        (lambda path: (302, "", f"{path}a"), "/ redirects to"),
+        pytest.param(in_turn((302, "", "/")), "/ redirects to itself: use --cookies", marks=pytest.mark.weekly),
+        pytest.param(lambda path: (302, "", f"{path}a"), "/ redirects to", marks=pytest.mark.weekly),
     ],
     ids=["limit", "perhaps-a-limit", "errors", "elsewhere", "itself", "on-and-on"],
 )
@@ -95,6 +99,7 @@ def test_a_command_that_changes_nothing_proves_nothing(capfd: pytest.CaptureFixt
     assert [each for each in run["conclusion"]["warnings"] if "as long as before" not in each] == []
 
 
+@pytest.mark.weekly
 def test_an_unchanged_version_is_named(capfd: pytest.CaptureFixture[str]) -> None:
     with scripted_server(lambda _: "ok") as server:
         assert watch(server.port, "true") == 6
@@ -113,6 +118,7 @@ def test_a_deploy_that_outlasts_the_run_proves_nothing(capfd: pytest.CaptureFixt
     assert "if not, a server has kept the old version. " in output
 
 
+@pytest.mark.weekly
 def test_a_hang_is_reported_as_downtime_although_nothing_is_lost(capfd: pytest.CaptureFixture[str]) -> None:
     def script(_: str) -> Reply:
         while Path("hung").exists():
@@ -153,6 +159,7 @@ def test_a_service_that_stays_down_is_reported(capfd: pytest.CaptureFixture[str]
         (["ftp://127.0.0.1/", "--", "true"], "the URL is 'ftp://127.0.0.1/'"),
     ],
 )
+@pytest.mark.usefixtures("without_dns")
 def test_a_wrong_command_line_ends_as_argparse_does(
     capfd: pytest.CaptureFixture[str], arguments: list[str], complaint: str
 ) -> None:

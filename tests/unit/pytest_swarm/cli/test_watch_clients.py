@@ -89,6 +89,7 @@ def test_a_post_is_never_retried() -> None:
     assert set(seen.values()) == {1}
 
 
+@pytest.mark.weekly
 def test_keep_alive_is_not_mentioned_if_no_connection_closes(capfd: pytest.CaptureFixture[str]) -> None:
     status, run, seen = watch(Closing(times=0, after=0.0))
 

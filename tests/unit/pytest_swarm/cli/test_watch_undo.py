@@ -50,6 +50,7 @@ def test_a_bad_update_is_ended_and_undone(capfd: pytest.CaptureFixture[str]) -> 
     assert "note: the budget broke (lost: allowed 0, seen " in stderr
 
 
+@pytest.mark.weekly
 def test_an_update_that_fails_only_later_is_undone_too(capfd: pytest.CaptureFixture[str]) -> None:
     status = watch("false", "(sleep 0.3; touch bad) > /dev/null 2>&1 &")
 
@@ -69,7 +70,10 @@ def test_a_good_update_stays(capfd: pytest.CaptureFixture[str]) -> None:
     assert "duplicates: allowed 0, not measured" in capfd.readouterr().out
 
 
-@pytest.mark.parametrize(("budget", "command"), [("p50=0.000001", "true"), ("ratio=0.1", "sleep 0.3; touch bad")])
+@pytest.mark.parametrize(
+    ("budget", "command"),
+    [pytest.param("p50=0.000001", "true", marks=pytest.mark.weekly), ("ratio=0.1", "sleep 0.3; touch bad")],
+)
 def test_a_limit_that_more_requests_may_fix_is_judged_at_the_end(budget: str, command: str) -> None:
     assert watch("touch undone", command, "--loss-budget", budget) == 1
     assert Path("undone").exists()

@@ -60,7 +60,7 @@ def versions(shop: Path) -> Any:
     return versions_from("main", [shop / "compose.yml"], ReleaseRequest(), Mock(), None, print, print)
 
 
-@pytest.mark.parametrize("command", ["skew", "check"])
+@pytest.mark.parametrize("command", ["skew", pytest.param("check", marks=pytest.mark.weekly)])
 def test_nothing_to_release_passes_in_every_report(shop: Path, command: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("GITHUB_STEP_SUMMARY", "step.md")
     write(shop, {"README.md": "new"})
@@ -103,7 +103,14 @@ def test_a_stack_without_the_code_is_unproven(shop: Path, capsys: pytest.Capture
     assert "`build:`" in capsys.readouterr().out
 
 
-@pytest.mark.parametrize("name", ["src/app.py", "web.env", "site.conf"])
+@pytest.mark.parametrize(
+    "name",
+    [
+        "src/app.py",
+        pytest.param("web.env", marks=pytest.mark.weekly),
+        pytest.param("site.conf", marks=pytest.mark.weekly),
+    ],
+)
 def test_a_file_that_a_service_reads_is_a_release(shop: Path, name: str) -> None:
     write(shop, {name: "A=2"})
 
@@ -114,8 +121,8 @@ def test_a_file_that_a_service_reads_is_a_release(shop: Path, name: str) -> None
 @pytest.mark.parametrize(
     ("change", "old", "new"),
     [
-        ("added", "compose.yml", "compose.yml compose.override.yml"),
-        ("removed", "compose.yml compose.override.yml", "compose.yml"),
+        pytest.param("added", "compose.yml", "compose.yml compose.override.yml", marks=pytest.mark.weekly),
+        pytest.param("removed", "compose.yml compose.override.yml", "compose.yml", marks=pytest.mark.weekly),
         ("renamed", "compose.yml", "compose.yaml compose.override.yml"),
     ],
 )
@@ -151,8 +158,8 @@ def test_an_override_is_a_release_once_git_tracks_it(shop: Path, capsys: pytest.
     [
         ("api/main.py", [], 6),
         ("api/main.py", ["--without=api"], 0),
-        ("api/README.md", [], 0),
-        ("e2e/test_shop.py", [], 0),
+        pytest.param("api/README.md", [], 0, marks=pytest.mark.weekly),
+        pytest.param("e2e/test_shop.py", [], 0, marks=pytest.mark.weekly),
     ],
 )
 def test_changed_code_behind_an_inactive_profile_is_no_pass(
@@ -166,7 +173,14 @@ def test_changed_code_behind_an_inactive_profile_is_no_pass(
     assert ("start api with" in " ".join(capsys.readouterr().out.split())) is bool(status)
 
 
-@pytest.mark.parametrize("name", ["sql/2.sql", "jobs/worker.py", "README.md"])
+@pytest.mark.parametrize(
+    "name",
+    [
+        "sql/2.sql",
+        pytest.param("jobs/worker.py", marks=pytest.mark.weekly),
+        pytest.param("README.md", marks=pytest.mark.weekly),
+    ],
+)
 def test_a_change_that_reaches_no_service_is_named(shop: Path, name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pytest_swarm.release.stack.git_ref.built_images", lambda *_: {"web": "same"})
     commit(shop, {"compose.yml": "services: {web: {build: .}, worker: {build: ., profiles: [jobs]}}"})
@@ -179,7 +193,9 @@ def test_a_change_that_reaches_no_service_is_named(shop: Path, name: str, monkey
     assert (name in found.value.doubt) is (name != "README.md")
 
 
-@pytest.mark.parametrize(("name", "status"), [("sql/2.sql", 6), ("jobs/worker.py", 0)])
+@pytest.mark.parametrize(
+    ("name", "status"), [("sql/2.sql", 6), pytest.param("jobs/worker.py", 0, marks=pytest.mark.weekly)]
+)
 def test_a_service_that_is_left_out_excuses_no_shared_migration(shop: Path, name: str, status: int) -> None:
     commit(shop, {"compose.yml": COMPOSE.replace("services:\n", "services:\n  worker: {build: .}\n")})
     write(shop, {name: "new"})
@@ -191,8 +207,12 @@ def test_a_service_that_is_left_out_excuses_no_shared_migration(shop: Path, name
     ("compose", "name", "text"),
     [
         ("services: {web: {image: a, environment: {A: '${B}'}}}", "ci.env", "B={}"),
-        ("services: {web: {image: a, env_file: '${PWD}/web.env'}}", "web.env", "A={}"),
-        ("include: ['${PWD}/base.yml']", "base.yml", "services: {{web: {{image: 'a:{}'}}}}"),
+        pytest.param(
+            "services: {web: {image: a, env_file: '${PWD}/web.env'}}", "web.env", "A={}", marks=pytest.mark.weekly
+        ),
+        pytest.param(
+            "include: ['${PWD}/base.yml']", "base.yml", "services: {{web: {{image: 'a:{}'}}}}", marks=pytest.mark.weekly
+        ),
         ("services: {web: {image: a, secrets: [key]}}\nsecrets: {key: {file: '${PWD}/key'}}", "key", "{}"),
     ],
 )
@@ -226,7 +246,10 @@ def test_a_changed_migration_that_does_not_run_is_no_pass(shop: Path) -> None:
         raise NoChange
 
 
-@pytest.mark.parametrize("other", ["proxy: {build: db}", "tests: {image: python, volumes: ['.:/app']}"])
+@pytest.mark.parametrize(
+    "other",
+    ["proxy: {build: db}", pytest.param("tests: {image: python, volumes: ['.:/app']}", marks=pytest.mark.weekly)],
+)
 @pytest.mark.parametrize("name", ["src/app.py", "README.md"])
 def test_changed_code_is_no_pass_if_the_application_is_pulled(
     shop: Path, other: str, name: str, monkeypatch: pytest.MonkeyPatch

@@ -88,7 +88,7 @@ def test_closing_a_keep_alive_connection_as_a_request_arrives_is_not_abandoning_
     [
         ("at-once", 0.1, 30.0, Cause.EXITS_AT_ONCE),
         ("errors", 0.1, 30.0, Cause.ERRORS),
-        ("traps", 0.05, 2.0, Cause.ERRORS),
+        pytest.param("traps", 0.05, 2.0, Cause.ERRORS, marks=pytest.mark.weekly),
         ("ignores", 0.05, 1.0, Cause.SIGNAL_IGNORED),
         ("keep-alive", 0.0, 2.0, Cause.KEEP_ALIVE),
         ("graceful", 1.5, 0.9, Cause.GRACE_TOO_SHORT),

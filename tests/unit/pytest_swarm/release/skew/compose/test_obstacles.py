@@ -58,7 +58,11 @@ def images(model: dict) -> dict[str, str]:
     ("names", "dotenv"),
     [
         ("compose.yaml docker-compose.override.yml compose.override.yaml", "TAG=1"),
-        ("in/docker-compose.yml in/docker-compose.yaml in/compose.override.yml in/compose.override.yaml", ""),
+        pytest.param(
+            "in/docker-compose.yml in/docker-compose.yaml in/compose.override.yml in/compose.override.yaml",
+            "",
+            marks=pytest.mark.weekly,
+        ),
         (
             "a.yml b.yml compose.override.yml",
             "\ufeffCOMPOSE_FILE=../a.yml,../b.yml\r\nCOMPOSE_PATH_SEPARATOR=,\r\nTAG=1",

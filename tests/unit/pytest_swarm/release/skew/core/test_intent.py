@@ -86,7 +86,7 @@ def pull(check: Callable) -> Callable:
 
 
 @pytest.mark.parametrize("options", [{}, {"can_select": False}, {"layout": {"workers": ("w",), "back_ends": ("api",)}}])
-@pytest.mark.parametrize("name", ["flow", "renamed"])
+@pytest.mark.parametrize("name", ["flow", pytest.param("renamed", marks=pytest.mark.weekly)])
 def test_a_text_that_changes_with_its_test_passes(pull: Callable, check: Callable, name: str, options: dict) -> None:
     problems, conclusion = pull("title", [flow(OLD, TEA, OLD)], [flow(NEW, TEA, NEW, name=name)], **options)
 
@@ -106,7 +106,13 @@ def test_a_test_whose_file_no_longer_loads_is_not_removed(pull: Callable) -> Non
     ("changes", "old", "new", "fails"),
     [
         ("field", [TEA], [posts(text="tea")], "POST /notes returns 400 instead of 201"),
-        ("title field", [OLD, TEA], [NEW, posts(text="tea")], "POST /notes returns 400 instead of 201"),
+        pytest.param(
+            "title field",
+            [OLD, TEA],
+            [NEW, posts(text="tea")],
+            "POST /notes returns 400 instead of 201",
+            marks=pytest.mark.weekly,
+        ),
         ("title moved", [OLD, OLD, page("/offer")], [NEW, page("/deal")], "GET /offer returns 404 instead of 200"),
     ],
 )
@@ -117,7 +123,10 @@ def test_the_requests_of_an_outdated_test_count(pull: Callable, changes, old, ne
     assert evidence(problem, "fails") == [fails]
 
 
-@pytest.mark.parametrize(("fault", "code"), [("garbles-2-on-1", "new-data"), ("garbles-1-on-2", "old-data")])
+@pytest.mark.parametrize(
+    ("fault", "code"),
+    [("garbles-2-on-1", "new-data"), pytest.param("garbles-1-on-2", "old-data", marks=pytest.mark.weekly)],
+)
 def test_an_intended_change_hides_no_wrong_value_in_its_test(pull: Callable, fault: str, code: str) -> None:
     for new in (flow(NEW, TEA, page("/offer")), flow(NEW, TEA, name="renamed")):
         assert [each.code for each in pull(f"title {fault}", [flow(OLD, TEA)], [new])[0]] == [code]
@@ -136,7 +145,10 @@ def test_a_change_that_makes_a_failing_test_pass_is_no_regression(check: Callabl
         assert (audits.skew.problems, audits.doubts()) == ((), [])
 
 
-@pytest.mark.parametrize("first", [[], [NEW], [page("/deal")]])
+@pytest.mark.parametrize(
+    "first",
+    [[], pytest.param([NEW], marks=pytest.mark.weekly), pytest.param([page("/deal")], marks=pytest.mark.weekly)],
+)
 def test_a_new_test_that_crashes_the_old_version_fails(pull: Callable, first: list) -> None:
     new = [flow(TEA), flow(*first, posts(body="video"), name="added")]
 
@@ -200,7 +212,7 @@ def test_the_job_of_a_new_feature_meets_the_old_worker(pull: Callable) -> None:
     assert (problem.code, evidence(problem, "log")) == ("services", ["old worker: KeyError: 'export'"])
 
 
-@pytest.mark.parametrize("fault", ["gift-1-on-2", "gift-2-on-1"])
+@pytest.mark.parametrize("fault", ["gift-1-on-2", pytest.param("gift-2-on-1", marks=pytest.mark.weekly)])
 def test_consecutive_writes_meet_both_versions_with_each_value(check: Callable, fault: str) -> None:
     def pays(text: str) -> Callable:
         return named(text, lambda url: all(requests.post(url + each, {"body": text}).ok for each in ("/notes", "/pay")))

@@ -142,7 +142,11 @@ def test_an_old_version_that_cannot_start_again_fails_all_routes(check: Check) -
 
 
 @pytest.mark.parametrize(
-    ("fault", "response"), [("renamed script", "404"), ("fallback page", "200 with another type of content")]
+    ("fault", "response"),
+    [
+        ("renamed script", "404"),
+        pytest.param("fallback page", "200 with another type of content", marks=pytest.mark.weekly),
+    ],
 )
 def test_a_script_that_the_new_version_lacks_has_its_own_limit(check: Check, fault: str, response: str) -> None:
     audits, *_ = check(fault)

@@ -16,7 +16,8 @@ from pytest_swarm.release.skew.replay.suite import Suite, run_suite
 from tests.unit.pytest_swarm.release.stack.test_git_ref import write
 
 URL = "http://127.0.0.1:1"
-PYTEST = f"{shlex.quote(sys.executable)} -m pytest -p no:swarm_rollout -p no:locust -p no:hypothesispytest"
+UNUSED_PLUGINS = "-p no:swarm_rollout -p no:locust -p no:hypothesispytest -p no:schemathesis -p no:anyio"
+PYTEST = f"{shlex.quote(sys.executable)} -m pytest {UNUSED_PLUGINS}"
 TESTS = """import os, time, pytest
 def test_fails(): assert time.time() == 0
 @pytest.mark.parametrize("item", ["a b", "c::[d"])
@@ -41,7 +42,10 @@ def _in_folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     write(tmp_path, {"test_shop.py": TESTS, "test_other.py": "def test_other(): ..."})
 
 
-@pytest.mark.parametrize("command", [f"{PYTEST} test_other.py && {PYTEST} test_shop.py", f"{PYTEST} -n1"])
+@pytest.mark.parametrize(
+    "command",
+    [f"{PYTEST} test_other.py && {PYTEST} test_shop.py", pytest.param(f"{PYTEST} -n1", marks=pytest.mark.weekly)],
+)
 def test_pytest_selects_without_our_plugin(command: str) -> None:
     suite = Suite(f"{command} -x --tb=no", is_quiet=True)
 
