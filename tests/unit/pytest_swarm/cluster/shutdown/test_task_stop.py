@@ -88,7 +88,7 @@ def test_closing_a_keep_alive_connection_as_a_request_arrives_is_not_abandoning_
     [
         ("at-once", 0.1, 30.0, ShutdownCause.EXITS_AT_ONCE),
         ("errors", 0.1, 30.0, ShutdownCause.ERRORS),
-        ("traps", 0.05, 2.0, ShutdownCause.ERRORS),
+        pytest.param("traps", 0.05, 2.0, ShutdownCause.ERRORS, marks=pytest.mark.weekly),
         ("ignores", 0.05, 1.0, ShutdownCause.SIGNAL_IGNORED),
         ("keep-alive", 0.0, 2.0, ShutdownCause.KEEP_ALIVE),
         ("graceful", 1.5, 0.9, ShutdownCause.GRACE_TOO_SHORT),
