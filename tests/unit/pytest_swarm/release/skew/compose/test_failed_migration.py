@@ -10,14 +10,14 @@ import pytest
 
 from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.cluster.conditions import OperationFailed
-from pytest_swarm.release.database.sql.judge import Baseline
+from pytest_swarm.release.database.sql.judge import SqlBaseline
 from pytest_swarm.release.skew.compose.backend import ComposeBackend
 from pytest_swarm.release.skew.compose.containers import Task
 from pytest_swarm.release.skew.compose.entrance import NoEntrance
 from pytest_swarm.release.skew.compose.sql_check import SqlCheck
 from pytest_swarm.release.skew.core.backend import CopyFailed
 from pytest_swarm.release.skew.core.plan import Layout
-from pytest_swarm.release.skew.replay.versions import LogLine
+from pytest_swarm.release.skew.replay.versions import ServiceLine
 from pytest_swarm.release.stack.release_plan import PlannedMigration
 from pytest_swarm.runtime.progress import Progress
 
@@ -29,16 +29,16 @@ MASKED = 'UniqueViolation: could not create unique index "one_email": Key ? is d
 @pytest.fixture(autouse=True)
 def failing_container(monkeypatch: pytest.MonkeyPatch) -> None:
     """It sends the statement that creates the index, logs the error, and exits."""
-    log = [LogLine(0.0, text, str, "web", True) for text in ("migrating ada@example.org", ERROR)]
+    log = [ServiceLine(0.0, text, str, "web", True) for text in ("migrating ada@example.org", ERROR)]
     monkeypatch.setattr(Task, "log", lambda *_: log)
     monkeypatch.setattr(Task, "exit_code", lambda _: 1)
     recording = mock.Mock(shapes=[mock.Mock(text="CREATE UNIQUE INDEX one_email ON users (email)")])
     monkeypatch.setattr(f"{COMPOSE}.sql_check.StatementLogs", lambda _: mock.Mock(read=lambda: {"db": recording}))
     monkeypatch.setattr(f"{COMPOSE}.sql_check.ServerProbe", mock.MagicMock())
     monkeypatch.setattr(
-        f"{COMPOSE}.sql_check.replay.on_old_schema", lambda *_: Baseline("db", "shop", {}, Counter(), {})
+        f"{COMPOSE}.sql_check.replay.on_old_schema", lambda *_: SqlBaseline("db", "shop", {}, Counter(), {})
     )
-    monkeypatch.setattr(Baseline, "judged", {"a statement": {"users"}})
+    monkeypatch.setattr(SqlBaseline, "judged", {"a statement": {"users"}})
     monkeypatch.setattr(f"{COMPOSE}.backend.wait_until_started", lambda *_: True)
     schemas = mock.MagicMock(servers=lambda: {"db": (mock.Mock(), {"shop": {}})}, unread=dict)
     monkeypatch.setattr(f"{COMPOSE}.backend.Schemas", lambda *_: schemas)
