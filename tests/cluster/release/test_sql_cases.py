@@ -154,6 +154,10 @@ HARMLESS = {
         "user variable": Case(
             ["SET @a = 'x'", "INSERT INTO t (a) VALUES (@a)"], ["ALTER TABLE t MODIFY a varchar(99) NOT NULL"]
         ),
+        "implicit commit": Case(
+            ["BEGIN", ROW, "CREATE TABLE scratch (n int)", "DELETE FROM t WHERE n = 1", "ROLLBACK", ROW],
+            ["ALTER TABLE t ADD UNIQUE (a)"],
+        ),
         "no autocommit": Case(["SET AUTOCOMMIT = 0", ROW, "ROLLBACK", ROW], ["ALTER TABLE t ADD UNIQUE (a)"]),
     },
 }

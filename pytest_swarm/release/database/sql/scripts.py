@@ -37,8 +37,6 @@ _UNCHECKED = "SET @checks = @@foreign_key_checks, foreign_key_checks = 0; {} SET
 class _Syntax(NamedTuple):
     connected: str
     new_session: str
-    begin: str
-    end: str
     run: str
     run_on_rows: str
     error: re.Pattern[str]
@@ -48,8 +46,6 @@ _SYNTAX = {
     POSTGRES: _Syntax(
         connected=_FUNCTION,
         new_session="RESET SESSION AUTHORIZATION; RESET ROLE; RESET ALL;",
-        begin="BEGIN;",
-        end="{};",
         run="SELECT pg_temp.run('{}', false);",
         run_on_rows="SELECT pg_temp.run('{}', true);",
         error=re.compile(r"^psql:<stdin>:(\d+): (?:INFO|ERROR):  (?!00000)(\w{5}): (.*)", re.MULTILINE),
@@ -57,8 +53,6 @@ _SYNTAX = {
     MYSQL: _Syntax(
         connected=_LIMITS,
         new_session=f"connect\n{_LIMITS}",
-        begin="SET autocommit = 0;",
-        end="{}; SET autocommit = 1;",
         run=_EXECUTE,
         run_on_rows=f"{_EXECUTE} SET sql_warnings = IF(ROW_COUNT() = 0, '{NO_ROW}', 'OFF');",
         error=re.compile(r"^ERROR (?=\d+ \(\w{5}\) at line (\d+))(\d+) .*?: (.*)", re.MULTILINE),
@@ -154,14 +148,14 @@ class Script:
             session = transaction.session
             self._settings = transaction.settings
             if transaction.is_explicit:
-                yield self._syntax.begin
+                yield "BEGIN;"
             for step in transaction.steps:
                 if step.is_judged:
                     self._lines.append(self._count + 1)
                     self.shapes.append(step.shape)
                 yield self._query(step.shape, step.text) if step.kind is SqlKind.QUERY else self._control(step)
             if transaction.is_explicit:  # the connection may have closed instead
-                yield self._syntax.end.format("ROLLBACK")
+                yield "ROLLBACK;"
 
     def _query(self, shape: Shape, text: str) -> str:
         if shape.verb in ("UPDATE", "DELETE") and not shape.empties:
@@ -177,7 +171,7 @@ class Script:
         if step.kind is SqlKind.SAVEPOINT and _PLAIN_SAVEPOINT.fullmatch(step.text):
             return f"{step.text};"
         if step.kind in (SqlKind.COMMIT, SqlKind.ROLLBACK):
-            return self._syntax.end.format(step.kind.name)
+            return f"{step.kind.name};"
         return self._setting(step.text)
 
     def _setting(self, text: str) -> str:
