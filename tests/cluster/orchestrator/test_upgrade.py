@@ -47,9 +47,9 @@ VERSIONS = (
 )
 NODE_IMAGE = {
     earlier_code.OLDEST: "pytest_swarm/node_image",
-    earlier_code.FIRST_LEVEL: "pytest_swarm/cluster/images/node_image",
-    earlier_code.THIRD_LEVEL: "pytest_swarm/cluster/images/node_image",
-    earlier_code.PUBLISHED: "pytest_swarm/cluster/images/node_image",
+    earlier_code.FIRST_LEVEL: "pytest_swarm/images/node_image",
+    earlier_code.THIRD_LEVEL: "pytest_swarm/images/node_image",
+    earlier_code.PUBLISHED: "pytest_swarm/images/node_image",
 }
 """The path of the node image's files in each version."""
 OLD_PACKAGES = {"aiodocker": "0.27.0", "pyroute2": "0.9.8"}
