@@ -35,7 +35,8 @@ def test_both_orchestrators_run_every_default_scenario(tmp_path: Path) -> None:
 
 @pytest.mark.weekly
 def test_without_draining_the_table_shows_losses(tmp_path: Path) -> None:
-    names = ("article", "scaling", "dns")
+    # Not `scaling`: it stops its two tasks at one moment, when both can be idle.
+    names = ("article", "dns")
     options = ["--engine", "orchestrator", "--no-drain", "--loss-budget", "lost=0"]
 
     runs = bench(tmp_path, "--scenario", ",".join(names), *options, status=1)
