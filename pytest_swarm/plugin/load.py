@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import warnings
+from pathlib import Path
 from types import TracebackType
 from typing import Unpack
 
@@ -46,6 +47,12 @@ class LoadRun(Run):
             raise InvalidRun(self.explain())
         if self.unproven_reasons:
             warn(f"{self.name} is {self.verdict}; --swarm-fail-unproven makes this a failure", self.location)
+
+    @property
+    def results(self) -> Path:
+        """The folder with the run's files. After the `with` block, this waits until Locust has written its reports."""
+        self._target.close()
+        return super().results
 
     @property
     def policy(self) -> UpdatePolicy:

@@ -39,7 +39,6 @@ class Run:
         self.scenario: str = config.scenario
         self.name: str = config.name
         self.location: Location = config.location
-        self.results: Path = config.results
         self.budget: Budget = config.budget
         self.settings: LoadSettings = measurement.workload
 
@@ -59,6 +58,11 @@ class Run:
         if result.broken:
             self._breach = BudgetBroken(breach_report(result.broken, self.explain()))
             raise self._breach
+
+    @property
+    def results(self) -> Path:
+        """The folder with the run's files."""
+        return self._measurement.config.results
 
     @property
     def has_ended(self) -> bool:
@@ -167,7 +171,7 @@ class Run:
 
     def explain(self) -> str:
         """Return the verdict, each problem with its evidence and fix, the counts, and the first lost requests."""
-        logs = self.results / LOGS_FOLDER
+        logs = self._measurement.config.results / LOGS_FOLDER
         return self.result.explain() + (f"\nLogs: {logs}" if logs.is_dir() else "")
 
 
