@@ -90,7 +90,7 @@ def test_closing_a_keep_alive_connection_as_a_request_arrives_is_not_abandoning_
         ("errors", 0.1, 30.0, ShutdownCause.ERRORS),
         pytest.param("traps", 0.05, 2.0, ShutdownCause.ERRORS, marks=pytest.mark.weekly),
         ("ignores", 0.05, 1.0, ShutdownCause.SIGNAL_IGNORED),
-        ("keep-alive", 0.0, 2.0, ShutdownCause.KEEP_ALIVE),
+        ("keep-alive", 0.05, 2.0, ShutdownCause.KEEP_ALIVE),
         ("graceful", 1.5, 0.9, ShutdownCause.GRACE_TOO_SHORT),
         ("own-timeout", 3.0, 30.0, ShutdownCause.OWN_TIMEOUT),
     ],
