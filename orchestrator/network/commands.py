@@ -23,8 +23,10 @@ class CommandFailed(OSError):
 async def run(*command: str, stdin: str = "", timeout: float = _TIMEOUT_S) -> str:
     """Return the command's standard output. Raises `CommandFailed`, `TimeoutError`, or `OSError` if it is missing."""
     process = _start(command)
+    communication = asyncio.get_running_loop().run_in_executor(None, _communicate, process, stdin, timeout)
     try:
-        output, errors = await asyncio.to_thread(_communicate, process, stdin, timeout)
+        # The thread reaps the process, so a cancellation must not remove it from the executor's queue.
+        output, errors = await asyncio.shield(communication)
     finally:
         process.kill()  # has an effect only if the caller was cancelled
     if process.returncode:
