@@ -38,7 +38,7 @@ _READ_LATER = (
     *("path", "url", "connect_to", "cacert", "headers", "body", "expect", "contains", "until"),
     *_LOCUSTFILE_ONLY,
 )
-"""These are parsed only where they apply, so that no user is told to correct one that must be removed."""
+"""These are parsed only where they apply, so that no error asks to correct a keyword that must be removed."""
 _HELD = ("websocket", "stream")
 
 
