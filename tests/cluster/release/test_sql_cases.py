@@ -31,6 +31,7 @@ ROW = "INSERT INTO t (a, n) VALUES ('hunter2', 1)"
 SAME_LETTERS = ["INSERT INTO t (a) VALUES ('Ann')", "INSERT INTO t (a) VALUES ('ann')"]
 NEW_COLUMN = "ALTER TABLE t ADD m int NOT NULL"
 DUMP = ["DROP TABLE IF EXISTS t", TABLES[0], "INSERT INTO schema_migrations VALUES (1)"]
+DROP_IN_SAVEPOINT = ["BEGIN", "SAVEPOINT s", "SELECT n FROM t", "DROP TABLE u"]
 REQUIRED = ["ALTER TABLE t ALTER a SET NOT NULL"]
 
 
@@ -53,6 +54,9 @@ BREAKING = {
         "audit trigger": Case([ROW], [NEW_COLUMN], trigger("AFTER", "INSERT INTO u SELECT count(*) FROM t")),
         "schema dump before each test": Case([*DUMP, ROW, *DUMP, "SELECT n FROM t"], ["ALTER TABLE t DROP a"]),
         "trigger without a lookup": Case([ROW], [NEW_COLUMN], trigger("BEFORE", "PERFORM extract(epoch FROM now())")),
+        "savepoint before a dropped table": Case(
+            [*DROP_IN_SAVEPOINT, "RELEASE s", ROW, "ROLLBACK"], ["ALTER TABLE t DROP a"]
+        ),
         "moved table": Case(
             [ROW], ["ALTER TABLE t SET SCHEMA archive"], ["CREATE SCHEMA archive", "CREATE TABLE archive.v (n int)"]
         ),
@@ -118,6 +122,9 @@ BREAKING = {
 HARMLESS = {
     POSTGRES: {
         "cleanup of every table": Case([ROW, 'select exists(select * from "u") as "exists"'], ["DROP TABLE u"]),
+        "rollback over a dropped table": Case(
+            [*DROP_IN_SAVEPOINT, ROW, "ROLLBACK TO s", ROW, "ROLLBACK"], ["CREATE UNIQUE INDEX ON t (a)"]
+        ),
         "cleanup by a function": Case(
             [ROW, "SELECT truncate_tables()"] * 2,
             ["CREATE UNIQUE INDEX ON t (a)"],

@@ -109,6 +109,7 @@ class Script:
         self._count = 0
         self._settings: tuple[str, ...] | None = None
         """Those of the connection, if they are known."""
+        self._savepoints: set[str] = set()
 
     def chunks(self, transactions: Iterable[Transaction]) -> Iterator[bytes]:
         chunk = bytearray()
@@ -147,6 +148,7 @@ class Script:
                 yield from map(self._setting, transaction.settings)
             session = transaction.session
             self._settings = transaction.settings
+            self._savepoints.clear()
             if transaction.is_explicit:
                 yield "BEGIN;"
             for step in transaction.steps:
@@ -169,10 +171,19 @@ class Script:
 
     def _control(self, step: ScriptStep) -> str:
         if step.kind is SqlKind.SAVEPOINT and _PLAIN_SAVEPOINT.fullmatch(step.text):
-            return f"{step.text};"
+            return self._savepoint(step)
         if step.kind in (SqlKind.COMMIT, SqlKind.ROLLBACK):
             return f"{step.kind.name};"
         return self._setting(step.text)
+
+    def _savepoint(self, step: ScriptStep) -> str:
+        """An unknown savepoint would abort the transaction. It was set before the tests rebuilt a table."""
+        name = step.text.rpartition(" ")[2].strip('"').lower()
+        if step.shape.verb == "SAVEPOINT":
+            self._savepoints.add(name)
+        if name in self._savepoints or self._dialect != POSTGRES:
+            return f"{step.text};"
+        return "ROLLBACK AND CHAIN;" if step.shape.verb == "ROLLBACK" else ""
 
     def _setting(self, text: str) -> str:
         self._settings = None
