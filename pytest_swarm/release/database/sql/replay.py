@@ -65,7 +65,7 @@ def on_new_schema(
 
 def fill(server: DatabaseServer, baseline: SqlBaseline, recording: SqlRecording, wanted: Collection[str]) -> None:
     """Commit to the database itself the rows of the moment at which the `wanted` tables were fullest."""
-    transactions = until_fullest(recording.transactions, wanted)
+    transactions = until_fullest(recording.transactions, wanted, baseline.errors)
     schemas = implied_schemas(recording.shapes, baseline.tables)
     _errors(server, baseline.database, Script(server.dialect), transactions, schemas)
 

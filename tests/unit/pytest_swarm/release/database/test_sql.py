@@ -174,8 +174,17 @@ def test_whatever_is_not_replayed_is_counted() -> None:
 def test_the_migration_gets_the_rows_of_one_moment() -> None:
     row = "INSERT INTO t VALUES ({})".format
     recording = recorded(row(1), "TRUNCATE t", row(2), "BEGIN", row(3), "SELECT a FROM t", row(4), "ROLLBACK", row(5))
-    steps = [step for *_, steps in until_fullest(recording.transactions, {"t"}) for step in steps]
+    steps = [step for *_, steps in until_fullest(recording.transactions, {"t"}, ()) for step in steps]
     assert [step.text for step in steps] == [row(2), row(3), row(4), "COMMIT"]
+
+
+def test_the_migration_gets_no_rows_that_follow_a_failed_insert() -> None:
+    row = "INSERT INTO t VALUES ({})".format
+    orphans = ["BEGIN", "INSERT INTO u (gone) VALUES (1)", row(1), row(2), "ROLLBACK"]
+    recording = recorded("BEGIN", row(3), "ROLLBACK", *orphans)
+    failed = {(2, Shape("INSERT INTO u (gone) VALUES (?)"))}
+    steps = [step for *_, steps in until_fullest(recording.transactions, {"t"}, failed) for step in steps]
+    assert [step.text for step in steps] == [row(3), "COMMIT"]
 
 
 def test_only_an_error_that_the_old_schema_lacks_counts() -> None:
