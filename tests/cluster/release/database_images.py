@@ -37,6 +37,7 @@ POSTGRES = Database(
             "-ec",
             "PATH=$PATH:$(echo /usr/lib/postgresql/*/bin); export PGDATA=/tmp/data\n"
             "initdb -U ann -A scram-sha-256 --pwfile /run/secrets/password --no-sync\n"
+            "echo 'host all all samenet scram-sha-256' >>$PGDATA/pg_hba.conf\n"
             "echo 'CREATE DATABASE shop' | postgres --single postgres\n"
             "exec postgres -p 6543 -k /tmp -c listen_addresses='*' -c fsync=off",
         ],
