@@ -127,13 +127,14 @@ Seconds are medians, one for each command, and routes are min/median/max: a run 
 
 {results}## Caveats
 
-- The check was improved wherever it missed a break in the first group, so the second group's first run says more about
-  your application.
-- "Found" flatters it. In django-helpdesk 2.6.0, it found only missing assets, and merely warned of the required column.
-  Optuna Dashboard's API was not tested. In I Hate Money 7.0.1, **both commands call the rollout safe**, although the
+- The check was improved wherever it missed a break in the first group. The second group had the same results in its
+  first run, which says more about your application; the explorer and one message were corrected afterwards.
+- "Found" flatters it. In django-helpdesk 2.6.0, it merely warned of the required column, and blamed stored data for an
+  old form that the new version rejects. In I Hate Money 7.0.1, **both commands call the rollout safe**, although the
   old version cannot verify the new password hashes: the explorer never logs in with a password that it created.
 - The false alarm in Wagtail 6.3.8 comes from two errors that the old version shows too, with some generated data only.
-  Several safe releases got a warning that requests stalled during the migration on the overloaded machine.
+  On an overloaded machine, a safe release can get a warning that requests stalled during the migration.
+- The runs of `check` are older than those of `skew`, and precede the latest changes to the code that both share.
 - The pairs were chosen by their migrations, so breaking releases are more frequent here than in practice.
 - The Compose files, the tests and [the truth script](../../tests/benchmarks/releases/truth.py) have one author, who
   knew each migration. The script uses each version alone and on what the other wrote or served, and restarts the old
