@@ -7,6 +7,7 @@ import dataclasses
 import functools
 import glob
 import hashlib
+import re
 import time
 from collections import Counter
 from collections.abc import Sequence
@@ -19,9 +20,10 @@ from pytest_swarm.cluster.engines import docker_named
 from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER
 from pytest_swarm.report.figure import COLOURS, figure_of, packed
 from pytest_swarm.report.model import Drawing, Overview, RunSummary, Summary
+from pytest_swarm.report.stop_chart import stop_chart
 from pytest_swarm.report.timeline import MOST_SUCCESS_BARS, build_timeline
 from pytest_swarm.runtime.host.writable import write_atomically
-from pytest_swarm.verdict.model import Word
+from pytest_swarm.verdict.model import Problem, Word
 from pytest_swarm.verdict.wording import counted
 from swarm_loadgen.record import CLASSES
 
@@ -31,6 +33,7 @@ if TYPE_CHECKING:
 FILE_NAME = "report.html"
 _FOLDER = Path(__file__).with_name("page")
 _SCRIPTS = ("uPlot/uPlot.iife.min.js", "figure.js", "report.js")
+_CODE_SPAN = re.compile(r"`([^`\n]+)`")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -57,6 +60,20 @@ class Chapter:
         has_lost = run.broken and not run.expected if run.budget else run.lost + run.classes.duplicate
         has_failed = run.concluded.result is Word.FAILED and not run.expected
         return run.valid and not run.is_unproven and not (has_lost or has_failed or run.has_change_failed)
+
+    @property
+    def shutdown_problem(self) -> Problem | None:
+        """The problem that the shutdown check found. Without the budget key `abandoned`, a fault is only a warning."""
+        run = self.summary
+        if not (run.audits and run.audits.shutdown and run.audits.shutdown.fault):
+            return None
+        code = run.audits.shutdown.fault.code
+        return next((problem for problem in run.problems if problem.code == code and not problem.lost), None)
+
+    @property
+    def has_only_shutdown_failed(self) -> bool:
+        """Whether the load's chart shows nothing of what went wrong."""
+        return not self.is_good and not self.summary.lost and self.summary.problems == [self.shutdown_problem]
 
 
 def write_page(
@@ -114,4 +131,7 @@ def _template() -> Template:
     environment.filters["seconds"] = lambda value: "-" if value is None else f"{value:.3f} s"
     environment.filters["docker_named"] = docker_named
     environment.filters["basename"] = lambda path: Path(path).name
+    environment.filters["split_at_code"] = _CODE_SPAN.split
+    environment.filters["stop_chart"] = stop_chart
+    environment.tests["passed_check"] = lambda check: not (check.result.fault or check.result.not_tested)
     return environment.get_template("report.html")
