@@ -6,7 +6,7 @@ import contextlib
 import functools
 import itertools
 import re
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Unpack, cast
 
@@ -22,7 +22,7 @@ from pytest_swarm.cluster.compose.service_keywords import Translation, translate
 from pytest_swarm.cluster.created import CreatedResources
 from pytest_swarm.cluster.dns.watcher import DnsWatch
 from pytest_swarm.cluster.engines import host_mode_note
-from pytest_swarm.cluster.faults.fault import Fault, cancel_limit
+from pytest_swarm.cluster.faults.fault import Fault
 from pytest_swarm.cluster.faults.faults import Faults
 from pytest_swarm.cluster.faults.methods import FaultMethods
 from pytest_swarm.cluster.folder import lock_cluster
@@ -34,19 +34,17 @@ from pytest_swarm.cluster.persistent import ClusterInfo, ClusterSpec
 from pytest_swarm.cluster.service import Service, removal_steps
 from pytest_swarm.cluster.service_options import COMPOSE_FIELDS, Ports, ServiceOptions, Spec, read_options, with_options
 from pytest_swarm.cluster.service_spec import Deployment, EndpointMode, Replicas, service_spec
-from pytest_swarm.cluster.shutdown.check import check_running_version
-from pytest_swarm.cluster.shutdown.traffic import traffic_of_keywords
 from pytest_swarm.cluster.submission import api_errors, create_from_spec
 from pytest_swarm.cluster.swarm import Swarm, Task, node_named, try_all
 from pytest_swarm.cluster.unreachable import guard_addresses
 from pytest_swarm.runtime import clock
-from pytest_swarm.runtime.arguments import read, reads_arguments
+from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.host.folders import cache_directory
 from pytest_swarm.runtime.host.ownership import SERVICE_LABEL
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
-from pytest_swarm.runtime.values import Duration, Port, unexpected
+from pytest_swarm.runtime.values import Duration, unexpected
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
 if TYPE_CHECKING:
@@ -89,7 +87,8 @@ class Cluster(Swarm, FaultMethods):
         """On a reused cluster, the names of the services that no test deployed."""
         self.faults = Faults(self)
         self._resources = CreatedResources(self.directory)
-        self._given_images: set[str] = set()
+        self.given_images: set[str] = set()
+        """The images that the user supplied to the nodes."""
         self._link = booted.link
         self._connections = contextlib.ExitStack()
         self._connections.callback(booted.close)
@@ -116,8 +115,8 @@ class Cluster(Swarm, FaultMethods):
         """
         self.wait_for_leader(timeout)
         seconds = clock.now() - fault.started
-        record = self._orchestration
-        self._orchestration = structs.replace(record, failover_seconds=(*record.failover_seconds, seconds))
+        record = self.orchestration
+        self.orchestration = structs.replace(record, failover_seconds=(*record.failover_seconds, seconds))
         return seconds
 
     def node(self, name: str | SwarmNode) -> Node:
@@ -145,7 +144,7 @@ class Cluster(Swarm, FaultMethods):
     def load_images(self, images: Mapping[str, Source]) -> None:
         """Load images into all nodes in parallel, each tagged with its key. Raises BadImage for an invalid source."""
         self._load_sources(images)
-        self._given_images.update(images)
+        self.given_images.update(images)
 
     def _load_sources(self, images: Mapping[str, Source]) -> None:
         self.load_archives(as_archives(images, self.host, cache_directory(), self.progress))
@@ -227,10 +226,10 @@ class Cluster(Swarm, FaultMethods):
         return deploy_files(self, files, name, timeout)
 
     def _check_shutdown(self, service: Service, request: Mapping[str, Any]) -> ShutdownAudit:
-        port = read("port", request.get("port"), Port | None) or next(iter(service.published_ports), 80)
-        traffic = traffic_of_keywords(request, service.deployment.publish, f"{self.nodes[0].address}:{port}")
-        audit = check_running_version(self, service, traffic)
-        self._shutdown_checks.append(audit)
+        from pytest_swarm.shutdown.explicit import check_service
+
+        audit = check_service(self, service, request)
+        self.shutdown_checks.append(audit)
         return audit
 
     def _free_name(self) -> str:
@@ -245,7 +244,7 @@ class Cluster(Swarm, FaultMethods):
         return DnsWatch(self, service, name or service.name, network, image, self._record_dns)
 
     def _record_dns(self, counts: DnsCounts) -> None:
-        self._orchestration = structs.replace(self._orchestration, dns=(*self._orchestration.dns, counts))
+        self.orchestration = structs.replace(self.orchestration, dns=(*self.orchestration.dns, counts))
 
     def activate_all(self) -> None:
         """Activate every drained or paused node. Failures are raised together as an ExceptionGroup."""
@@ -266,7 +265,7 @@ class Cluster(Swarm, FaultMethods):
         """Stop observing the services and close the connections to the nodes. The containers keep running."""
         self._stop_watching()
         for fault in self.faults.active:
-            cancel_limit(fault)  # its nodes may be gone by then
+            fault.cancel_limit()  # its nodes may be gone by then
         self._connections.close()
 
     def _all_respond(self) -> Done[None] | NotYet:
@@ -323,11 +322,6 @@ def persistent_cluster(
 def _boot(plan: BootPlan, progress: Progress) -> Cluster:
     with progress.durations.of("boot"):
         return Cluster(plan, boot(plan, progress), progress)
-
-
-def note_given_images(cluster: Cluster, tags: Iterable[str]) -> None:
-    """Record that the user supplied these images to the nodes. A method would become part of the public interface."""
-    cluster._given_images.update(tags)
 
 
 def during_test(cluster: Cluster) -> contextlib.AbstractContextManager[None]:

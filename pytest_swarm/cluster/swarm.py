@@ -40,6 +40,11 @@ class NoSuchService(ExpectedError, ValueError):
 class ShutdownNotTested(ExpectedError):
     """The shutdown of a service could not be tested. The message gives the reason."""
 
+    def __init__(self, reason: str, *, remedy: str = "") -> None:
+        super().__init__(f"{reason}. {remedy}" if remedy else reason)
+        self.reason = reason
+        self.remedy = remedy
+
 
 def _read_task(name: str, value: object) -> Mapping[str, Any]:
     if not (isinstance(value, Mapping) and {"ID", "DesiredState", "Status"} <= value.keys()):
@@ -90,9 +95,11 @@ class Swarm(abc.ABC):
         """The updates, drains and faults so far, which divide a load run into phases."""
         self.confidential: set[str] = set()
         """Values supplied by the user that are masked in messages and archives."""
-        self._log_archive = LogArchive()
-        self._orchestration = OrchestrationAudit()
-        self._shutdown_checks: list[ShutdownAudit] = []
+        self.log_archive = LogArchive()
+        self.orchestration = OrchestrationAudit()
+        """The DNS watches and the leader failovers so far."""
+        self.shutdown_checks: list[ShutdownAudit] = []
+        """The results of `Service.check_shutdown` that no report has taken yet."""
         self._services: list[Service] = []
 
     @property
@@ -224,19 +231,3 @@ class Swarm(abc.ABC):
     def _stop_watching(self) -> None:
         for service in self._services:
             service.stop_watching()
-
-
-def log_archive_of(swarm: Swarm) -> LogArchive:
-    """Return the logs that were read so far. An attribute would become part of the public interface."""
-    return swarm._log_archive
-
-
-def shutdown_checks_of(swarm: Swarm) -> list[ShutdownAudit]:
-    """Return the results of `Service.check_shutdown` that no report has taken yet."""
-    # A project may override the fixture `swarm` with something else.
-    return getattr(swarm, "_shutdown_checks", [])
-
-
-def orchestration_of(swarm: Swarm) -> OrchestrationAudit:
-    """Return the DNS watches and the leader failovers so far."""
-    return swarm._orchestration

@@ -157,7 +157,7 @@ class LoadGenerator:
         """Stop sending, and wait for the in-flight requests, so that the service has no backlog left."""
         self.stop_sending()
         wait_until(
-            self._ended, what="the end of the load", timeout=self._settings.longest_request + _END_MARGIN_SECONDS
+            self._ended, what="the end of the load", timeout=self._settings.request_timeout + _END_MARGIN_SECONDS
         )
 
     def has_ended(self) -> bool:
@@ -190,7 +190,7 @@ class LoadGenerator:
 
     def finish(self, after: float = AFTER_SECONDS) -> LoadOutput:
         """Wait until every request has ended. An open-ended load first runs `after` more seconds. Raises LoadFailed."""
-        timeout = self._settings.longest_request + _END_MARGIN_SECONDS
+        timeout = self._settings.request_timeout + _END_MARGIN_SECONDS
         if self._settings.is_open_ended:
             time.sleep(cooldown_for(self.reader.records(), after))
             self.stop_sending()
@@ -284,7 +284,7 @@ class LoadGenerator:
     @property
     def _trial_seconds(self) -> float:
         """A bound for the timeout of a write, and for the reads that are in flight when it passes."""
-        return self._settings.read_back_timeout + 3 * self._settings.longest_request + _END_MARGIN_SECONDS
+        return self._settings.read_back_timeout + 3 * self._settings.request_timeout + _END_MARGIN_SECONDS
 
     def _require_read_back(self, template: str) -> None:
         """Wait until a write has been read back. Raises InvalidRun if reads cannot show a lost write."""

@@ -6,9 +6,12 @@ import dataclasses
 from collections.abc import Sequence
 from pathlib import Path
 
+from msgspec import structs
+
 from pytest_swarm.analysis import loss_groups
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release import VersionNames
+from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY, Budget, Verdict
 from pytest_swarm.analysis.causes import Finding
 from pytest_swarm.analysis.findings import Code, RunFinding, Severity
@@ -110,6 +113,15 @@ class Result:
     @property
     def explainers(self) -> list[Explainer]:
         return explainers_of(self, self.config.explainers)
+
+    def with_shutdown(self, audit: ShutdownAudit | None) -> Result:
+        """Return the result with the shutdown check's audit, and with the verdict on `abandoned` if that is limited."""
+        if audit is None:
+            return self
+        verdicts = self.verdicts
+        if (limit := self.config.budget.limits.get(ABANDONED_KEY)) is not None:
+            verdicts += (Verdict(ABANDONED_KEY, limit, audit.metrics().get(ABANDONED_KEY), audit.not_tested),)
+        return dataclasses.replace(self, verdicts=verdicts, audits=structs.replace(self.audits, shutdown=audit))
 
     def messages(self, *severities: str) -> list[str]:
         """Return the messages of the findings with these severities."""

@@ -11,7 +11,7 @@ from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER, LogArchive
 from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_logs
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
-from pytest_swarm.cluster.swarm import Swarm, log_archive_of
+from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.stack_tasks import COPY_LABEL
 
@@ -30,7 +30,7 @@ def save_logs(swarm: Swarm, measured: Service, results: Path) -> list[RunFinding
 def save_logs_of(swarm: Swarm, services: Sequence[Service], results: Path) -> list[RunFinding]:
     """Save the logs of these services, of their stacks, and of what was removed earlier. Returns any failure."""
     keep_logs(swarm, lambda: _with_stacks({service.id for service in services}, swarm.api.services()))
-    return write_logs(log_archive_of(swarm), results, swarm.confidential)
+    return write_logs(swarm.log_archive, results, swarm.confidential)
 
 
 def write_logs(archive: LogArchive, results: Path, confidential: Collection[str]) -> list[RunFinding]:

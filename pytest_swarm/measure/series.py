@@ -11,7 +11,7 @@ from pytest_swarm.analysis.load_settings.validation import read_body
 from pytest_swarm.analysis.load_settings.workers import NOT_ON_LOCAL_CLUSTER
 from pytest_swarm.cluster.confidential import secret_values
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.swarm import Swarm, log_archive_of
+from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import ContainerLauncher, files_of, has_local_network
 from pytest_swarm.load.node_targets import published_port, require_nodes, resolve_url
 from pytest_swarm.measure.measurement import Measurement
@@ -38,7 +38,7 @@ class Series:
         *,
         schemas: SchemaSource | None = None,
     ) -> None:
-        log_archive_of(swarm).clear()  # of an earlier test
+        swarm.log_archive.clear()  # of an earlier test
         self._notes = notes or swarm.progress
         self.swarm = swarm
         self._configure = configure

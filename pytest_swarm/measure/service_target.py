@@ -28,7 +28,7 @@ from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import update_policy
 from pytest_swarm.cluster.submission import api_errors
-from pytest_swarm.cluster.swarm import Swarm, orchestration_of
+from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.first_responses import diagnose
 from pytest_swarm.load.generator import AFTER_SECONDS, LoadGenerator, Overloaded, user_folder
 from pytest_swarm.load.launcher import Launcher, files_of, has_local_network, launcher_for
@@ -120,7 +120,7 @@ class ServiceTarget:
         ports = [] if self._is_proxied else service.published_ports
         self._connections = ConnectionFollower(swarm, service, workload.port or ports[0]) if ports else None
         self._began = clock.now()
-        self._earlier_orchestration = orchestration_of(swarm)
+        self._earlier_orchestration = swarm.orchestration
         try:
             with self._timed("warm-up"):
                 self._generator.prepare()
@@ -371,7 +371,7 @@ class ServiceTarget:
         info = ServiceInfo(engine, deployment.image, deployment.replicas, self.policy, version, title)
         audits = self.stack.audits(ledger, self._warmed_up, operations, self._logs)
         findings += migration_stalls(ledger, audits.metrics())
-        audits = audits.merged(Audits(orchestration=orchestration_of(self.swarm).since(self._earlier_orchestration)))
+        audits = audits.merged(Audits(orchestration=self.swarm.orchestration.since(self._earlier_orchestration)))
         return Observation(workload, ledger, operations, expected, findings, causes=causes, service=info, audits=audits)
 
     def _causes(self, ledger: Ledger, route: ServiceRoute, replay: ReplayAudit | None) -> tuple[Finding, ...]:

@@ -22,7 +22,7 @@ from pytest_swarm.cluster.logs.swarm_logs import source_of
 from pytest_swarm.cluster.logs.task_logs import read_task_log
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
-from pytest_swarm.cluster.swarm import Swarm, log_archive_of
+from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.server_log import LogCollector
 from pytest_swarm.measure.observers.stack_tasks import StackTasks, version_of
@@ -93,7 +93,7 @@ class StackWatch:
         """Archive the streamed logs: they are all that is left of a deleted task, or one on a failed node."""
         output = collector.raw_output()
         tasks = dict(self._ran)
-        log_archive_of(self._swarm).add(
+        self._swarm.log_archive.add(
             bounded_log(source_of(task, self._spec), output[key]) for key, task in tasks.items() if key in output
         )
 

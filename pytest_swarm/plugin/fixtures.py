@@ -149,7 +149,6 @@ def _boot(
     reuse: str | None,
 ) -> Iterator[Cluster]:
     from pytest_swarm.cluster.images.services import find_images
-    from pytest_swarm.cluster.local import note_given_images
     from pytest_swarm.cluster.reuse import CannotReuse
     from pytest_swarm.session.clusters import session_cluster
 
@@ -162,7 +161,7 @@ def _boot(
                 session.notes += filter(None, [new.engine.header_note()])
                 session.progress.clear()
                 if _is_local(new):
-                    note_given_images(new, found)
+                    new.given_images.update(found)
                 yield new
         except CannotReuse as error:
             raise pytest.fail.Exception(f"--swarm-reuse is {reuse!r}: {error}", pytrace=False) from None

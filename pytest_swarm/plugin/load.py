@@ -10,6 +10,8 @@ from typing import Unpack
 
 import pytest
 
+from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
+from pytest_swarm.analysis.budget import breach_report
 from pytest_swarm.analysis.load_settings.keywords import LoadOptions
 from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_settings
 from pytest_swarm.analysis.phases import Operation
@@ -21,7 +23,7 @@ from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import Location
 from pytest_swarm.measure.series import Series
 from pytest_swarm.measure.service_target import ServiceTarget
-from pytest_swarm.plugin.run import Run
+from pytest_swarm.plugin.run import BudgetBroken, Run
 from pytest_swarm.runtime.arguments import reads_arguments
 
 
@@ -47,6 +49,15 @@ class LoadRun(Run):
             raise InvalidRun(self.explain())
         if self.unproven_reasons:
             warn(f"{self.name} is {self.verdict}; --swarm-fail-unproven makes this a failure", self.location)
+
+    def attach_shutdown(self, audit: ShutdownAudit | None) -> None:
+        """Add the result of the shutdown check, which follows the load, and renew `breach` with it."""
+        self._result = self.result.with_shutdown(audit)
+        if not self.broken:
+            return
+        if self.breach is None:
+            self.breach = BudgetBroken().with_traceback(self._with_block)
+        self.breach.args = (breach_report(self.broken, self.explain()),)
 
     @property
     def results(self) -> Path:
@@ -88,16 +99,15 @@ class Load:
         workload = parse_settings(settings)
         measured = self._series.swarm.service(service) if isinstance(service, str) else service
         proxy = self._series.swarm.service(through) if isinstance(through, str) else through
-        return prepare_run(self, measured, workload, proxy, expect_change=expect_change)
+        return self.prepare(measured, workload, proxy, expect_change=expect_change)
 
-
-def prepare_run(
-    load: Load, service: Service, workload: LoadSettings, through: Service | None, *, expect_change: bool = False
-) -> LoadRun:
-    """As `load(service)`, with parsed settings. A method would become part of the public interface."""
-    measurement = load._series.add(service, workload, through, expect_change=expect_change)
-    load.runs.append(LoadRun(measurement, fails_unproven=load._fails_unproven))
-    return load.runs[-1]
+    def prepare(
+        self, service: Service, workload: LoadSettings, through: Service | None, *, expect_change: bool = False
+    ) -> LoadRun:
+        """As `load(service)`, with parsed settings."""
+        measurement = self._series.add(service, workload, through, expect_change=expect_change)
+        self.runs.append(LoadRun(measurement, fails_unproven=self._fails_unproven))
+        return self.runs[-1]
 
 
 def warn(message: str, location: Location) -> None:

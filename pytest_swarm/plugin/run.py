@@ -33,7 +33,8 @@ class Run:
         self._measurement = measurement
         self._invalid = invalid  # the statuses that raise InvalidRun
         self._result: Result | None = None
-        self._breach: BudgetBroken | None = None
+        self.breach: BudgetBroken | None = None
+        """The error for the limits that the run has exceeded."""
         self._outcome = ChangeOutcome()
         config = measurement.config
         self.scenario: str = config.scenario
@@ -56,8 +57,14 @@ class Run:
         if result.status in self._invalid:
             raise InvalidRun(self.explain())
         if result.broken:
-            self._breach = BudgetBroken(breach_report(result.broken, self.explain()))
-            raise self._breach
+            self.breach = BudgetBroken(breach_report(result.broken, self.explain()))
+            raise self.breach
+
+    def apply_change(self, change: Callable[[Any], ChangeOutcome]) -> None:
+        """As `with run: change()`, for a change that adds audits."""
+        __tracebackhide__ = True
+        with self:
+            self._outcome = change(self._measurement.target)
 
     @property
     def results(self) -> Path:
@@ -173,10 +180,3 @@ class Run:
         """Return the verdict, each problem with its evidence and fix, the counts, and the first lost requests."""
         logs = self._measurement.config.results / LOGS_FOLDER
         return self.result.explain() + (f"\nLogs: {logs}" if logs.is_dir() else "")
-
-
-def apply_change(run: Run, change: Callable[[Any], ChangeOutcome]) -> None:
-    """As `with run: change()`, for a change that adds audits. A method would become part of the public interface."""
-    __tracebackhide__ = True
-    with run:
-        run._outcome = change(run._measurement.target)

@@ -13,13 +13,13 @@ import pytest
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY, Budget, Verdict, breach_report
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.swarm import Swarm, shutdown_checks_of
-from pytest_swarm.measure.shutdown import ShutdownAfterLoads, StopTarget
+from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.plugin.load import LoadRun, warn
-from pytest_swarm.plugin.run import BudgetBroken, Run
+from pytest_swarm.plugin.run import Run
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.report.junit import shutdown_properties
 from pytest_swarm.report.model import ShutdownSummary
+from pytest_swarm.shutdown.after_loads import ShutdownAfterLoads, StopTarget
 
 
 class ShutdownAfterTest:
@@ -45,7 +45,8 @@ class ShutdownAfterTest:
     @property
     def explicit_checks(self) -> list[ShutdownAudit]:
         """The results of `Service.check_shutdown` in this test and its fixtures."""
-        return shutdown_checks_of(self._swarm)
+        # A project may override the fixture `swarm` with something else.
+        return getattr(self._swarm, "shutdown_checks", [])
 
     def after_pass(self) -> None:
         """Apply the budget key `abandoned`. Raises BudgetBroken."""
@@ -64,9 +65,8 @@ class ShutdownAfterTest:
         """If stopping tasks broke a load's budget, add to the error whether the new version would do the same."""
         for run in self._pending():
             has_lost_at_stops = any(cause.stopped_images for cause in run.causes)
-            if run._breach is error and (has_lost_at_stops or ABANDONED_KEY in run.budget.limits):
+            if run.breach is error and (has_lost_at_stops or ABANDONED_KEY in run.budget.limits):
                 self._add_result(run, target=StopTarget.COPY)
-                error.args = (breach_report(run.broken, run.explain()),)
 
     def after_teardown(self) -> None:
         """Test the loads that are left, and report the results of `Service.check_shutdown`.
@@ -96,7 +96,8 @@ class ShutdownAfterTest:
 
     def _add_result(self, run: LoadRun, *, target: StopTarget = StopTarget.TASK, obstacle: str = "") -> None:
         self._checked.append(run)
-        run._result = self._check.add_to(run.result, run.service, run.entrance, target=target, obstacle=obstacle)
+        audit = self._check.audit_of(run.result, run.service, run.entrance, target=target, obstacle=obstacle)
+        run.attach_shutdown(audit)
 
     def _verdict_on(self, audit: ShutdownAudit) -> Verdict | None:
         limit = self._budget().limits.get(ABANDONED_KEY)
@@ -112,5 +113,5 @@ class ShutdownAfterTest:
 def _require_kept(runs: list[LoadRun]) -> None:
     __tracebackhide__ = True
     for run in runs:
-        if broken := [verdict for verdict in run.broken if verdict.key == ABANDONED_KEY]:
-            raise BudgetBroken(breach_report(broken, run.explain())).with_traceback(run._with_block)
+        if run.breach is not None and any(verdict.key == ABANDONED_KEY for verdict in run.broken):
+            raise run.breach

@@ -15,9 +15,8 @@ from pytest_swarm.analysis.load_settings.keywords import LoadOptions
 from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.plugin.load import Load, LoadRun, prepare_run
+from pytest_swarm.plugin.load import Load, LoadRun
 from pytest_swarm.plugin.markers import CONTROL, HAS_PASSED_KEY, LAST_REQUESTS_KEY, VERSION_SKEW
-from pytest_swarm.plugin.run import apply_change
 from pytest_swarm.release.skew.core.control import Visit, recording
 from pytest_swarm.release.skew.core.entry import prepare_check
 from pytest_swarm.release.skew.core.plan import Choices
@@ -76,8 +75,8 @@ class Recording:
             visit = Visit(self._recorder, self._seconds)
             progress = release.swarm.progress
             check, control = prepare_check(stages, visit, self._workload, self._rate, Choices(rollback), progress)
-            run = prepare_run(self._load, release.services[release.main], control.workload, self._through)
-            apply_change(run, ReleaseChange(self._steps, check.run, check.audits).apply)
+            run = self._load.prepare(release.services[release.main], control.workload, self._through)
+            run.apply_change(ReleaseChange(self._steps, check.run, check.audits).apply)
         return run
 
     def close(self) -> None:

@@ -11,6 +11,7 @@ from pytest_swarm.verdict.drafts import Draft, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
+from pytest_swarm.verdict.problems import OVER_BUDGET
 from pytest_swarm.verdict.wording import capitalized
 
 _FIXED_BY_A_SHUTDOWN = (Cause.STOPPED_BUSY.code, Cause.ERRORS_WHILE_STOPPING.code)
@@ -47,15 +48,20 @@ class ShutdownExplainer(Explainer):
         if audit is None:
             return
         if audit.not_tested and not _is_limited(run):
-            yield audit.headline
-        yield from audit.limits()
+            yield f"{audit.headline}. {audit.remedy}" if audit.remedy else audit.headline
+        yield from audit.limits(dialect)
 
 
 def shutdown_drafts(run: Measured) -> Iterator[Draft]:
     audit = run.audits.shutdown
-    if audit is None or audit.fault is None or not _is_limited(run):
+    if audit is None or not _is_limited(run):
         return
-    draft = Draft(Rank.LOSSES, audit.fault.code, capitalized(audit.headline), audit.fault.fix, audit.fault.config)
+    if audit.fault is not None:
+        draft = Draft(Rank.LOSSES, audit.fault.code, capitalized(audit.headline), audit.fault.fix, audit.fault.config)
+    elif audit.remedy:
+        draft = Draft(Rank.LIMIT, OVER_BUDGET, capitalized(audit.headline), audit.remedy)
+    else:
+        return
     for label, text in audit.evidence():
         draft.add(label, text)
     draft.keys = {ABANDONED_KEY}

@@ -192,7 +192,7 @@ class DeployCommand:
                 lambda: (
                     not self._may_undo or (time.time() > until and have_ended(reader.records(earlier), until, earlier))
                 ),
-                after + target.workload.longest_request,
+                after + target.workload.request_timeout,
             )
             self._check(is_final=True)
 
@@ -248,7 +248,7 @@ class DeployCommand:
             self._target.stop_sending()
         except OSError as error:
             self._load_failure = self._load_failure or one_line(error)
-        timeout = self._target.workload.longest_request + _STOP_MARGIN_SECONDS
+        timeout = self._target.workload.request_timeout + _STOP_MARGIN_SECONDS
         self._wait(lambda: generator.has_output or bool(self._load_failure), timeout)
         deadline = time.monotonic() + _URGENT_DRAIN_SECONDS
         while not generator.has_output and not self._load_failure and time.monotonic() < deadline:

@@ -22,7 +22,7 @@ PLUGIN_LAYERS = (
     ("load",),
     ("verdict", "measure.observers"),
     ("measure",),
-    ("bench", "report", "watch", "release.stack", "release.database", "release.verdict"),
+    ("shutdown", "bench", "report", "watch", "release.stack", "release.database", "release.verdict"),
     ("release.skew.replay",),
     ("release.skew.core",),
     ("release.skew.compose", "release.skew.swarm"),
@@ -33,11 +33,14 @@ PLUGIN_LAYERS = (
 """A part of the plugin imports only itself and the parts in earlier rows."""
 
 ROW_OF = {part: row for row, parts in enumerate(PLUGIN_LAYERS) for part in parts}
-MAX_FOLDERS = 14
+MAX_FOLDERS = 15
 OPTIONAL = ("pytest_swarm.release", "pytest_swarm.watch")
 FRONT_ENDS = ("pytest_swarm.cli", "pytest_swarm.plugin")
 RETURNING_A_STACK = ("pytest_swarm.cluster.local", "pytest_swarm.cluster.existing")
 """`deploy_stack()` and `stack()` import the class that they return when they are called."""
+CHECKING_A_SHUTDOWN = ("pytest_swarm.cluster.local", "pytest_swarm.shutdown.explicit")
+"""`check_shutdown()` imports the check when it is called."""
+RESPONSE_MODULES = ("content", "server_text", "shapes", "strict_response")
 
 
 def part_of(module: str) -> str:
@@ -61,7 +64,8 @@ def test_each_part_of_the_plugin_imports_only_lower_layers() -> None:
             return True
         own = part_of(module)
         other = part_of(imported)
-        return own == other or ROW_OF[other] < ROW_OF[own] or returns_a_stack(module, imported)
+        is_exempt = returns_a_stack(module, imported) or (module, imported) == CHECKING_A_SHUTDOWN
+        return own == other or ROW_OF[other] < ROW_OF[own] or is_exempt
 
     assert {part_of(module_name(path)) for path in plugin_sources()} == set(ROW_OF)
     assert violations(plugin_sources(), is_allowed) == []
@@ -142,7 +146,7 @@ def test_all_of_the_analysis_is_pure() -> None:
 
 def test_the_plugin_imports_only_pure_modules_of_the_load_generator() -> None:
     """The others import gevent or need Locust's process. The modules that describe a response do neither."""
-    allowed = {*pure_modules(), *(f"swarm_loadgen.{each}" for each in ("content", "server_text", "shapes"))}
+    allowed = {*pure_modules(), *(f"swarm_loadgen.{name}" for name in RESPONSE_MODULES)}
 
     def is_allowed(module: str, imported: str) -> bool:
         return not imported.startswith("swarm_loadgen.") or imported in allowed

@@ -8,7 +8,7 @@ import pytest
 
 from pytest_swarm import Cluster, Healthcheck, Load, LoadRun, Service, ShutdownAudit, ShutdownNotTested
 from pytest_swarm.cluster.service_spec import with_container
-from pytest_swarm.measure.shutdown import ShutdownAfterLoads, StopTarget
+from pytest_swarm.shutdown.after_loads import ShutdownAfterLoads, StopTarget
 from tests.cluster.conftest import COMMAND, NEXT_IMAGE, QUICK
 
 pytestmark = pytest.mark.cluster
@@ -53,7 +53,7 @@ def running_tasks(service: Service) -> set[str]:
 
 
 def audit_after(run: LoadRun, check: ShutdownAfterLoads, target: StopTarget = StopTarget.TASK) -> ShutdownAudit:
-    return check.add_to(run.result, run.service, run.entrance, target=target).audits.shutdown
+    return check.audit_of(run.result, run.service, run.entrance, target=target)
 
 
 @pytest.mark.gate

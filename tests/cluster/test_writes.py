@@ -9,7 +9,7 @@ import pytest
 from pytest_swarm.analysis.load_settings.routes import RouteSettings
 from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.plugin.load import Load, prepare_run
+from pytest_swarm.plugin.load import Load
 from tests.cluster.conftest import IMAGE, NEXT_IMAGE, command_of
 
 pytestmark = pytest.mark.cluster
@@ -22,7 +22,7 @@ def test_an_update_loses_the_writes_that_the_old_task_kept_in_memory(swarm: Clus
     keywords = {"method": "POST", "path": "/{id}", "body": "", "read_back": "/{id}", "read_back_timeout": 2}
     settings = dataclasses.replace(parse_settings({"rate": 20, **keywords}), routes=ROUTES)
 
-    with prepare_run(load, web, settings, None) as run:
+    with load.prepare(web, settings, None) as run:
         web.update(image=NEXT_IMAGE)
 
     succeeded = [each.record for each in run.ledger.entries if not each.is_lost]

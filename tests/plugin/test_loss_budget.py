@@ -16,7 +16,8 @@ FAKE_LOAD = """
     from pytest_swarm.analysis.ledger import balance
     from pytest_swarm.analysis.phases import split_into_phases
     from pytest_swarm.cluster.logs.log_archive import LogArchive
-    from pytest_swarm.measure import series, shutdown
+    from pytest_swarm.measure import series
+    from pytest_swarm.shutdown import after_loads as shutdown
     from pytest_swarm.measure.result import Observation
 
 
@@ -49,7 +50,7 @@ FAKE_LOAD = """
         engine = SimpleNamespace(name="orchestrator")
         return SimpleNamespace(
             directory=directory, services=[], reset=nothing, heal=nothing, engine=engine, confidential=set(),
-            _log_archive=LogArchive(), progress=print, service=lambda name: None,
+            log_archive=LogArchive(), progress=print, service=lambda name: None,
         )
 
 

@@ -29,7 +29,7 @@ FAKE_CHECK = """
             return ShutdownAudit(service="web", image="app:2", request="GET /", stops=(stop,), **found)
 
         def check_shutdown(self):
-            self.swarm._shutdown_checks.append(self.audit())
+            self.swarm.shutdown_checks.append(self.audit())
 
 
     @pytest.fixture(scope="session", autouse=True)
@@ -43,7 +43,7 @@ FAKE_CHECK = """
     @pytest.fixture(scope="session")
     def deploy(swarm):
         swarm.network, swarm.nodes = "network", [SimpleNamespace(address="n1")]
-        swarm._shutdown_checks = []
+        swarm.shutdown_checks = []
         return lambda abandoned: Service(swarm, abandoned)
 """
 UPDATE = """

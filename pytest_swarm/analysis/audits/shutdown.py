@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import re
 import textwrap
-from collections.abc import Mapping
-from typing import Annotated
+from collections.abc import Iterator, Mapping
+from typing import Annotated, Literal
 
 from msgspec import Meta, Struct
 
 from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.budget import ABANDONED_KEY
+from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 
-_FAST_SECONDS = 0.005
-"""A faster route may have no request in flight for long enough to be seen."""
+StopOutcome = Literal["finished", "abandoned", "rejected", "allowed"]
+
 _COMMANDS_SHOWN = 6
 _WIDTH = 100
 _LABEL_WIDTH = 11
@@ -28,6 +29,19 @@ class TaskProcess(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True)
     listens: Annotated[bool, Meta(description="Whether it, or a worker of it, has the listening socket.")]
 
 
+class StopRequest(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """One request during a stop, or a run of them with one client and outcome. Times are seconds since the signal."""
+
+    client: Annotated[str, Meta(description="Such as `held response`, `keep-alive client 1` or `client 2`.")]
+    sent: float
+    ended: float
+    outcome: Annotated[
+        StopOutcome,
+        Meta(description="`rejected` is a 5xx that is allowed, and `allowed` a cut that does not count."),
+    ]
+    count: int = 1
+
+
 class TaskStop(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """One stop of one task."""
 
@@ -38,11 +52,23 @@ class TaskStop(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     abandoned: Annotated[int, Meta(description="In-flight requests without a complete response, or with a 5xx.")]
     completed: Annotated[int, Meta(description="Requests from before the signal that got their response after it.")]
     rejected: Annotated[int, Meta(description="Requests from after the signal that got a 5xx.")]
+    accepting_seconds: Annotated[float, Meta(description="How long the server accepted connections afterwards.")] = 0.0
+    waited_seconds: Annotated[float, Meta(description="How long the server was seen to wait for a request.")] = 0.0
+    listening_seconds: Annotated[float, Meta(description="From the signal until the listener closed.")] = 0.0
+    cut_after_pause: Annotated[int, Meta(description="Requests from during a pause that its end cut.")] = 0
+    requests: tuple[StopRequest, ...] = ()
 
     def __str__(self) -> str:
         ending = "SIGKILL" if self.was_killed else "exit"
         code = "" if self.exit_code is None else f" (exit code {self.exit_code})"
         return f"{self.signal}, then {ending} after {self.exit_seconds:.2f} s{code}"
+
+    @property
+    def times(self) -> str:
+        return (
+            f"the server accepted connections for {self.accepting_seconds:.2f} s after the signal, and was seen to "
+            f"wait {self.waited_seconds:.2f} s for a request"
+        )
 
 
 class ShutdownFault(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -54,6 +80,8 @@ class ShutdownFault(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     cost: Annotated[str, Meta(description="What it costs in an update on the tested orchestrator.")]
     fix: str
     config: Annotated[str, Meta(description="The Dockerfile line, Compose key or keyword of the fix.")] = ""
+    in_code: Annotated[str, Meta(description="What the server's owner can do instead of a workaround.")] = ""
+    changed: Annotated[str, Meta(description="How the old version differs, if its shutdown is correct.")] = ""
 
 
 class ShutdownAudit(Audit, frozen=True, kw_only=True):
@@ -63,6 +91,8 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
     image: str = ""
     not_tested: str = ""
     """Why the shutdown was not tested; empty if it was."""
+    remedy: str = ""
+    """What to change so that it can be tested."""
     abandoned: int = 0
     """The requests that the first stop abandoned, if another stop confirmed it; else 0."""
     fault: ShutdownFault | None = None
@@ -78,7 +108,7 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
     latency_seconds: float = 0.0
     """The latency of that request without other clients."""
     stops: tuple[TaskStop, ...] = ()
-    """The signal, the time until the exit, the exit code and the counts of each stop."""
+    """Each stop's `signal`, `exit_seconds`, `exit_code`, `accepting_seconds`, `waited_seconds` and counts."""
     processes: tuple[TaskProcess, ...] = ()
     fault_of_old: ShutdownFault | None = None
     """The old version's fault. It is tested only if its stops lost requests, and the new version has passed."""
@@ -87,10 +117,6 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
 
     def metrics(self) -> Mapping[str, float]:
         return {} if self.not_tested else {ABANDONED_KEY: self.abandoned}
-
-    @property
-    def is_route_too_fast(self) -> bool:
-        return self.latency_seconds < _FAST_SECONDS
 
     @property
     def headline(self) -> str:
@@ -108,13 +134,17 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         if self.fault is None:
             return []
         counts = ", ".join(str(stop.abandoned) for stop in self.stops)
-        return [
+        rows = [
             ("stop", str(self.stops[0])),
+            ("times", self.stops[0].times),
             ("count", f"{self.request}, abandoned in each of {len(self.stops)} stops: {counts}"),
             ("seen", self.fault.seen),
             ("PIDs", self._process_list()),
+            ("change", self.fault.changed),
             ("cost", self.fault.cost),
+            ("code", self.fault.in_code),
         ]
+        return [(label, text) for label, text in rows if text]
 
     def caveats(self) -> list[str]:
         """Return what may harm users although no request counts as abandoned."""
@@ -124,7 +154,7 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         last = self.stops[-1]
         caveats = []
         if first.abandoned:
-            caveats.append(f"one stop abandoned requests ({first.abandoned}): test the shutdown on a slower route")
+            caveats.append(f"one stop abandoned requests ({first.abandoned}), and two others did not")
         if last.was_killed:
             caveats.append(
                 f"the task did not exit on {last.signal}, so each stop takes its whole grace period: make all of its "
@@ -132,17 +162,11 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
             )
         return caveats
 
-    def limits(self) -> list[str]:
+    def limits(self, dialect: Dialect = KEYWORDS) -> list[str]:
         """Return what a pass did not test."""
         if self.not_tested:
             return []
-        limits = []
-        if self.fault is None:
-            limits.append(self._route_limit())
-        if self.fault is None and self.stops[-1].rejected:
-            limits.append(
-                f"requests that arrived after the signal got a 5xx ({self.stops[-1].rejected}), which is allowed"
-            )
+        limits = [] if self.fault else list(self._limits_of_pass(dialect))
         if self.other_services:
             limits.append(f"the shutdown of {', '.join(self.other_services)} was not tested")
         return limits
@@ -152,6 +176,8 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         rows = [*self.evidence(), *(("warning", text) for text in self.caveats())]
         if self.fault is not None:
             rows.append(("fix", self.fault.fix))
+        elif self.remedy:
+            rows.append(("fix", self.remedy))
         headline = textwrap.fill(self.headline, _WIDTH, subsequent_indent="  ", break_on_hyphens=False)
         lines = [headline, *(_labelled(label, text) for label, text in rows)]
         if self.fault is not None and self.fault.config:
@@ -159,15 +185,17 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         lines += [_labelled("note", text) for text in self.limits()]
         return "\n".join(lines)
 
-    def _route_limit(self) -> str:
-        milliseconds = self.latency_seconds * 1000
-        route = f"{self.request} ({milliseconds:.{0 if milliseconds >= 10 else 1}f} ms, status {self.status})"
-        if self.is_route_too_fast:
-            return (
-                f"{route} is too fast to show a server that exits at once: test the shutdown on a slower route. "
-                "Streams and background work were not tested"
+    def _limits_of_pass(self, dialect: Dialect) -> Iterator[str]:
+        stop = self.stops[-1]
+        longer = dialect.use("longest_request", "'30s'")
+        yield f"{stop.times}. Longer requests (name one with {longer}), streams and background work were not tested"
+        if stop.rejected:
+            yield f"requests that arrived after the signal got a 5xx ({stop.rejected}), which is allowed"
+        if stop.cut_after_pause:
+            yield (
+                f"the task pauses for {stop.accepting_seconds:.1f} s, and then cuts what it still receives: proxies "
+                "and keep-alive clients must have left it by then"
             )
-        return f"the shutdown was not tested with routes slower than {route}, streams or background work"
 
     def _process_list(self) -> str:
         """Workers whose commands differ only in numbers are counted, not listed."""

@@ -48,6 +48,7 @@ class RequestOptions(TypedDict, total=False):
     body: str | bytes
     expect: int | str | Iterable[int]
     read_timeout: Duration
+    longest_request: Duration
 
 
 class SharedOptions(TypedDict, total=False):
@@ -97,6 +98,7 @@ class LoadOptions(SharedOptions, total=False):
     first_source_port: Port | None
     connect_timeout: Duration
     read_timeout: Duration
+    longest_request: Duration | None
     keep_alive: bool
     stream: str | None
     locustfile: Annotated[str | Path, read_path] | None

@@ -26,11 +26,15 @@ from swarm_loadgen.request import SUCCESS_STATUSES, Request
 MAX_LOAD_SECONDS = 3600.0
 """The time limit of an open-ended load, whatever happens to the cluster."""
 
+MAX_STOP_SECONDS = 600.0
+"""The shutdown check kills a task after this time, even if its grace period is longer."""
+
 _CLOSED_ONLY = ("users", "requests", "failure_pause", "first_source_port", "deadline")
 _OPEN_ONLY = ("rate", "duration", "late_after")
 _LOCUSTFILE_ONLY = ("env", "options", "tags", "exclude_tags")
 _WITH_LOCUSTFILE = (
     *("locustfile", "users", "duration", "targets", "port", "scheme", "read_timeout", "minimum_rate", "status_only"),
+    "longest_request",
     *_LOCUSTFILE_ONLY,
     *workers.KEYWORDS,
 )
@@ -90,6 +94,8 @@ class LoadSettings:
     a task, according to the managers), or node names. For host-mode ports, nodes without a task are always skipped. A
     locustfile uses only the first target.
 
+    `longest_request` is how long a request must survive after a task's stop signal, in the shutdown check.
+
     `workers` processes on this machine share the users or the rate, with `remote_workers` that join from other machines
     at `master_address`.
     """
@@ -107,6 +113,7 @@ class LoadSettings:
     first_source_port: int | None = None
     connect_timeout: float = 5.0
     read_timeout: float = 30.0
+    longest_request: float | None = None
     keep_alive: bool = False
     cookies: bool = False
     assets: bool = False
@@ -191,7 +198,7 @@ class LoadSettings:
         return None if self.url is None else destination(read_url(self.url), self.connect_to)
 
     @property
-    def longest_request(self) -> float:
+    def request_timeout(self) -> float:
         """The time after which a request has ended, whatever the service does."""
         return self.connect_timeout + self.body_seconds + self.read_timeout
 
@@ -228,6 +235,8 @@ def _parse(keywords: Mapping[str, Any]) -> LoadSettings:
     if has_locustfile and (extra := [name for name in values if name not in _WITH_LOCUSTFILE]):
         raise invalid("locustfile", "defines its own requests: remove {extra}", extra=_names(extra))
     _read_request(values)
+    if not 0 < values.get("longest_request", 1) <= MAX_STOP_SECONDS:
+        raise unexpected("longest_request", keywords["longest_request"], "a time of up to 10 minutes, such as '30s'")
     if has_locustfile:
         return _locustfile_load(values)
     if extra := [name for name in _LOCUSTFILE_ONLY if values.get(name)]:

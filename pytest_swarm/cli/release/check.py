@@ -11,7 +11,6 @@ from pytest_swarm.cli.release.deployment import DeployedStack, Deploying
 from pytest_swarm.cli.reporting import FAILED, PASSED, Reporter, exit_status
 from pytest_swarm.load.generator import InvalidRun, LoadFailed, Overloaded
 from pytest_swarm.measure.result import Result
-from pytest_swarm.measure.shutdown import ShutdownAfterLoads, StopTarget
 from pytest_swarm.release.skew.core.entry import prepare_check
 from pytest_swarm.release.skew.core.stages import Stages
 from pytest_swarm.release.skew.replay.recording import NothingRecorded
@@ -19,6 +18,7 @@ from pytest_swarm.release.skew.swarm.backend import SwarmBackend
 from pytest_swarm.release.stack.release_change import ReleaseChange, ReleaseSteps
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import message_of
+from pytest_swarm.shutdown.after_loads import ShutdownAfterLoads, StopTarget
 
 
 def check(deploying: Deploying, config: CheckConfig, reporter: Reporter) -> int:
@@ -46,13 +46,14 @@ def _measure(deployment: DeployedStack, config: CheckConfig, reporter: Reporter)
 
 def _with_shutdown(result: Result, deployment: DeployedStack, reporter: Reporter) -> Result:
     options = reporter.session.options
-    return ShutdownAfterLoads(deployment.swarm, is_turned_off=options.no_shutdown_check).add_to(
+    audit = ShutdownAfterLoads(deployment.swarm, is_turned_off=options.no_shutdown_check).audit_of(
         result,
         deployment.service,
         deployment.through or deployment.service,
         target=StopTarget.TASK_OR_COPY if options.keep == "never" else StopTarget.COPY,
         obstacle="the release failed" if result.change.failure else "",
     )
+    return result.with_shutdown(audit)
 
 
 @contextlib.contextmanager

@@ -6,6 +6,7 @@ import argparse
 import dataclasses
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Literal
 
 from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings, parse_settings
 from pytest_swarm.analysis.load_settings.workers import NOT_ON_LOCAL_CLUSTER
@@ -89,7 +90,9 @@ def check_config(args: argparse.Namespace) -> tuple[CheckConfig, Options]:
     workload = deployment.workload
     sources = sources_from(args, workload, is_disposable=bool(deployment.files))
     choices = choices_from(args, is_disposable=bool(deployment.files))
-    workload = dataclasses.replace(workload, on_overload="lower" if args.rate is None else "stop")
+    longest_request = parse_settings({"longest_request": args.longest_request}).longest_request
+    on_overload: Literal["lower", "stop"] = "lower" if args.rate is None else "stop"
+    workload = dataclasses.replace(workload, on_overload=on_overload, longest_request=longest_request)
     shared = vars(deployment) | {"workload": workload}
     config = CheckConfig(**shared, sources=sources, choices=choices, from_ref=args.from_ref, given_rate=args.rate)
     return config, options

@@ -22,7 +22,7 @@ from pytest_swarm.cluster.images.services import find_images
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.preflight import usable_node_image
 from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.swarm import Swarm, log_archive_of
+from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.measure.result import ChangeOutcome, Result
 from pytest_swarm.measure.series import Series
 from pytest_swarm.measure.service_target import ServiceTarget
@@ -87,7 +87,7 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
         booting = session_cluster(session, engine.name, host, node_image, images, reuse=options.reuse)
         cluster = resources.enter_context(booting)
         if config.release.names:
-            log_archive_of(cluster).named = config.release.names.apply
+            cluster.log_archive.named = config.release.names.apply
         series = Series(
             cluster, functools.partial(reporter.configure, f"{files[0].name}::{main}"), notes, schemas=StackSchemas
         )

@@ -46,6 +46,8 @@ def add_stack_commands(commands: Commands) -> None:
     add("--hold", type=duration, default=0.0, metavar="TIME", help="pause the update halfway for this long")
     add("--rollback", action="store_true", help="afterwards, roll back to the old images under the same load")
     add_option(check_options, "no_shutdown_check")
+    text = "longest request that must survive the stop of a task, such as 30s"
+    add("--longest-request", type=duration, metavar="TIME", help=text)
     add_replay_options(check, can_rerun=True)
     _add_load_options(check)
     add_report_options(check)

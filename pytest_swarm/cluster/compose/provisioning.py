@@ -65,7 +65,7 @@ class StackCluster(ClusterAccess, Protocol):
     progress: Progress
     directory: Path
     host: docker.DockerClient
-    _given_images: set[str]
+    given_images: set[str]
 
     def _load_sources(self, images: Mapping[str, Source]) -> None: ...
 

@@ -109,7 +109,7 @@ class Fault:
         with self._lock:
             if not self.is_active:
                 return
-            cancel_limit(self)
+            self.cancel_limit()
             self.is_ending = True
             self._undo()
             self.finished = clock.now()
@@ -132,14 +132,13 @@ class Fault:
             # The fault stays active, so the next `heal` raises the same error where the test can see it.
             logger.exception("the fault could not be healed", extra={"fault": self.name})
 
+    def cancel_limit(self) -> None:
+        """Keep the fault from ending by itself."""
+        if self._timer is not None:
+            self._timer.cancel()
+
     def __enter__(self) -> Fault:
         return self
 
     def __exit__(self, *_: object) -> None:
         self.heal()
-
-
-def cancel_limit(fault: Fault) -> None:
-    """Keep the fault from ending by itself. A method would become part of the public interface."""
-    if fault._timer is not None:
-        fault._timer.cancel()

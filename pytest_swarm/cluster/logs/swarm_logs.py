@@ -10,7 +10,7 @@ from pytest_swarm.cluster.conditions import ApiObject
 from pytest_swarm.cluster.logs.log_archive import READ_SECONDS
 from pytest_swarm.cluster.logs.log_files import LogSource, RawLog
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
-from pytest_swarm.cluster.swarm import Swarm, log_archive_of
+from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime.one_line import one_line
 
 _MAX_TASKS = 50  # per service
@@ -43,7 +43,7 @@ def keep_log(swarm: Swarm, service: LoggedService) -> None:
 
 def keep_logs(swarm: Swarm, find_services: Callable[[], Iterable[LoggedService]]) -> None:
     """Read the logs of these services. A failure is recorded in the archive, and never raised."""
-    archive = log_archive_of(swarm)
+    archive = swarm.log_archive
 
     def read() -> None:
         try:

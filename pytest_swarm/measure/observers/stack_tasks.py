@@ -22,7 +22,7 @@ from pytest_swarm.cluster.image_names import tag_or_digest
 from pytest_swarm.cluster.logs.swarm_logs import source_of
 from pytest_swarm.cluster.logs.task_logs import healthcheck_output, read_task_log
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
-from pytest_swarm.cluster.swarm import Swarm, log_archive_of
+from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.cluster.task_failures import changed_at
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.host.engine_client import engine_errors
@@ -165,7 +165,7 @@ class StackTasks:
                 self._logs_read[key] += 1
                 self._failed[task["ID"]] = dataclasses.replace(failed, line=self._explain(task, how, redact))
                 if how != "rejected":
-                    log_archive_of(self._swarm).read(self._swarm.api, [source_of(task, service["Spec"])], is_final=True)
+                    self._swarm.log_archive.read(self._swarm.api, [source_of(task, service["Spec"])], is_final=True)
 
     def _explain(self, task: ApiObject, how: How, redact: OutputFilter) -> str:
         """Return the task's exception, else the output of its failed healthcheck, else its last message."""

@@ -233,7 +233,7 @@ def load_stack_images(cluster: StackCluster, plan: StackPlan, *, is_release: boo
     """Load the plan's images, except those of `swarm_images`. Raises BadStack."""
 
     def is_provided(tag: str, name: str) -> bool:
-        if tag in cluster._given_images:
+        if tag in cluster.given_images:
             return True
         # The first deploy has built it, and the old version still runs it.
         return is_release and not has_image(cluster.host, name) and has_image(cluster.nodes[0].client, tag)

@@ -9,7 +9,7 @@ import time
 import pytest
 
 from pytest_swarm import Cluster, Load
-from pytest_swarm.measure.shutdown import ShutdownAfterLoads
+from pytest_swarm.shutdown.after_loads import ShutdownAfterLoads
 from tests.cluster.conftest import NEXT_IMAGE
 
 pytestmark = [pytest.mark.cluster, pytest.mark.benchmark]
@@ -27,10 +27,11 @@ def test_a_correct_service_costs_little(swarm: Cluster, deploy, load: Load, late
         with load(web, rate=20) as run:
             web.update(image=NEXT_IMAGE)
         began = time.monotonic()
-        result = ShutdownAfterLoads(swarm, is_turned_off=not is_on).add_to(run.result, web, web)
+        audit = ShutdownAfterLoads(swarm, is_turned_off=not is_on).audit_of(run.result, web, web)
         swarm.reset()
         seconds[is_on].append(time.monotonic() - began)
-        assert result.audits.metrics().get("abandoned") == (0 if is_on else None)
+        assert audit is None or audit.metrics() == {"abandoned": 0}
+        assert (audit is not None) == is_on
 
     without, with_check = (statistics.median(seconds[is_on]) for is_on in (False, True))
     sys.stdout.write(

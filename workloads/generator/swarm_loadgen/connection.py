@@ -9,18 +9,15 @@ import select
 import socket
 import ssl
 import time
-import types
 from typing import Any
 
 from swarm_loadgen.bodies import MAX_BODY_BYTES, BodyBuffer
-from swarm_loadgen.failures import MAX_HEADER_BYTES, HeadersTooLarge
 from swarm_loadgen.stalls import CLOCK, call_ignoring_stalls, yield_to_greenlets
+from swarm_loadgen.strict_response import CheckedResponse, lift_header_limits
 
-_CHUNK_BYTES = 256 * 1024
 _CHUNKS_PER_YIELD = 8
 
-# `http.client` has a fixed limit of 100 headers of 64 KiB each. `_HeaderGuard` enforces a total size instead.
-http.client._MAXHEADERS = http.client._MAXLINE = MAX_HEADER_BYTES  # type: ignore[attr-defined]
+lift_header_limits()
 
 
 class _SocketReader(io.RawIOBase):
@@ -42,42 +39,16 @@ class _SocketReader(io.RawIOBase):
         super().close()
 
 
-class _HeaderGuard(io.BufferedReader):
-    """Limits the size of the headers and detects EOF inside them, which `http.client` treats as their normal end."""
-
-    ended_early = False
-    bytes_left = MAX_HEADER_BYTES
-
-    def readline(self, limit: int | None = -1) -> bytes:
-        line = super().readline(limit)
-        self.ended_early = self.ended_early or not line
-        self.bytes_left -= len(line)
-        if self.bytes_left < 0:
-            raise HeadersTooLarge
-        return line
-
-
-class StrictResponse(http.client.HTTPResponse):
-    """A response that raises IncompleteRead if the peer stops at any point before its end."""
+class StrictResponse(CheckedResponse):
+    """A response whose reading survives a stall of this process, and lets other greenlets run."""
 
     def __init__(self, sock: socket.socket, *args: Any, **kwargs: Any) -> None:
-        self._guard = _HeaderGuard(_SocketReader(sock))
-        source: Any = types.SimpleNamespace(makefile=lambda _: self._guard)
-        super().__init__(source, *args, **kwargs)
+        super().__init__(sock, *args, **kwargs)
         self._socket = sock
         self._chunks_read = 0
 
-    def begin(self) -> None:
-        super().begin()
-        self._require_complete()
-
-    def _read_status(self) -> tuple[str, int, str]:
-        """Skip all interim responses, such as 103 Early Hints. `http.client` skips only 100."""
-        while True:
-            version, status, reason = super()._read_status()  # type: ignore[misc]
-            if status >= http.HTTPStatus.OK or status == http.HTTPStatus.SWITCHING_PROTOCOLS:
-                return version, status, reason
-            http.client.parse_headers(self.fp)
+    def _reader_of(self, sock: socket.socket) -> io.RawIOBase:
+        return _SocketReader(sock)
 
     def read_into(self, body: BodyBuffer) -> None:
         if self.length is not None and self.length <= MAX_BODY_BYTES:
@@ -85,7 +56,6 @@ class StrictResponse(http.client.HTTPResponse):
             return
         while chunk := self.next_chunk():
             body.add(chunk)
-        self._require_complete()
 
     def read_for(self, body: BodyBuffer, seconds: float, *, until_expected: bool) -> bool:
         """Read for at most `seconds`, optionally only until the expected text arrives.
@@ -100,28 +70,15 @@ class StrictResponse(http.client.HTTPResponse):
             except TimeoutError:
                 break
             if not chunk:
-                self._require_complete()
                 return True
             body.add(chunk)
         return False
 
     def next_chunk(self) -> bytes:
-        """Return the next chunk of the body; empty at its end."""
         self._chunks_read += 1
         if not self._chunks_read % _CHUNKS_PER_YIELD:
             yield_to_greenlets()
-        # Chunk sizes and trailers are read as lines, too.
-        self._guard.bytes_left = MAX_HEADER_BYTES
-        chunk = self.read1(_CHUNK_BYTES)
-        if not chunk:
-            if self.length:
-                raise http.client.IncompleteRead(b"", self.length)
-            self.close()
-        return chunk
-
-    def _require_complete(self) -> None:
-        if self._guard.ended_early:
-            raise http.client.IncompleteRead(b"")
+        return super().next_chunk()
 
 
 class Connection(http.client.HTTPConnection):

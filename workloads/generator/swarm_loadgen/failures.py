@@ -24,8 +24,8 @@ from swarm_loadgen.record import (
 )
 from swarm_loadgen.server_text import safe_detail
 from swarm_loadgen.stalls import RequestTimeout
+from swarm_loadgen.strict_response import HeadersTooLarge
 
-MAX_HEADER_BYTES = 256 * 1024  # per response, as in Chrome; the number of headers is not limited
 _REFUSED_ERRNOS = {errno.ECONNREFUSED, errno.EHOSTUNREACH, errno.ENETUNREACH}
 _HTTP2_SETTINGS_FRAME = re.compile(r"\0..\x04\0\0\0\0\0", re.DOTALL)  # an HTTP/2 server always sends it first
 _RESET_ERRNOS = {errno.ECONNRESET, errno.EPIPE, errno.ECONNABORTED}
@@ -37,13 +37,6 @@ class StreamEndedByServer(ConnectionResetError):
 
 class NotProcessed(http.client.RemoteDisconnected):
     """An HTTP/2 server guarantees that it has not processed the request (RFC 9113, 8.7)."""
-
-
-class HeadersTooLarge(http.client.HTTPException):
-    """The response headers exceed the size that browsers accept."""
-
-    def __str__(self) -> str:
-        return f"the response headers exceed the limit of {MAX_HEADER_BYTES // 1024} KiB"
 
 
 def record_failure(record: ClientRecord, error: Exception, mask: Mask) -> None:

@@ -23,11 +23,12 @@ from websocket import (
 
 from swarm_loadgen.config import HELD_CLIENTS, OR_ADDRESS, HeldClients, Route
 from swarm_loadgen.connection import Connection, StrictResponse
-from swarm_loadgen.failures import HeadersTooLarge, classify
+from swarm_loadgen.failures import classify
 from swarm_loadgen.http_client import SingleShotClient
 from swarm_loadgen.record import CUT, NOT_OPENED, OPENED, WebSocketEvent
 from swarm_loadgen.record_files import RecordFile
 from swarm_loadgen.stalls import CLOCK, yield_to_greenlets
+from swarm_loadgen.strict_response import HeadersTooLarge
 from swarm_loadgen.targets import Targets
 from swarm_loadgen.websocket_reading import open_bounded
 

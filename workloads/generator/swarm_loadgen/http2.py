@@ -23,8 +23,9 @@ from h2.settings import SettingCodes
 from h2.settings import Settings as Http2Settings
 
 from swarm_loadgen.bodies import BodyBuffer
-from swarm_loadgen.failures import MAX_HEADER_BYTES, HeadersTooLarge, NotProcessed, StreamEndedByServer
+from swarm_loadgen.failures import NotProcessed, StreamEndedByServer
 from swarm_loadgen.stalls import CLOCK, yield_to_greenlets
+from swarm_loadgen.strict_response import MAX_HEADER_BYTES, HeadersTooLarge
 
 ALPN_PROTOCOL = "h2"
 _RECEIVE_BYTES = 65536

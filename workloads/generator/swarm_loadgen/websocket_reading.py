@@ -7,8 +7,8 @@ from typing import Any
 
 from websocket import WebSocket, WebSocketBadStatusException, frame_buffer
 
-from swarm_loadgen.failures import MAX_HEADER_BYTES, HeadersTooLarge
 from swarm_loadgen.stalls import call_ignoring_stalls, yield_to_greenlets
+from swarm_loadgen.strict_response import MAX_HEADER_BYTES, HeadersTooLarge
 
 _MAX_FRAME_BYTES = 65536  # the payload of a larger frame is discarded as it arrives
 

@@ -79,7 +79,7 @@ def test_a_series_without_a_load_saves_a_local_cluster_but_nothing_of_an_earlier
     memory: Any, tmp_path: Path
 ) -> None:
     memory.network, notes = "local", []
-    memory._log_archive.add([RawLog(SOURCE, [f"{TIME} earlier"])])
+    memory.log_archive.add([RawLog(SOURCE, [f"{TIME} earlier"])])
 
     Series(memory, lambda name: MeasureConfig("test", tmp_path), notes.append).close()
 
@@ -91,7 +91,7 @@ def test_a_change_that_raises_still_saves_the_logs(stage: Stage) -> None:
     stage.end("answered")
 
     with pytest.raises(KeyError), stage.run:  # noqa: PT012 - the block is the change
-        stage.run.cluster._log_archive.add([RawLog(SOURCE, [f"{TIME} no such column"])])
+        stage.run.cluster.log_archive.add([RawLog(SOURCE, [f"{TIME} no such column"])])
         raise KeyError
 
     assert files_in(stage.results) == {"web.log": [f"{TIME} web.1 (shop:1) | no such column"]}

@@ -9,9 +9,9 @@ from msgspec import structs
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownFault
 from pytest_swarm.analysis.fixes import Form
-from pytest_swarm.cluster.shutdown.advice import ServiceDefinition, fault_of
-from pytest_swarm.cluster.shutdown.observation import FailedRequest, ObservedProcess, ObservedStop
-from tests.unit.pytest_swarm.cluster.shutdown.observations import NODE, clean, cut, serving_until_killed, tree
+from pytest_swarm.shutdown.advice import ServiceDefinition, fault_of
+from pytest_swarm.shutdown.observation import FailedRequest, ObservedProcess, ObservedStop
+from tests.unit.pytest_swarm.shutdown.observations import NODE, clean, cut, serving_until_killed, tree
 
 SHELL_FORM = ("/bin/sh", "-c", "./migrate && node server.js --port $PORT")
 

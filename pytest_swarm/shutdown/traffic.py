@@ -31,6 +31,10 @@ class CandidateRequests:
     timeout: float
     accepts_any_status: bool = False
     """Whether a status below 500 will do if no request gets the expected one."""
+    longest_request: float = 0.0
+    """How long a request must survive after the signal; 0 if the test does not say."""
+    reuses_connections: bool = False
+    """Whether the load's clients kept connections open straight to the tasks."""
 
 
 def traffic_of_keywords(keywords: Mapping[str, Any], publish: Mapping[int, int], address: str) -> CandidateRequests:
@@ -46,7 +50,8 @@ def traffic_of_keywords(keywords: Mapping[str, Any], publish: Mapping[int, int],
     if len(request.body or b"") > _MAX_BODY_BYTES:
         raise BadLoad(f"body is larger than {_MAX_BODY_BYTES // 1024} KiB: test the shutdown with a smaller one")
     route = Route(settings.method, settings.path, _addressed(request, address), 0, 0.0)
-    return CandidateRequests((route,), 1, _container_port(settings.port, publish), settings.read_timeout)
+    port = _container_port(settings.port, publish)
+    return CandidateRequests((route,), 1, port, settings.read_timeout, longest_request=settings.longest_request or 0.0)
 
 
 def traffic_of_load(
@@ -72,6 +77,8 @@ def traffic_of_load(
         port=None if publish is None else _container_port(settings.port, publish),
         timeout=2 * slowest + _TIMEOUT_MARGIN,
         accepts_any_status=True,
+        longest_request=settings.longest_request or 0.0,
+        reuses_connections=publish is not None and (settings.keep_alive or settings.locustfile is not None),
     )
 
 

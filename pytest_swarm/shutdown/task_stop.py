@@ -14,18 +14,26 @@ from typing import Any
 
 import msgspec
 
+from pytest_swarm.analysis.load_settings.settings import MAX_STOP_SECONDS
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.service_spec import stop_grace_seconds
-from pytest_swarm.cluster.shutdown.observation import ObservedStop
-from pytest_swarm.cluster.shutdown.traffic import CandidateRequests
 from pytest_swarm.cluster.swarm import ShutdownNotTested
 from pytest_swarm.runtime.host.engine_client import engine_errors
+from pytest_swarm.shutdown.confirmation import FIRST_ATTEMPT, Attempt
+from pytest_swarm.shutdown.observation import HOLD_SECONDS, SLOW_SECONDS, ObservedStop
+from pytest_swarm.shutdown.traffic import CandidateRequests
+from swarm_loadgen import strict_response
 
-MAX_GRACE_SECONDS = 600.0
-"""A task with a longer grace period is killed after this time, which leaves its shutdown untested."""
 _EXIT_EVENT_SECONDS = 10.0
 _TIMEOUTS_PER_STOP = 8
-_PROBE_MODULES = ("kernel", "clients", "stop")
+_PROBE_MODULES = ("sockets", "processes", "exchange", "choice", "clients", "holds", "placement", "stop")
+_PREPARATION_SECONDS = 30.0
+_REMEDIES = {
+    "port": "Publish the port that the task listens on, or set the port.",
+    "route": "Set the path to a route that the task serves, or expect that status.",
+    "protocol": "Set the port and the scheme on which it speaks HTTP/1.1. If it has none, remove the key abandoned.",
+    "limit": "Set the path to a route without a rate limit, such as the health route.",
+}
 _LOADER = """\
 import json, os, sys, types
 for name, source in json.loads(os.environ["PROBE"]):
@@ -57,21 +65,24 @@ class RunningTask:
         return str(self.container["Config"].get("StopSignal") or "SIGTERM")
 
 
-def stop(task: RunningTask, traffic: CandidateRequests, server_signal: str = "") -> ObservedStop:
-    """Stop the task with its own signal, or send `server_signal` straight to its server. Raises ShutdownNotTested."""
+def stop(task: RunningTask, traffic: CandidateRequests, attempt: Attempt = FIRST_ATTEMPT) -> ObservedStop:
+    """Stop the task, and return what that did to its requests. Raises ShutdownNotTested."""
     filters = {"container": task.container["Id"], "event": ["kill", "die"]}
     events = task.node.client.api.events(filters=filters, decode=True)
     with ThreadPoolExecutor(1, "shutdown") as threads:
         try:
             exit_event = threads.submit(_read_exit, events)
-            observation = _run_probe(task, _plan(task, traffic, server_signal))
+            observation = _run_probe(task, _plan(task, traffic, attempt))
             with contextlib.suppress(TimeoutError, *engine_errors()):  # the exit code only adds to the explanation
                 observation = msgspec.structs.replace(observation, **exit_event.result(_EXIT_EVENT_SECONDS))
         finally:
             events.close()
-    if observation.was_killed and task.grace > MAX_GRACE_SECONDS:
-        raise ShutdownNotTested(f"the task was still running {MAX_GRACE_SECONDS:g} s after {observation.signal}")
-    return observation
+    if observation.was_killed and task.grace > MAX_STOP_SECONDS:
+        reason = f"the task was still running {MAX_STOP_SECONDS:g} s after {observation.signal}"
+        raise ShutdownNotTested(reason, remedy="Test it with a shorter grace period.")
+    return msgspec.structs.replace(
+        observation, longest_request=traffic.longest_request, path_reuses_connections=traffic.reuses_connections
+    )
 
 
 def _read_exit(events: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
@@ -84,8 +95,8 @@ def _read_exit(events: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
     return seen
 
 
-def _plan(task: RunningTask, traffic: CandidateRequests, server_signal: str) -> dict[str, Any]:
-    grace = min(task.grace, MAX_GRACE_SECONDS)
+def _plan(task: RunningTask, traffic: CandidateRequests, attempt: Attempt) -> dict[str, Any]:
+    grace = min(task.grace, MAX_STOP_SECONDS)
     requests = [
         {
             "scheme": route.request.scheme,
@@ -100,15 +111,20 @@ def _plan(task: RunningTask, traffic: CandidateRequests, server_signal: str) -> 
     ]
     return {
         "pid": task.container["State"]["Pid"],
-        "signal": server_signal or task.stop_signal,
-        "signals_server": bool(server_signal),
+        "signal": attempt.server_signal or task.stop_signal,
+        "signals_server": bool(attempt.server_signal),
+        "is_second_opinion": attempt.is_second_opinion,
+        "lead_seconds": attempt.lead_seconds,
+        "hold_seconds": traffic.longest_request or min(HOLD_SECONDS, grace / 2),
+        "longest_request": traffic.longest_request,
+        "slow_seconds": SLOW_SECONDS,
         "grace": grace,
         "start_seconds": task.start_seconds,
         "port": traffic.port,
         "requests": requests,
         "accepts_any_status": traffic.accepts_any_status,
         "timeout": traffic.timeout,
-        "deadline": task.start_seconds + _TIMEOUTS_PER_STOP * traffic.timeout + grace + _EXIT_EVENT_SECONDS,
+        "deadline": task.start_seconds + _TIMEOUTS_PER_STOP * traffic.timeout + grace + _PREPARATION_SECONDS,
     }
 
 
@@ -123,12 +139,14 @@ def _run_probe(task: RunningTask, plan: Mapping[str, Any]) -> ObservedStop:
         raise ShutdownNotTested(f"the probe on {task.node.name} exited with status {status}: {last_line}".rstrip(": "))
     result = json.loads(last_line)
     if "reason" in result:
-        raise ShutdownNotTested(result["reason"])
+        raise ShutdownNotTested(result["reason"], remedy=_REMEDIES.get(result["remedy"], ""))
     return msgspec.convert(result["observation"], ObservedStop)
 
 
 @functools.cache
 def _probe_source() -> str:
+    """Return the name and the source of each module, in the order of their imports."""
     folder = Path(__file__).with_name("probe")
-    package = f"{__package__}.probe"
-    return json.dumps([(f"{package}.{name}", (folder / f"{name}.py").read_text("utf-8")) for name in _PROBE_MODULES])
+    files = {strict_response.__name__: Path(strict_response.__file__)}
+    files |= {f"{__package__}.probe.{name}": folder / f"{name}.py" for name in _PROBE_MODULES}
+    return json.dumps([(name, path.read_text("utf-8")) for name, path in files.items()])

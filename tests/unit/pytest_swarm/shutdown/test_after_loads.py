@@ -12,7 +12,7 @@ from pytest_swarm.analysis.audits.shutdown import ShutdownFault, TaskStop
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.causes import Cause, Finding
 from pytest_swarm.analysis.task_lifetimes import Transition
-from pytest_swarm.measure import shutdown
+from pytest_swarm.shutdown import after_loads as shutdown
 from tests.unit.pytest_swarm.rollouts import STARTED, books, load_run
 
 FAULT = ShutdownFault(code="exits-at-once", title="the server exits", seen="", cost="", fix="Wait.")
@@ -66,7 +66,7 @@ def update(fates: dict[int, str] | None = None) -> Result:
 
 def checked(result: Result, measured: FakeService, *others: FakeService, **keywords: object) -> Result:
     swarm = SimpleNamespace(services=[*others, measured], network="network", nodes=[SimpleNamespace(address="n1")])
-    return shutdown.ShutdownAfterLoads(swarm).add_to(result, measured, measured, **keywords)
+    return result.with_shutdown(shutdown.ShutdownAfterLoads(swarm).audit_of(result, measured, measured, **keywords))
 
 
 @pytest.mark.parametrize(

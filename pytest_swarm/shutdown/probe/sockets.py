@@ -1,11 +1,10 @@
-"""Reads from the kernel which processes a task has, where it listens, and whether it has read a request."""
+"""Reads from the kernel where a task listens, and what it has read from a connection."""
 
 from __future__ import annotations
 
 import collections
 import contextlib
 import dataclasses
-import os
 import socket
 import struct
 from collections.abc import Iterator
@@ -15,7 +14,6 @@ Address = tuple[str, int]
 
 _ESTABLISHED = 1
 _LISTEN = 10
-_MAX_PROCESSES = 200
 # The layouts of sock_diag(7).
 _NETLINK_SOCK_DIAG = 4
 _SOCK_DIAG_BY_FAMILY = 20
@@ -28,7 +26,7 @@ _HEADER = struct.Struct("=IHHII")
 _QUERY = struct.Struct("=BBxxI")
 _ENDPOINTS = struct.Struct("!HH16s16s4x8s")
 _ENDPOINTS_OFFSET = 4
-_STATE_AND_UNREAD = struct.Struct("=xB54xI")
+_STATE_AND_QUEUES = struct.Struct("=xB54xII4xI")
 
 
 @dataclasses.dataclass(frozen=True)
@@ -41,16 +39,14 @@ class Listener:
 
 
 @dataclasses.dataclass(frozen=True)
-class TaskProcess:
-    """A process of a task. `pid` and `parent` are as the task sees them, and `node_pid` as the node does."""
+class ServerEnd:
+    """The server's end of an established connection."""
 
-    pid: int
-    parent: int
-    node_pid: int
-    argv: list[str]
-    listens: bool
-    """Whether it has the listening socket, or has forked a worker that has it."""
-    handles_signal: bool
+    unread: int
+    unsent: int
+    """The bytes that the server has written, and the client's kernel has not acknowledged."""
+    inode: int
+    """0 while no process has the socket: before `accept`, and after `close`."""
 
 
 class SocketLookup:
@@ -62,15 +58,21 @@ class SocketLookup:
     def close(self) -> None:
         self._netlink.close()
 
-    def has_read_all(self, server: Address, client: Address) -> bool:
-        """Whether the server's end of a connection is open, and has no unread data."""
+    def server_end(self, server: Address, client: Address) -> ServerEnd | None:
+        """Return the server's end of a connection, or None if that is not established."""
         hosts = socket.inet_aton(server[0]), socket.inet_aton(client[0])
         endpoints = _ENDPOINTS.pack(server[1], client[1], *hosts, _NO_COOKIE)
         self._send(_QUERY.pack(socket.AF_INET, socket.IPPROTO_TCP, _ALL_STATES) + endpoints)
         reply = self._netlink.recv(_REPLY_BYTES)
         if _HEADER.unpack_from(reply)[1] != _SOCK_DIAG_BY_FAMILY:
-            return False
-        return _STATE_AND_UNREAD.unpack_from(reply, _HEADER.size) == (_ESTABLISHED, 0)
+            return None
+        state, unread, unsent, inode = _STATE_AND_QUEUES.unpack_from(reply, _HEADER.size)
+        return ServerEnd(unread, unsent, inode) if state == _ESTABLISHED else None
+
+    def has_read_all(self, server: Address, client: Address) -> bool:
+        """Whether the server has accepted a connection, keeps it open, and has no unread data on it."""
+        end = self.server_end(server, client)
+        return end is not None and end.inode != 0 and end.unread == 0
 
     def count_listeners(self, port: int) -> int:
         """Count the listening sockets of a port. With SO_REUSEPORT, each worker has its own."""
@@ -127,58 +129,3 @@ def _parse_address(text: str) -> Address:
     prefix = packed[:-4]
     is_ipv4 = not prefix or not any(packed) or prefix == bytes(10) + b"\xff\xff"
     return (socket.inet_ntoa(packed[-4:]) if is_ipv4 else "", int(port, 16))
-
-
-def processes_of(root: int, port: int, signal_number: int) -> list[TaskProcess]:
-    """Return a process and its descendants, parents first. A healthcheck's processes are not among them."""
-    sockets = {f"socket:[{listener.inode}]" for listener in listeners_of(root, port)}
-    statuses = dict(_statuses())
-    processes: list[TaskProcess] = []
-    pending = collections.deque([(root, 0)])
-    while pending and len(processes) < _MAX_PROCESSES:
-        node_pid, parent = pending.popleft()
-        with contextlib.suppress(OSError, KeyError):  # it has exited
-            process = _describe(node_pid, parent, statuses[node_pid], sockets, signal_number)
-            processes.append(process)
-            children = sorted(pid for pid, status in statuses.items() if int(status["PPid"]) == node_pid)
-            pending.extend((child, process.pid) for child in children)
-    return _with_masters(processes)
-
-
-def _with_masters(processes: list[TaskProcess]) -> list[TaskProcess]:
-    by_pid = {process.pid: process for process in processes}
-    for pid in reversed(by_pid):
-        worker = by_pid[pid]
-        master = by_pid.get(worker.parent)
-        if worker.listens and master is not None and master.argv == worker.argv:
-            by_pid[master.pid] = dataclasses.replace(master, listens=True)
-    return list(by_pid.values())
-
-
-def _statuses() -> Iterator[tuple[int, dict[str, str]]]:
-    for name in filter(str.isdecimal, os.listdir("/proc")):
-        with contextlib.suppress(OSError):
-            lines = Path(f"/proc/{name}/status").read_text("utf-8", "replace").splitlines()
-            status = dict(line.split(":", 1) for line in lines if ":" in line)
-            if not status["State"].strip().startswith("Z"):
-                yield int(name), status
-
-
-def _describe(node_pid: int, parent: int, status: dict[str, str], sockets: set[str], signal_number: int) -> TaskProcess:
-    command = Path(f"/proc/{node_pid}/cmdline").read_text("utf-8", "replace")
-    # A process that reads the signal with sigwait or signalfd blocks it instead of catching it.
-    handled = int(status["SigCgt"], 16) | int(status["SigBlk"], 16)
-    return TaskProcess(
-        pid=int(status["NSpid"].split()[-1]),
-        parent=parent,
-        node_pid=node_pid,
-        argv=command.rstrip("\0 ").split("\0"),
-        listens=not sockets.isdisjoint(_open_files(node_pid)),
-        handles_signal=bool(handled >> (signal_number - 1) & 1),
-    )
-
-
-def _open_files(pid: int) -> Iterator[str]:
-    for descriptor in os.listdir(f"/proc/{pid}/fd"):
-        with contextlib.suppress(OSError):
-            yield os.readlink(f"/proc/{pid}/fd/{descriptor}")

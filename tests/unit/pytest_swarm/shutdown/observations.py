@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_swarm.cluster.shutdown.observation import FailedRequest, ObservedProcess, ObservedStop
+from pytest_swarm.shutdown.observation import FailedRequest, ObservedProcess, ObservedStop
 
 NODE = "node server.js"
 

@@ -9,11 +9,11 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_swarm import ShutdownAudit, ShutdownNotTested
-from pytest_swarm.cluster.shutdown import check
-from pytest_swarm.cluster.shutdown.observation import ObservedStop
-from pytest_swarm.cluster.shutdown.traffic import traffic_of_keywords
-from tests.unit.pytest_swarm.cluster.shutdown.observations import NODE, clean, cut, tree
+from pytest_swarm.shutdown import check
+from pytest_swarm.shutdown.observation import ObservedStop
+from pytest_swarm.shutdown.traffic import traffic_of_keywords
 from tests.unit.pytest_swarm.memory_swarm import MemorySwarm
+from tests.unit.pytest_swarm.shutdown.observations import NODE, clean, cut, tree
 
 Check = Callable[..., tuple[ShutdownAudit, list[str]]]
 

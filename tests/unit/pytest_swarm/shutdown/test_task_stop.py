@@ -15,10 +15,10 @@ from unittest import mock
 import pytest
 
 from pytest_swarm import ShutdownNotTested
-from pytest_swarm.cluster.shutdown.diagnosis import ShutdownCause, diagnose
-from pytest_swarm.cluster.shutdown.observation import ObservedStop
-from pytest_swarm.cluster.shutdown.task_stop import RunningTask, stop
-from pytest_swarm.cluster.shutdown.traffic import traffic_of_keywords
+from pytest_swarm.shutdown.diagnosis import ShutdownCause, diagnose
+from pytest_swarm.shutdown.observation import ObservedStop
+from pytest_swarm.shutdown.task_stop import RunningTask, stop
+from pytest_swarm.shutdown.traffic import traffic_of_keywords
 
 SERVER = str(Path(__file__).with_name("stopping_server.py"))
 Stop = Callable[..., ObservedStop]

@@ -1,4 +1,4 @@
-"""Tests the shutdown of the version that a load has rolled out, and adds that to the load's result."""
+"""Tests the shutdown of the version that a load has rolled out, after the load has ended."""
 
 from __future__ import annotations
 
@@ -9,16 +9,17 @@ from collections.abc import Collection
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
-from pytest_swarm.analysis.budget import ABANDONED_KEY, Verdict
+from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import Spec
-from pytest_swarm.cluster.shutdown.check import CheckedVersion, ShutdownCheck, check_errors
-from pytest_swarm.cluster.shutdown.traffic import CandidateRequests, traffic_of_load
 from pytest_swarm.cluster.swarm import ON_EXISTING_SWARM, Swarm
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.result import Result
 from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.shutdown.check import ShutdownCheck, check_errors
+from pytest_swarm.shutdown.tasks import CheckedVersion
+from pytest_swarm.shutdown.traffic import CandidateRequests, traffic_of_load
 
 _START_SECONDS = 2.0
 """The tasks have already served the load."""
@@ -44,7 +45,7 @@ class ShutdownAfterLoads:
     """The services that are still used afterwards, whose tasks must keep running."""
     _audits: list[tuple[Spec, CandidateRequests, ShutdownAudit]] = dataclasses.field(default_factory=list)
 
-    def add_to(
+    def audit_of(
         self,
         result: Result,
         measured: Service,
@@ -52,27 +53,23 @@ class ShutdownAfterLoads:
         *,
         target: StopTarget = StopTarget.TASK,
         obstacle: str = "",
-    ) -> Result:
-        """Return the result with the audit, and with the verdict on `abandoned` if its budget has that key.
+    ) -> ShutdownAudit | None:
+        """Return the audit for a load's result, or None if the load needs no check.
 
         `obstacle` is the reason why nothing may be stopped, if there is one.
         """
-        limit = result.config.budget.limits.get(ABANDONED_KEY)
+        is_required = ABANDONED_KEY in result.config.budget.limits
         changed = [service for service in dict.fromkeys([measured, *self.swarm.services]) if _changed(service, result)]
-        if limit is None and (self.is_turned_off or not changed):
-            return result
+        if not is_required and (self.is_turned_off or not changed):
+            return None
         service = changed[0] if changed else measured
-        if limit is not None:
+        if is_required:
             target = StopTarget.TASK_OR_COPY
-        if reason := self._obstacle_for(service, is_required=limit is not None) or obstacle:
+        if reason := self._obstacle_for(service, is_required=is_required) or obstacle:
             audit = ShutdownAudit(service=service.name, not_tested=reason)
         else:
             audit = self._audit(result, service, measured, entrance, target)
-        audit = structs.replace(audit, other_services=tuple(other.name for other in changed[1:]))
-        verdicts = result.verdicts
-        if limit is not None:
-            verdicts += (Verdict(ABANDONED_KEY, limit, audit.metrics().get(ABANDONED_KEY), audit.not_tested),)
-        return dataclasses.replace(result, verdicts=verdicts, audits=structs.replace(result.audits, shutdown=audit))
+        return structs.replace(audit, other_services=tuple(other.name for other in changed[1:]))
 
     def _audit(
         self, result: Result, service: Service, measured: Service, entrance: Service, target: StopTarget
@@ -95,18 +92,20 @@ class ShutdownAfterLoads:
             may_stop_tasks=service not in self.lasting and target is not StopTarget.COPY,
             may_begin_with_copy=target is not StopTarget.TASK,
             start_seconds=_START_SECONDS,
+            old_spec=old,
         )
         audit = self._check(subject, traffic)
         has_lost_at_stops = any(cause.stopped_images for cause in result.causes)
         if old is not None and result.broken and has_lost_at_stops and audit.is_own_request and audit.fault is None:
             # A correct server can lose a request at its stop too, so the losses alone do not show a faulty old version.
-            of_old = self._check(dataclasses.replace(subject, spec=old, may_begin_with_copy=True), traffic)
-            return structs.replace(audit, fault_of_old=of_old.fault)
+            old_subject = dataclasses.replace(subject, spec=old, old_spec=None, may_begin_with_copy=True)
+            return structs.replace(audit, fault_of_old=self._check(old_subject, traffic).fault)
         return audit
 
     def _check(self, subject: CheckedVersion, traffic: CandidateRequests) -> ShutdownAudit:
         for earlier_spec, earlier_traffic, audit in self._audits:
-            if earlier_spec == subject.spec and earlier_traffic.routes == traffic.routes:
+            is_same_traffic = dataclasses.replace(earlier_traffic, timeout=traffic.timeout) == traffic
+            if earlier_spec == subject.spec and is_same_traffic:
                 return audit
         audit = ShutdownCheck(self.swarm, subject, traffic).run()
         self._audits.append((subject.spec, traffic, audit))

@@ -9,7 +9,7 @@ import pytest
 from pytest_swarm import BadLoad
 from pytest_swarm.analysis.load_settings.routes import RouteSettings
 from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_settings
-from pytest_swarm.cluster.shutdown.traffic import CandidateRequests, traffic_of_keywords, traffic_of_load
+from pytest_swarm.shutdown.traffic import CandidateRequests, traffic_of_keywords, traffic_of_load
 
 
 def of_load(settings: LoadSettings, publish: dict[int, int] | None, *, is_measured: bool = True) -> CandidateRequests:

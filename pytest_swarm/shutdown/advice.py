@@ -1,0 +1,154 @@
+"""Words the fault of a shutdown, and gives its fix in the form in which the user defined the service. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable
+
+from msgspec import structs
+
+from pytest_swarm.analysis import fixes
+from pytest_swarm.analysis.audits.shutdown import ShutdownFault
+from pytest_swarm.shutdown.definition import ServiceDefinition
+from pytest_swarm.shutdown.diagnosis import Diagnosis, ShutdownCause, diagnose
+from pytest_swarm.shutdown.launcher_fixes import fix_launcher
+from pytest_swarm.shutdown.observation import SLOW_SECONDS, ObservedStop
+from pytest_swarm.shutdown.server_fixes import Remedy, ServerFixes
+
+_DOCKER_DELAY = "Docker signals a task 2 s after withdrawing it"
+
+
+@dataclasses.dataclass(frozen=True)
+class FaultEvidence:
+    """What the check has learnt about a version that abandons requests."""
+
+    stop: ObservedStop
+    definition: ServiceDefinition
+    direct: ObservedStop | None = None
+    """A stop in which the server itself got a signal."""
+    correct_old: ServiceDefinition | None = None
+    """The old version, if its shutdown is correct."""
+
+    def masked(self, redact: Callable[[str], str]) -> FaultEvidence:
+        return FaultEvidence(
+            _masked(self.stop, redact),
+            self.definition.masked(redact),
+            self.direct and _masked(self.direct, redact),
+            self.correct_old and self.correct_old.masked(redact),
+        )
+
+
+def fault_of(evidence: FaultEvidence, redact: Callable[[str], str]) -> ShutdownFault:
+    """Explain a stop that abandoned requests."""
+    diagnosis = diagnose(evidence.stop, evidence.direct, evidence.definition.grace)
+    has_secrets = evidence.masked(redact) != evidence
+    evidence = evidence.masked(redact)
+    remedy = _remedy(diagnosis, evidence)
+    config = fixes.render(remedy.settings, evidence.definition.form)
+    if has_secrets and "*" in config:
+        config += "\n# * stands for your own value"
+    cause = diagnosis.cause
+    return ShutdownFault(
+        code=cause.code,
+        title=cause.value,
+        seen=_seen(cause, evidence.stop, evidence.direct),
+        cost=_cost(cause, evidence.stop, evidence.definition.engine),
+        fix=remedy.text,
+        config=config,
+        in_code=remedy.in_code,
+        changed=_changed(evidence),
+    )
+
+
+def _remedy(diagnosis: Diagnosis, evidence: FaultEvidence) -> Remedy:
+    stop = evidence.stop
+    definition = evidence.definition
+    if not diagnosis.blames_launcher or stop.launcher is None:
+        return ServerFixes(stop, evidence.direct, definition).best(diagnosis.cause)
+    direct = evidence.direct or stop
+    text, settings = fix_launcher(stop.launcher, stop, direct.signal, definition)
+    if diagnosis.remaining is None:
+        return Remedy(text, settings)
+    in_server = ServerFixes(direct, None, definition).for_owner(diagnosis.remaining)
+    if diagnosis.remaining is ShutdownCause.EXITS_AT_ONCE and not stop.path_reuses_connections:
+        # The server would cut its requests without the launcher too, and a pause covers both faults.
+        wrapper = ServerFixes(stop, None, definition).wrapper(diagnosis.remaining)
+        return wrapper._replace(in_code=f"{in_server} Also: {text.rstrip(':.')}.")
+    # The configuration lines follow the last sentence.
+    return Remedy(f"{in_server} Also: {text}", settings)
+
+
+def _masked(stop: ObservedStop, redact: Callable[[str], str]) -> ObservedStop:
+    processes = [structs.replace(process, argv=tuple(map(redact, process.argv))) for process in stop.processes]
+    return structs.replace(stop, processes=tuple(processes))
+
+
+def _changed(evidence: FaultEvidence) -> str:
+    if evidence.correct_old is None:
+        return ""
+    changes = "; ".join(evidence.definition.changes_since(evidence.correct_old))
+    if not changes:
+        return "the old version shuts down correctly with the same settings, so the cause is in the image's files"
+    return f"the old version shuts down correctly. Apart from its files, the new one changes {changes}"
+
+
+def _seen(cause: ShutdownCause, stop: ObservedStop, direct: ObservedStop | None) -> str:
+    seen = f"{stop.server.title} (PID {stop.server.pid}) {_behaviour(cause, stop)}"
+    if direct is None:
+        return seen
+    return f"{seen}; with {direct.signal} sent straight to it, it abandoned {direct.abandoned or 'none'}"
+
+
+def _behaviour(cause: ShutdownCause, stop: ObservedStop) -> str:
+    needed = f"{max(stop.latency, stop.longest_request):.1f} s"
+    requests = f"requests that take {needed}" if stop.longest_request or not stop.lost_holds else "held requests"
+    match cause:
+        case ShutdownCause.SIGNAL_NOT_RECEIVED | ShutdownCause.SIGNAL_IGNORED:
+            return "accepted connections until SIGKILL"
+        case ShutdownCause.PARENT_EXITS_FIRST:
+            return "ended with PID 1, while it had in-flight requests"
+        case ShutdownCause.EXITS_AT_ONCE if stop.abandoned == len(stop.lost_holds):
+            return (
+                f"cut every held request, after {stop.first_loss:.2f} s. If it waits only for its handlers, a route of "
+                f"{SLOW_SECONDS} s or more shows that"
+            )
+        case ShutdownCause.EXITS_AT_ONCE:
+            return f"closed the connections of requests that it had read, after {stop.first_loss:.2f} s"
+        case ShutdownCause.KEEP_ALIVE:
+            return f"served open connections for {stop.last_reused:.0f} s, and never asked their clients to close them"
+        case ShutdownCause.OWN_TIMEOUT:
+            return f"waited {stop.first_loss:.1f} s for {requests}"
+        case ShutdownCause.PAUSE_TOO_SHORT:
+            return f"served as usual for {stop.first_loss:.1f} s, and then cut {requests}"
+        case ShutdownCause.GRACE_TOO_SHORT if not stop.has_stopped_listening and stop.sleep_seconds:
+            return f"was killed during a pause of {stop.sleep_seconds:g} s"
+        case ShutdownCause.GRACE_TOO_SHORT:
+            return f"was waiting for {requests} when it was killed"
+        case ShutdownCause.HANGS:
+            return "never finished requests that it had read"
+        case ShutdownCause.ERRORS:
+            return _errors(stop)
+
+
+def _errors(stop: ObservedStop) -> str:
+    if stop.errors:
+        return f"returned status {stop.errors[0].status} for requests that it had read before the signal"
+    if statuses := list(stop.trapped_clients.values()):
+        return f"kept connections open, and returned status {statuses[0]} for every request on them"
+    return f"returned status {max(hold.status for hold in stop.lost_holds)} for an upload from before the signal"
+
+
+def _cost(cause: ShutdownCause, stop: ObservedStop, engine: str) -> str:
+    delay = f", and each stop takes {stop.exit_seconds:.0f} s" if stop.was_killed else ""
+    if engine != "docker":
+        return (
+            "swarmd hides this, because it drains a task before signalling it. Only busy keep-alive clients, and "
+            f"requests that outlast the drain timeout, are at risk{delay}. Docker's swarm mode does not drain."
+        )
+    if cause in (ShutdownCause.OWN_TIMEOUT, ShutdownCause.PAUSE_TOO_SHORT, ShutdownCause.GRACE_TOO_SHORT):
+        lost = f"requests slower than {2 + stop.first_loss:.0f} s"
+    elif cause is ShutdownCause.KEEP_ALIVE or (stop.was_killed and not stop.errors) or stop.trapped_clients:
+        lost = "the requests of busy keep-alive clients"
+    else:
+        lost = "requests slower than that, and those of busy keep-alive clients"
+    return f"{_DOCKER_DELAY}, so an update can lose {lost}{delay}. swarmd's draining hides this."

@@ -1,0 +1,116 @@
+"""Stops tasks of one version of a service until the result is confirmed, and returns it as an audit."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+from collections.abc import Iterable
+
+from pytest_swarm.analysis.audits.shutdown import ShutdownAudit, ShutdownFault
+from pytest_swarm.cluster.confidential import OutputFilter, secrets_in_spec
+from pytest_swarm.cluster.service_spec import Spec, image_of
+from pytest_swarm.cluster.swarm import ShutdownNotTested, Swarm
+from pytest_swarm.runtime.errors import ExpectedError
+from pytest_swarm.runtime.host.engine_client import engine_errors
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.waiting import DeadlineExceeded
+from pytest_swarm.shutdown.advice import FaultEvidence, fault_of
+from pytest_swarm.shutdown.confirmation import Attempt, is_confirmed, stop_until_confirmed, why_untested
+from pytest_swarm.shutdown.definition import ServiceDefinition
+from pytest_swarm.shutdown.diagnosis import signal_to_try
+from pytest_swarm.shutdown.observation import ObservedStop
+from pytest_swarm.shutdown.summary import processes_shown, summarize
+from pytest_swarm.shutdown.tasks import CheckedVersion, TaskStopper
+from pytest_swarm.shutdown.traffic import CandidateRequests
+
+
+class ShutdownCheck:
+    """One check of one version, on a local cluster."""
+
+    def __init__(self, swarm: Swarm, subject: CheckedVersion, traffic: CandidateRequests) -> None:
+        self._swarm = swarm
+        self._subject = subject
+        self._image = image_of(subject.spec)
+        self.stopper = TaskStopper(swarm, subject, traffic)
+
+    def run(self) -> ShutdownAudit:
+        """Return the result, which has the reason if the shutdown could not be tested."""
+        service = self._subject.service.name
+        progress = self._swarm.progress
+        try:
+            with progress.durations.of(f"shutdown of {service}"):
+                progress.update(f"testing the shutdown of {self._image}")
+                return self._audit()
+        except ShutdownNotTested as error:
+            return self._untested(error.reason, error.remedy)
+        except check_errors() as error:
+            return self._untested(one_line(error), "")
+        finally:
+            progress.clear()
+
+    def _untested(self, reason: str, remedy: str) -> ShutdownAudit:
+        masked = OutputFilter(self._subject.spec, self._swarm.confidential).mask_known(one_line(reason))
+        return ShutdownAudit(service=self._subject.service.name, image=self._image, not_tested=masked, remedy=remedy)
+
+    def _audit(self) -> ShutdownAudit:
+        stops = stop_until_confirmed(self.stopper.stop)
+        if untested := why_untested(stops):
+            return self._untested(untested.reason, untested.remedy)
+        first = stops[0]
+        fault = self._fault(first) if is_confirmed(stops) else None
+        traffic = self.stopper.traffic
+        route = traffic.routes[first.request]
+        return ShutdownAudit(
+            service=self._subject.service.name,
+            image=self._image,
+            abandoned=first.abandoned if fault else 0,
+            fault=fault,
+            request=f"{route.method} {route.name or route.path.partition('?')[0]}",
+            port=first.port,
+            status=first.status,
+            is_own_request=first.request < traffic.own,
+            latency_seconds=first.latency,
+            stops=tuple(map(summarize, stops)),
+            processes=tuple(processes_shown(first, self._output_filter(first, [self.stopper.definition]))),
+        )
+
+    def _fault(self, first: ObservedStop) -> ShutdownFault:
+        """Look for the cause with further stops. The finding stands even if those cannot be made."""
+        self._swarm.progress.update(f"{self._image} abandons requests: looking for the cause")
+        definition = self.stopper.definition
+        old, old_signal = self._correct_old_version()
+        direct = None
+        if signal := signal_to_try(first, definition.grace, old_signal):
+            with contextlib.suppress(*check_errors()):
+                direct = self.stopper.stop(Attempt(server_signal=signal, is_second_opinion=True))
+        redact = self._output_filter(first, filter(None, (definition, old)))
+        return fault_of(FaultEvidence(first, definition, direct, old), redact)
+
+    def _correct_old_version(self) -> tuple[ServiceDefinition | None, str]:
+        """Return the old version with its stop signal, if one stop shows that it shuts down correctly."""
+        if self._subject.old_spec is None:
+            return None, ""
+        subject = dataclasses.replace(self._subject, spec=self._subject.old_spec, may_begin_with_copy=True)
+        stopper = TaskStopper(self._swarm, subject, self.stopper.traffic)
+        with contextlib.suppress(*check_errors()):
+            stop = stopper.stop(Attempt(is_second_opinion=True))
+            if stop.has_evidence and not stop.abandoned:
+                return stopper.definition, stop.signal
+        return None, ""
+
+    def _output_filter(self, stop: ObservedStop, definitions: Iterable[ServiceDefinition]) -> OutputFilter:
+        """The image and its scripts may give a process secrets that the service's specification does not have."""
+        containers: list[Spec] = [{"Args": list(process.argv)} for process in stop.processes]
+        for definition in definitions:
+            config = definition.container_config
+            arguments = [*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ())]
+            containers.append({"Env": config.get("Env"), "Args": arguments})
+        values = set(self._swarm.confidential)
+        for container in containers:
+            values.update(secrets_in_spec({"TaskTemplate": {"ContainerSpec": container}}))
+        return OutputFilter(self._subject.spec, values)
+
+
+def check_errors() -> tuple[type[Exception], ...]:
+    """Return what leaves a shutdown untested. An active fault must not turn a passed test into an error."""
+    return (ExpectedError, DeadlineExceeded, RuntimeError, LookupError, *engine_errors())

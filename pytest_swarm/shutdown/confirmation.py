@@ -1,0 +1,96 @@
+"""Decides how often a task is stopped, and whether the stops amount to a verdict. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable, Sequence
+
+from pytest_swarm.shutdown.observation import SLOW_SECONDS, WAITED_SECONDS, ObservedStop
+
+_MAX_STOPS = 3
+_LEAD_SECONDS = 2.0
+
+
+@dataclasses.dataclass(frozen=True)
+class Attempt:
+    """How a stop differs from the first."""
+
+    server_signal: str = ""
+    """Goes straight to the server, instead of the task's own signal to PID 1."""
+    is_second_opinion: bool = False
+    """Whether to try further holds."""
+    lead_seconds: float = 0.0
+    """How much earlier the holds begin."""
+
+
+FIRST_ATTEMPT = Attempt()
+
+
+@dataclasses.dataclass(frozen=True)
+class Untested:
+    reason: str
+    remedy: str
+
+
+def stop_until_confirmed(stop_task: Callable[[Attempt], ObservedStop]) -> list[ObservedStop]:
+    """Return the stops that count. One that abandons requests is repeated, until a second does or two do not."""
+    stops = [stop_task(FIRST_ATTEMPT)]
+    attempt = _repetition_of(stops[0])
+    while stops[0].abandoned and not is_confirmed(stops) and len(stops) < _MAX_STOPS:
+        later = stop_task(attempt)
+        if _overrules(later, stops[0]):
+            stops.clear()
+        stops.append(later)
+    return stops
+
+
+def is_confirmed(stops: Sequence[ObservedStop]) -> bool:
+    return sum(bool(stop.abandoned) for stop in stops) > 1
+
+
+def why_untested(stops: Sequence[ObservedStop]) -> Untested | None:
+    """Return why the stops prove neither a fault nor a correct shutdown, if they do not."""
+    first = stops[0]
+    if is_confirmed(stops):
+        return _limit_for_slow_clients(first, stops[-1])
+    if any(stop.has_evidence for stop in stops):
+        return None
+    needed = max(SLOW_SECONDS, first.longest_request)
+    remedy = f"Test the shutdown on a route that takes {needed:g} s or more."
+    if first.route_shows_waiting:
+        return Untested("the server waits for its handlers, but not for held requests", remedy)
+    if first.hold_obstacle:
+        reason = f"the nodes' kernel does not let the check hold a response ({first.hold_obstacle})"
+        return Untested(reason, f"{remedy} Or use Linux 5.6 or later, with ptrace allowed.")
+    if first.is_close_delimited:
+        remedy = f"{remedy} Its response needs a Content-Length, or chunks."
+    return Untested("no request stayed in flight after the signal, so the stop shows nothing", remedy)
+
+
+def _has_lost_only_holds(stop: ObservedStop) -> bool:
+    return stop.abandoned == len(stop.lost_holds)
+
+
+def _repetition_of(first: ObservedStop) -> Attempt:
+    if not _has_lost_only_holds(first) or first.was_killed:
+        return FIRST_ATTEMPT
+    return Attempt(is_second_opinion=True, lead_seconds=_LEAD_SECONDS if first.first_loss > _LEAD_SECONDS else 0.0)
+
+
+def _overrules(later: ObservedStop, first: ObservedStop) -> bool:
+    """Whether the server has finished a kind of hold that the first stop did not have."""
+    tried = {hold.kind for hold in first.holds}
+    return _has_lost_only_holds(first) and any(hold.is_finished and hold.kind not in tried for hold in later.holds)
+
+
+def _limit_for_slow_clients(first: ObservedStop, later: ObservedStop) -> Untested | None:
+    """A shutdown timeout runs from the signal. If holds that began earlier also end earlier, it was another timeout."""
+    if not (_repetition_of(first).lead_seconds and later.lost_holds and _has_lost_only_holds(later)):
+        return None
+    ages = [max(hold.ended - hold.sent for hold in stop.lost_holds) for stop in (first, later)]
+    if abs(ages[0] - ages[1]) > WAITED_SECONDS:
+        return None
+    return Untested(
+        f"the server drops a slow client after {ages[0]:.0f} s, whatever the signal, so no request can be held longer",
+        f"Name a shorter longest request, or test the shutdown on a route that takes {first.longest_request:g} s.",
+    )

@@ -1,0 +1,231 @@
+"""What the probe saw during one stop, and which of its requests count as abandoned. Pure."""
+
+from __future__ import annotations
+
+import http
+from collections.abc import Mapping
+
+from msgspec import Struct, field
+
+from pytest_swarm.shutdown.processes import ProcessTree
+
+HOLD_SECONDS = 1.5
+"""How long requests are held after the signal, unless the test names its longest request."""
+SLOW_SECONDS = 0.3
+"""A route of this latency keeps its own requests in flight, and needs no holds."""
+WAITED_SECONDS = 0.9
+"""A server that cuts its requests later than this has waited for them."""
+_INSTANT_SECONDS = 0.01
+_LAST_SECONDS = 1.0
+_SEPARATE_SECONDS = 0.5
+_BACKEND_IS_GONE = (http.HTTPStatus.BAD_GATEWAY, http.HTTPStatus.GATEWAY_TIMEOUT)
+
+
+class FailedRequest(Struct, frozen=True):
+    """A request without a complete response, or with a status of 500 or more. Times are seconds since the signal."""
+
+    sent: float
+    read: float | None
+    """Since when the kernel showed that the server had read it; None if the server never held it."""
+    ended: float
+    status: int
+    is_complete: bool
+    previous: float | None = None
+    """When the previous request on its connection was sent."""
+    client: str = ""
+
+
+class RequestRun(Struct, frozen=True):
+    """Successive requests of one busy client that all succeeded, or were all rejected."""
+
+    client: str
+    sent: float
+    ended: float
+    is_rejected: bool
+    count: int
+
+
+class HeldRequest(Struct, frozen=True):
+    """A request that the kernel showed in flight at the signal."""
+
+    kind: str
+    sent: float
+    ended: float
+    was_released: bool
+    """Whether it was still in flight when the probe let it end. Otherwise the server ended it earlier."""
+    status: int
+    """0 without a complete response."""
+
+    @property
+    def is_finished(self) -> bool:
+        """An error response counts too: the server has waited, and may reject a request that is complete only now."""
+        return self.was_released and self.status > 0 and not self.has_lost_backend
+
+    @property
+    def has_lost_backend(self) -> bool:
+        """Whether a proxy in the task waited for an upload that its backend no longer took."""
+        return self.kind == "body" and self.status in _BACKEND_IS_GONE
+
+
+class ObservedStop(ProcessTree, frozen=True, kw_only=True):
+    """One stop of one task. Times are seconds since the signal."""
+
+    request: int
+    """Which of the planned requests the task served."""
+    port: int
+    status: int
+    latency: float
+    signal: str
+    exit_seconds: float
+    was_killed: bool
+    is_close_delimited: bool = False
+    """Whether a cut body of the route would look complete."""
+    shell: tuple[str, ...] = ()
+    """The command of a shell in the image."""
+    holds: tuple[HeldRequest, ...] = ()
+    hold_obstacle: str = ""
+    """Why the kernel let the probe hold no response."""
+    failures: tuple[FailedRequest, ...] = ()
+    runs: tuple[RequestRun, ...] = ()
+    completed: int = 0
+    """The busy clients' requests that the server had read before the signal, and finished after it."""
+    rejected: int = 0
+    """The requests that were sent after the signal, and got an error response. A server may refuse new work."""
+    trapped: Mapping[str, int] = field(default_factory=dict)
+    """The status for each keep-alive client whose connection stayed open although it only returned errors."""
+    rejects_only_route: bool = False
+    """Whether the route returned 503 after the signal, while another path did not."""
+    last_completed: float = 0.0
+    last_listening: float = 0.0
+    """When the listening sockets were last all open."""
+    last_new: float = 0.0
+    """When the last request was sent that the server read from a new connection."""
+    last_reused: float = 0.0
+    """The same for keep-alive connections."""
+    connected_until: float = 1.0
+    """When the clients stopped opening connections."""
+    exit_code: int | None = None
+    was_signalled_again: bool = False
+    """Whether the orchestrator also stopped the task, because its healthcheck failed during the stop."""
+    longest_request: float = 0.0
+    """The longest request that must survive, if the test names one."""
+    path_reuses_connections: bool = False
+    """Whether the tested clients keep connections to the task open, and so would go on using them during a pause."""
+
+    @property
+    def abandoned(self) -> int:
+        return len(self.dropped) + len(self.errors) + len(self.trapped_clients) + len(self.lost_holds)
+
+    @property
+    def has_evidence(self) -> bool:
+        """Whether the server was seen to wait for a request that must survive."""
+        return self.has_finished_hold or (self.route_shows_waiting and self.latency >= self.longest_request)
+
+    @property
+    def has_finished_hold(self) -> bool:
+        return any(hold.is_finished for hold in self.holds)
+
+    @property
+    def route_shows_waiting(self) -> bool:
+        """Whether the route's own requests prove that the server waits for its handlers, if not for its buffers.
+
+        Those of a fast route may end by luck before the exit, unless the server is already rejecting new ones.
+        """
+        is_slow = self.latency >= (_INSTANT_SECONDS if self.rejected else SLOW_SECONDS)
+        has_cut_holds_later = any(hold.ended > self.latency + WAITED_SECONDS for hold in self.cut_holds)
+        return is_slow and self.completed > 0 and not (self.is_close_delimited or self.dropped or has_cut_holds_later)
+
+    @property
+    def cut_holds(self) -> list[HeldRequest]:
+        return [hold for hold in self.holds if not hold.status]
+
+    @property
+    def lost_holds(self) -> list[HeldRequest]:
+        """Cut holds count only if the server finished none, and correct servers would have finished one."""
+        is_excused = self.has_finished_hold or self.route_shows_waiting or self.hold_obstacle
+        return [hold for hold in self.holds if hold.has_lost_backend or not (hold.status or is_excused)]
+
+    @property
+    def dropped(self) -> list[FailedRequest]:
+        """The busy clients' cut requests that count."""
+        return [failure for failure in self._cut if self._is_dropped(failure)]
+
+    @property
+    def cut_after_pause(self) -> list[FailedRequest]:
+        """The requests that the server read during its pause, and cut at its end."""
+        return [failure for failure in self._cut if self.has_paused and self._was_accepted(failure)]
+
+    @property
+    def errors(self) -> list[FailedRequest]:
+        """The error responses to requests that the server had read before the signal."""
+        return [
+            failure
+            for failure in self.failures
+            if failure.is_complete and failure.read is not None and failure.read < 0 < failure.ended
+            if not self._is_health_signal(failure.status)
+        ]
+
+    @property
+    def trapped_clients(self) -> dict[str, int]:
+        return {client: status for client, status in self.trapped.items() if not self._is_health_signal(status)}
+
+    @property
+    def first_loss(self) -> float:
+        """When the first request was lost. The holds are lost only with the last of them."""
+        moments = [failure.ended for failure in (*self.dropped, *self.errors)]
+        if self.lost_holds:
+            moments.append(max(hold.ended for hold in self.lost_holds))
+        return min(moments, default=0.0)
+
+    @property
+    def waited_seconds(self) -> float:
+        """How long a request from before the signal was seen to stay in flight."""
+        cut = [failure.ended for failure in self.dropped if failure.sent <= 0]
+        return max([self.last_completed, *cut, *(hold.ended for hold in self.holds)])
+
+    @property
+    def accepting_seconds(self) -> float:
+        """A server may leave its listener open, and no longer accept."""
+        observable = min(self.last_listening, self.connected_until)
+        is_listener_in_use = self.last_new >= observable - self.latency - _SEPARATE_SECONDS
+        return self.last_listening if is_listener_in_use else self.last_new
+
+    @property
+    def has_paused(self) -> bool:
+        """Whether the task went on serving for a while, and then ended by itself."""
+        return not self.was_killed and self.accepting_seconds >= WAITED_SECONDS
+
+    @property
+    def has_stopped_listening(self) -> bool:
+        """Whether the server closed its listening socket as a separate step, before its exit."""
+        return self.last_listening < self.exit_seconds - _SEPARATE_SECONDS
+
+    def is_near_exit(self, moment: float) -> bool:
+        """Whether a request that was sent at this moment after the signal was among the last before the exit."""
+        return moment > max(0.0, self.exit_seconds - self.latency - _LAST_SECONDS)
+
+    @property
+    def _cut(self) -> list[FailedRequest]:
+        return [failure for failure in self.failures if failure.ended > 0 and not failure.is_complete]
+
+    def _is_dropped(self, failure: FailedRequest) -> bool:
+        """A server that has closed its listener may also close its idle connections, and discard what has just arrived
+        on them. HTTP allows that, and clients retry. It does not apply to a connection that the server still serves.
+        """
+        if failure.read is None and not failure.status:
+            was_serving = self.is_near_exit(max(self.last_new, self.last_reused))
+            return self.was_killed and was_serving and failure.ended >= self.exit_seconds
+        is_still_served = failure.previous is not None and failure.previous > self.last_listening + _SEPARATE_SECONDS
+        if (failure.read or failure.sent) <= 0 or self.was_killed or is_still_served:
+            return True
+        # A pause ends after the orchestrator, or a proxy, has stopped sending requests. Without one, holds decide.
+        could_be_sent = self.path_reuses_connections if self.has_paused else not self.holds
+        return could_be_sent and self._was_accepted(failure)
+
+    def _was_accepted(self, failure: FailedRequest) -> bool:
+        return failure.status > 0 or (failure.read is not None and failure.read < self.last_listening)
+
+    def _is_health_signal(self, status: int) -> bool:
+        """A health route should return 503 during a shutdown."""
+        is_health_route = self.rejects_only_route and self.latency < _INSTANT_SECONDS
+        return is_health_route and status == http.HTTPStatus.SERVICE_UNAVAILABLE

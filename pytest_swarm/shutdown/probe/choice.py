@@ -1,0 +1,106 @@
+"""Finds the request of the plan that the task serves, and its latency."""
+
+from __future__ import annotations
+
+import base64
+import dataclasses
+import time
+from collections.abc import Iterator
+from typing import Any
+
+from pytest_swarm.shutdown.probe.exchange import Client, NotTested, ProbeExchange, ProbeRoute
+from pytest_swarm.shutdown.probe.processes import cpu_seconds, processes_of
+from pytest_swarm.shutdown.probe.sockets import Address, listeners_of
+
+Plan = dict[str, Any]
+"""See `_plan` in `shutdown/task_stop.py`."""
+
+_RETRY_SECONDS = 0.2
+_WARM_UP_SECONDS = 0.1
+_COLD_CPU_SECONDS = 0.03
+_MAX_COLD_REQUESTS = 3
+_WARM_RATIO = 0.8
+
+
+@dataclasses.dataclass(frozen=True)
+class Choice:
+    """The request of the plan that the task serves, and its response."""
+
+    number: int
+    route: ProbeRoute
+    response: ProbeExchange
+    cpu_seconds: float
+    """What the task computed for that response."""
+
+
+def wait_until_serving(plan: Plan) -> Choice:
+    """A task that is still starting would look like one that fails during its shutdown."""
+    deadline = time.monotonic() + plan["start_seconds"]
+    while True:
+        tried: list[Choice] = []
+        choice = _choose(plan, tried)
+        if choice is not None:
+            return choice
+        is_starting = not tried or any(attempt.response.status >= 500 for attempt in tried)
+        if not is_starting or time.monotonic() > deadline:
+            raise _not_serving(tried, plan)
+        time.sleep(_RETRY_SECONDS)
+
+
+def _choose(plan: Plan, tried: list[Choice]) -> Choice | None:
+    """Use the busiest port that speaks HTTP, even if a metrics port would return the expected status."""
+    for address in dict.fromkeys(
+        (listener.host, listener.port) for listener in listeners_of(plan["pid"], plan["port"])
+    ):
+        for choice in _try_requests(plan, address):
+            if choice.response.is_complete and choice.response.status in plan["requests"][choice.number]["expect"]:
+                return choice
+            tried.append(choice)
+        if any(choice.response.status for choice in tried):
+            break
+    # A server that expects TLS responds to plain HTTP with 400.
+    usable = [choice for choice in tried if not choice.response.has_failed and choice.response.status != 400]
+    return usable[0] if usable and plan["accepts_any_status"] else None
+
+
+def _try_requests(plan: Plan, address: Address) -> Iterator[Choice]:
+    processes = processes_of(plan["pid"])
+    for number, request in enumerate(plan["requests"]):
+        body = None if request["body"] is None else base64.b64decode(request["body"])
+        fields = {name: request[name] for name in ("scheme", "method", "path", "headers", "tls_name")}
+        route = ProbeRoute(address, body=body, timeout=plan["timeout"], **fields)
+        used = cpu_seconds(processes)
+        try:
+            response = Client(route).send()
+        except OSError:
+            continue
+        yield Choice(number, route, response, cpu_seconds(processes) - used)
+        if not response.status and response.seconds >= route.timeout:
+            return
+
+
+def _not_serving(choices: list[Choice], plan: Plan) -> NotTested:
+    if not choices:
+        port = f"port {plan['port']}" if plan["port"] else "any TCP port"
+        return NotTested(f"the task accepts no connection on {port}", "port")
+    choice = max(choices, key=lambda choice: choice.response.status > 0)
+    where = f"on port {choice.route.address[1]}"
+    if choice.response.is_complete:
+        return NotTested(f"the task responds to the request with status {choice.response.status} {where}", "route")
+    return NotTested(f"the task sends no complete HTTP response {where}", "protocol")
+
+
+def lowest_latency(choice: Choice) -> float:
+    """The first request may have been slow only because the server was cold. One that merely waited is not repeated."""
+    latency = choice.response.seconds
+    cold_requests = _MAX_COLD_REQUESTS if choice.cpu_seconds >= _COLD_CPU_SECONDS else 0
+    deadline = choice.response.sent + _WARM_UP_SECONDS
+    while cold_requests > 0 or time.monotonic() < deadline:
+        cold_requests -= 1
+        response = Client(choice.route).send()
+        if response.has_failed:
+            continue
+        if response.seconds > latency * _WARM_RATIO:
+            cold_requests = 0
+        latency = min(latency, response.seconds)
+    return latency

@@ -1,0 +1,95 @@
+"""Chooses the holds that a server can carry while it still handles its signal."""
+
+from __future__ import annotations
+
+import dataclasses
+import time
+from collections.abc import Callable
+
+from pytest_swarm.shutdown.probe.exchange import Client, ProbeRoute
+from pytest_swarm.shutdown.probe.holds import Hold, HoldMaker, NotHeld
+
+_FIRST_SECONDS = 3.0
+"""How long an idle server may take to read a request."""
+_BLOCKED_SECONDS = 0.3
+"""A server that takes this much longer than usual has no free worker."""
+_SETTLE_SECONDS = 0.02
+_IDLE_SECONDS = 0.15
+_MAX_BUSY_SECONDS = 5.0
+
+
+class Placement:
+    """Opens the holds of one stop."""
+
+    def __init__(self, maker: HoldMaker, route: ProbeRoute, latency: float, cpu_seconds: Callable[[], float]) -> None:
+        self._maker = maker
+        self._route = route
+        self._timeout = _BLOCKED_SECONDS + 2 * latency
+        self._cpu_seconds = cpu_seconds
+        self.holds: list[Hold] = []
+        self.obstacle = ""
+        """Why no response could be held, if the kernel refused that."""
+
+    def place(self, *, is_second_opinion: bool) -> None:
+        """A second opinion tries harder, after a stop that cut every hold."""
+        response = self._open(self._maker.response, _FIRST_SECONDS)
+        if response is not None and not self._serves_others():
+            # An event loop that is stuck in the write would see its signal only after the release.
+            self._withdraw(response)
+            head = self._open(self._maker.head, _FIRST_SECONDS)
+            if head is None or self._serves_others():
+                self._open(self._maker.body, self._timeout)
+            elif is_second_opinion:
+                # The server has one worker, which finishes its request in either case.
+                self._withdraw(head)
+                self._open(self._maker.response, _FIRST_SECONDS)
+            return
+        if is_second_opinion:
+            self._add_pipeline()
+        self._open(self._maker.head, self._timeout if response else _FIRST_SECONDS)
+        self._open(self._maker.body, self._timeout)
+
+    def confirmed(self) -> list[Hold]:
+        """Return the holds that the kernel shows in flight now, and close the others."""
+        for hold in tuple(self.holds):
+            if not (hold.is_held and (hold.is_read or hold.kind == "pipeline")):
+                self.holds.remove(hold)
+                hold.close()
+        return self.holds
+
+    def _open(self, open_hold: Callable[[float], Hold], timeout: float) -> Hold | None:
+        try:
+            self.holds.append(open_hold(timeout))
+        except (NotHeld, OSError) as error:
+            if "pidfd_getfd" in str(error):
+                self.obstacle = error.args[1]
+            return None
+        return self.holds[-1]
+
+    def _withdraw(self, hold: Hold) -> None:
+        self.holds.remove(hold)
+        hold.finish(self._route.timeout)
+
+    def _serves_others(self) -> bool:
+        time.sleep(_SETTLE_SECONDS)
+        try:
+            return Client(dataclasses.replace(self._route, timeout=self._timeout)).send().status > 0
+        except OSError:
+            return False
+
+    def _add_pipeline(self) -> None:
+        """A server that is still working through the requests would only seem to wait."""
+        pipeline = self._open(self._maker.pipeline, self._timeout)
+        if pipeline is not None and not (self._becomes_idle() and self._serves_others()):
+            self.holds.remove(pipeline)
+            pipeline.close()
+            self._becomes_idle()
+
+    def _becomes_idle(self) -> bool:
+        deadline = time.monotonic() + _MAX_BUSY_SECONDS
+        while time.monotonic() < deadline:
+            used = self._cpu_seconds()
+            time.sleep(_IDLE_SECONDS)
+            if self._cpu_seconds() == used:
+                return True
+        return False
