@@ -1,0 +1,77 @@
+"""Unmodified third-party programs that serve HTTP, and what each does to an in-flight request when it is stopped.
+
+`programs.toml` lists them, `program_images.py` builds their images, and `slow_request.py` confirms each `truth`.
+"""
+
+from __future__ import annotations
+
+import tomllib
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Literal
+
+FOLDER = Path(__file__).parent
+Truth = Literal["finishes", "cuts", "ignores"]
+
+
+@dataclass(frozen=True)
+class SlowRequest:
+    """An upload if it has a body, and otherwise a download of the large file in the container's /data."""
+
+    path: str
+    method: str = "GET"
+    content_type: str = "application/json"
+    body: str = ""
+    """The end of the upload. Padding precedes it, so the program has to read everything before it can respond."""
+    padding: str = " "
+    status: int = 200
+
+    @property
+    def kind(self) -> str:
+        return "upload" if self.body else "download"
+
+
+@dataclass(frozen=True)
+class Program:
+    name: str
+    title: str
+    version: str
+    language: str
+    command: str
+    """The image's CMD, in shell syntax. No shell runs it."""
+    port: int
+    scheme: Literal["http", "https"]
+    path: str
+    """A route that returns 200 quickly."""
+    slow_requests: tuple[SlowRequest, ...]
+    truth: Truth
+    """The result of the first slow request. With "ignores", the program serves until SIGKILL ends it."""
+    note: str = ""
+    seen: bool = False
+    """Whether the program was used in the design of the shutdown check."""
+    entrypoint: str = ""
+    user: str = "root"
+    healthcheck: bool = False
+    debian: tuple[str, ...] = ()
+    debian_dependencies: bool = False
+    conda: tuple[str, ...] = ()
+    pypi: tuple[str, ...] = ()
+    """`program_requirements/NAME.txt` pins these packages and their dependencies."""
+    files: dict[str, str] = field(default_factory=dict, hash=False)
+    """The text of each configuration file in /app."""
+    dockerfile: tuple[str, ...] = ()
+    """Additional instructions, which follow USER."""
+
+    @property
+    def image(self) -> str:
+        return f"shutdown-{self.name}:1"
+
+
+def _program(name: str, entry: dict[str, Any]) -> Program:
+    fields = {key: tuple(value) if isinstance(value, list) else value for key, value in entry.items()}
+    fields["slow_requests"] = tuple(SlowRequest(**request) for request in entry["slow_requests"])
+    return Program(name=name, **fields)
+
+
+_ENTRIES = tomllib.loads((FOLDER / "programs.toml").read_text())
+PROGRAMS: dict[str, Program] = {name: _program(name, entry) for name, entry in _ENTRIES.items()}
