@@ -294,9 +294,14 @@ bench-deploys: images
 bench-releases: images browser
 	.venv/bin/python -m tests.benchmarks.releases $(PAIR) --times $(TIMES) --remark '$(REMARK)'
 
-## Run the shutdown check on twelve real servers, faulty and corrected. Takes an hour, and needs micromamba.
+## Rewrite the tables of docs/benchmarks/shutdown.md. Takes three hours, and needs root and micromamba.
 bench-shutdown: images
-	$(ON_CLUSTERS) -s -m benchmark --swarm-nodes=1 --swarm-engine=docker tests/benchmarks/shutdown/test_servers.py
+	@rm -f $(BENCH_REPORT)/shutdown/rows.jsonl
+	.venv/bin/python -m tests.benchmarks.shutdown.slow_request
+	@# A wrong verdict is a result, and goes into the table.
+	for tests in programs servers; do $(ON_CLUSTERS) -s -m benchmark --swarm-nodes=1 --swarm-engine=docker \
+	  --swarm-report-dir=$(BENCH_REPORT)/shutdown tests/benchmarks/shutdown/test_$$tests.py || [ $$? = 1 ] || exit; done
+	.venv/bin/python -m tests.benchmarks.shutdown.page $(BENCH_REPORT)/shutdown
 	$(ON_CLUSTERS) -s -m benchmark --swarm-nodes=3 --swarm-engine=orchestrator,docker tests/benchmarks/shutdown/test_cost.py
 
 ## Rewrite docs/benchmarks/mesh.md: both orchestrators on a guest kernel with IPVS. Takes two hours.

@@ -168,8 +168,8 @@ class Service:
         """Stop a task with its own signal and grace period while it serves this request (default: `GET /`), and return
         what it abandoned, and why. `port` may be a published port or the container's. Waits until the task is replaced.
 
-        Raises BadLoad for bad settings, and ShutdownNotTested if the task does not serve the request, or if the swarm
-        is an existing one.
+        Raises BadLoad for bad settings, and ShutdownNotTested if the task does not serve the request, if no request
+        stays in flight, or if the swarm is an existing one.
         """
         return self.cluster._check_shutdown(self, request)
 

@@ -135,7 +135,7 @@ def _errors(stop: ObservedStop) -> str:
         return f"returned status {stop.errors[0].status} for requests that it had read before the signal"
     if statuses := list(stop.trapped_clients.values()):
         return f"kept connections open, and returned status {statuses[0]} for every request on them"
-    return f"returned status {max(hold.status for hold in stop.lost_holds)} for an upload from before the signal"
+    return f"returned status {stop.failed_holds[0].status} for a request that had begun before the signal"
 
 
 def _cost(cause: ShutdownCause, stop: ObservedStop, engine: str) -> str:

@@ -67,12 +67,12 @@ def why_untested(stops: Sequence[ObservedStop]) -> Untested | None:
     return Untested("no request stayed in flight after the signal, so the stop shows nothing", remedy)
 
 
-def _has_lost_only_holds(stop: ObservedStop) -> bool:
-    return stop.abandoned == len(stop.lost_holds)
+def _has_only_cut_holds(stop: ObservedStop) -> bool:
+    return stop.abandoned == len(stop.lost_holds) and not stop.failed_holds
 
 
 def _repetition_of(first: ObservedStop) -> Attempt:
-    if not _has_lost_only_holds(first) or first.was_killed:
+    if not _has_only_cut_holds(first) or first.was_killed:
         return FIRST_ATTEMPT
     return Attempt(is_second_opinion=True, lead_seconds=_LEAD_SECONDS if first.first_loss > _LEAD_SECONDS else 0.0)
 
@@ -80,12 +80,12 @@ def _repetition_of(first: ObservedStop) -> Attempt:
 def _overrules(later: ObservedStop, first: ObservedStop) -> bool:
     """Whether the server has finished a kind of hold that the first stop did not have."""
     tried = {hold.kind for hold in first.holds}
-    return _has_lost_only_holds(first) and any(hold.is_finished and hold.kind not in tried for hold in later.holds)
+    return _has_only_cut_holds(first) and any(hold.kind not in tried for hold in later.finished_holds)
 
 
 def _limit_for_slow_clients(first: ObservedStop, later: ObservedStop) -> Untested | None:
     """A shutdown timeout runs from the signal. If holds that began earlier also end earlier, it was another timeout."""
-    if not (_repetition_of(first).lead_seconds and later.lost_holds and _has_lost_only_holds(later)):
+    if not (_repetition_of(first).lead_seconds and later.lost_holds and _has_only_cut_holds(later)):
         return None
     ages = [max(hold.ended - hold.sent for hold in stop.lost_holds) for stop in (first, later)]
     if abs(ages[0] - ages[1]) > WAITED_SECONDS:

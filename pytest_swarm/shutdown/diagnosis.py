@@ -103,7 +103,7 @@ def diagnose(stop: ObservedStop, direct: ObservedStop | None, grace: float) -> D
 def _cause_in_server(stop: ObservedStop, grace: float) -> ShutdownCause:
     if stop.errors and stop.first_loss >= WAITED_SECONDS and timeout_option(stop):
         return ShutdownCause.OWN_TIMEOUT
-    errors = len(stop.errors) + len(stop.trapped_clients) + sum(hold.has_lost_backend for hold in stop.holds)
+    errors = len(stop.errors) + len(stop.trapped_clients) + len(stop.failed_holds)
     if errors and (stop.was_killed or 2 * errors >= stop.abandoned):
         return ShutdownCause.ERRORS
     if stop.was_killed:

@@ -18,7 +18,7 @@ WAITED_SECONDS = 0.9
 _INSTANT_SECONDS = 0.01
 _LAST_SECONDS = 1.0
 _SEPARATE_SECONDS = 0.5
-_BACKEND_IS_GONE = (http.HTTPStatus.BAD_GATEWAY, http.HTTPStatus.GATEWAY_TIMEOUT)
+_GATEWAY_ERRORS = (502, 504)
 
 
 class FailedRequest(Struct, frozen=True):
@@ -55,16 +55,6 @@ class HeldRequest(Struct, frozen=True):
     """Whether it was still in flight when the probe let it end. Otherwise the server ended it earlier."""
     status: int
     """0 without a complete response."""
-
-    @property
-    def is_finished(self) -> bool:
-        """An error response counts too: the server has waited, and may reject a request that is complete only now."""
-        return self.was_released and self.status > 0 and not self.has_lost_backend
-
-    @property
-    def has_lost_backend(self) -> bool:
-        """Whether a proxy in the task waited for an upload that its backend no longer took."""
-        return self.kind == "body" and self.status in _BACKEND_IS_GONE
 
 
 class ObservedStop(ProcessTree, frozen=True, kw_only=True):
@@ -119,11 +109,19 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     @property
     def has_evidence(self) -> bool:
         """Whether the server was seen to wait for a request that must survive."""
-        return self.has_finished_hold or (self.route_shows_waiting and self.latency >= self.longest_request)
+        return bool(self.finished_holds) or (self.route_shows_waiting and self.latency >= self.longest_request)
 
     @property
-    def has_finished_hold(self) -> bool:
-        return any(hold.is_finished for hold in self.holds)
+    def finished_holds(self) -> list[HeldRequest]:
+        """A 503 counts too: the server has waited, and may reject a request that is complete only now."""
+        return [hold for hold in self.holds if hold.was_released and hold.status and hold not in self.failed_holds]
+
+    @property
+    def failed_holds(self) -> list[HeldRequest]:
+        """The holds that the server waited for, although what they need was gone, such as a proxy's backend."""
+        # An upload to the route may get a 500 at any time, and so may a health route during the stop.
+        errors = {"body": _GATEWAY_ERRORS, "head": (500, *_GATEWAY_ERRORS) if self.latency >= _INSTANT_SECONDS else ()}
+        return [hold for hold in self.holds if hold.status in errors.get(hold.kind, ())]
 
     @property
     def route_shows_waiting(self) -> bool:
@@ -142,8 +140,8 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     @property
     def lost_holds(self) -> list[HeldRequest]:
         """Cut holds count only if the server finished none, and correct servers would have finished one."""
-        is_excused = self.has_finished_hold or self.route_shows_waiting or self.hold_obstacle
-        return [hold for hold in self.holds if hold.has_lost_backend or not (hold.status or is_excused)]
+        is_excused = self.finished_holds or self.route_shows_waiting or self.hold_obstacle
+        return [*self.failed_holds, *([] if is_excused else self.cut_holds)]
 
     @property
     def dropped(self) -> list[FailedRequest]:

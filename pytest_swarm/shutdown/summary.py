@@ -20,7 +20,7 @@ def summarize(stop: ObservedStop) -> TaskStop:
         exit_code=stop.exit_code,
         was_killed=stop.was_killed,
         abandoned=stop.abandoned,
-        completed=stop.completed + sum(hold.is_finished for hold in stop.holds),
+        completed=stop.completed + len(stop.finished_holds),
         rejected=stop.rejected,
         accepting_seconds=stop.accepting_seconds,
         waited_seconds=stop.waited_seconds,

@@ -90,7 +90,7 @@ class Stop:
             "request": self._choice.number,
             "port": self._route.address[1],
             "status": self._choice.response.status,
-            "latency": self._latency,
+            "latency": min(self._latency, clients.lowest_latency),
             "is_close_delimited": self._choice.response.is_close_delimited,
             "signal": _signal_name(self._signal),
             "processes": [dataclasses.asdict(process) for process in self._processes],

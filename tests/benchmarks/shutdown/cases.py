@@ -20,8 +20,9 @@ class Case:
     server: str
     language: str
     fault: str
-    route: str = "/"
-    """The fastest route that can show the fault."""
+    route: str = "/instant"
+    """The fastest route that has the fault."""
+    longest_request: str = ""
 
     @property
     def folder(self) -> Path:
@@ -75,6 +76,7 @@ CASES = {
             "Kestrel 8.0.15",
             "C#",
             "Queries use the ApplicationStopping token, so SIGTERM cancels them and in-flight requests get a 500.",
+            route="/",
         ),
         Case(
             "php-fpm",
@@ -105,7 +107,7 @@ CASES = {
             "Uvicorn 0.58.0",
             "Python",
             "Its graceful shutdown timeout of 2 s is shorter than a request.",
-            route="/slow",
+            longest_request="4s",
         ),
     )
 }

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from pytest_swarm.shutdown.observation import FailedRequest, ObservedProcess, ObservedStop
+from pytest_swarm.shutdown.observation import FailedRequest, HeldRequest, ObservedStop
+from pytest_swarm.shutdown.processes import ObservedProcess
 
 NODE = "node server.js"
+FINISHED = HeldRequest("head", -0.3, 1.5, True, 200)
 
 
 def tree(*commands: str | tuple[str, ...], handles: bool = True) -> tuple[ObservedProcess, ...]:
@@ -26,6 +28,8 @@ def clean(processes: tuple[ObservedProcess, ...] = tree(NODE), **fields: object)
         "signal": "SIGTERM",
         "exit_seconds": 0.1,
         "was_killed": False,
+        "shell": ("/bin/sh",),
+        "holds": (FINISHED,),
     }
     return ObservedStop(processes=processes, **(usual | fields))
 
@@ -33,11 +37,21 @@ def clean(processes: tuple[ObservedProcess, ...] = tree(NODE), **fields: object)
 def cut(processes: tuple[ObservedProcess, ...] = tree(NODE), after: float = 0.01, **fields: object) -> ObservedStop:
     """The task exits by itself, with a request that it had read before the signal."""
     failure = FailedRequest(-0.01, -0.005, after, 0, False)
-    return clean(processes, **({"exit_seconds": after, "failures": (failure,)} | fields))
+    return clean(processes, **({"exit_seconds": after, "failures": (failure,), "holds": ()} | fields))
 
 
-def serving_until_killed(processes: tuple[ObservedProcess, ...] = tree(NODE), *, listens: bool = True) -> ObservedStop:
+def cutting_holds(
+    processes: tuple[ObservedProcess, ...] = tree(NODE), after: float = 0.01, lead: float = 0.0, **fields: object
+) -> ObservedStop:
+    """The task exits by itself, and cuts nothing but the holds."""
+    holds = tuple(HeldRequest(kind, -0.3 - lead, after, False, 0) for kind in ("response", "head"))
+    return clean(processes, **({"exit_seconds": after, "latency": 0.001, "holds": holds} | fields))
+
+
+def serving_until_killed(
+    processes: tuple[ObservedProcess, ...] = tree(NODE), *, listens: bool = True, **fields: object
+) -> ObservedStop:
     last = 9.99 if listens else 0.0
     unread = FailedRequest(9.99, None, 10.01, 0, False)
     times = {"exit_seconds": 10.0, "last_listening": last, "last_new": last, "last_reused": 9.99}
-    return clean(processes, was_killed=True, failures=(unread,), **times)
+    return clean(processes, was_killed=True, failures=(unread,), **times, **fields)

@@ -1,16 +1,25 @@
-"""An HTTP server on 127.0.0.1 that prints its port, and stops on SIGTERM in the way that its first argument names."""
+"""An HTTP server on 127.0.0.1 that prints its port, and stops on SIGTERM in the way that its first argument names.
 
+The further arguments are its latency, its kind of response, and a PEM file for TLS.
+"""
+
+import ctypes
 import itertools
 import os
 import signal
+import ssl
 import sys
 import threading
 import time
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler, HTTPServer, ThreadingHTTPServer
 
 WAY = sys.argv[1]
 LATENCY = float(sys.argv[2])
+RESPONSE = sys.argv[3]
+CERTIFICATE = sys.argv[4]
 OWN_TIMEOUT = 1.0
+PAUSE = 1.5
+PR_SET_PTRACER = 0x59616D61
 requests = itertools.count()
 stopping = threading.Event()
 
@@ -26,30 +35,53 @@ class Handler(BaseHTTPRequestHandler):
         if WAY == "limits" and next(requests) > 3:
             self.send_error(429)
             return
-        time.sleep(LATENCY)
-        is_error = (
-            (stopping.is_set() and WAY == "errors")
-            or (arrived_late and WAY in ("rejects", "traps"))
-            or self.path == "/500"
-        )
-        self.send_response(503 if is_error else 200 if self.path == "/" else 404)
-        self.send_header("Content-Length", "0")
+        if RESPONSE == "plain":
+            time.sleep(LATENCY)
+        else:
+            self.begin_early()
         closes = (
             stopping.is_set()
-            and WAY not in ("keep-alive", "traps")
+            and WAY not in ("keep-alive", "traps", "fails-health")
             and (arrived_late or WAY not in ("rejects", "closes-idle"))
         )
+        if RESPONSE == "close-delimited":
+            self.close_connection = True
+            return
+        if RESPONSE != "slow-head":
+            self.send_response(self.status(arrived_late))
+        self.send_header("Content-Length", "0")
         if closes:
             self.send_header("Connection", "close")
         self.end_headers()
+
+    def begin_early(self):
+        starts = {
+            "early-hints": b"HTTP/1.1 103 Early Hints\r\n\r\n",
+            "slow-head": b"HTTP/1.1 200 OK\r\n",
+            "close-delimited": b"HTTP/1.1 200 OK\r\n\r\nthe first half",
+        }
+        self.wfile.write(starts[RESPONSE])
+        time.sleep(LATENCY)
+
+    def status(self, arrived_late):
+        is_error = (
+            (stopping.is_set() and WAY == "errors")
+            or (arrived_late and WAY in ("rejects", "traps"))
+            or (stopping.is_set() and WAY == "fails-health" and self.path == "/")
+            or self.path == "/500"
+        )
+        return 503 if is_error else 200 if self.path == "/" else 404
 
     def log_message(self, *arguments):
         pass
 
 
-class Server(ThreadingHTTPServer):
+class Server(HTTPServer if WAY == "one-worker" else ThreadingHTTPServer):
     daemon_threads = False
     request_queue_size = 128
+
+    def handle_error(self, *arguments):
+        pass
 
 
 def stop(*arguments):
@@ -57,12 +89,23 @@ def stop(*arguments):
         os._exit(143)
     if WAY == "own-timeout":
         threading.Timer(OWN_TIMEOUT, os._exit, [0]).start()
-    if WAY != "ignores":
+    if WAY in ("pauses", "fails-health"):
+        threading.Timer(PAUSE, os._exit, [0]).start()
+    if WAY not in ("ignores", "pauses"):
         stopping.set()
+    if WAY not in ("ignores", "pauses", "fails-health"):
         threading.Thread(target=server.shutdown).start()
 
 
+# On a node, the probe is root. Here it is only a sibling, which Yama would not let copy a socket.
+ctypes.CDLL(None).prctl(PR_SET_PTRACER, ctypes.c_ulong(-1), 0, 0, 0)
 server = Server(("127.0.0.1", 0), Handler)
+if WAY == "one-worker":
+    Handler.protocol_version = "HTTP/1.0"
+if CERTIFICATE:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(CERTIFICATE)
+    server.socket = context.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
 signal.signal(signal.SIGTERM, stop)
 sys.stdout.write(f"{server.server_port}\n")
 sys.stdout.flush()

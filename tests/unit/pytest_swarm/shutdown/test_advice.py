@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import re
 
 import pytest
@@ -9,9 +10,12 @@ from msgspec import structs
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownFault
 from pytest_swarm.analysis.fixes import Form
-from pytest_swarm.shutdown.advice import ServiceDefinition, fault_of
-from pytest_swarm.shutdown.observation import FailedRequest, ObservedProcess, ObservedStop
-from tests.unit.pytest_swarm.shutdown.observations import NODE, clean, cut, serving_until_killed, tree
+from pytest_swarm.shutdown.advice import FaultEvidence, fault_of
+from pytest_swarm.shutdown.definition import ServiceDefinition
+from pytest_swarm.shutdown.diagnosis import signal_to_try
+from pytest_swarm.shutdown.observation import FailedRequest, ObservedStop
+from pytest_swarm.shutdown.processes import ObservedProcess
+from tests.unit.pytest_swarm.shutdown.observations import NODE, clean, cut, cutting_holds, serving_until_killed, tree
 
 SHELL_FORM = ("/bin/sh", "-c", "./migrate && node server.js --port $PORT")
 
@@ -24,10 +28,12 @@ def fault(
     config: dict | None = None,
     is_in_stack: bool = False,
     engine: str = "docker",
+    old: dict | None = None,
 ) -> ShutdownFault:
     config = {"Cmd": list(stop.processes[0].argv)} if config is None else config
     definition = ServiceDefinition(spec or {}, config, 10.0, Form.COMPOSE if is_in_stack else Form.DEPLOY, engine)
-    found = fault_of(stop, direct, definition, lambda text: text.replace("hunter2", "***"))
+    correct_old = None if old is None else dataclasses.replace(definition, container_config={**config, **old})
+    found = fault_of(FaultEvidence(stop, definition, direct, correct_old), lambda text: text.replace("hunter2", "***"))
     return structs.replace(found, config=re.sub(r"# in .*\n", "", found.config))
 
 
@@ -66,8 +72,9 @@ def test_both_faults_are_fixed_if_the_server_fails_without_its_launcher_too() ->
 
     found = fault(serving_until_killed(processes), cut(processes))
 
-    assert "`node server.js` has no handler for SIGTERM" in found.fix
-    assert "exec node" in found.config
+    assert found.config.endswith('"sh", "/bin/sh", "-c", "./migrate && node server.js --port $PORT"]')
+    assert "`node server.js` has no handler for SIGTERM" in found.in_code
+    assert "with `exec`" in found.in_code
 
 
 def test_a_launcher_that_forwards_the_signal_is_not_blamed() -> None:
@@ -98,21 +105,38 @@ def test_a_server_that_is_pid_1_without_a_handler_never_gets_the_signal() -> Non
     found = fault(serving_until_killed(tree("python app.py", handles=False)))
 
     assert found.code == "signal-not-received"
-    assert "`python app.py` has no handler" in found.fix
+    assert "`python app.py` has no handler" in found.in_code
 
 
 def test_the_option_of_the_servers_own_timeout_is_named() -> None:
     processes = tree("gunicorn --timeout 30 --graceful-timeout 3 app")
 
-    found = fault(cut(processes, 3.1, latency=8.0))
+    found = fault(cutting_holds(processes, 3.1, longest_request=8.0))
 
-    assert (found.code, found.config) == ("own-timeout", "")
-    assert "`--graceful-timeout 3`" in found.fix
+    assert found.code == "own-timeout"
+    assert found.config == (
+        'command=["gunicorn", "--timeout", "30", "--graceful-timeout", "10", "app"], stop_grace_period=15'
+    )
 
 
-@pytest.mark.parametrize(("latency", "line"), [(12.0, "stop_grace_period=24"), (0.02, "")])
-def test_a_longer_grace_period_is_advised_only_for_a_task_that_was_finishing(latency: float, line: str) -> None:
-    assert fault(cut(after=10.0, was_killed=True, latency=latency)).config == line
+@pytest.mark.parametrize(
+    ("stop", "line"),
+    [
+        (cut(after=10.0, was_killed=True, latency=12.0), "stop_grace_period=24"),
+        (cutting_holds(after=10.0, was_killed=True, longest_request=30.0), "stop_grace_period=32"),
+    ],
+)
+def test_a_task_that_was_killed_while_it_waited_gets_the_grace_period_that_it_needs(stop, line: str) -> None:
+    found = fault(stop)
+
+    assert (found.code, found.config) == ("grace-too-short", line)
+
+
+def test_requests_that_hang_are_not_called_errors() -> None:
+    found = fault(cut(after=10.0, was_killed=True))
+
+    assert found.code == "hangs"
+    assert "trap 'sleep 5; exit' TERM" in found.config
 
 
 def test_errors_explain_a_stop_that_also_ends_in_sigkill() -> None:
@@ -125,28 +149,6 @@ def test_errors_explain_a_stop_that_also_ends_in_sigkill() -> None:
 def test_the_cost_depends_on_the_orchestrator() -> None:
     assert fault(cut(), engine="docker").cost.startswith("Docker signals a task 2 s after")
     assert fault(cut(), engine="orchestrator").cost.startswith("swarmd hides this")
-
-
-def test_a_killed_task_that_had_stopped_serving_abandons_only_what_it_had_read() -> None:
-    in_backlog = FailedRequest(9.5, None, 10.01, 0, False)
-
-    assert clean(was_killed=True, exit_seconds=10.0, failures=(in_backlog,)).abandoned == 0
-
-
-@pytest.mark.parametrize(
-    ("read", "previous", "abandoned"),
-    [(0.002, None, 1), (0.002, -0.02, 0), (0.004, None, 0), (0.9, 0.8, 1)],
-    ids=[
-        "while listening",
-        "after a promise of keep-alive",
-        "on a new connection",
-        "on a connection that is still served",
-    ],
-)
-def test_a_server_may_discard_what_arrives_as_it_closes(read: float, previous: float | None, abandoned: int) -> None:
-    failure = FailedRequest(read - 0.001, read, 1.0, 0, False, previous)
-
-    assert clean(exit_seconds=1.0, last_listening=0.003, failures=(failure,)).abandoned == abandoned
 
 
 def test_an_error_response_at_the_servers_own_timeout_is_that_timeout() -> None:
@@ -184,3 +186,103 @@ def test_an_images_entrypoint_stays_if_the_launcher_is_its_command() -> None:
     config = {"Entrypoint": ["docker-entrypoint.sh"], "Cmd": ["yarn", "start"]}
 
     assert fault(cut(processes), clean(processes), config=config).config == 'CMD ["node", "server.js"]'
+
+
+SLEEP = ObservedProcess(9, 1, ("sleep", "15"), False, False)
+WRAPPED = tree(("/bin/sh", "-c", "trap 'sleep 1; kill $!' TERM; node server.js & wait"), NODE)
+
+
+def test_a_server_that_is_not_the_users_gets_a_wrapper_around_its_whole_command() -> None:
+    found = fault(cutting_holds(), config={"Entrypoint": ["tini", "--"], "Cmd": ["etcd"]}, is_in_stack=True)
+
+    script = """trap 'sleep 5; kill $$!; wait $$!; exit $$?' TERM; \\"$$@\\" & wait $$!"""
+    assert found.config == f'entrypoint: ["/bin/sh", "-c", "{script}", "sh", "tini", "--", "etcd"]'
+    assert "shut down gracefully" in found.in_code
+
+
+def test_the_wrapper_leaves_the_services_own_arguments_where_they_are() -> None:
+    found = fault(cutting_holds(), spec={"Args": ["-v"]}, config={"Entrypoint": ["etcd"], "Cmd": ["-v"]})
+
+    assert found.config.endswith('"sh", "etcd"]')
+
+
+def test_an_image_without_a_shell_is_given_one() -> None:
+    dockerfile, keyword = fault(cutting_holds(shell=())).config.splitlines()
+
+    assert dockerfile.startswith("COPY --from=busybox")
+    assert keyword.startswith("""command=["/bin/busybox", "sh", "-c", "trap '/bin/busybox sleep 5;""")
+
+
+def test_keep_alive_clients_are_not_offered_a_pause() -> None:
+    assert fault(cutting_holds(path_reuses_connections=True)).config == ""
+
+
+@pytest.mark.parametrize(("tried", "start"), [(clean, 'stop_signal="SIGINT"'), (cutting_holds, "command=")])
+def test_another_signal_is_advised_only_if_it_worked(tried, start: str) -> None:
+    assert fault(cutting_holds(), tried(signal="SIGINT")).config.startswith(start)
+
+
+@pytest.mark.parametrize(
+    ("stop", "old_signal", "tried"),
+    [
+        (cutting_holds(signal="SIGQUIT"), "SIGUSR2", "SIGUSR2"),
+        (cutting_holds(signal="SIGQUIT"), "", "SIGTERM"),
+        (cutting_holds(tree("httpd")), "SIGTERM", "SIGWINCH"),
+        (cutting_holds((ObservedProcess(1, 0, ("app",), True, True, handles_sigint=True),)), "", "SIGINT"),
+        (cutting_holds(), "", ""),
+        (cutting_holds(after=3.0, signal="SIGQUIT"), "", ""),
+    ],
+)
+def test_the_likeliest_other_signal_is_tried(stop: ObservedStop, old_signal: str, tried: str) -> None:
+    assert signal_to_try(stop, 10.0, old_signal) == tried
+
+
+def test_the_difference_from_a_correct_old_version_is_named_without_values_of_variables() -> None:
+    config = {"Cmd": ["caddy"], "StopSignal": "SIGQUIT", "Env": ["MODE=fast", "PATH=/bin"]}
+    old = {"StopSignal": None, "Env": ["MODE=slow", "PATH=/bin"]}
+
+    found = fault(cutting_holds(signal="SIGQUIT"), clean(), config=config, old=old)
+
+    assert found.changed.endswith("changes STOPSIGNAL from none to `SIGQUIT`; ENV MODE")
+    assert found.config == 'stop_signal="SIGTERM"'
+    assert "the cause is in the image's files" in fault(cutting_holds(), old={}).changed
+    assert fault(cutting_holds()).changed == ""
+
+
+def test_a_pause_that_outlasts_the_grace_period_is_kept() -> None:
+    found = fault(serving_until_killed(WRAPPED, later_processes=(*WRAPPED, SLEEP)))
+
+    assert (found.code, found.config) == ("grace-too-short", "stop_grace_period=20")
+
+
+def test_a_pause_that_is_too_short_is_raised() -> None:
+    later = (*WRAPPED, structs.replace(SLEEP, argv=("sleep", "1")))
+
+    found = fault(cutting_holds(WRAPPED, 1.0, later_processes=later, last_listening=1.0, last_new=1.0))
+
+    assert found.code == "pause-too-short"
+    assert "trap 'sleep 5; kill $!' TERM" in found.config
+
+
+def test_a_pause_without_a_signal_afterwards_is_kept() -> None:
+    later = (*WRAPPED, structs.replace(SLEEP, argv=("sleep", "3")))
+
+    found = fault(serving_until_killed(WRAPPED, later_processes=later))
+
+    assert (found.code, found.config) == ("signal-not-received", "")
+    assert found.fix.startswith("Keep the pause")
+
+
+def test_a_runtime_that_drops_its_default_handler_has_none() -> None:
+    """Node does this. As PID 1, it then survives the signal that it raises."""
+    assert fault(serving_until_killed(later_processes=tree(NODE, handles=False))).code == "signal-not-received"
+    assert fault(serving_until_killed(later_processes=tree(NODE))).code == "signal-ignored"
+
+
+def test_a_server_that_exits_by_itself_is_not_said_to_be_killed() -> None:
+    late = FailedRequest(1.1, 1.11, 1.12, 0, False, previous=1.09)
+
+    found = fault(clean(exit_seconds=1.12, last_reused=1.1, failures=(late,)))
+
+    assert found.code == "keep-alive"
+    assert "kill" not in f"{found.title} {found.seen}".lower()

@@ -9,11 +9,13 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_swarm import ShutdownAudit, ShutdownNotTested
-from pytest_swarm.shutdown import check
-from pytest_swarm.shutdown.observation import ObservedStop
+from pytest_swarm.cluster.service_spec import with_container
+from pytest_swarm.shutdown import check, tasks
+from pytest_swarm.shutdown.confirmation import Attempt
+from pytest_swarm.shutdown.observation import HeldRequest, ObservedStop
 from pytest_swarm.shutdown.traffic import traffic_of_keywords
 from tests.unit.pytest_swarm.memory_swarm import MemorySwarm
-from tests.unit.pytest_swarm.shutdown.observations import NODE, clean, cut, tree
+from tests.unit.pytest_swarm.shutdown.observations import NODE, clean, cut, cutting_holds, tree
 
 Check = Callable[..., tuple[ShutdownAudit, list[str]]]
 
@@ -22,37 +24,41 @@ Check = Callable[..., tuple[ShutdownAudit, list[str]]]
 def checked(monkeypatch: pytest.MonkeyPatch) -> Iterator[Check]:
     """Run a check whose stops have these outcomes. Return its result, and which kind of task each stop used."""
 
-    def run(*outcomes: ObservedStop | Exception, replicas: int = 3, **rights: bool) -> tuple[ShutdownAudit, list[str]]:
+    def run(
+        *outcomes: ObservedStop | Exception, replicas: int = 3, has_old: bool = False, **rights: bool
+    ) -> tuple[ShutdownAudit, list[str]]:
         used: list[str] = []
         config = {"Env": ["DB_PASSWORD=of$the-image"]}
         exited: set[str] = set()
 
-        def running_task(task: dict, node: object, start_seconds: float) -> check.RunningTask:
+        def running_task(task: dict, node: object, start_seconds: float) -> tasks.RunningTask:
             state = {"Running": task["ID"] not in exited}
-            return check.RunningTask(node, {"State": state, "Config": config, "Task": task}, 10.0, start_seconds)
+            return tasks.RunningTask(node, {"State": state, "Config": config, "Task": task}, 10.0, start_seconds)
 
-        def stop(task: check.RunningTask, traffic: object, server_signal: str) -> ObservedStop:
+        def stop(task: tasks.RunningTask, traffic: object, attempt: Attempt) -> ObservedStop:
             exited.add(task.container["Task"]["ID"])
             used.append(
                 ("own" if task.container["Task"]["ServiceID"] == "web" else "copy")
-                + ("-server" if server_signal else "")
+                + ("-server" if attempt.server_signal else "")
             )
             if isinstance(outcome := outcomes[len(used) - 1], Exception):
                 raise outcome
             return outcome
 
-        monkeypatch.setattr(check.RunningTask, "of", running_task)
-        monkeypatch.setattr(check, "stop", stop)
+        monkeypatch.setattr(tasks.RunningTask, "of", running_task)
+        monkeypatch.setattr(tasks, "stop", stop)
         monkeypatch.setattr(swarm, "node_of", lambda task: SimpleNamespace(is_down=False))
         web = swarm.add("web", replicas=replicas)
-        subject = check.CheckedVersion(web, web.inspect()["Spec"], **rights)
+        spec = web.inspect()["Spec"]
+        old_spec = with_container(spec, Image="web:0") if has_old else None
+        subject = tasks.CheckedVersion(web, spec, old_spec=old_spec, **rights)
         audit = check.ShutdownCheck(swarm, subject, traffic_of_keywords({"path": "/a?key=1"}, {}, "n1")).run()
         assert list(swarm.api.by_name) == ["web"]
         return audit, used
 
     with contextlib.ExitStack() as cleanup:
         swarm = cleanup.enter_context(MemorySwarm())
-        swarm._service_type = check.Service
+        swarm._service_type = tasks.Service
         yield run
 
 
@@ -106,3 +112,53 @@ def test_secrets_in_the_commands_of_processes_are_masked(checked: Check) -> None
 
     assert "the-" not in audit.explain()
     assert "* stands for your own value" in audit.fault.config
+
+
+@pytest.mark.parametrize(
+    ("stop", "reason", "remedy"),
+    [
+        (clean(holds=(), completed=16), "no request stayed in flight", "a route that takes 0.3 s"),
+        (cutting_holds(hold_obstacle="pidfd_getfd: no"), "kernel does not let", "Linux 5.6"),
+        (cutting_holds(latency=0.5, completed=1, longest_request=30.0), "waits for its handlers", "takes 30 s"),
+    ],
+)
+def test_a_pass_needs_evidence(checked: Check, stop: ObservedStop, reason: str, remedy: str) -> None:
+    audit, _ = checked(stop)
+
+    assert audit.metrics() == {}
+    assert reason in audit.not_tested
+    assert remedy in " ".join(audit.explain().split())
+
+
+def test_a_further_kind_of_hold_overrules_the_first_stop(checked: Check) -> None:
+    audit, used = checked(cutting_holds(), clean(holds=(HeldRequest("pipeline", -0.5, 1.5, True, 404),)))
+
+    assert (audit.metrics(), audit.caveats(), len(used)) == ({"abandoned": 0}, [], 2)
+
+
+def test_a_hold_that_was_cut_once_is_not_overruled_by_the_same_kind(checked: Check) -> None:
+    assert checked(cutting_holds(), clean(), cutting_holds())[0].fault.code == "exits-at-once"
+
+
+def test_a_timeout_for_slow_clients_is_told_from_the_shutdown_timeout(checked: Check) -> None:
+    first = cutting_holds(after=4.7, longest_request=8.0)
+
+    audit, _ = checked(first, cutting_holds(after=2.7, lead=2.0, longest_request=8.0))
+
+    assert "drops a slow client after 5 s" in audit.not_tested
+
+
+def test_a_timeout_that_runs_from_the_signal_is_a_fault(checked: Check) -> None:
+    first = cutting_holds(after=4.7, longest_request=8.0)
+
+    audit, _ = checked(first, cutting_holds(after=4.7, lead=2.0, longest_request=8.0))
+
+    assert audit.fault.code == "own-timeout"
+    assert "was seen to wait 4.70 s" in " ".join(audit.explain().split())
+
+
+@pytest.mark.parametrize(("old", "is_named"), [(clean(), True), (cut(), False), (ShutdownNotTested("no"), False)])
+def test_a_fault_is_compared_with_an_old_version_that_is_correct(checked: Check, old, is_named: bool) -> None:
+    audit, used = checked(cut(), cut(), old, has_old=True)
+
+    assert (bool(audit.fault.changed), used) == (is_named, ["own", "own", "copy"])

@@ -15,12 +15,15 @@ from unittest import mock
 import pytest
 
 from pytest_swarm import ShutdownNotTested
+from pytest_swarm.shutdown import task_stop
+from pytest_swarm.shutdown.confirmation import Attempt
 from pytest_swarm.shutdown.diagnosis import ShutdownCause, diagnose
 from pytest_swarm.shutdown.observation import ObservedStop
 from pytest_swarm.shutdown.task_stop import RunningTask, stop
 from pytest_swarm.shutdown.traffic import traffic_of_keywords
 
 SERVER = str(Path(__file__).with_name("stopping_server.py"))
+EVENT_LOOP = str(Path(__file__).with_name("event_loop_server.py"))
 Stop = Callable[..., ObservedStop]
 
 
@@ -31,8 +34,9 @@ def run_here(command: list[str], environment: dict[str, str]) -> tuple[int, byte
 
 
 @pytest.fixture
-def stopped() -> Iterator[Stop]:
+def stopped(monkeypatch: pytest.MonkeyPatch) -> Iterator[Stop]:
     """Start a server that stops in the given way, and stop it."""
+    monkeypatch.setattr(task_stop, "HOLD_SECONDS", 0.5)
     with contextlib.ExitStack() as cleanup:
 
         def start_and_stop(
@@ -41,9 +45,12 @@ def stopped() -> Iterator[Stop]:
             grace: float = 30.0,
             shell: str = "",
             server_signal: str = "",
-            path: str = "/",
+            response: str = "plain",
+            certificate: str = "",
+            **request: object,
         ) -> ObservedStop:
-            command = [sys.executable, "-S", SERVER, way, str(latency)]
+            command = [sys.executable, "-S", EVENT_LOOP if way == "event-loop" else SERVER]
+            command += [way, str(latency), response, certificate]
             if shell:
                 command = ["sh", "-c", shell, "sh", *command]
             process = subprocess.Popen(command, stdout=subprocess.PIPE, start_new_session=True)
@@ -52,7 +59,7 @@ def stopped() -> Iterator[Stop]:
             port = int(process.stdout.readline())
             node = SimpleNamespace(name="n1", container=SimpleNamespace(exec_run=run_here), client=mock.MagicMock())
             task = RunningTask(node, {"Id": "c", "Config": {}, "State": {"Pid": process.pid}}, grace, 0.0)
-            return stop(task, traffic_of_keywords({"port": port, "path": path}, {}, "shop"), server_signal)
+            return stop(task, traffic_of_keywords({"port": port, **request}, {}, "shop"), Attempt(server_signal))
 
         yield start_and_stop
 
@@ -86,13 +93,14 @@ def test_closing_a_keep_alive_connection_as_a_request_arrives_is_not_abandoning_
 @pytest.mark.parametrize(
     ("way", "latency", "grace", "cause"),
     [
-        ("at-once", 0.1, 30.0, ShutdownCause.EXITS_AT_ONCE),
+        ("at-once", 0.0, 30.0, ShutdownCause.EXITS_AT_ONCE),
+        ("at-once", 0.4, 30.0, ShutdownCause.EXITS_AT_ONCE),
         ("errors", 0.1, 30.0, ShutdownCause.ERRORS),
         pytest.param("traps", 0.05, 2.0, ShutdownCause.ERRORS, marks=pytest.mark.weekly),
         ("ignores", 0.05, 1.0, ShutdownCause.SIGNAL_IGNORED),
         ("keep-alive", 0.05, 2.0, ShutdownCause.KEEP_ALIVE),
         ("graceful", 1.5, 0.9, ShutdownCause.GRACE_TOO_SHORT),
-        ("own-timeout", 3.0, 30.0, ShutdownCause.OWN_TIMEOUT),
+        pytest.param("own-timeout", 3.0, 30.0, ShutdownCause.OWN_TIMEOUT, marks=pytest.mark.weekly),
     ],
 )
 def test_each_fault_is_found_and_named(
@@ -122,3 +130,50 @@ def test_a_task_that_does_not_serve_the_request_is_not_stopped(stopped: Stop, pa
 def test_a_rate_limit_is_no_pass(stopped: Stop) -> None:
     with pytest.raises(ShutdownNotTested, match="status 429"):
         stopped("limits")
+
+
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_requests_to_an_instant_route_are_held_until_the_release(stopped: Stop, certificate: Path, scheme: str) -> None:
+    seen = stopped("graceful", 0.0, certificate=str(certificate) if scheme == "https" else "", scheme=scheme)
+
+    assert [(hold.kind, hold.status) for hold in seen.finished_holds] == [("response", 200), ("head", 200)]
+    assert seen.waited_seconds >= 0.5 > seen.accepting_seconds
+
+
+def test_a_slow_route_needs_no_holds(stopped: Stop) -> None:
+    seen = stopped("graceful", 0.6)
+
+    assert (seen.holds, seen.abandoned, seen.has_evidence) == ((), 0, True)
+
+
+def test_the_longest_request_finds_a_short_timeout_on_an_instant_route(stopped: Stop) -> None:
+    seen = stopped("own-timeout", 0.0, longest_request="20s")
+
+    assert diagnose(seen, None, 30.0).cause is ShutdownCause.OWN_TIMEOUT
+    assert 1.0 <= seen.waited_seconds < 10.0
+
+
+def test_a_server_with_one_worker_finishes_its_hold(stopped: Stop) -> None:
+    seen = stopped("one-worker", 0.0)
+
+    assert ([hold.kind for hold in seen.finished_holds], seen.abandoned) == (["head"], 0)
+
+
+def test_an_event_loop_is_not_kept_from_its_signal_by_a_held_response(stopped: Stop) -> None:
+    seen = stopped("event-loop")
+
+    assert ([hold.kind for hold in seen.lost_holds], seen.has_evidence) == (["head"], False)
+
+
+@pytest.mark.parametrize("way", ["pauses", "fails-health"])
+def test_a_pause_before_the_exit_is_no_fault(stopped: Stop, way: str) -> None:
+    seen = stopped(way, 0.0)
+
+    assert (seen.abandoned, seen.has_evidence, seen.has_paused) == (0, True, True)
+
+
+@pytest.mark.parametrize("response", ["early-hints", "slow-head", "close-delimited"])
+def test_a_response_that_is_cut_after_its_start_is_abandoned(stopped: Stop, response: str) -> None:
+    seen = stopped("at-once", 0.4, response=response)
+
+    assert (seen.status, seen.abandoned > 0, seen.has_evidence) == (200, True, False)
