@@ -125,7 +125,7 @@ def _behaviour(cause: ShutdownCause, stop: ObservedStop) -> str:
         case ShutdownCause.GRACE_TOO_SHORT:
             return f"was waiting for {requests} when it was killed"
         case ShutdownCause.HANGS:
-            return "never finished requests that it had read"
+            return f"never finished requests that it had read, within {stop.exit_seconds:.0f} s"
         case ShutdownCause.ERRORS:
             return _errors(stop)
 

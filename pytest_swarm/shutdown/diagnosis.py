@@ -6,7 +6,7 @@ import dataclasses
 import enum
 import re
 
-from pytest_swarm.shutdown.observation import WAITED_SECONDS, ObservedStop
+from pytest_swarm.shutdown.observation import HOLD_SECONDS, WAITED_SECONDS, ObservedStop
 
 _TIMEOUT_OPTION = re.compile(r"\S*(?:grace|shutdown|mercy|timeout)\S*?[= ](\d+(?:\.\d+)?)s?(?!\S)", re.IGNORECASE)
 
@@ -20,7 +20,7 @@ class ShutdownCause(enum.Enum):
     EXITS_AT_ONCE = "the server exits without finishing its requests"
     KEEP_ALIVE = "the server goes on serving keep-alive clients, and then cuts them"
     ERRORS = "the server returns errors while it stops"
-    HANGS = "the server stops responding, and does not exit"
+    HANGS = "the server leaves requests hanging while it stops"
     OWN_TIMEOUT = "the server's own shutdown timeout is shorter than a request"
     PAUSE_TOO_SHORT = "the pause before the exit is shorter than a request"
     GRACE_TOO_SHORT = "the grace period ends before the shutdown does"
@@ -62,7 +62,8 @@ def signal_to_try(stop: ObservedStop, grace: float, old_signal: str) -> str:
 def has_deliberate_pause(stop: ObservedStop) -> bool:
     """Whether the task reacted to its signal by serving on for a while."""
     has_served_during_sleep = stop.sleep_seconds > 0 and stop.accepting_seconds >= WAITED_SECONDS
-    return stop.has_paused or has_served_during_sleep
+    # Without a `sleep`, a shorter delay may be only a slow launcher, such as npm.
+    return has_served_during_sleep or (stop.has_paused and stop.accepting_seconds >= HOLD_SECONDS)
 
 
 def timeout_option(stop: ObservedStop) -> re.Match[str] | None:

@@ -146,12 +146,12 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     @property
     def dropped(self) -> list[FailedRequest]:
         """The busy clients' cut requests that count."""
-        return [failure for failure in self._cut if self._is_dropped(failure)]
+        return [failure for failure in self._cut if self._could_be_sent(failure)]
 
     @property
     def cut_after_pause(self) -> list[FailedRequest]:
-        """The requests that the server read during its pause, and cut at its end."""
-        return [failure for failure in self._cut if self.has_paused and self._was_accepted(failure)]
+        """The cut requests that would count if the tested path had sent them."""
+        return [failure for failure in self._cut if not self._could_be_sent(failure)]
 
     @property
     def errors(self) -> list[FailedRequest]:
@@ -190,8 +190,9 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
 
     @property
     def has_paused(self) -> bool:
-        """Whether the task went on serving for a while, and then ended by itself."""
-        return not self.was_killed and self.accepting_seconds >= WAITED_SECONDS
+        """Whether the task went on serving for a while, and then began to stop."""
+        has_ignored_signal = self.was_killed and self.is_near_exit(self.accepting_seconds)
+        return self.accepting_seconds >= WAITED_SECONDS and not has_ignored_signal
 
     @property
     def has_stopped_listening(self) -> bool:
@@ -204,24 +205,29 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
 
     @property
     def _cut(self) -> list[FailedRequest]:
-        return [failure for failure in self.failures if failure.ended > 0 and not failure.is_complete]
+        incomplete = [failure for failure in self.failures if failure.ended > 0 and not failure.is_complete]
+        return [failure for failure in incomplete if self._was_taken_on(failure)]
 
-    def _is_dropped(self, failure: FailedRequest) -> bool:
-        """A server that has closed its listener may also close its idle connections, and discard what has just arrived
+    def _was_taken_on(self, failure: FailedRequest) -> bool:
+        """Whether the server owed the request a response.
+
+        A server that has closed its listener may also close its idle connections, and discard what has just arrived
         on them. HTTP allows that, and clients retry. It does not apply to a connection that the server still serves.
         """
         if failure.read is None and not failure.status:
-            was_serving = self.is_near_exit(max(self.last_new, self.last_reused))
-            return self.was_killed and was_serving and failure.ended >= self.exit_seconds
+            last_alike = self.last_new if failure.previous is None else self.last_reused
+            return self.was_killed and self.is_near_exit(last_alike) and failure.ended >= self.exit_seconds
+        read = failure.sent if failure.read is None else failure.read
         is_still_served = failure.previous is not None and failure.previous > self.last_listening + _SEPARATE_SECONDS
-        if (failure.read or failure.sent) <= 0 or self.was_killed or is_still_served:
+        if read <= 0 or self.was_killed or is_still_served:
             return True
-        # A pause ends after the orchestrator, or a proxy, has stopped sending requests. Without one, holds decide.
-        could_be_sent = self.path_reuses_connections if self.has_paused else not self.holds
-        return could_be_sent and self._was_accepted(failure)
+        if self.holds and not self.has_paused:
+            return False  # the holds show the same without a race
+        return failure.status > 0 or read < self.last_listening
 
-    def _was_accepted(self, failure: FailedRequest) -> bool:
-        return failure.status > 0 or (failure.read is not None and failure.read < self.last_listening)
+    def _could_be_sent(self, failure: FailedRequest) -> bool:
+        """A pause outlasts the orchestrator's or a proxy's routes to the task, but not a client's connection."""
+        return failure.sent <= 0 or not self.has_paused or self.path_reuses_connections
 
     def _is_health_signal(self, status: int) -> bool:
         """A health route should return 503 during a shutdown."""

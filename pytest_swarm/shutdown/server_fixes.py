@@ -56,14 +56,13 @@ class ServerFixes:
         return self.wrapper(cause)
 
     def wrapper(self, cause: ShutdownCause) -> Remedy:
-        """Return a command that delays the signal. It does not wait for a server that would never exit."""
-        waits = cause not in (ShutdownCause.SIGNAL_IGNORED, ShutdownCause.HANGS)
+        """Return a command that delays the signal. It waits only briefly for a server that ignores that."""
         seconds = self._needed_seconds
         shell = self.stop.shell or (_BUSYBOX, "sh")
         sleep = f"{_BUSYBOX} sleep" if shell[0] == _BUSYBOX else "sleep"
         # A shell's background job ignores SIGINT and SIGQUIT, so the server gets SIGTERM in any case.
-        ending = "kill $!; wait $!; exit $?" if waits else "exit"
-        script = f"trap '{sleep} {seconds}; {ending}' {self.stop.signal.removeprefix('SIG')}; \"$@\" & wait $!"
+        ending = f"{sleep} 1; exit" if cause is ShutdownCause.SIGNAL_IGNORED else "wait $!; exit $?"
+        script = f"trap '{sleep} {seconds}; kill $!; {ending}' {self.stop.signal.removeprefix('SIG')}; \"$@\" & wait $!"
         settings = [self.definition.with_entrypoint([*shell, "-c", script, "sh", *self.definition.entrypoint])]
         if not self.stop.shell:
             settings.insert(0, _ADD_SHELL)
@@ -85,7 +84,9 @@ class ServerFixes:
             steps = "send `Connection: close` with each response, and close its idle connections"
             fix = f"After {stop.signal}, make {program} {steps}."
             return f"{fix} A proxy can do that only in HTTP mode, not in TCP mode." if known else fix
-        if cause in (ShutdownCause.ERRORS, ShutdownCause.HANGS):
+        if cause is ShutdownCause.HANGS:
+            return f"After {stop.signal}, make {program} respond on every connection that it has accepted, or close it."
+        if cause is ShutdownCause.ERRORS:
             return self._for_errors()
         if known is not None and known.setting:
             setting = known.setting.format(seconds=self._needed_seconds)

@@ -20,7 +20,7 @@ LISTENS = ["/usr/bin/python3", "-ISBc", "import socket; socket.socket().connect(
 EXAMPLES = {
     "README.md": ("test_update_loses_nothing",),
     "docs/first-test.md": ("test_update_loses_nothing", "test_names_during_an_update"),
-    "docs/shutdown.md": ("test_the_new_version_shuts_down_gracefully", "test_the_slowest_route_survives_a_stop"),
+    "docs/shutdown.md": ("test_the_new_version_shuts_down_gracefully", "test_an_export_survives_a_stop"),
     "docs/services.md": ("test_a_new_setting_loses_nothing",),
     "docs/faults.md": ("test_a_worker_dies", "test_failover"),
     "docs/stacks.md": ("test_release_and_rollback_lose_nothing",),

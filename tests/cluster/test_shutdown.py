@@ -58,11 +58,13 @@ def audit_after(run: LoadRun, check: ShutdownAfterLoads, target: StopTarget = St
 
 @pytest.mark.gate
 def test_a_service_that_exits_at_once_is_found_and_keeps_its_replicas(deploy: Callable[..., Service]) -> None:
-    web = deploy(replicas=2, env=QUICK)
+    """The route is instant and the user is not root, so the probe must hold a response of another user's process."""
+    web = deploy(replicas=2, env={"BLOCK_SECONDS": "0"}, user="65534")
 
     result = web.check_shutdown()
 
     assert result.fault.code == "exits-at-once", result.explain()
+    assert ("held response", "abandoned") in {(held.client, held.outcome) for held in result.stops[0].requests}
     assert [(stop.signal, stop.exit_code, stop.abandoned > 0) for stop in result.stops] == [("SIGTERM", 143, True)] * 2
     assert len(running_tasks(web)) == 2
 
@@ -74,6 +76,16 @@ def test_a_graceful_service_meets_the_budget(deploy: Callable[..., Service], loa
 
     with load(web, rate=20):
         web.update(image=NEXT_IMAGE)
+
+
+def test_a_grace_period_below_the_longest_request_is_found_and_its_fix_passes(deploy: Callable[..., Service]) -> None:
+    web = deploy(replicas=1, env={"BLOCK_SECONDS": "0", "GRACEFUL": "1"}, stop_grace_period=2)
+
+    fault = web.check_shutdown(longest_request="3s").fault
+
+    assert (fault.code, fault.config) == ("grace-too-short", "# in swarm.deploy()\nstop_grace_period=5")
+    web.update(stop_grace_period=5)
+    assert web.check_shutdown(longest_request="3s").stops[0].waited_seconds >= 3
 
 
 def test_the_new_version_is_tested_although_it_was_rolled_back(

@@ -25,6 +25,10 @@ FAKE_LOAD = """
         pass
 
 
+    class Unchanged:
+        pass
+
+
     class Target:
         run_id, operations = "run", ()
 
@@ -50,7 +54,7 @@ FAKE_LOAD = """
         engine = SimpleNamespace(name="orchestrator")
         return SimpleNamespace(
             directory=directory, services=[], reset=nothing, heal=nothing, engine=engine, confidential=set(),
-            log_archive=LogArchive(), progress=print, service=lambda name: None,
+            log_archive=LogArchive(), progress=print, service=lambda name: Unchanged(),
         )
 
 

@@ -15,6 +15,7 @@ from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 
 StopOutcome = Literal["finished", "abandoned", "rejected", "allowed"]
 
+_KILLED = 137
 _COMMANDS_SHOWN = 6
 _WIDTH = 100
 _LABEL_WIDTH = 11
@@ -59,7 +60,8 @@ class TaskStop(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     requests: tuple[StopRequest, ...] = ()
 
     def __str__(self) -> str:
-        ending = "SIGKILL" if self.was_killed else "exit"
+        # A server whose own timeout equals the grace period may exit just before SIGKILL arrives.
+        ending = "SIGKILL" if self.was_killed and self.exit_code in (None, _KILLED) else "exit"
         code = "" if self.exit_code is None else f" (exit code {self.exit_code})"
         return f"{self.signal}, then {ending} after {self.exit_seconds:.2f} s{code}"
 
@@ -117,6 +119,11 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
 
     def metrics(self) -> Mapping[str, float]:
         return {} if self.not_tested else {ABANDONED_KEY: self.abandoned}
+
+    @property
+    def is_route_too_fast(self) -> bool:
+        """Whether the route responds within 5 ms. The verdict does not depend on it, but programs may read it."""
+        return self.latency_seconds < 0.005
 
     @property
     def headline(self) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import http
 import math
@@ -14,6 +15,8 @@ from pytest_swarm.shutdown.probe.sockets import SocketLookup
 _TRAPPED_SECONDS = 0.5
 _RETRY_SECONDS = 0.02
 _IDLE_SECONDS = 0.25
+_LATE_SECONDS = 0.3
+_CONNECT_SECONDS = 0.2
 _MAX_FAILURES = 2000
 _MAX_RUNS = 12
 
@@ -31,9 +34,9 @@ class RequestRun:
 class BusyClient(Client):
     """A client with the history of its requests."""
 
-    def __init__(self, route: ProbeRoute, number: int) -> None:
-        super().__init__(route, keeps_alive=number % 2 == 0)
-        self.name = f"{'keep-alive ' if self.keeps_alive else ''}client {number // 2 + 1}"
+    def __init__(self, route: ProbeRoute, name: str, *, keeps_alive: bool) -> None:
+        super().__init__(route, keeps_alive=keeps_alive)
+        self.name = f"keep-alive {name}" if keeps_alive else name
         self.runs: list[RequestRun] = []
         self.rejected_since = math.inf
         """Since when every request on the current connection has got an error response."""
@@ -63,7 +66,9 @@ class BusyClients:
         self._listeners = sockets.count_listeners(route.address[1])
         self._has_ended = threading.Event()
         self._lock = threading.Lock()
-        self.clients = [BusyClient(route, number) for number in range(size)]
+        self.clients = [
+            BusyClient(route, f"client {number // 2 + 1}", keeps_alive=number % 2 == 0) for number in range(size)
+        ]
         self.may_connect = True
         self.signalled = math.inf
         """When the server got its signal."""
@@ -111,6 +116,15 @@ class BusyClients:
                 read += 1
         return read
 
+    def add_late_client(self) -> None:
+        """Connect now, and send the first request only once the server is stopping. It must respond, or close."""
+        client = BusyClient(self._route, "late client", keeps_alive=False)
+        with contextlib.suppress(OSError):
+            client.connect(_CONNECT_SECONDS)
+            self.clients.append(client)
+            self._threads.append(threading.Thread(target=self._run_late, args=(client,), daemon=True))
+            self._threads[-1].start()
+
     def finish(self, seconds: float) -> None:
         """Send no further request, and wait this long for the outcomes of those in flight."""
         self._has_ended.set()
@@ -128,6 +142,16 @@ class BusyClients:
                 self._send(client)
             except OSError:
                 self._has_ended.wait(_RETRY_SECONDS)
+        client.close()
+
+    def _run_late(self, client: BusyClient) -> None:
+        while not self._has_ended.wait(_RETRY_SECONDS):
+            if time.monotonic() > self.signalled + _LATE_SECONDS:
+                exchange = client.send()
+                with self._lock:
+                    if not exchange.is_complete:
+                        self.failures.append((client.name, exchange))
+                break
         client.close()
 
     def _send(self, client: BusyClient) -> None:

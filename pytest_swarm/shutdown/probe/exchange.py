@@ -140,6 +140,13 @@ class Client:
     def is_connected(self) -> bool:
         return self._connection is not None
 
+    def connect(self, timeout: float = 0.0) -> socket.socket:
+        """Return the connection, and open it if necessary. Raises OSError."""
+        if self._connection is None:
+            self._connection = self.route.connect(timeout=timeout)
+            self._connection.settimeout(self.route.timeout)
+        return self._connection
+
     def close(self) -> None:
         if self._connection is not None:
             self._connection.close()
@@ -149,7 +156,7 @@ class Client:
     def send(self, other: ProbeRoute | None = None) -> ProbeExchange:
         """Send the route's request or another, and wait for its outcome. Raises OSError if it cannot connect."""
         route = other or self.route
-        connection = self._connection = self._connection or route.connect()
+        connection = self.connect()
         exchange = ProbeExchange(connection.getsockname(), self._last_sent, time.monotonic())
         self._last_sent = exchange.sent
         try:

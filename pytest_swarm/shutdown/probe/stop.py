@@ -133,6 +133,8 @@ class Stop:
         while True:
             clients = BusyClients(self._route, self._sockets, size, min(self._latency / size, _MAX_SPACING_SECONDS))
             began = time.monotonic()
+            if self._placement.holds:
+                clients.add_late_client()
             while time.monotonic() < began + 3 * _WARM_UP_SECONDS:
                 time.sleep(_SAMPLE_SECONDS)
                 if (clients.sample() or self._placement.holds) and time.monotonic() > began + _WARM_UP_SECONDS:

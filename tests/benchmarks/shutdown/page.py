@@ -42,7 +42,7 @@ def _programs(rows: Sequence[Row]) -> Iterator[dict[str, str]]:
         yield {
             "program": f"{program.title} {program.version}{' †' if program.seen else ''}",
             "language": program.language,
-            "truth": program.truth,
+            "truth": "loses busy clients" if program.loses_busy_clients else program.truth,
             "verdicts": _verdicts(own),
             "after the fix": _fix(own),
         }

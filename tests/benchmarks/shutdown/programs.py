@@ -46,6 +46,8 @@ class Program:
     slow_requests: tuple[SlowRequest, ...]
     truth: Truth
     """The result of the first slow request. With "ignores", the program serves until SIGKILL ends it."""
+    loses_busy_clients: bool = False
+    """Whether a program that finishes the slow request loses requests of busy clients when its grace period ends."""
     note: str = ""
     seen: bool = False
     """Whether the program was used in the design of the shutdown check."""
@@ -61,6 +63,10 @@ class Program:
     """The text of each configuration file in /app."""
     dockerfile: tuple[str, ...] = ()
     """Additional instructions, which follow USER."""
+
+    @property
+    def is_correct(self) -> bool:
+        return self.truth == "finishes" and not self.loses_busy_clients
 
     @property
     def image(self) -> str:

@@ -36,6 +36,9 @@ STARTUP_SECONDS = 60
 SOCKET_TIMEOUT_SECONDS = 15
 KILLED = 137
 RUNS = 2
+BUSY_CLIENTS = 8
+BUSY_RUNS = 4
+GRACE_SECONDS = 10
 _CONNECTION_ERRORS = (OSError, http.client.HTTPException)
 
 
@@ -82,6 +85,29 @@ class _Client:
         except _CONNECTION_ERRORS:
             return False
         return response.status == 200
+
+    def last_failure_of_busy_clients(self) -> float:
+        """Send requests without a pause until the program refuses connections. Return when the last one failed."""
+        self.stop_is_due.set()
+        with ThreadPoolExecutor(BUSY_CLIENTS) as clients:
+            return max(clients.map(self._stay_busy, [True, False] * (BUSY_CLIENTS // 2)))
+
+    def _stay_busy(self, keeps_alive: bool) -> float:
+        deadline = time.monotonic() + 2 * GRACE_SECONDS
+        last_failure = 0.0
+        while time.monotonic() < deadline:
+            try:
+                with self._connect(SOCKET_TIMEOUT_SECONDS) as connection:
+                    while connection.sock is not None and time.monotonic() < deadline:
+                        connection.request("GET", self.program.path)
+                        connection.getresponse().read()
+                        if not keeps_alive:
+                            break
+            except ConnectionRefusedError:
+                break
+            except _CONNECTION_ERRORS:
+                last_failure = time.monotonic()
+        return last_failure
 
     def send_slowly(self, request: SlowRequest) -> str | None:
         """Return why the request failed, or None if it completed."""
@@ -177,6 +203,18 @@ def stop_during_slow_request(
         )
 
 
+def loses_busy_clients(program: Program) -> bool:
+    """Whether a stop under busy clients lasts for its whole grace period, and then ends with a failed request."""
+    client = _Client(program)
+    with _serving_container(client, [program.image]) as (container, namespace):
+        last_failure = namespace.submit(client.last_failure_of_busy_clients)
+        client.stop_is_due.wait(SOCKET_TIMEOUT_SECONDS)
+        time.sleep(STEPS_BEFORE_STOP * STEP_SECONDS)
+        started = time.monotonic()
+        run("docker", "stop", container)
+        return last_failure.result() > started + GRACE_SECONDS - 1
+
+
 def run_control(program: Program, request: SlowRequest) -> None:
     """Raise ProgramError unless the request completes when the container is not stopped."""
     client = _Client(program)
@@ -248,6 +286,10 @@ def _confirm(program: Program) -> bool:
             stop = f"stop took {outcome.stop_seconds:.1f} s, exit code {outcome.exit_code}"
             sys.stdout.write(f"{program.name} {request.kind}: {verdict}; {stop}; {outcome.detail}\n")
             sys.stdout.flush()
+    if program.truth == "finishes":
+        losing_stops = sum(loses_busy_clients(program) for _ in range(BUSY_RUNS))
+        sys.stdout.write(f"{program.name}: busy clients lost requests in {losing_stops} of {BUSY_RUNS} stops\n")
+        confirmed &= bool(losing_stops) == program.loses_busy_clients
     return confirmed
 
 

@@ -13,7 +13,7 @@ from tests.benchmarks.shutdown.slow_request import stop_during_slow_request
 
 pytestmark = [pytest.mark.cluster, pytest.mark.benchmark]
 
-FAULTY = [name for name, program in PROGRAMS.items() if program.truth != "finishes"]
+FAULTY = [name for name, program in PROGRAMS.items() if not program.is_correct]
 
 
 @pytest.fixture(scope="session")
@@ -43,7 +43,7 @@ def test_the_verdict_equals_the_truth(deploy_one, record, name: str, cores: str)
 
     record(program=name, cores=cores, verdicts=verdicts)
     assert "untested" not in verdicts
-    assert {verdict == "pass" for verdict in verdicts} == {program.truth == "finishes"}
+    assert {verdict == "pass" for verdict in verdicts} == {program.is_correct}
 
 
 @pytest.mark.parametrize("name", FAULTY)

@@ -52,6 +52,6 @@ def serving_until_killed(
     processes: tuple[ObservedProcess, ...] = tree(NODE), *, listens: bool = True, **fields: object
 ) -> ObservedStop:
     last = 9.99 if listens else 0.0
-    unread = FailedRequest(9.99, None, 10.01, 0, False)
+    unread = FailedRequest(9.99, None, 10.01, 0, False, previous=9.98)
     times = {"exit_seconds": 10.0, "last_listening": last, "last_new": last, "last_reused": 9.99}
     return clean(processes, was_killed=True, failures=(unread,), **times, **fields)

@@ -26,12 +26,16 @@ stopping = threading.Event()
 
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
+    was_served = False
 
     def do_GET(self):
         arrived_late = stopping.is_set()
         if arrived_late and WAY == "closes-idle":
             self.close_connection = True
             return
+        if arrived_late and WAY == "hangs" and not self.was_served:
+            time.sleep(60)
+        self.was_served = True
         if WAY == "limits" and next(requests) > 3:
             self.send_error(429)
             return

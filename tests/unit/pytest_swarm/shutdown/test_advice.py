@@ -136,7 +136,7 @@ def test_requests_that_hang_are_not_called_errors() -> None:
     found = fault(cut(after=10.0, was_killed=True))
 
     assert found.code == "hangs"
-    assert "trap 'sleep 5; exit' TERM" in found.config
+    assert "respond on every connection" in found.in_code
 
 
 def test_errors_explain_a_stop_that_also_ends_in_sigkill() -> None:

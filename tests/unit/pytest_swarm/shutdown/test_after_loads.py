@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import re
 from types import SimpleNamespace
 
 import pytest
@@ -157,3 +158,13 @@ def test_a_release_is_the_fix_if_only_the_old_version_fails(faulty: set[str], im
     assert ("This release is the fix" in result.explain()) is is_the_fix
     assert ("Stop gracefully." in result.explain()) is not is_the_fix
     assert result.status == "over-budget"
+
+
+def test_an_untested_shutdown_under_the_budget_key_says_what_to_change() -> None:
+    result = update()
+    result = dataclasses.replace(result, config=dataclasses.replace(result.config, budget=Budget.of({"abandoned": 0})))
+
+    result = result.with_shutdown(ShutdownAudit(service="db", not_tested="it is not HTTP", remedy="Set the port."))
+
+    assert result.status == "over-budget"
+    assert re.search(r"was not tested: it is not HTTP\n +fix +Set the port.", result.explain())

@@ -64,7 +64,14 @@ def test_the_end_of_a_pause_counts_only_if_the_tested_clients_would_meet_it(reus
 
     stop = clean(failures=(at_the_end,), path_reuses_connections=reuses, **PAUSE)
 
-    assert (stop.abandoned, len(stop.cut_after_pause)) == (abandoned, 1)
+    assert (stop.abandoned, len(stop.cut_after_pause)) == (abandoned, 1 - abandoned)
+
+
+@pytest.mark.parametrize(("accepted_until", "abandoned"), [(5.0, 0), (10.0, 1)])
+def test_serving_until_sigkill_is_no_pause(accepted_until: float, abandoned: int) -> None:
+    times = {"exit_seconds": 10.0, "last_listening": accepted_until, "last_new": accepted_until}
+
+    assert clean(was_killed=True, failures=(FailedRequest(4.9, 5.0, 10.0, 0, False),), **times).abandoned == abandoned
 
 
 def test_a_killed_task_that_had_stopped_serving_abandons_only_what_it_had_read() -> None:

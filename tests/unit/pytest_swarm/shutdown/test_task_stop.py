@@ -165,6 +165,13 @@ def test_an_event_loop_is_not_kept_from_its_signal_by_a_held_response(stopped: S
     assert ([hold.kind for hold in seen.lost_holds], seen.has_evidence) == (["head"], False)
 
 
+def test_a_connection_that_the_server_leaves_hanging_is_found_without_a_race(stopped: Stop) -> None:
+    seen = stopped("hangs", 0.0, grace=2.0)
+
+    assert "late client" in {failure.client for failure in seen.dropped}
+    assert diagnose(seen, None, 2.0).cause is ShutdownCause.HANGS
+
+
 @pytest.mark.parametrize("way", ["pauses", "fails-health"])
 def test_a_pause_before_the_exit_is_no_fault(stopped: Stop, way: str) -> None:
     seen = stopped(way, 0.0)

@@ -69,3 +69,22 @@ def test_a_port_is_a_published_one_or_the_containers(port: dict, used: int) -> N
 def test_a_bad_setting_is_refused_by_its_name(keywords: dict) -> None:
     with pytest.raises(BadLoad, match=next(iter(keywords))):
         traffic_of_keywords(keywords, {}, "n1")
+
+
+@pytest.mark.parametrize(
+    ("keywords", "publish", "reuses"),
+    [({"keep_alive": True}, {80: 80}, True), ({"keep_alive": True}, None, False), ({}, {80: 80}, False)],
+    ids=["keep-alive", "behind a proxy", "new connections"],
+)
+def test_only_keep_alive_clients_of_the_task_itself_outlast_a_pause(keywords: dict, publish, reuses: bool) -> None:
+    settings = parse_settings({"longest_request": "30s", **keywords})
+
+    traffic = traffic_of_load(settings, publish, "n1", 0.1, is_measured=True)
+
+    assert (traffic.reuses_connections, traffic.longest_request) == (reuses, 30.0)
+
+
+@pytest.mark.parametrize("value", [0, "11m", "soon"])
+def test_a_longest_request_that_cannot_be_tested_is_refused(value: object) -> None:
+    with pytest.raises(BadLoad, match="longest_request"):
+        traffic_of_keywords({"longest_request": value}, {}, "n1")

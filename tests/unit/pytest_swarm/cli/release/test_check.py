@@ -14,6 +14,7 @@ from xml.etree import ElementTree
 
 import pytest
 
+from pytest_swarm import BadLoad
 from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release import ReleaseAudit, ReleaseCode, ReleasedService
@@ -196,6 +197,13 @@ def test_a_stack_that_the_check_does_not_own_is_not_updated() -> None:
 
     with pytest.raises(BadStack, match="this cluster already has shop_web: remove that, or"):
         deployment._require_free_names(cluster, stack)
+
+
+def test_the_longest_request_reaches_the_shutdown_check_unless_it_is_too_long() -> None:
+    assert check_config(arguments("--longest-request", "30s"))[0].workload.longest_request == 30
+    assert check_config(arguments())[0].workload.longest_request is None
+    with pytest.raises(BadLoad, match="up to 10 minutes"):
+        check_config(arguments("--longest-request", "1h"))
 
 
 def test_two_versions_side_by_side_need_two_replicas() -> None:
