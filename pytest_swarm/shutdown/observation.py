@@ -11,8 +11,8 @@ from pytest_swarm.shutdown.processes import ProcessTree
 
 HOLD_SECONDS = 1.5
 """How long requests are held after the signal, unless the test names its longest request."""
-SLOW_SECONDS = 0.3
-"""A route of this latency keeps its own requests in flight, and needs no holds."""
+SLOW_SECONDS = 0.1
+"""A route of this latency keeps its own requests in flight, and overrules the holds."""
 WAITED_SECONDS = 0.9
 """A server that cuts its requests later than this has waited for them."""
 _INSTANT_SECONDS = 0.01

@@ -20,7 +20,7 @@ from pytest_swarm.cluster.service_spec import stop_grace_seconds
 from pytest_swarm.cluster.swarm import ShutdownNotTested
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.shutdown.confirmation import FIRST_ATTEMPT, Attempt
-from pytest_swarm.shutdown.observation import HOLD_SECONDS, SLOW_SECONDS, ObservedStop
+from pytest_swarm.shutdown.observation import HOLD_SECONDS, ObservedStop
 from pytest_swarm.shutdown.traffic import CandidateRequests
 from swarm_loadgen import strict_response
 
@@ -28,6 +28,8 @@ _EXIT_EVENT_SECONDS = 10.0
 _TIMEOUTS_PER_STOP = 8
 _PROBE_MODULES = ("sockets", "processes", "exchange", "choice", "clients", "holds", "placement", "stop")
 _PREPARATION_SECONDS = 30.0
+_WITHOUT_HOLDS_SECONDS = 0.3
+"""On a route of this latency, holds would only add time."""
 _REMEDIES = {
     "port": "Publish the port that the task listens on, or set the port.",
     "route": "Set the path to a route that the task serves, or expect that status.",
@@ -117,7 +119,7 @@ def _plan(task: RunningTask, traffic: CandidateRequests, attempt: Attempt) -> di
         "lead_seconds": attempt.lead_seconds,
         "hold_seconds": traffic.longest_request or min(HOLD_SECONDS, grace / 2),
         "longest_request": traffic.longest_request,
-        "slow_seconds": SLOW_SECONDS,
+        "slow_seconds": _WITHOUT_HOLDS_SECONDS,
         "grace": grace,
         "start_seconds": task.start_seconds,
         "port": traffic.port,

@@ -196,6 +196,11 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         stop = self.stops[-1]
         longer = dialect.use("longest_request", "'30s'")
         yield f"{stop.times}. Longer requests (name one with {longer}), streams and background work were not tested"
+        if {request.outcome for request in stop.requests if request.client.startswith("held ")} == {"allowed"}:
+            yield (
+                f"the server finished its requests of {self.latency_seconds * 1000:.0f} ms, but cut every held one: it "
+                "may wait only for its handlers, or only for a fixed time"
+            )
         if stop.rejected:
             yield f"requests that arrived after the signal got a 5xx ({stop.rejected}), which is allowed"
         if stop.cut_after_pause:

@@ -176,7 +176,8 @@ class BusyClients:
             self.last_read_on_reused = max(self.last_read_on_reused, exchange.sent)
         if not exchange.has_failed:
             client.add_to_runs(exchange, self.signalled)
-            self.lowest_latency = min(self.lowest_latency, exchange.seconds)
+            if exchange.ended < self.signalled:
+                self.lowest_latency = min(self.lowest_latency, exchange.seconds)
             if exchange.read_since < self.signalled < exchange.ended:
                 self.completed += 1
                 self.last_completed = max(self.last_completed, exchange.ended)

@@ -117,7 +117,7 @@ def test_secrets_in_the_commands_of_processes_are_masked(checked: Check) -> None
 @pytest.mark.parametrize(
     ("stop", "reason", "remedy"),
     [
-        (clean(holds=(), completed=16), "no request stayed in flight", "a route that takes 0.3 s"),
+        (clean(holds=(), completed=16), "no request stayed in flight", "a route that takes 0.1 s"),
         (cutting_holds(hold_obstacle="pidfd_getfd: no"), "kernel does not let", "Linux 5.6"),
         (cutting_holds(latency=0.5, completed=1, longest_request=30.0), "waits for its handlers", "takes 30 s"),
     ],
@@ -128,6 +128,13 @@ def test_a_pass_needs_evidence(checked: Check, stop: ObservedStop, reason: str, 
     assert audit.metrics() == {}
     assert reason in audit.not_tested
     assert remedy in " ".join(audit.explain().split())
+
+
+def test_a_pass_says_that_the_route_overruled_the_holds(checked: Check) -> None:
+    audit, _ = checked(cutting_holds(latency=0.1, completed=16))
+
+    assert audit.metrics() == {"abandoned": 0}
+    assert "finished its requests of 100 ms, but cut every held one" in " ".join(audit.limits())
 
 
 def test_a_further_kind_of_hold_overrules_the_first_stop(checked: Check) -> None:

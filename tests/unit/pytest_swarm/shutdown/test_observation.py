@@ -33,10 +33,10 @@ def test_a_cut_hold_counts_unless_another_was_finished(other: HeldRequest, aband
 @pytest.mark.parametrize(
     ("fields", "overrules"),
     [
-        ({"latency": 0.3, "completed": 1}, True),
-        ({"latency": 0.3}, False),
-        ({"latency": 0.3, "completed": 1, "is_close_delimited": True}, False),
-        ({"latency": 0.3, "completed": 1, "after": 3.0}, False),
+        ({"latency": 0.1, "completed": 1}, True),
+        ({"latency": 0.1}, False),
+        ({"latency": 0.1, "completed": 1, "is_close_delimited": True}, False),
+        ({"latency": 0.1, "completed": 1, "after": 3.0}, False),
         ({"latency": 0.02, "completed": 1}, False),
         ({"latency": 0.02, "completed": 1, "rejected": 1}, True),
         ({"latency": 0.001, "completed": 1, "rejected": 1}, False),
