@@ -14,7 +14,7 @@ from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.values import Port
 from pytest_swarm.shutdown.check import ShutdownCheck
 from pytest_swarm.shutdown.tasks import CheckedVersion
-from pytest_swarm.shutdown.traffic import traffic_of_keywords
+from pytest_swarm.shutdown.traffic import CandidateRequests, traffic_of_keywords
 
 __tracebackhide__ = is_expected
 
@@ -23,6 +23,10 @@ def check_service(swarm: Swarm, service: Service, keywords: Mapping[str, Any]) -
     """Return the result once the stopped tasks are replaced. Raises BadLoad and ShutdownNotTested."""
     port = read("port", keywords.get("port"), Port | None) or next(iter(service.published_ports), 80)
     traffic = traffic_of_keywords(keywords, service.deployment.publish, f"{swarm.nodes[0].address}:{port}")
+    return _check_running_version(swarm, service, traffic)
+
+
+def _check_running_version(swarm: Swarm, service: Service, traffic: CandidateRequests) -> ShutdownAudit:
     spec = service.inspect()["Spec"]
     running = next(filter(is_running, service.tasks()), None)
     if running is None:

@@ -149,7 +149,7 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
             ("PIDs", self._process_list()),
             ("change", self.fault.changed),
             ("cost", self.fault.cost),
-            ("code", self.fault.in_code),
+            ("in code", self.fault.in_code),
         ]
         return [(label, text) for label, text in rows if text]
 

@@ -104,7 +104,7 @@ class OfflineNode(Node):
 def subjects(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, object]:
     monkeypatch.setattr("pytest_swarm.cluster.observer.TaskObserver.start", lambda self: None)
     monkeypatch.setattr("pytest_swarm.cluster.observer.TaskObserver.follow", lambda self: contextlib.nullcontext())
-    for name in ("cluster.service.wait_until", "cluster.local.wait_until", "cluster.local.check_running_version"):
+    for name in ("cluster.service.wait_until", "cluster.local.wait_until", "shutdown.explicit._check_running_version"):
         monkeypatch.setattr(f"pytest_swarm.{name}", accept)
     monkeypatch.setattr(service_keywords, "normalize", accept)
     monkeypatch.setattr("pytest_swarm.cluster.faults.faults.Faults.begin", accept)
