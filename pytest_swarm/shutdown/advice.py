@@ -15,6 +15,7 @@ from pytest_swarm.shutdown.launcher_fixes import fix_launcher
 from pytest_swarm.shutdown.observation import SLOW_SECONDS, ObservedStop
 from pytest_swarm.shutdown.server_fixes import Remedy, ServerFixes
 
+_CUTS_AND_STAYS = "the server cuts its requests at once, and then does not exit"
 _DOCKER_DELAY = "Docker signals a task 2 s after withdrawing it"
 
 
@@ -50,7 +51,7 @@ def fault_of(evidence: FaultEvidence, redact: Callable[[str], str]) -> ShutdownF
     cause = diagnosis.cause
     return ShutdownFault(
         code=cause.code,
-        title=cause.value,
+        title=_CUTS_AND_STAYS if cause is ShutdownCause.EXITS_AT_ONCE and evidence.stop.was_killed else cause.value,
         seen=_seen(cause, evidence.stop, evidence.direct),
         cost=_cost(cause, evidence.stop, evidence.definition.engine),
         fix=remedy.text,
@@ -69,6 +70,9 @@ def _remedy(diagnosis: Diagnosis, evidence: FaultEvidence) -> Remedy:
     text, settings = fix_launcher(stop.launcher, stop, direct.signal, definition)
     if diagnosis.remaining is None:
         return Remedy(text, settings)
+    if diagnosis.remaining is ShutdownCause.GRACE_TOO_SHORT:
+        grace = ServerFixes(direct, None, definition).best(diagnosis.remaining)
+        return Remedy(f"Raise the grace period. Also: {text.rstrip(':.')}:", [*settings, *grace.settings])
     in_server = ServerFixes(direct, None, definition).for_owner(diagnosis.remaining)
     if diagnosis.remaining is ShutdownCause.EXITS_AT_ONCE and not stop.path_reuses_connections:
         # The server would cut its requests without the launcher too, and a pause covers both faults.

@@ -8,7 +8,7 @@ import re
 
 from pytest_swarm.shutdown.observation import HOLD_SECONDS, WAITED_SECONDS, ObservedStop
 
-_TIMEOUT_OPTION = re.compile(r"\S*(?:grace|shutdown|mercy|timeout)\S*?[= ](\d+(?:\.\d+)?)s?(?!\S)", re.IGNORECASE)
+_TIMEOUT_OPTION = re.compile(r"\S*(?:grace|shutdown|mercy|drain)\S*?[= ](\d+(?:\.\d+)?)s?(?!\S)", re.IGNORECASE)
 
 
 class ShutdownCause(enum.Enum):
@@ -61,7 +61,7 @@ def signal_to_try(stop: ObservedStop, grace: float, old_signal: str) -> str:
 
 def has_deliberate_pause(stop: ObservedStop) -> bool:
     """Whether the task reacted to its signal by serving on for a while."""
-    has_served_during_sleep = stop.sleep_seconds > 0 and stop.accepting_seconds >= WAITED_SECONDS
+    has_served_during_sleep = stop.sleep_seconds > 0 and stop.last_listening >= WAITED_SECONDS
     # Without a `sleep`, a shorter delay may be only a slow launcher, such as npm.
     return has_served_during_sleep or (stop.has_paused and stop.accepting_seconds >= HOLD_SECONDS)
 
@@ -109,12 +109,17 @@ def _cause_in_server(stop: ObservedStop, grace: float) -> ShutdownCause:
         return ShutdownCause.ERRORS
     if stop.was_killed:
         return _cause_of_kill(stop, grace)
+    return _cause_of_cut(stop)
+
+
+def _cause_of_cut(stop: ObservedStop) -> ShutdownCause:
+    """The server itself has cut the requests."""
     if stop.first_loss < WAITED_SECONDS:
         return ShutdownCause.EXITS_AT_ONCE
     if not (stop.lost_holds or any(failure.sent <= 0 for failure in stop.dropped)):
         return ShutdownCause.KEEP_ALIVE
-    has_accepted_until_loss = stop.accepting_seconds > stop.first_loss - WAITED_SECONDS / 2
-    return ShutdownCause.PAUSE_TOO_SHORT if has_accepted_until_loss else ShutdownCause.OWN_TIMEOUT
+    pause = max(stop.accepting_seconds, stop.sleep_seconds if has_deliberate_pause(stop) else 0.0)
+    return ShutdownCause.PAUSE_TOO_SHORT if pause > stop.first_loss - WAITED_SECONDS / 2 else ShutdownCause.OWN_TIMEOUT
 
 
 def _cause_of_kill(stop: ObservedStop, grace: float) -> ShutdownCause:
@@ -123,10 +128,12 @@ def _cause_of_kill(stop: ObservedStop, grace: float) -> ShutdownCause:
         return ShutdownCause.GRACE_TOO_SHORT
     if not stop.server_has_handler and not stop.has_stopped_listening:
         return ShutdownCause.SIGNAL_NOT_RECEIVED if stop.server is stop.processes[0] else ShutdownCause.SIGNAL_IGNORED
-    if is_accepting or (stop.launcher is not None and not stop.has_stopped_listening):
+    if is_accepting:
         return ShutdownCause.SIGNAL_IGNORED
     if stop.is_near_exit(stop.last_reused) and stop.last_reused > stop.accepting_seconds:
         return ShutdownCause.KEEP_ALIVE
+    if not stop.is_near_exit(stop.first_loss):
+        return _cause_of_cut(stop)
     is_still_held = any(not hold.was_released and stop.is_near_exit(hold.ended) for hold in stop.lost_holds)
     # Requests that usually take a fraction of the time that was left were not finishing.
     was_finishing = is_still_held or stop.latency > (grace - stop.sleep_seconds) / 2

@@ -50,7 +50,9 @@ def _names_of(process: ObservedProcess) -> set[str]:
 
 
 def _is_pipeline(shell: ObservedProcess) -> bool:
-    return shell.argv[1:2] == ("-c",) and re.fullmatch(r"[^|;]+\|[^|&;]+", shell.argv[2]) is not None
+    """Whether the shell runs nothing but one pipeline, so that the server can replace it."""
+    script = shell.argv[2] if shell.argv[1:2] == ("-c",) else ""
+    return "&&" not in script and re.fullmatch(r"[^|;\n]+\|[^|&;]+", script) is not None
 
 
 def _without_launcher(launcher: ObservedProcess, server: ObservedProcess, definition: ServiceDefinition) -> Advice:

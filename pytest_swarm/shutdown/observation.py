@@ -18,7 +18,8 @@ WAITED_SECONDS = 0.9
 _INSTANT_SECONDS = 0.01
 _LAST_SECONDS = 1.0
 _SEPARATE_SECONDS = 0.5
-_GATEWAY_ERRORS = (502, 504)
+_HOLD_ERRORS = {"head": (500, 502, 504), "body": (502, 504)}
+"""The route may not take an upload, and return 500 for it at any time."""
 
 
 class FailedRequest(Struct, frozen=True):
@@ -33,6 +34,14 @@ class FailedRequest(Struct, frozen=True):
     previous: float | None = None
     """When the previous request on its connection was sent."""
     client: str = ""
+
+    @property
+    def is_first_follow_up(self) -> bool:
+        """Whether it was its connection's first request after the signal, and no response had begun.
+
+        A correct server may have promised keep-alive before the signal, and then not wait for one more request.
+        """
+        return self.previous is not None and self.previous <= 0 < self.sent and not self.status
 
 
 class RequestRun(Struct, frozen=True):
@@ -119,9 +128,7 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     @property
     def failed_holds(self) -> list[HeldRequest]:
         """The holds that the server waited for, although what they need was gone, such as a proxy's backend."""
-        # An upload to the route may get a 500 at any time, and so may a health route during the stop.
-        errors = {"body": _GATEWAY_ERRORS, "head": (500, *_GATEWAY_ERRORS) if self.latency >= _INSTANT_SECONDS else ()}
-        return [hold for hold in self.holds if hold.status in errors.get(hold.kind, ())]
+        return [hold for hold in self.holds if hold.status in _HOLD_ERRORS.get(hold.kind, ())]
 
     @property
     def route_shows_waiting(self) -> bool:
@@ -185,7 +192,7 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     def accepting_seconds(self) -> float:
         """A server may leave its listener open, and no longer accept."""
         observable = min(self.last_listening, self.connected_until)
-        is_listener_in_use = self.last_new >= observable - self.latency - _SEPARATE_SECONDS
+        is_listener_in_use = self.last_new > max(0.0, observable - self.latency - _SEPARATE_SECONDS)
         return self.last_listening if is_listener_in_use else self.last_new
 
     @property
@@ -206,7 +213,7 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     @property
     def _cut(self) -> list[FailedRequest]:
         incomplete = [failure for failure in self.failures if failure.ended > 0 and not failure.is_complete]
-        return [failure for failure in incomplete if self._was_taken_on(failure)]
+        return [failure for failure in incomplete if self._was_taken_on(failure) and not failure.is_first_follow_up]
 
     def _was_taken_on(self, failure: FailedRequest) -> bool:
         """Whether the server owed the request a response.
@@ -221,7 +228,7 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
         is_still_served = failure.previous is not None and failure.previous > self.last_listening + _SEPARATE_SECONDS
         if read <= 0 or self.was_killed or is_still_served:
             return True
-        if self.holds and not self.has_paused:
+        if self.latency < SLOW_SECONDS and self.holds and not self.has_paused:
             return False  # the holds show the same without a race
         return failure.status > 0 or read < self.last_listening
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 from pytest_swarm.analysis import fixes
 from pytest_swarm.analysis.fixes import Fix
 from pytest_swarm.shutdown.definition import ServiceDefinition
-from pytest_swarm.shutdown.diagnosis import ShutdownCause, timeout_option
+from pytest_swarm.shutdown.diagnosis import ShutdownCause, has_deliberate_pause, timeout_option
 from pytest_swarm.shutdown.observation import WAITED_SECONDS, ObservedStop
 
 _MIN_SECONDS = 5
@@ -110,6 +110,8 @@ class ServerFixes:
 
     def _stop_signal(self) -> Remedy | None:
         """A signal is advised if a stop with it was correct, or if it could not be tried and the server is known."""
+        if has_deliberate_pause(self.stop):
+            return None  # the pause begins only on the current signal
         known = self.stop.server.known_server
         tried = self.other_signal
         if tried is None:

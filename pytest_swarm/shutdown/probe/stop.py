@@ -152,7 +152,8 @@ class Stop:
             size = max(_MIN_CLIENTS, size // 2)
 
     def _connects_until(self, holds: list[Hold]) -> float:
-        return _CONNECT_SECONDS + (self._plan["hold_seconds"] if holds else 0.0)
+        """By then, each client has had a turn to connect again."""
+        return _CONNECT_SECONDS + (self._plan["hold_seconds"] if holds else self._latency)
 
     def _wait_for_exit(self, process: int, clients: BusyClients, holds: list[Hold]) -> bool:
         """Sample the requests until the process exits or its grace period ends, and return whether it has exited."""
@@ -170,7 +171,7 @@ class Stop:
     def _release_of(self, hold: Hold) -> float:
         """A late head still has to be handled, and must not take longer in all than the other holds."""
         seconds: float = self._plan["hold_seconds"]
-        return seconds - min(self._latency, seconds / 2) if hold.kind in ("head", "body") else seconds
+        return seconds - min(self._latency, seconds / 2) if hold.kind == "head" else seconds
 
 
 def _servers(processes: list[TaskProcess]) -> list[int]:

@@ -286,3 +286,52 @@ def test_a_server_that_exits_by_itself_is_not_said_to_be_killed() -> None:
 
     assert found.code == "keep-alive"
     assert "kill" not in f"{found.title} {found.seen}".lower()
+
+
+def test_a_known_servers_signal_is_not_advised_where_it_would_skip_the_pause() -> None:
+    processes = tree(("/bin/sh", "-c", "trap 'sleep 5; kill $!' TERM; nginx & wait"), "nginx")
+    later = (*processes, structs.replace(SLEEP, argv=("sleep", "5")))
+
+    found = fault(cutting_holds(processes, 5.0, later_processes=later, last_listening=5.0, longest_request=8.0))
+
+    assert "trap 'sleep 10; kill $!' TERM" in found.config
+    assert "stop_signal" not in found.config
+
+
+def test_the_grace_period_is_raised_together_with_the_fix_of_a_shell() -> None:
+    processes = tree(SHELL_FORM, NODE)
+    direct = cutting_holds(processes, 10.0, was_killed=True, longest_request=30.0)
+
+    found = fault(serving_until_killed(processes), direct)
+
+    assert found.config == "CMD ./migrate && exec node server.js --port $PORT\nstop_grace_period=32"
+
+
+def test_a_listener_that_stays_open_below_a_launcher_is_not_an_ignored_signal() -> None:
+    stop = cutting_holds(tree("uv run gunicorn", "gunicorn"), 10.0, was_killed=True, last_listening=10.0)
+
+    assert fault(stop, stop).code == "grace-too-short"
+
+
+def test_another_timeout_with_the_same_value_is_left_alone() -> None:
+    found = fault(cutting_holds(tree("gunicorn --timeout 3 --graceful-timeout=3"), 3.0))
+
+    assert found.config == 'command=["gunicorn", "--timeout", "3", "--graceful-timeout=5"]'
+
+
+def test_a_server_that_cuts_at_once_and_stays_is_said_neither_to_hang_nor_to_exit() -> None:
+    found = fault(cutting_holds(was_killed=True, exit_seconds=10.0))
+
+    assert (found.code, found.title) == (
+        "exits-at-once",
+        "the server cuts its requests at once, and then does not exit",
+    )
+
+
+def test_the_commands_before_a_pipeline_are_not_dropped() -> None:
+    processes = (
+        *tree(("/bin/sh", "-c", "./migrate && node server.js | tee log"), NODE),
+        ObservedProcess(3, 1, ("tee",), False, False),
+    )
+
+    assert fault(serving_until_killed(processes), clean(processes)).config == ""

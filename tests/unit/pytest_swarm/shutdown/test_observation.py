@@ -106,3 +106,21 @@ def test_only_a_health_route_may_fail_during_the_stop(status, latency, is_only_r
 def test_a_listener_that_stays_open_without_accepting_is_no_pause() -> None:
     assert clean(**PAUSE).accepting_seconds == 7.0
     assert clean(**PAUSE | {"last_new": 0.01}).accepting_seconds == 0.01
+
+
+def test_requests_that_a_slow_route_loses_after_the_signal_keep_it_from_overruling_the_holds() -> None:
+    read_while_listening = FailedRequest(0.3, 0.31, 0.4, 0, False)
+
+    stop = cutting_holds(after=0.4, latency=0.15, completed=16, last_listening=0.4, failures=(read_while_listening,))
+
+    assert (stop.abandoned, stop.has_evidence) == (3, False)
+
+
+def test_on_a_slow_route_an_open_listener_alone_is_no_pause() -> None:
+    assert clean(latency=6.0, exit_seconds=3.1, last_listening=3.1, connected_until=7.0).accepting_seconds == 0
+
+
+def test_a_server_need_not_wait_for_the_request_that_follows_a_promise_of_keep_alive() -> None:
+    follow_up = FailedRequest(7.8, 7.81, 9.0, 0, False, previous=-0.2)
+
+    assert clean(latency=8.0, exit_seconds=9.0, last_listening=9.0, holds=(), failures=(follow_up,)).abandoned == 0
