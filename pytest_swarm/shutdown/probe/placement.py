@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-import dataclasses
+import contextlib
+import os
+import threading
 import time
 from collections.abc import Callable
 
 from pytest_swarm.shutdown.probe.exchange import Client, ProbeRoute
 from pytest_swarm.shutdown.probe.holds import Hold, HoldMaker, NotHeld
+from pytest_swarm.shutdown.probe.processes import TaskProcess, cpu_seconds, is_any_runnable
 
 _FIRST_SECONDS = 3.0
 """How long an idle server may take to read a request."""
@@ -21,11 +24,11 @@ _MAX_BUSY_SECONDS = 5.0
 class Placement:
     """Opens the holds of one stop."""
 
-    def __init__(self, maker: HoldMaker, route: ProbeRoute, latency: float, cpu_seconds: Callable[[], float]) -> None:
+    def __init__(self, maker: HoldMaker, route: ProbeRoute, latency: float, processes: list[TaskProcess]) -> None:
         self._maker = maker
         self._route = route
         self._timeout = _BLOCKED_SECONDS + 2 * latency
-        self._cpu_seconds = cpu_seconds
+        self._processes = processes
         self.holds: list[Hold] = []
         self.obstacle = ""
         """Why no response could be held, if the kernel refused that."""
@@ -46,7 +49,8 @@ class Placement:
             return
         if is_second_opinion:
             self._add_pipeline()
-        self._open(self._maker.head, self._timeout if response else _FIRST_SECONDS)
+        # The server has just served another request, so it has a worker for this one.
+        self._open(self._maker.head, _FIRST_SECONDS)
         self._open(self._maker.body, self._timeout)
 
     def confirmed(self) -> list[Hold]:
@@ -71,15 +75,28 @@ class Placement:
         hold.finish(self._route.timeout)
 
     def _serves_others(self) -> bool:
+        """Only time in which nothing runs counts against the server: on overloaded cores, it may merely be late."""
         time.sleep(_SETTLE_SECONDS)
-        try:
-            return Client(dataclasses.replace(self._route, timeout=self._timeout)).send().status > 0
-        except OSError:
-            return False
+        request = threading.Thread(target=self._send_request, daemon=True)
+        request.start()
+        pids = [os.getpid(), *(process.node_pid for process in self._processes)]
+        idle_since = time.monotonic()
+        deadline = idle_since + _MAX_BUSY_SECONDS
+        while time.monotonic() < min(deadline, idle_since + self._timeout):
+            request.join(_SETTLE_SECONDS)
+            if not request.is_alive():
+                return True
+            if is_any_runnable(pids):
+                idle_since = time.monotonic()
+        return False
+
+    def _send_request(self) -> None:
+        with contextlib.suppress(OSError):
+            Client(self._route).send()
 
     def _add_pipeline(self) -> None:
         """A server that is still working through the requests would only seem to wait."""
-        pipeline = self._open(self._maker.pipeline, self._timeout)
+        pipeline = self._open(self._maker.pipeline, _FIRST_SECONDS)
         if pipeline is not None and not (self._becomes_idle() and self._serves_others()):
             self.holds.remove(pipeline)
             pipeline.close()
@@ -88,8 +105,8 @@ class Placement:
     def _becomes_idle(self) -> bool:
         deadline = time.monotonic() + _MAX_BUSY_SECONDS
         while time.monotonic() < deadline:
-            used = self._cpu_seconds()
+            used = cpu_seconds(self._processes)
             time.sleep(_IDLE_SECONDS)
-            if self._cpu_seconds() == used:
+            if cpu_seconds(self._processes) == used:
                 return True
         return False

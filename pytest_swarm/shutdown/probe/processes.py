@@ -9,6 +9,7 @@ import dataclasses
 import os
 import signal
 import socket
+import threading
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
@@ -101,6 +102,17 @@ def cpu_seconds(processes: Iterable[TaskProcess]) -> float:
             fields = Path(f"/proc/{process.node_pid}/stat").read_bytes().rpartition(b")")[2].split()
             ticks += sum(map(int, fields[_CPU_FIELDS]))
     return ticks / os.sysconf("SC_CLK_TCK")
+
+
+def is_any_runnable(pids: Iterable[int]) -> bool:
+    """Whether a thread of the processes, other than the caller, is running or waiting for a CPU or the disk."""
+    own = str(threading.get_native_id())
+    for pid in pids:
+        for stat in Path(f"/proc/{pid}/task").glob("*/stat"):
+            with contextlib.suppress(OSError, IndexError):
+                if stat.parent.name != own and stat.read_bytes().rpartition(b")")[2].split()[0] in (b"R", b"D"):
+                    return True
+    return False
 
 
 def shell_of(pid: int) -> list[str]:

@@ -22,7 +22,6 @@ from pytest_swarm.shutdown.probe.placement import Placement
 from pytest_swarm.shutdown.probe.processes import (
     TaskProcess,
     copy_socket,
-    cpu_seconds,
     opened_process,
     processes_of,
     shell_of,
@@ -59,7 +58,7 @@ class Stop:
         self._processes = processes_of(plan["pid"], self._signal, listeners_of(plan["pid"], self._route.address[1]))
         self._later_processes: list[TaskProcess] = []
         maker = HoldMaker(self._route, sockets, self._copy_socket, plan["hold_seconds"])
-        self._placement = Placement(maker, self._route, self._latency, lambda: cpu_seconds(self._processes))
+        self._placement = Placement(maker, self._route, self._latency, self._processes)
 
     def run(self) -> dict[str, Any]:
         """Return the fields of `shutdown.observation.ObservedStop`. Raises NotTested."""
