@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import dataclasses
 from collections.abc import Iterable
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit, ShutdownFault
@@ -90,7 +89,8 @@ class ShutdownCheck:
         """Return the old version with its stop signal, if one stop shows that it shuts down correctly."""
         if self._subject.old_spec is None:
             return None, ""
-        subject = dataclasses.replace(self._subject, spec=self._subject.old_spec, may_begin_with_copy=True)
+        # After a rollback, the service's own tasks run the old version, and must keep running.
+        subject = CheckedVersion(self._subject.service, self._subject.old_spec, may_stop_tasks=False)
         stopper = TaskStopper(self._swarm, subject, self.stopper.traffic)
         with contextlib.suppress(*check_errors()):
             stop = stopper.stop(Attempt(is_second_opinion=True))

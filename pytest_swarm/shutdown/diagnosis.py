@@ -128,13 +128,15 @@ def _cause_of_kill(stop: ObservedStop, grace: float) -> ShutdownCause:
         return ShutdownCause.GRACE_TOO_SHORT
     if not stop.server_has_handler and not stop.has_stopped_listening:
         return ShutdownCause.SIGNAL_NOT_RECEIVED if stop.server is stop.processes[0] else ShutdownCause.SIGNAL_IGNORED
+    if any(not hold.was_released and stop.is_near_exit(hold.ended) for hold in stop.lost_holds):
+        # A server may accept for as long as it waits, so the rest shows only with a longer grace period.
+        return ShutdownCause.GRACE_TOO_SHORT
     if is_accepting:
         return ShutdownCause.SIGNAL_IGNORED
     if stop.is_near_exit(stop.last_reused) and stop.last_reused > stop.accepting_seconds:
         return ShutdownCause.KEEP_ALIVE
     if not stop.is_near_exit(stop.first_loss):
         return _cause_of_cut(stop)
-    is_still_held = any(not hold.was_released and stop.is_near_exit(hold.ended) for hold in stop.lost_holds)
     # Requests that usually take a fraction of the time that was left were not finishing.
-    was_finishing = is_still_held or stop.latency > (grace - stop.sleep_seconds) / 2
+    was_finishing = stop.latency > (grace - stop.sleep_seconds) / 2
     return ShutdownCause.GRACE_TOO_SHORT if was_finishing else ShutdownCause.HANGS

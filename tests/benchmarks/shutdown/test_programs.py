@@ -30,7 +30,7 @@ def request_to(program: Program) -> dict[str, object]:
 def keywords_in(config: str) -> dict[str, object]:
     """Read the printed keywords of `deploy`, as Python would when they are pasted."""
     text = config.partition("# in swarm.deploy()\n")[2]
-    call = ast.parse(f"deploy({text})", mode="eval").body
+    call = ast.parse(f"deploy({text}\n)", mode="eval").body
     return {keyword.arg: ast.literal_eval(keyword.value) for keyword in call.keywords}
 
 

@@ -124,6 +124,10 @@ def test_the_option_of_the_servers_own_timeout_is_named() -> None:
     [
         (cut(after=10.0, was_killed=True, latency=12.0), "stop_grace_period=24"),
         (cutting_holds(after=10.0, was_killed=True, longest_request=30.0), "stop_grace_period=32"),
+        (
+            cutting_holds(after=10.0, was_killed=True, last_listening=10.0, last_new=9.9, longest_request=30.0),
+            "stop_grace_period=32",
+        ),
     ],
 )
 def test_a_task_that_was_killed_while_it_waited_gets_the_grace_period_that_it_needs(stop, line: str) -> None:
