@@ -141,13 +141,14 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         if self.fault is None:
             return []
         counts = ", ".join(str(stop.abandoned) for stop in self.stops)
+        # A command shows only the first rows.
         rows = [
             ("stop", str(self.stops[0])),
+            ("seen", self.fault.seen),
+            ("change", self.fault.changed),
             ("times", self.stops[0].times),
             ("count", f"{self.request}, abandoned in each of {len(self.stops)} stops: {counts}"),
-            ("seen", self.fault.seen),
             ("PIDs", self._process_list()),
-            ("change", self.fault.changed),
             ("cost", self.fault.cost),
             ("in code", self.fault.in_code),
         ]
