@@ -17,6 +17,8 @@ WAITED_SECONDS = 0.9
 """A server that cuts its requests later than this has waited for them."""
 _INSTANT_SECONDS = 0.01
 _LAST_SECONDS = 1.0
+_CONNECT_SECONDS = 1.0
+"""How long after the signal the probe opens connections."""
 _SEPARATE_SECONDS = 0.5
 _HOLD_ERRORS = {"head": (500, 502, 504), "body": (502, 504)}
 """The route may not take an upload, and return 500 for it at any time."""
@@ -97,12 +99,12 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     last_completed: float = 0.0
     last_listening: float = 0.0
     """When the listening sockets were last all open."""
+    first_closed: float = 0.0
+    """When one was first seen closed. On overloaded cores, the two samples can be far apart."""
     last_new: float = 0.0
     """When the last request was sent that the server read from a new connection."""
     last_reused: float = 0.0
     """The same for keep-alive connections."""
-    connected_until: float = 1.0
-    """When the clients stopped opening connections."""
     exit_code: int | None = None
     was_signalled_again: bool = False
     """Whether the orchestrator also stopped the task, because its healthcheck failed during the stop."""
@@ -191,7 +193,7 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     @property
     def accepting_seconds(self) -> float:
         """A server may leave its listener open, and no longer accept."""
-        observable = min(self.last_listening, self.connected_until)
+        observable = min(self.last_listening, _CONNECT_SECONDS)
         is_listener_in_use = self.last_new > max(0.0, observable - self.latency - _SEPARATE_SECONDS)
         return self.last_listening if is_listener_in_use else self.last_new
 
@@ -225,7 +227,7 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
             last_alike = self.last_new if failure.previous is None else self.last_reused
             return self.was_killed and self.is_near_exit(last_alike) and failure.ended >= self.exit_seconds
         read = failure.sent if failure.read is None else failure.read
-        is_still_served = failure.previous is not None and failure.previous > self.last_listening + _SEPARATE_SECONDS
+        is_still_served = failure.previous is not None and failure.previous > self.first_closed + _SEPARATE_SECONDS
         if read <= 0 or self.was_killed or is_still_served:
             return True
         if self.latency < SLOW_SECONDS and self.holds and not self.has_paused:

@@ -28,7 +28,7 @@ _EXIT_EVENT_SECONDS = 10.0
 _TIMEOUTS_PER_STOP = 8
 _PROBE_MODULES = ("sockets", "processes", "exchange", "choice", "clients", "holds", "placement", "stop")
 _PREPARATION_SECONDS = 30.0
-_WITHOUT_HOLDS_SECONDS = 0.3
+_WITHOUT_HOLDS_SECONDS = 0.2
 """On a route of this latency, holds would only add time."""
 _REMEDIES = {
     "port": "Publish the port that the task listens on, or set the port.",

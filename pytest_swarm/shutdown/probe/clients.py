@@ -86,6 +86,7 @@ class BusyClients:
         self.rejects_only_route = False
         """Whether the route returned 503 after the signal, while another path did not."""
         self.last_listening = -math.inf
+        self.first_closed = math.inf
         self.last_read_on_new = -math.inf
         self.last_read_on_reused = -math.inf
         """When the last request that the server read was sent, by whether its connection was reused."""
@@ -101,6 +102,9 @@ class BusyClients:
         """Ask the kernel which in-flight requests the server has read, and return their number."""
         if self._sockets.count_listeners(self._route.address[1]) >= self._listeners:
             self.last_listening = time.monotonic()
+            self.first_closed = math.inf
+        else:
+            self.first_closed = min(self.first_closed, time.monotonic())
         read = 0
         for client in self.clients:
             exchange = client.in_flight

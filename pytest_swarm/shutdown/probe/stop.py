@@ -35,7 +35,7 @@ _SAMPLE_SECONDS = 0.002
 _WARM_UP_SECONDS = 0.2
 _MAX_SPACING_SECONDS = 0.005
 _CONNECT_SECONDS = 1.0
-"""New connections continue this long after the release, and resume this long before SIGKILL.
+"""New connections continue this long after the signal, and resume this long before SIGKILL.
 
 The orchestrator sends none in between, and they would keep a server from exiting that waits until it is idle.
 """
@@ -98,8 +98,8 @@ class Stop:
             "exit_seconds": exit_seconds,
             "was_killed": was_killed,
             "holds": [_held(hold, clients.signalled) for hold in holds],
+            "first_closed": min(clients.first_closed - clients.signalled, exit_seconds),
             "hold_obstacle": self._placement.obstacle,
-            "connected_until": self._connects_until(holds),
             **_traffic(clients),
         }
 
@@ -150,14 +150,12 @@ class Stop:
                 raise NotTested(f"requests without a pause fail even before the signal ({outcome})", "limit")
             size = max(_MIN_CLIENTS, size // 2)
 
-    def _connects_until(self, holds: list[Hold]) -> float:
-        """By then, each client has had a turn to connect again."""
-        return _CONNECT_SECONDS + (self._plan["hold_seconds"] if holds else self._latency)
-
     def _wait_for_exit(self, process: int, clients: BusyClients, holds: list[Hold]) -> bool:
         """Sample the requests until the process exits or its grace period ends, and return whether it has exited."""
         while (elapsed := time.monotonic() - clients.signalled) < self._grace:
-            clients.may_connect = not self._connects_until(holds) < elapsed < self._grace - _CONNECT_SECONDS
+            # A server whose workers are all in use has yet to show whether it still accepts.
+            has_accepted = clients.last_read_on_new > clients.signalled
+            clients.may_connect = not (has_accepted and _CONNECT_SECONDS < elapsed < self._grace - _CONNECT_SECONDS)
             if select.select([process], [], [], _SAMPLE_SECONDS)[0]:
                 return True
             clients.sample()

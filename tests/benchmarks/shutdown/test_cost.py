@@ -18,7 +18,7 @@ TURNS = 5
 MAX_SECONDS = 3.0
 
 
-@pytest.mark.parametrize("latency", ["0", "0.25", "1"])
+@pytest.mark.parametrize("latency", ["0", "0.15", "1"])
 def test_a_correct_service_costs_little(swarm: Cluster, deploy, load: Load, latency: str) -> None:
     """Only what follows the load is timed, including the removal of the service: the rest is the same code."""
     seconds = {False: [], True: []}

@@ -28,6 +28,7 @@ def clean(processes: tuple[ObservedProcess, ...] = tree(NODE), **fields: object)
         "signal": "SIGTERM",
         "exit_seconds": 0.1,
         "was_killed": False,
+        "first_closed": fields.get("last_listening", 0.0),
         "shell": ("/bin/sh",),
         "holds": (FINISHED,),
     }

@@ -8,7 +8,7 @@ from pytest_swarm.shutdown.observation import FailedRequest, HeldRequest
 from tests.unit.pytest_swarm.shutdown.observations import FINISHED, clean, cutting_holds
 
 CUT = HeldRequest("response", -0.3, 0.01, False, 0)
-PAUSE = {"exit_seconds": 7.0, "last_listening": 7.0, "last_new": 2.5, "connected_until": 2.5}
+PAUSE = {"exit_seconds": 7.0, "last_listening": 7.0, "last_new": 1.0}
 
 
 @pytest.mark.parametrize(
@@ -117,10 +117,16 @@ def test_requests_that_a_slow_route_loses_after_the_signal_keep_it_from_overruli
 
 
 def test_on_a_slow_route_an_open_listener_alone_is_no_pause() -> None:
-    assert clean(latency=6.0, exit_seconds=3.1, last_listening=3.1, connected_until=7.0).accepting_seconds == 0
+    assert clean(latency=6.0, exit_seconds=3.1, last_listening=3.1).accepting_seconds == 0
 
 
 def test_a_server_need_not_wait_for_the_request_that_follows_a_promise_of_keep_alive() -> None:
     follow_up = FailedRequest(7.8, 7.81, 9.0, 0, False, previous=-0.2)
 
     assert clean(latency=8.0, exit_seconds=9.0, last_listening=9.0, holds=(), failures=(follow_up,)).abandoned == 0
+
+
+def test_a_late_sample_does_not_make_a_pause_look_like_a_closed_listener() -> None:
+    at_the_end = FailedRequest(1.48, 1.49, 1.5, 0, False, previous=1.47)
+
+    assert clean(exit_seconds=1.5, last_listening=0.6, first_closed=1.5, failures=(at_the_end,)).abandoned == 0
