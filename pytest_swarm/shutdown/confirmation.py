@@ -72,9 +72,8 @@ def _has_only_cut_holds(stop: ObservedStop) -> bool:
 
 
 def _repetition_of(first: ObservedStop) -> Attempt:
-    if not _has_only_cut_holds(first) or first.was_killed:
-        return FIRST_ATTEMPT
-    return Attempt(is_second_opinion=True, lead_seconds=_LEAD_SECONDS if first.first_loss > _LEAD_SECONDS else 0.0)
+    may_be_other_timeout = _has_only_cut_holds(first) and not first.was_killed and first.first_loss > _LEAD_SECONDS
+    return Attempt(is_second_opinion=True, lead_seconds=_LEAD_SECONDS if may_be_other_timeout else 0.0)
 
 
 def _overrules(later: ObservedStop, first: ObservedStop) -> bool:

@@ -16,6 +16,8 @@ SLOW_SECONDS = 0.1
 WAITED_SECONDS = 0.9
 """A server that cuts its requests later than this has waited for them."""
 _INSTANT_SECONDS = 0.01
+_LATE_CLIENT = "late client"
+"""The probe's client that connects before the signal, and sends its request after it."""
 _LAST_SECONDS = 1.0
 _CONNECT_SECONDS = 1.0
 """How long after the signal the probe opens connections."""
@@ -228,8 +230,12 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
             return self.was_killed and self.is_near_exit(last_alike) and failure.ended >= self.exit_seconds
         read = failure.sent if failure.read is None else failure.read
         is_still_served = failure.previous is not None and failure.previous > self.first_closed + _SEPARATE_SECONDS
-        if read <= 0 or self.was_killed or is_still_served:
+        if read <= 0 or is_still_served:
             return True
+        if self.was_killed:
+            # A connection that opens just as the listener closes may hang by chance, and no orchestrator sends one.
+            was_connected = failure.previous is not None or failure.client == _LATE_CLIENT
+            return was_connected or self.is_near_exit(self.last_new)
         if self.latency < SLOW_SECONDS and self.holds and not self.has_paused:
             return False  # the holds show the same without a race
         return failure.status > 0 or read < self.last_listening

@@ -16,6 +16,8 @@ Plan = dict[str, Any]
 """See `_plan` in `shutdown/task_stop.py`."""
 
 _RETRY_SECONDS = 0.2
+_ROUTES_SECONDS = 3.0
+"""How long a server that already responds may take to load its routes, as Traefik does."""
 _WARM_UP_SECONDS = 0.1
 _COLD_CPU_SECONDS = 0.03
 _MAX_COLD_REQUESTS = 3
@@ -42,7 +44,9 @@ def wait_until_serving(plan: Plan) -> Choice:
         if choice is not None:
             return choice
         is_starting = not tried or any(attempt.response.status >= 500 for attempt in tried)
-        if not is_starting or time.monotonic() > deadline:
+        if not is_starting:
+            deadline = min(deadline, time.monotonic() + _ROUTES_SECONDS)
+        if time.monotonic() > deadline:
             raise _not_serving(tried, plan)
         time.sleep(_RETRY_SECONDS)
 
