@@ -56,9 +56,9 @@ class Hold:
         try:
             if route.scheme == "https":
                 # The server sends its session tickets between these two reads, so that they precede any filler.
-                self._wait_until_read()
+                self._wait_until(lambda: self.is_read)
             self._connection.sendall(start)
-            self._wait_until_read()
+            self._wait_until(lambda: self.is_read)
             self._discard_tickets()
         except (NotHeld, OSError):
             self.close()
@@ -151,9 +151,13 @@ class Hold:
     def _received(self) -> int:
         return int.from_bytes(fcntl.ioctl(self._connection, termios.FIONREAD, bytes(4)), sys.byteorder)
 
-    def _wait_until_read(self) -> None:
+    def _has_received_all(self) -> bool:
+        end = self._sockets.server_end(self._route.address, self.exchange.client)
+        return end is None or not end.unsent
+
+    def _wait_until(self, condition: Callable[[], bool]) -> None:
         deadline = time.monotonic() + self._timeout
-        while not self.is_read:
+        while not condition():
             if time.monotonic() > deadline:
                 raise NotHeld
             time.sleep(_POLL_SECONDS)
@@ -163,6 +167,8 @@ class Hold:
             return
         import ssl
 
+        # Nagle's algorithm may delay the second ticket, which would then look like the start of a response.
+        self._wait_until(self._has_received_all)
         self._connection.setblocking(False)
         with contextlib.suppress(ssl.SSLWantReadError):
             self._connection.recv(1)
