@@ -6,6 +6,7 @@ import contextlib
 import dataclasses
 import math
 import os
+import textwrap
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -14,9 +15,11 @@ from typing import TYPE_CHECKING, TextIO
 from pytest_swarm.runtime.waiting import pending_waits
 
 if TYPE_CHECKING:
-    from rich.status import Status
+    from rich.live import Live
+    from rich.spinner import Spinner
 
 _SILENT_SECONDS = 9.0
+_MAX_WAIT_CHARACTERS = 240
 
 
 @dataclasses.dataclass(frozen=True)
@@ -65,7 +68,9 @@ class Progress:
     def __init__(self, stream: TextIO | None) -> None:
         self.durations = Durations()
         self._stream = stream
-        self._status: Status | None = None
+        self._status: Live | None = None
+        self._spinner: Spinner | None = None
+        self._explains_waits = False
 
     @classmethod
     def on_standard_error(cls) -> Progress:
@@ -92,11 +97,15 @@ class Progress:
             while not has_ended.wait(seconds / 10):
                 waits = {key: f"waiting for {text}" for key, text in pending_waits().items()}
                 steps = list(self.durations.running.copy().items())[-1:]
-                for key, text in (waits or {index: f"still {name}" for index, name in steps}).items():
+                for key, text in (waits or {index: f"still running: {name}" for index, name in steps}).items():
                     if time.monotonic() - since.setdefault(key, time.monotonic()) >= seconds:
                         since[key] = math.inf
-                        self._interject(text)
+                        self._interject(textwrap.shorten(text, _MAX_WAIT_CHARACTERS, placeholder=" ..."))
 
+        if self._explains_waits:
+            yield
+            return
+        self._explains_waits = True
         has_ended = threading.Event()
         (thread := threading.Thread(target=watch, name="waits", daemon=True)).start()
         try:
@@ -104,6 +113,7 @@ class Progress:
         finally:
             has_ended.set()
             thread.join()
+            self._explains_waits = False
 
     def _interject(self, message: str) -> None:
         """Start no spinner, because a command may be writing to the terminal."""
@@ -117,14 +127,25 @@ class Progress:
         """Replace the spinner's text. Does nothing unless the stream is a terminal."""
         if self._stream is None or not self._stream.isatty():
             return
-        if self._status is None:
-            from rich.console import Console
+        from rich.console import Console
+        from rich.live import Live
+        from rich.spinner import Spinner
+        from rich.text import Text
 
+        self._spinner = self._spinner or Spinner("dots", style="status.spinner")
+        self._spinner.update(text=Text(message))
+        if self._status is None:
             # Do not overwrite the test name that pytest has printed on this line.
             self._stream.write("\n")
-            self._status = Console(file=self._stream).status(message)
+            # A redirection would later restore the streams of a capture that pytest has closed meanwhile.
+            self._status = Live(
+                self._spinner,
+                console=Console(file=self._stream),
+                transient=True,
+                redirect_stdout=False,
+                redirect_stderr=False,
+            )
             self._status.start()
-        self._status.update(message)
 
     def clear(self) -> None:
         """Remove the spinner."""

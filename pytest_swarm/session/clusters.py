@@ -24,13 +24,16 @@ if TYPE_CHECKING:
     from pytest_swarm.session.session import Session
 
 
-def existing_swarm(session: Session) -> contextlib.AbstractContextManager[ExistingSwarm]:
+@contextlib.contextmanager
+def existing_swarm(session: Session) -> Iterator[ExistingSwarm]:
     """Connect to the existing swarm that the options name."""
     options = session.options
     where = (options.context or "", options.host or "", options.target or "")
-    return connect(
+    connection = connect(
         *where, session.progress, allow_faults=options.allow_faults, with_registry_auth=options.with_registry_auth
     )
+    with session.progress.explaining_waits(), connection as swarm:
+        yield swarm
 
 
 @contextlib.contextmanager
@@ -60,7 +63,7 @@ def session_cluster(
         return bool(name) or session.wants_to_keep_cluster()
 
     error: BaseException | None = None
-    with contextlib.ExitStack() as stack:
+    with progress.explaining_waits(), contextlib.ExitStack() as stack:
         claim = stack.enter_context(claimed(host, spec)) if name else None
         unpacked = None
         if claim is not None:

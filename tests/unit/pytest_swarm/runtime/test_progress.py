@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import itertools
+import sys
 import time
 
 import pytest
@@ -35,4 +36,19 @@ def test_a_long_wait_says_once_what_it_is_for() -> None:
             if isinstance(has_lines(2), NotYet):
                 time.sleep(0.01)
 
-    assert stream.getvalue() == "swarm: waiting for web to exit, up to 30 s: it is busy\nswarm: still migrating\n"
+    assert (
+        stream.getvalue() == "swarm: waiting for web to exit, up to 30 s: it is busy\nswarm: still running: migrating\n"
+    )
+
+
+def test_the_spinner_leaves_the_standard_streams_to_pytest() -> None:
+    terminal = io.StringIO()
+    terminal.isatty = lambda: True
+    progress = Progress(terminal)
+    streams = (sys.stdout, sys.stderr)
+
+    progress.update("loading [/etc]")
+    during = (sys.stdout, sys.stderr)
+    progress.close()
+
+    assert during == streams
