@@ -61,8 +61,12 @@ _ASSIGNMENT = re.compile(r"""(?<![\w-])([\w-]+)(["'\]]{0,2}\s*(?:=>?|:(?!:)))\s*
 _ASSIGNED_VALUE = re.compile(r""""[^"]*"|'[^']*'|[^\s"',;&)}\]]+""")
 _ADDRESS = re.compile(r"(?<![^\s<>\"'@,;:/=)])[^\s<>\"'@,;:/=]+@(?!v?\d+\.\d+\.\d+/)[^\s<>\"'@,;)]+")
 """An email address, or password@host, but not package@version in a path."""
+_UNIX_TIME = r"""\b1\d{9}\.\d+\b
+    | (?: \b(?:t|ts) | [Tt]ime(?:stamp)? | _at ) ["']? \ ? [:=] \ ? ["']? 1\d{9} (?:\d{3})? (?:\.\d+)? \b(?![\ -]\d)"""
+"""Without a fraction, only its name tells a Unix time from a phone number."""
 _LONG_NUMBER = re.compile(
-    rf"( {_TIMESTAMP.pattern} | \b\d{{4}}-\d\d-\d\d\b(?!-) ) | \b\d[\d -]{{7,}}\d\b(?!:\d\d:)", re.VERBOSE
+    rf"( {_TIMESTAMP.pattern} | {_UNIX_TIME} | \b\d{{4}}-\d\d-\d\d\b(?!-) ) | \b\d[\d -]{{7,}}\d\b(?!:\d\d:)",
+    re.VERBOSE,
 )
 """A phone, card or account number. The group matches the timestamps and dates that look like one."""
 _JSON_VALUE = re.compile(r'("(?:[^"\\]|\\.)*")(\s*:)?|(\d+)')

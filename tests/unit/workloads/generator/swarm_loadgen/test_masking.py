@@ -172,3 +172,10 @@ def test_titles_paths_timestamps_and_columns_survive(seed):
             f"migration {now:%Y%m%d%H%M%S}_add_{one} failed",
         ):
             assert redact_text(mask.clean(text)) == text
+
+
+@pytest.mark.parametrize(
+    "line", ['{"ts":1767115935.3115783}', '{"time": 1767115935311}', "1767115935.311 GET", "ts=1767115935"]
+)
+def test_a_unix_time_stays_readable_beside_a_phone_number(line: str) -> None:
+    assert redact_text(f"{line}, phone=1767115935") == f"{line}, phone=*"
