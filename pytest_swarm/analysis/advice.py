@@ -1,10 +1,11 @@
 """The causes of lost requests, and the advice for each. Pure.
 
-To add a cause, add one member to `Cause`, a rule to `causes.py` or `version_skew.py`, and a test.
+To add a cause, add one member to `Cause`, a rule to `cause_rules.py` or `version_skew.py`, and a test.
 """
 
 from __future__ import annotations
 
+import dataclasses
 import math
 from collections.abc import Callable, Sequence
 from enum import Enum
@@ -20,6 +21,7 @@ from pytest_swarm.analysis.stops import Ending, Stop
 
 Advice = tuple[str, Sequence[Fix]]
 """What to do, and the settings for it."""
+_MIN_PAUSE_SECONDS = 10
 
 
 class _AdviceContext(NamedTuple):
@@ -41,12 +43,26 @@ def _for_proxy(context: _AdviceContext) -> Advice:
             "Configure the proxy to re-resolve the service name and to retry on another task."
             " nginx re-resolves a name that is in a variable:"
         )
+    if facts.proxy is NGINX and not facts.has_stale_upstreams:
+        advice = "Make nginx resolve the service's own name, every second:"
     if context.stale_seconds:
-        advice = f"{title} kept using a task for {context.stale_seconds:.1f} s after its shutdown began. {advice}"
+        advice = f"{_describe_staleness(title, context)} {advice}"
     if proxy is TRAEFIK:
         return advice, [_traefik_fix(facts)]
     template = NGINX_FASTCGI.lines if proxy is NGINX and not facts.speaks_http else proxy.lines
     return advice, [Fix(template.format(name=facts.name, port=facts.target_port))]
+
+
+def _describe_staleness(title: str, context: _AdviceContext) -> str:
+    observed = f"{title} kept routing to a task for {context.stale_seconds:.1f} s after its shutdown began"
+    if context.facts.has_stale_upstreams:
+        return f"{observed}, and still did so at the end."
+    # A stop falls anywhere between two of the proxy's lookups, so on average a run shows half of their interval.
+    pause = max(_MIN_PAUSE_SECONDS, math.ceil(2 * context.stale_seconds))
+    return (
+        f"{observed}. A pause of {pause} s before the server's stop signal, within a longer grace period, would cover"
+        " that. Or change the proxy."
+    )
 
 
 def _traefik_fix(facts: ServiceFacts) -> Fix:
@@ -133,6 +149,13 @@ def _healthcheck(context: _AdviceContext, advice: str = "Add a healthcheck") -> 
         problem = f"No program in the image can reach 127.0.0.1:{facts.target_port}"
         return f"{advice}. {problem}: install curl, or make the service listen on that address.", []
     return f"{advice}:", [fixes.healthcheck(facts.check)]
+
+
+def _for_errors_at_start(context: _AdviceContext) -> Advice:
+    """The task was already listening, so a check that only connects would pass too early."""
+    if context.facts.check and "://" not in context.facts.check[-1]:
+        context = context._replace(facts=dataclasses.replace(context.facts, check=None))
+    return _healthcheck(context)
 
 
 class Cause(Enum):
@@ -234,6 +257,12 @@ class Cause(Enum):
         "a new task received traffic before it was listening",
         _healthcheck,
     )
+    NOT_READY = (
+        "a new task returned errors while it was starting",
+        "not-ready",
+        "a new task returned errors while it was starting",
+        _for_errors_at_start,
+    )
     BACKLOG_FULL = (
         "a running task did not accept connections in time",
         "backlog-full",
@@ -312,6 +341,8 @@ class Cause(Enum):
 VERSION_SKEW_CAUSES = frozenset(cause for cause in Cause if cause.skew)
 QUOTING_CAUSES = VERSION_SKEW_CAUSES | {Cause.DURING_MIGRATION, Cause.OVERLOADED, Cause.OWN_FAILURE, Cause.UNEXPLAINED}
 """The first failed response of these explains the others, so the finding quotes it."""
+START_CAUSES = frozenset({Cause.NOT_LISTENING, Cause.NOT_READY, Cause.HEALTHY_TOO_EARLY})
+"""These losses belong to the version whose task started."""
 STOP_CAUSES = frozenset({Cause.STOPPED_BUSY, Cause.ERRORS_WHILE_STOPPING, Cause.CLOSED_IDLE})
 """These losses belong to the version whose task stopped."""
 

@@ -186,6 +186,10 @@ class Budget:
         return ", ".join(f"{key}={format_figure(limit, _metric(key).unit)}" for key, limit in self.limits.items())
 
 
+def is_latency_key(key: str) -> bool:
+    return key == "slowest" or _PERCENTILE.fullmatch(key) is not None
+
+
 def unit_of(name: str) -> Unit:
     """Return the unit of a metric. Raises BadBudget for an unknown one."""
     return _metric(_key(name)).unit

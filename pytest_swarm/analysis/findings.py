@@ -117,6 +117,7 @@ class Code(FindingKind):
     )
 
     ALL_FAILED = _NOTE, "no request succeeded: {reason}"
+    REDIRECT_FOLLOWED = _NOTE, "/ redirects, so the requests went to {path}: choose another page with {use.path}"
     LOCUSTFILE_ERROR = _NOTE, "a task of the locustfile failed, so its later requests were not sent: {error}"
     # tests/benchmarks/test_ruler.py measures what these two clients hide.
     CLIENT_RETRIES = (

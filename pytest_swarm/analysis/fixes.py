@@ -50,5 +50,5 @@ def update_config(key: str, value: str | int) -> Fix:
 
 
 def healthcheck(check: Command) -> Fix:
-    arguments = f"{json.dumps(['CMD', *check])}, start_period={60 * START_PERIOD_MINUTES}"
-    return Fix(compose_lines(check), keyword=f"healthcheck=Healthcheck({arguments})")
+    fields = {"test": ["CMD", *check], "start_period": f"{START_PERIOD_MINUTES}m"}
+    return Fix(compose_lines(check), keyword=f"healthcheck={json.dumps(fields)}")

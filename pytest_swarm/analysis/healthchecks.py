@@ -9,7 +9,7 @@ import json
 import re
 from collections.abc import Iterator, Sequence
 
-PROGRAMS = ("curl", "wget", "python3", "node", "php")
+PROGRAMS = ("curl", "wget", "busybox", "python3", "node", "php")
 """Programs that can send an HTTP request, shortest command first."""
 START_PERIOD_MINUTES = 2
 """A long start period costs nothing: the first success ends it."""
@@ -44,6 +44,7 @@ def _http_check(program: str, url: str) -> Command:
     return {
         "curl": ("curl", "-f", url),
         "wget": ("wget", "-q", "-O", "/dev/null", url),
+        "busybox": ("busybox", "wget", "-q", "-O", "/dev/null", url),
         "python3": ("python3", "-c", f"import urllib.request as r; r.urlopen('{url}')"),
         "node": ("node", "-e", f"fetch('{url}').then(a => process.exit(a.ok ? 0 : 1))"),
         "php": ("php", "-r", f"exit(@file_get_contents('{url}') === false ? 1 : 0);"),

@@ -41,7 +41,7 @@ class ServiceRoute:
     has_stale_upstreams: bool | None = False
     """Whether the proxy still sent requests to stopped tasks at the end; None if unknown."""
     lacks_virtual_ip: bool = False
-    """Whether the name resolves to task addresses only because this kernel has no IPVS."""
+    """Whether requests went to stopped tasks because the service's name, without IPVS, has no virtual IP."""
     has_locustfile: bool = False
     reads_back: bool = False
     """Whether writes are read back, which tests a worker that no request reaches."""

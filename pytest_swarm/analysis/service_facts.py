@@ -54,7 +54,7 @@ def server_named(program: str) -> KnownServer | None:
 
 @dataclasses.dataclass(frozen=True)
 class StopFacts:
-    """How one task was stopped. Its version may differ in all of this from the one that runs at the end."""
+    """How one task was checked and stopped. Its version may differ in all of this from the one that runs at the end."""
 
     image: str = ""
     signal: str = "SIGTERM"
@@ -64,6 +64,7 @@ class StopFacts:
     """Whether the main process is a shell, which does not forward the signal."""
     exit_code: int | None = None
     """None if the task was deleted before its exit was observed."""
+    healthcheck: tuple[str, ...] = ()
 
 
 @dataclasses.dataclass(frozen=True)
@@ -89,6 +90,8 @@ class ServiceFacts:
     is_proxied: bool = False
     proxy: Proxy | None = None
     proxy_version: tuple[int, ...] = ()
+    proxy_finds_tasks: bool = False
+    """Whether the proxy is known to look up the tasks itself, instead of the service's name."""
     has_stale_upstreams: bool = False
     """Whether the proxy still used stale upstreams at the end, so that its responses prove nothing about new tasks."""
     name: str = "web"
@@ -112,7 +115,7 @@ class ServiceFacts:
     has_session: bool = False
     """Whether the requests carry a session."""
     stops: Mapping[str, StopFacts] = dataclasses.field(default_factory=dict)
-    """The tasks that were stopped during the load, by id."""
+    """The tasks that ran during the load, by id."""
     stale_addresses: Sequence[StaleAddress] = ()
 
     @property

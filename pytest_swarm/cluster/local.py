@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import functools
 import itertools
 import re
@@ -31,11 +32,12 @@ from pytest_swarm.cluster.images.unpacked import Unpacked
 from pytest_swarm.cluster.leftovers import remove_stacks
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.persistent import ClusterInfo, ClusterSpec
-from pytest_swarm.cluster.service import Service, removal_steps
+from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service, removal_steps
 from pytest_swarm.cluster.service_options import COMPOSE_FIELDS, Ports, ServiceOptions, Spec, read_options, with_options
 from pytest_swarm.cluster.service_spec import Deployment, EndpointMode, Replicas, service_spec
 from pytest_swarm.cluster.submission import api_errors, create_from_spec
 from pytest_swarm.cluster.swarm import Swarm, Task, node_named, try_all
+from pytest_swarm.cluster.task_ports import DEFAULT_PORT, exposed_port, listens_on_default_port
 from pytest_swarm.cluster.unreachable import guard_addresses
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
@@ -165,7 +167,8 @@ class Cluster(Swarm, FaultMethods):
         **settings: Unpack[ServiceOptions],
     ) -> Service:
         """Create a service, and wait until all replicas are running. `publish` maps published to target TCP ports
-        (default: `{8080: 8080}`; `{}` for none). `endpoint_mode` is `"vip"`, or `"dnsrr"` for Docker without IPVS.
+        (`{}` for none). By default, 8080 leads to the image's only exposed port, or else to 8080.
+        `endpoint_mode` is `"vip"`, or `"dnsrr"` for Docker without IPVS.
 
         Raises BadArgument, docker.errors.APIError if the swarm rejects the service, and DeadlineExceeded after
         `timeout` seconds (default: 120 plus the time that the healthcheck allows).
@@ -173,7 +176,7 @@ class Cluster(Swarm, FaultMethods):
         options = read_options("deploy", settings, ("image", "name", "replicas", "publish", "endpoint_mode", "timeout"))
         options = {keyword: value for keyword, value in options.items() if value is not None}
         name = _read_name(name or self._free_name())
-        ports = {8080: 8080} if publish is None else cast(Mapping[int, int], publish)
+        ports = {DEFAULT_PORT: exposed_port(self, image)} if publish is None else cast(Mapping[int, int], publish)
         fields = {keyword: value for keyword, value in options.items() if keyword in Deployment.__annotations__}
         if (
             endpoint_mode is None
@@ -187,13 +190,24 @@ class Cluster(Swarm, FaultMethods):
         mode = self.engine.publish_mode()
         deployment = Deployment(image, name, replicas, ports, mode, endpoint_mode=endpoint_mode or "vip", **fields)
         with self.progress.durations.of(f"deploying {name}"):
-            spec = service_spec(deployment)
-            spec = self._configuring(spec, options)(spec)
-            spec["Labels"][SERVICE_LABEL] = self.owner.run
-            service = Service(self, create_from_spec(self.api, spec), deployment)
-            self._services.append(service)
+            service = self._create(deployment, options)
+            is_guessed = publish is None and replicas > 0 and ports[DEFAULT_PORT] != DEFAULT_PORT
+            if is_guessed and listens_on_default_port(self, service, ports[DEFAULT_PORT], timeout or CONVERGE_SECONDS):
+                self.progress(
+                    f"{name} listens on port {DEFAULT_PORT}, which its image does not expose: deploying it again"
+                )
+                service.remove()
+                service = self._create(dataclasses.replace(deployment, publish={DEFAULT_PORT: DEFAULT_PORT}), options)
             service.wait_converged(timeout=timeout)
             return service
+
+    def _create(self, deployment: Deployment, options: Mapping[str, Any]) -> Service:
+        spec = service_spec(deployment)
+        spec = self._configuring(spec, options)(spec)
+        spec["Labels"][SERVICE_LABEL] = self.owner.run
+        service = Service(self, create_from_spec(self.api, spec), deployment)
+        self._services.append(service)
+        return service
 
     def create_network(self, name: str) -> str:
         """Create an overlay network unless it exists, and return its name, for `networks=` and `dns`."""

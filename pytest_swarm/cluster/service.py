@@ -16,6 +16,7 @@ from pytest_swarm.cluster import conditions, service_spec
 from pytest_swarm.cluster.access import SwarmAccess
 from pytest_swarm.cluster.conditions import AT_REST, ROLLED_BACK, UPDATED, OperationFailed, is_running
 from pytest_swarm.cluster.confidential import OutputFilter
+from pytest_swarm.cluster.convergence import Convergence
 from pytest_swarm.cluster.hold import Hold
 from pytest_swarm.cluster.image_names import version_names
 from pytest_swarm.cluster.logs.task_logs import LogReader, healthcheck_output, last_lines, plain_log
@@ -23,13 +24,11 @@ from pytest_swarm.cluster.observer import TaskObserver, replacements
 from pytest_swarm.cluster.service_options import ServiceOptions, read_options
 from pytest_swarm.cluster.service_spec import Deployment, Replicas, Spec, pinned_image_of, with_image
 from pytest_swarm.cluster.submission import api_errors, send_spec, submit
-from pytest_swarm.cluster.task_failures import permanent_failure
 from pytest_swarm.cluster.update_limits import keep_alive_hint, longest_drain, longest_start, longest_update
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.host.engine_client import API_TIMEOUT_SECONDS, SERVICE_LABEL, engine_errors
-from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.values import BadArgument, Duration
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
@@ -37,7 +36,6 @@ __tracebackhide__ = is_expected
 CONVERGE_SECONDS = 120.0
 QUOTED_LINES = 5
 _POLL_SECONDS = 0.2
-_TASK_POLL_SECONDS = 1.0  # during an update: listing the tasks more often would slow it down
 
 
 @reads_arguments
@@ -210,41 +208,12 @@ class Service:
         With `to_complete`, also wait until the tasks of a one-shot service have exited. The default `timeout` is
         120 s plus the time that the service's healthcheck allows.
 
-        Raises DeadlineExceeded, and OperationFailed if the update ends in another state or the tasks keep failing.
+        Raises DeadlineExceeded, early if no node can run a task, and OperationFailed if the update ends in another
+        state or the tasks keep failing.
         """
         if timeout is None:
             timeout = longest_start(submit(self.inspect, what="a lookup", timeout=CONVERGE_SECONDS)["Spec"])
-        last: tuple[float, NotYet] | None = None
-        failure = ""
-        ended_earlier: set[str] | None = None
-
-        def condition() -> Done[None] | NotYet:
-            nonlocal last, failure, ended_earlier
-            previous_failure = failure
-            try:
-                service = self.inspect()
-                if last and conditions.is_updating(service) and time.monotonic() < last[0] + _TASK_POLL_SECONDS:
-                    return last[1]
-                tasks = self.tasks()
-                down = conditions.nodes_down(self.cluster.api.nodes()) if conditions.stopping_tasks(tasks) else ()
-                result = conditions.service_converged(
-                    service, tasks, image, superseded=superseded, down=down, ends=ends
-                )
-                if to_complete and not conditions.has_run_once(service, tasks):
-                    result = NotYet(f"it has not completed; {conditions.describe_tasks(tasks)}")
-                if isinstance(result, Done):
-                    return result
-                if ended_earlier is None:
-                    ended_earlier = {task["ID"] for task in tasks if not conditions.is_live(task)}
-                failure = permanent_failure(service, tasks, superseded, ended_earlier, self.cluster.api.tasks)
-            except api_errors() as error:
-                return NotYet(one_line(error))
-            # A failure must be seen twice, because the managers may be about to create another task.
-            if failure and failure == previous_failure:
-                raise OperationFailed(f"service {self.name} does not converge: {failure}")
-            last = time.monotonic(), result
-            return result
-
+        condition = Convergence(self, image, superseded, ends=ends, to_complete=to_complete)
         try:
             wait_until(condition, what=f"service {self.name} to converge", timeout=timeout, interval=_POLL_SECONDS)
         except (DeadlineExceeded, OperationFailed) as error:

@@ -19,12 +19,17 @@ from pytest_swarm.cluster.conditions import (
     revision_of,
     slot_of,
     state_of,
+    stopping_tasks,
 )
+from pytest_swarm.cluster.service_spec import update_policy
 
 _FATAL_ERRORS = ("executable file not found", "no such image", "no such file or directory", "invalid mount config")
 _FATAL_ATTEMPTS = 2  # how many tasks must fail with the same fatal error
 _CRASH_LOOP_FAILURES = 3  # identical failures in one slot; the managers keep five tasks per slot
 _DEPENDENCY_SECONDS = 60.0  # how long a dependency, such as a database, may take to be ready once it is running
+_HOST_PORT = "host-mode port already in use"
+_CONSTRAINTS = "scheduling constraints not satisfied"
+_MAX_REPLICAS = "max replicas per node"
 _EXITED_CLEANLY = "exit code 0; if it should run only once, set deploy.restart_policy.condition to on-failure"
 
 
@@ -63,6 +68,33 @@ def permanent_failure(
     if state_of(last) != "complete" and changed_at(last) < _dependencies_ready_at(all_tasks(), service["ID"]):
         return ""
     return f"{describe_slot(last)} ended {repeats} times in the same way: {_error_of(last)}"
+
+
+def is_unplaced(task: ApiObject) -> bool:
+    """Whether the scheduler found no node for the task, for a reason that time alone does not remove."""
+    is_waiting = state_of(task) == "pending" and task["DesiredState"] in ("ready", "running")
+    error = _error_of(task)
+    # A job frees its resources when it completes.
+    is_lasting = any(reason in error for reason in (_HOST_PORT, _CONSTRAINTS, _MAX_REPLICAS))
+    return is_waiting and is_lasting and "insufficient resources" not in error
+
+
+def placement_failure(service: ApiObject, all_tasks: Sequence[ApiObject], nodes: Sequence[ApiObject]) -> str:
+    """Return why a task of the service has no node, with the remedy; "" while a node may still become free."""
+    unplaced = [task for task in all_tasks if task["ServiceID"] == service["ID"] and is_unplaced(task)]
+    is_settled = all(node["Status"]["State"] == "ready" for node in nodes) and not any(
+        task.get("NodeID") for task in stopping_tasks(all_tasks)
+    )
+    if not unplaced or not is_settled or may_exit(service):
+        return ""
+    error = _error_of(unplaced[0])
+    if _HOST_PORT not in error and _MAX_REPLICAS not in error:
+        return f"{error}; change its constraints, or the nodes' labels"
+    if is_updating(service) and update_policy(service["Spec"]).order == "start-first":
+        return f"{error}; the order start-first needs a spare node: add one, run a replica fewer, or use stop-first"
+    if _CONSTRAINTS in error:
+        return f"{error}; run fewer replicas: constraints limit its nodes, and a volume limits them to one"
+    return f"{error}; each task needs a node of its own: run fewer replicas, or more than {len(nodes)} nodes"
 
 
 def _out_of_restarts(service: ApiObject, tasks: Sequence[ApiObject], failed: Sequence[ApiObject]) -> ApiObject | None:

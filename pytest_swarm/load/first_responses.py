@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import urllib.parse
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
+from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
+from pytest_swarm.cluster.listening_ports import listening_ports, loopback_ports
 from pytest_swarm.runtime.messages import Message
+from swarm_loadgen.browser_rules import REDIRECT_STATUSES, origin_of
 from swarm_loadgen.record import (
     ANSWERED,
     BAD_CERTIFICATE,
@@ -13,15 +17,18 @@ from swarm_loadgen.record import (
     GRPC_STATUS,
     HEADERS_TOO_LARGE,
     HTTP_ERROR,
+    LOST_CLASSES,
     ONLY_HTTP2,
     REFUSED,
+    TIMED_OUT,
     WITHOUT_END,
     WITHOUT_TEXT,
     ClientRecord,
 )
+from swarm_loadgen.request import Request
 
 # The two results of `warm_up_timeout`.
-_STARTUP_SECONDS = 10.0
+STARTUP_SECONDS = 10.0
 _REJECTED_SECONDS = 3.0
 _PERMANENT_ERRORS = (ONLY_HTTP2, HEADERS_TOO_LARGE)
 _ADVICE_BY_STATUS = {
@@ -58,6 +65,86 @@ def has_success(records: Iterable[ClientRecord]) -> bool:
     return any(record.request_class == ANSWERED for record in records)
 
 
+def is_unserved(record: ClientRecord) -> bool:
+    """Whether the request failed as one to a starting task does."""
+    is_failure = record.request_class in LOST_CLASSES and record.error not in _PERMANENT_ERRORS
+    return is_failure and (record.status is None or record.status >= 500)
+
+
+def began_unserved(records: Sequence[ClientRecord], replicas: int) -> bool:
+    """Whether the first request of some replica may have failed. Requests go to the replicas in turn."""
+    return any(map(is_unserved, sorted(records, key=lambda record: record.scheduled)[:replicas]))
+
+
+def all_replicas_serve(records: Sequence[ClientRecord], replicas: int) -> bool:
+    latest = sorted(records, key=lambda record: record.scheduled)[-2 * replicas :]
+    return not any(map(is_unserved, latest))
+
+
+def says_unavailable(records: Sequence[ClientRecord]) -> bool:
+    """Whether the latest response is one with which a server, or its proxy, reports that it is still starting."""
+    return any(record.status in GATEWAY_STATUSES for record in records[-1:])
+
+
+def has_http_peer(records: Iterable[ClientRecord]) -> bool:
+    """Whether a server speaks the load's protocol, or may merely be too slow."""
+    return any(
+        record.status is not None
+        or record.error in (*_PERMANENT_ERRORS, BAD_CERTIFICATE)
+        or (record.request_class == TIMED_OUT and record.stage != "connect")
+        for record in records
+    )
+
+
+def redirect_path(records: Iterable[ClientRecord], request: Request) -> str:
+    """Return the path within the origin to which all requests were redirected, or ""."""
+    paths = set()
+    for record in records:
+        location = record.shape.location if record.shape else ""
+        # The record has `*` instead of an id or a masked value.
+        if record.status not in REDIRECT_STATUSES or not location or "*" in location:
+            return ""
+        requested = f"{request.scheme}://{request.host_header or record.target}{record.path}"
+        try:
+            target = urllib.parse.urljoin(requested, location)
+            path = urllib.parse.quote(urllib.parse.urlsplit(target).path, safe="/%:@+,=", encoding="latin-1")
+            paths.add(path if origin_of(target) == origin_of(requested) else "")
+        except ValueError:
+            return ""
+    return paths.pop() if len(paths) == 1 else ""
+
+
+def describe_listeners(service: str, tables: str, published: int, port: int, *, as_keyword: bool) -> str:
+    """Say where a task listens instead of on `port`, according to its socket tables."""
+    ports = sorted(listening_ports(tables))
+    local = sorted(loopback_ports(tables))
+    if port in local or (local and not ports):
+        return f"{service} listens only on localhost, on port {_listed(local)}: make it listen on 0.0.0.0"
+    if not ports:
+        return f"{service} listens on no TCP port: if it needs longer to start, give it a healthcheck"
+    template = "publish={{{}: {}}}" if as_keyword else 'ports: ["{}:{}"]'
+    settings = " or ".join(template.format(published, other) for other in ports)
+    return f"{service} listens on port {_listed(ports)}, not on {port}: deploy it with {settings}"
+
+
+def _listed(ports: Iterable[int]) -> str:
+    return " and ".join(map(str, ports))
+
+
+def describe_protocol(service: str, port: int, spoken: str, used: str) -> Message | None:
+    """`spoken` is the scheme in which the port responds, if any, and `used` is the load's."""
+    if spoken == used:
+        return None
+    if spoken:
+        template = "{service} speaks {protocol} on port {port}: use {use.scheme:{scheme!r}}"
+        return Message(template, service=service, port=port, protocol=spoken.upper(), scheme=spoken)
+    template = (
+        "{service} accepts connections on port {port}, but does not speak HTTP, which the load needs: publish an "
+        "HTTP port, or send the requests to a service that uses it, with {use.through}"
+    )
+    return Message(template, service=service, port=port)
+
+
 def warm_up_timeout(records: Iterable[ClientRecord], *, has_locustfile: bool) -> float:
     """Return how long to wait for a success: less if all requests are rejected (4xx), as the service is up then.
 
@@ -67,7 +154,7 @@ def warm_up_timeout(records: Iterable[ClientRecord], *, has_locustfile: bool) ->
         record.request_class == HTTP_ERROR and (0 < (record.status or 0) < 500 or record.error in _PERMANENT_ERRORS)
         for record in records
     )
-    return _REJECTED_SECONDS if are_rejected and not has_locustfile else _STARTUP_SECONDS
+    return _REJECTED_SECONDS if are_rejected and not has_locustfile else STARTUP_SECONDS
 
 
 def diagnose(records: Iterable[ClientRecord], *, has_locustfile: bool) -> Message:

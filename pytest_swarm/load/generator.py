@@ -128,6 +128,12 @@ class LoadGenerator:
     def start(self) -> None:
         """Start sending, and wait for the first responses. Raises LoadFailed, or InvalidRun if none succeeds."""
         __tracebackhide__ = True
+        self.begin()
+        self.require_success()
+
+    def begin(self) -> None:
+        """The first half of `start`: wait until the first requests have ended, with any outcome."""
+        __tracebackhide__ = True
         self.prepare()
         control = self._launcher.start_control()
         self._targets.start(self._files)
@@ -135,6 +141,14 @@ class LoadGenerator:
         timeout = START_SECONDS + self._warm_up / (self._settings.rate or math.inf)
         if failure := wait_until(self._warmed_up, what="the first responses under load", timeout=timeout):
             raise failure
+        self._failing_since = time.monotonic()
+
+    def require_success(self, explain: Callable[[], Message | None] = lambda: None) -> None:
+        """The second half. `explain` may know better than the responses why none succeeded."""
+        __tracebackhide__ = True
+        if not wait_until(self._has_succeeded, what="a successful response", timeout=START_SECONDS):
+            cause = explain() or diagnose(self.reader.records(), has_locustfile=self._has_user_file)
+            raise InvalidRun(Message("no request succeeded before the update: {cause}", cause=cause))
         if self._settings.read_back is not None and has_success(self.reader.records()):
             self._require_read_back(self._settings.read_back)
 
@@ -263,7 +277,7 @@ class LoadGenerator:
         return build_config(settings, workload, *run)
 
     def _warmed_up(self) -> Done[Exception | None] | NotYet:
-        """Return Done(None) after the first responses, or Done(error) if no request will succeed."""
+        """Return Done(None) after the first responses, or Done(error) if there will be none."""
         records = self.reader.records()
         if records:
             # The generator has read the file. It may hold credentials, and would remain if this process were killed.
@@ -273,12 +287,15 @@ class LoadGenerator:
                 return Done(InvalidRun(f"{lost} before the first responses"))
             failure = self._early_exit() or self._user_file_failure()
             return Done(failure) if failure else NotYet(f"{len(records)} requests have ended")
+        return Done(None)
+
+    def _has_succeeded(self) -> Done[bool] | NotYet:
+        records = self.reader.records()
         # A load that has already ended is evaluated like any other.
         if has_success(records) or not self._launcher.is_running():
-            return Done(None)
+            return Done(True)
         if self._has_failed_for(warm_up_timeout(records, has_locustfile=self._has_user_file)):
-            cause = diagnose(records, has_locustfile=self._has_user_file)
-            return Done(InvalidRun(Message("no request succeeded before the update: {cause}", cause=cause)))
+            return Done(False)
         return NotYet(f"none of {len(records)} requests has succeeded")
 
     @property

@@ -11,7 +11,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.replay import ReplayAudit
-from pytest_swarm.analysis.causes import Cause, Finding, find_causes
+from pytest_swarm.analysis.causes import Cause, Finding, ServiceFacts, find_causes
 from pytest_swarm.analysis.entry import ServerEvent
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.fixes import Form
@@ -30,28 +30,26 @@ from pytest_swarm.cluster.service_spec import update_policy
 from pytest_swarm.cluster.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.first_responses import diagnose
-from pytest_swarm.load.generator import AFTER_SECONDS, LoadGenerator, Overloaded, user_folder
-from pytest_swarm.load.launcher import Launcher, files_of, has_local_network, launcher_for
-from pytest_swarm.load.node_targets import NodeTargets
-from pytest_swarm.load.proxy_route import wait_for_route
+from pytest_swarm.load.generator import AFTER_SECONDS
+from pytest_swarm.load.launcher import Launcher, has_local_network
 from pytest_swarm.measure.live_status import LiveStatus
-from pytest_swarm.measure.measurement import clear_results
 from pytest_swarm.measure.observers.connections import ConnectionFollower
 from pytest_swarm.measure.observers.held_connections import STREAMS, WEBSOCKETS, HeldConnections, add_disconnects
 from pytest_swarm.measure.observers.proxy_traffic import ArrivalCounter, wait_for_stale_upstreams
+from pytest_swarm.measure.observers.proxy_upstreams import finds_tasks
 from pytest_swarm.measure.observers.server_log import LogCollector, first_served
 from pytest_swarm.measure.observers.service_inspection import add_container_facts, facts_from_spec, form_of
 from pytest_swarm.measure.observers.stale_addresses import find_stale_addresses
 from pytest_swarm.measure.observers.stopped_tasks import StoppedTasks
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, ServiceInfo
 from pytest_swarm.measure.saved_logs import save_logs
+from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.measure.stack_watch import SchemaSource, StackWatch
 from pytest_swarm.runtime import clock
 from swarm_loadgen.record import ANSWERED
 
 _MIN_COOLDOWN_SECONDS = 1.0
 _MAX_SERVER_HEADERS = 10
-_MAX_RESTARTS = 3
 
 
 def cooldown_after(operations: Sequence[Operation], task_changes: Sequence[float], now: float) -> float:
@@ -92,7 +90,6 @@ class ServiceTarget:
         self._during_change = contextlib.ExitStack()
         self._observers = contextlib.ExitStack()
         self._stopping: Future[None] | None = None
-        self._lowered: list[RunFinding] = []
 
     @property
     def operations(self) -> list[Operation]:
@@ -105,10 +102,13 @@ class ServiceTarget:
         __tracebackhide__ = True
         swarm = self.swarm
         service = self.service
-        self._workload = workload
         self._results = config.results
         self._needs_change = config.expect_change and bool(config.budget.limits)
-        self._new_generator(config, self.run_id)
+        self._load = ServiceLoad(
+            swarm, service, self.entrance, workload=workload, config=config, run_id=self.run_id, prepared=self._prepared
+        )
+        self._held = [HeldConnections(kind, config.results) for kind in (WEBSOCKETS, STREAMS)]
+        self._status = self._live_status()
         spec = service.inspect()["Spec"]
         self.policy = update_policy(spec)
         facts = facts_from_spec(spec, swarm.engine, is_proxied=self._is_proxied)
@@ -123,13 +123,10 @@ class ServiceTarget:
         self._earlier_orchestration = swarm.orchestration
         try:
             with self._timed("warm-up"):
-                self._generator.prepare()
-                wait_for_route(swarm, service, self.entrance, workload)
+                self._load.prepare(has_fault=bool(self.operations))
                 self._start_observers()
                 self.stack.before_change()
-                self._generator.start()
-                if workload.on_overload != "continue" and workload.rate is not None and workload.is_open_ended:
-                    self._avoid_overload(config)
+                self._load.start()
                 for held, path in zip(self._held, (workload.websocket, workload.stream), strict=True):
                     if path:
                         held.wait(path)
@@ -138,6 +135,7 @@ class ServiceTarget:
             raise
         self._warmed_up = clock.now()
         swarm.progress.clear()
+        self._status = self._live_status()  # a restart has replaced the generator
         self._status.start()
         self._during_change.enter_context(self._timed("change"))
 
@@ -188,10 +186,10 @@ class ServiceTarget:
         try:
             yield
         except Exception:
-            if interruption := self._generator.interruption():
+            if interruption := self._load.generator.interruption():
                 raise interruption from None
             raise
-        if interruption := self._generator.interruption():
+        if interruption := self._load.generator.interruption():
             raise interruption from None
 
     def _timed(self, step: str) -> contextlib.AbstractContextManager[None]:
@@ -203,44 +201,12 @@ class ServiceTarget:
             transition.time for service in (self.service, *self.swarm.services) for transition in service.transitions
         ]
 
-    def _new_generator(self, config: MeasureConfig, run_id: str) -> None:
-        swarm = self.swarm
-        name = self._name
-        settings = self._workload
-        files = files_of(swarm, name)
-        targets = NodeTargets(swarm, self.entrance, settings.targets, settings.port)
-        prepared = self._prepared
-        self._prepared = None
-        launcher = prepared or launcher_for(swarm, name, files, config.results, user_folder(settings))
-        self._generator = LoadGenerator(
-            targets, launcher, files, settings, run_id, config.results, is_prepared=prepared is not None
-        )
-        self._held = [HeldConnections(kind, config.results) for kind in (WEBSOCKETS, STREAMS)]
-        self._status = LiveStatus(
-            self._generator.reader,
+    def _live_status(self) -> LiveStatus:
+        return LiveStatus(
+            self._load.generator.reader,
             lambda: self.service.transitions,
-            lambda line: swarm.progress.update(f"{name}: {line}"),
+            lambda line: self.swarm.progress.update(f"{self._name}: {line}"),
         )
-
-    def _avoid_overload(self, config: MeasureConfig) -> None:
-        """Restart the load at lower rates until the service sustains it, if that is allowed. Raises Overloaded."""
-        first = None
-        restarts = 0
-        while overload := self._generator.overload():
-            if self._workload.on_overload == "stop" or not overload.can_lower or restarts == _MAX_RESTARTS:
-                raise Overloaded(overload.message)
-            first = first or overload
-            restarts += 1
-            rate = overload.sustainable
-            self.swarm.progress(f"the load overloads the application: lowering its rate to {rate:g} per second")
-            self._lowered = [Code.RATE_LOWERED(first=first.rate, rate=rate, symptom=first.symptom)]
-            # The requests so far are discarded: their losses say nothing about the change.
-            self._generator.drain()
-            self._generator.stop()
-            clear_results(config.results)
-            self._workload = dataclasses.replace(self._workload, rate=rate)
-            self._new_generator(config, f"{self.run_id}-{restarts}")
-            self._generator.start()
 
     def _start_observers(self) -> None:
         self._observers.enter_context(self.stack.watching())
@@ -265,26 +231,26 @@ class ServiceTarget:
         name = self._facts.name if is_local else service.deployment.name
         if not self._is_proxied:
             task_changes = [transition.time for transition in service.transitions]
-            return self._generator.finish(cooldown_after(swarm.operations, task_changes, clock.now())), ServiceRoute(
-                name
-            )
+            cooldown = cooldown_after(swarm.operations, task_changes, clock.now())
+            return self._load.generator.finish(cooldown), ServiceRoute(name)
         arrivals = ArrivalCounter(swarm, service)
         arrivals.start()
-        is_stale = wait_for_stale_upstreams(swarm, service, self._generator)
-        output = self._generator.finish()
+        is_stale = wait_for_stale_upstreams(swarm, service, self._load.generator)
+        output = self._load.generator.finish()
         return output, ServiceRoute(
             name,
             self.entrance.name,
             arrivals.finish(output.records),
             has_stale_upstreams=is_stale,
-            lacks_virtual_ip=is_local and self._lacks_virtual_ip(),
-            has_locustfile=self._workload.locustfile is not None,
-            reads_back=self._workload.read_back is not None,
+            has_locustfile=self._load.workload.locustfile is not None,
+            reads_back=self._load.workload.read_back is not None,
         )
 
     def _lacks_virtual_ip(self) -> bool:
         """Whether the service uses DNS round robin only because this kernel has no IPVS."""
         deployment = self.service.deployment
+        if not has_local_network(self.swarm):
+            return False
         if self._facts.form is Form.DEPLOY:
             return deployment.lacks_ipvs
         return deployment.endpoint_mode == "dnsrr" and self.swarm.engine.publish_mode() == "host"
@@ -315,7 +281,7 @@ class ServiceTarget:
             self._observers.close()
             self._logs.finish(None)
         finally:
-            self._generator.stop()
+            self._load.generator.stop()
         if not isinstance(error, KeyboardInterrupt):
             for finding in self._save_logs():
                 error.add_note(str(finding))
@@ -326,7 +292,7 @@ class ServiceTarget:
         self.stack.after_change()
         threads = ThreadPoolExecutor(2, self._name)
         # Locust takes seconds to write its own reports, and the verdict needs none of them.
-        self._stopping = threads.submit(self._generator.stop)
+        self._stopping = threads.submit(self._load.generator.stop)
         observers = threads.submit(self._observers.close)
         threads.shutdown(wait=False)
         events = self._logs.finish([record.request_id for record in output.records if record.request_class == ANSWERED])
@@ -338,7 +304,7 @@ class ServiceTarget:
     ) -> Observation:
         records = output.records
         operations = self.operations
-        workload = self._workload
+        workload = self._load.workload
         started = min((record.scheduled for record in records), default=clock.now())
         finished = max((record.finished for record in records), default=started)
         phases = split_into_phases(started, finished, with_first_served(operations, first_served(events)))
@@ -348,13 +314,21 @@ class ServiceTarget:
         untouched_until = min([self._warmed_up, *(operation.started for operation in operations)])
         ledger = dataclasses.replace(ledger, untouched_until=untouched_until)
         ledger, early_cuts = add_disconnects(ledger, self._held, 0.0, finished)
-        causes = self._causes(ledger, route, replay)
-        if any(finding.cause is Cause.STALE_ADDRESS for finding in causes):
-            route = dataclasses.replace(route, has_stale_address=True)
-        findings = [*route_findings(ledger, operations, route), *self._lowered, *early_cuts]
+        causes: tuple[Finding, ...] = ()
+        if ledger.lost:
+            facts = self._facts_of_losses(ledger, route)
+            causes = find_causes(
+                ledger, lifetimes_of(self.service.transitions), facts, replay.causes() if replay else None
+            )
+            stale = {finding.cause for finding in causes} & {Cause.PROXY, Cause.STALE_ADDRESS}
+            lacks_virtual_ip = bool(stale) and not facts.proxy_finds_tasks and self._lacks_virtual_ip()
+            route = dataclasses.replace(
+                route, has_stale_address=Cause.STALE_ADDRESS in stale, lacks_virtual_ip=lacks_virtual_ip
+            )
+        findings = [*route_findings(ledger, operations, route), *self._load.findings, *early_cuts]
         if ledger.lost == ledger.sent > 0:
             failures = [entry.record for entry in ledger.entries]
-            reason = diagnose(failures, has_locustfile=workload.locustfile is not None)
+            reason = self._load.explain_failure() or diagnose(failures, has_locustfile=workload.locustfile is not None)
             findings.insert(0, Code.ALL_FAILED(reason=reason))
         expected = Expectations(
             minimum_sent=workload.minimum_sent,
@@ -374,9 +348,7 @@ class ServiceTarget:
         audits = audits.merged(Audits(orchestration=self.swarm.orchestration.since(self._earlier_orchestration)))
         return Observation(workload, ledger, operations, expected, findings, causes=causes, service=info, audits=audits)
 
-    def _causes(self, ledger: Ledger, route: ServiceRoute, replay: ReplayAudit | None) -> tuple[Finding, ...]:
-        if not ledger.lost:
-            return ()
+    def _facts_of_losses(self, ledger: Ledger, route: ServiceRoute) -> ServiceFacts:
         facts = self._facts
         records = [entry.record for entry in ledger.entries]
         if self._is_proxied:
@@ -387,11 +359,12 @@ class ServiceTarget:
             facts = dataclasses.replace(
                 facts, proxy=proxy, proxy_version=version, has_stale_upstreams=bool(route.has_stale_upstreams)
             )
+            proxy_finds_tasks = finds_tasks(self.swarm, self.entrance, self.service, facts)
+            facts = dataclasses.replace(facts, proxy_finds_tasks=proxy_finds_tasks)
         has_cookies = any(record.shape and record.shape.had_cookies for record in records)
-        has_session = has_cookies or "authorization" in map(str.lower, self._workload.headers)
+        has_session = has_cookies or "authorization" in map(str.lower, self._load.workload.headers)
         facts = dataclasses.replace(facts, has_session=has_session, stops=self._stopped_tasks.facts())
         # A known proxy has its own rules and advice.
         callers = [self.service, self.entrance] if self._is_proxied and facts.proxy is None else [self.service]
         facts = dataclasses.replace(facts, stale_addresses=find_stale_addresses(self.swarm, callers, self._began))
-        facts = add_container_facts(facts, self.swarm, self.service, self._workload.path)
-        return find_causes(ledger, lifetimes_of(self.service.transitions), facts, replay.causes() if replay else None)
+        return add_container_facts(facts, self.swarm, self.service, self._load.workload.path)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import dataclasses
 import sys
 import warnings
 from pathlib import Path
@@ -97,6 +98,8 @@ class Load:
         run is unproven if nothing changes, unless `expect_change` is false. Raises BadLoad for bad settings.
         """
         workload = parse_settings(settings)
+        if workload.reads_root and settings.get("expect") is None:
+            workload = dataclasses.replace(workload, follows_redirects=True)
         measured = self._series.swarm.service(service) if isinstance(service, str) else service
         proxy = self._series.swarm.service(through) if isinstance(through, str) else through
         return self.prepare(measured, workload, proxy, expect_change=expect_change)

@@ -44,6 +44,8 @@ def traffic_of_keywords(keywords: Mapping[str, Any], publish: Mapping[int, int],
     except BadArgument as error:
         raise BadLoad(*error.args) from None
     settings = parse_settings(keywords)
+    if settings.reads_root and keywords.get("expect") is None:
+        settings = dataclasses.replace(settings, expect="200-399")
     request = settings.request
     if request.body is None and settings.method in METHODS_WITH_BODY:
         request = dataclasses.replace(request, body=b"")

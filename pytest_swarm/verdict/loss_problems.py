@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 
-from pytest_swarm.analysis.advice import VERSION_SKEW_CAUSES, Cause
+from pytest_swarm.analysis.advice import START_CAUSES, VERSION_SKEW_CAUSES, Cause
 from pytest_swarm.analysis.audits.quotes import may_have_exception
 from pytest_swarm.analysis.audits.release import ReleaseCode
 from pytest_swarm.analysis.causes import Finding
 from pytest_swarm.analysis.entry import Entry
-from pytest_swarm.analysis.findings import Severity
+from pytest_swarm.analysis.findings import Code, Severity
 from pytest_swarm.analysis.kinds import MISSING_ASSET, format_times
 from pytest_swarm.analysis.loss_groups import group_losses, groups_with_entries
 from pytest_swarm.analysis.phases import ROLLBACK, describe_moment, is_named
@@ -43,9 +43,8 @@ _ERRORS = (
 _SIGNED_OUT = Cause.SESSION_UNKNOWN.code, "The deploy signed users out", str(Cause.SESSION_UNKNOWN.advice)
 _MISSING_ASSET = Cause.FILE_UNKNOWN.code, capitalized(Cause.FILE_UNKNOWN.message), str(Cause.FILE_UNKNOWN.advice)
 _NOT_DIAGNOSED = "not-diagnosed", "Requests were lost, and this run does not show why", ""
-_NOT_READY = {Cause.NOT_LISTENING.code, Cause.HEALTHY_TOO_EARLY.code}
+_NOT_READY = {cause.code for cause in START_CAUSES}
 _OF_A_REPLACEMENT = {
-    *_NOT_READY,
     *(cause.code for cause in (Cause.ONE_REPLICA, Cause.ALL_REPLICAS, Cause.OVERLOADED)),
     *(cause.code for cause in (Cause.PROXY, Cause.STALE_ADDRESS)),
 }
@@ -60,8 +59,9 @@ def draft_of_cause(cause: Cause) -> Draft:
 def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:
     """Return a draft for each cause. Version skew gets one for each route, because its cause may be known by route."""
     # The losses of an unproven run have causes that a real update would not have, unless only a migration is missing.
+    # NO_IPVS itself follows from the causes.
     doubts = [finding.kind for finding in run.findings if finding.severity is Severity.UNPROVEN]
-    is_diagnosed = run.change.failure or all(isinstance(kind, ReleaseCode) for kind in doubts)
+    is_diagnosed = run.change.failure or all(isinstance(kind, ReleaseCode) or kind is Code.NO_IPVS for kind in doubts)
     causes = run.causes if is_diagnosed else ()
     drafts = [draft for finding in causes for draft in _of_finding(finding)]
     _add_first_warm_up(drafts, run)
@@ -89,6 +89,7 @@ def _of_finding(finding: Finding) -> Iterator[Draft]:
         draft.fix = finding.advice
         draft.config = finding.config
         draft.losses = entries
+        draft.add("change", finding.difference)
         if route:
             draft.routes = {route}
         else:

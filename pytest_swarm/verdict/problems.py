@@ -6,8 +6,9 @@ import textwrap
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.schema import SchemaChange, changes_named_in
-from pytest_swarm.analysis.budget import LOCK_KEY, unit_of
+from pytest_swarm.analysis.budget import LOCK_KEY, is_latency_key, unit_of
 from pytest_swarm.analysis.findings import Code, Severity
+from pytest_swarm.analysis.slow_requests import cause_of_slow_requests
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.verdict.clients import cut_lines
 from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank, merge
@@ -118,7 +119,18 @@ def _limits(run: Measured, drafts: Sequence[Draft], dialect: Dialect) -> Iterato
     if any(unit_of(key) == "seconds" for key in keys):
         stalls = (finding for finding in run.findings if finding.kind is Code.STALLED_DURING_MIGRATION)
         draft.add("seen", *(stall.message.render(dialect) for stall in stalls))
+    _add_cause_of_latency(draft, run)
     yield draft
+
+
+def _add_cause_of_latency(draft: Draft, run: Measured) -> None:
+    limits = [verdict.allowed for verdict in run.broken if is_latency_key(verdict.key)]
+    is_explained = any(finding.kind is Code.STALLED_DURING_MIGRATION for finding in run.findings)
+    if run.service is None or is_explained or not limits:
+        return
+    if cause := cause_of_slow_requests(run.ledger, run.operations, min(limits)):
+        draft.add("cause", cause.text)
+        draft.fix = f"{cause.fix} {draft.fix}".strip()
 
 
 def _as_problem(draft: Draft, run: Measured, versions: Versions) -> Problem:

@@ -23,7 +23,14 @@ _CRASH_FIXES = {
 }
 _AFTER_A_FAILED_STEP = {
     cause.code
-    for cause in (Cause.ONE_REPLICA, Cause.ALL_REPLICAS, Cause.NO_TASK_LEFT, Cause.NOT_LISTENING, Cause.PROXY)
+    for cause in (
+        Cause.ONE_REPLICA,
+        Cause.ALL_REPLICAS,
+        Cause.NO_TASK_LEFT,
+        Cause.NOT_LISTENING,
+        Cause.NOT_READY,
+        Cause.PROXY,
+    )
 }
 _OF_A_CRASH = {Cause.OWN_FAILURE.code, Cause.UNEXPLAINED.code}
 

@@ -14,14 +14,13 @@ from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.load_settings.url import read_url
 from pytest_swarm.analysis.load_settings.validation import read_statuses
 from pytest_swarm.runtime.messages import Message
-from swarm_loadgen.browser_rules import origin_of
+from swarm_loadgen.browser_rules import REDIRECT_STATUSES, origin_of
 from swarm_loadgen.record import ANSWERED, ClientRecord
 
 REDIRECTS = "{url} redirects to {location}: use that URL, or {use.expect:'300-399'} to accept redirects"
 # Traefik's rate limiter returns 429, and nginx's 503.
 _TOO_MANY_REQUESTS = 429
 _UNAVAILABLE = 503
-_REDIRECTS = (301, 302, 303, 307, 308)
 _PERMANENT_REDIRECTS = (301, 308)
 _RATE_MARGIN = 0.8  # the suggested rate, as a fraction of the rate that the service accepted
 _MAX_LOSS_RATIO = 0.1
@@ -69,7 +68,7 @@ def redirect_target(records: Sequence[ClientRecord], settings: LoadSettings) -> 
 
     The string is also empty for intended redirects: if `expect` excludes 200, or a POST gets a temporary redirect.
     """
-    statuses = _REDIRECTS if settings.method in ("GET", "HEAD") else _PERMANENT_REDIRECTS
+    statuses = REDIRECT_STATUSES if settings.method in ("GET", "HEAD") else _PERMANENT_REDIRECTS
     seen = {
         (record.status, record.shape.location)
         for record in records

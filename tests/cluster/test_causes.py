@@ -16,6 +16,7 @@ from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.service import Service
 from pytest_swarm.cluster.service_spec import Healthcheck
 from tests.cluster.conftest import IMAGE, NEXT_IMAGE, QUICK, command_of
+from tests.pasting import keywords_in
 
 pytestmark = pytest.mark.cluster
 
@@ -26,8 +27,12 @@ UNREADY = {"swarm.readiness": "off"}
 UNDRAINED = {"swarm.drain": "off", "swarm.withdraw": "off"}
 """Emulates an orchestrator that stops a task regardless of in-flight requests."""
 SLOW_START = {"env": {**QUICK, "BOOT_SECONDS": "2"}, "replicas": 2, "labels": UNREADY}
-LONG_REQUESTS = {"env": {"BLOCK_SECONDS": "2"}, "replicas": 2, "labels": UNDRAINED}
-CHECK = Healthcheck(["CMD", "/docker-swarm-test", "--check"], interval=0.5, start_period=10)
+LONG_REQUESTS = {
+    "env": {"BLOCK_SECONDS": "2", "GRACEFUL": "1"},
+    "replicas": 2,
+    "labels": UNDRAINED,
+    "stop_grace_period": 1,
+}
 
 
 class RunWith(Protocol):
@@ -63,32 +68,18 @@ def update(service: Service) -> None:
 
 
 @pytest.mark.parametrize(
-    ("cause", "deployment", "advised"),
+    ("cause", "deployment"),
     [
-        (Cause.ONE_REPLICA, {"replicas": 1, "env": QUICK}, {"order": "start-first"}),
-        (Cause.ONE_REPLICA, {**SLOW_START, "replicas": 1}, {"order": "start-first", "healthcheck": CHECK}),
-        (Cause.ALL_REPLICAS, {**SLOW_START, "parallelism": 2}, {"parallelism": 1, "healthcheck": CHECK}),
-        (Cause.NOT_LISTENING, SLOW_START, {"healthcheck": CHECK}),
-        (
-            Cause.HEALTHY_TOO_EARLY,
-            {**SLOW_START, "healthcheck": Healthcheck(["CMD", "python3", "-c", ""], interval=0.5)},
-            {"healthcheck": CHECK},
-        ),
-        (
-            Cause.STOPPED_BUSY,
-            LONG_REQUESTS,
-            {"env": {"BLOCK_SECONDS": "2", "GRACEFUL": "1"}, "stop_grace_period": 10.0},
-        ),
+        (Cause.ONE_REPLICA, {"replicas": 1, "env": QUICK}),
+        (Cause.ONE_REPLICA, {**SLOW_START, "replicas": 1}),
+        (Cause.ALL_REPLICAS, {**SLOW_START, "parallelism": 2}),
+        (Cause.NOT_LISTENING, SLOW_START),
+        (Cause.HEALTHY_TOO_EARLY, {**SLOW_START, "healthcheck": Healthcheck(["python3", "-c", ""], interval=0.5)}),
+        (Cause.STOPPED_BUSY, LONG_REQUESTS),
     ],
     ids=lambda value: value.name if isinstance(value, Cause) else "",
 )
-def test_the_advice_prevents_the_loss(
-    swarm: Cluster,
-    run_with: RunWith,
-    cause: Cause,
-    deployment: dict[str, Any],
-    advised: dict[str, Any],
-) -> None:
+def test_the_pasted_fix_prevents_the_loss(swarm: Cluster, run_with: RunWith, cause: Cause, deployment: dict) -> None:
     if swarm.engine.name == "docker":
         pytest.skip("Docker's swarm mode ignores the labels that provoke these losses")
     run = run_with(update, **deployment)
@@ -96,7 +87,7 @@ def test_the_advice_prevents_the_loss(
     assert run.lost > 0
     assert run.causes[0].cause is cause, run.explain()
 
-    run = run_with(update, **{**deployment, **advised})
+    run = run_with(update, **{**deployment, **keywords_in(run.explain())})
 
     assert run.lost == 0, run.explain()
 

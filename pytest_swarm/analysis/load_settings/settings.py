@@ -70,10 +70,12 @@ class LoadSettings:
     POST the default method. A POST, PUT or PATCH without one sends `body_bytes` of filler. The upload takes
     `body_seconds`.
 
-    `expect` lists the successful statuses, by default 2xx: 307, (200, 404), range(200, 400) or "200-399". Redirects are
-    not followed. A response must also contain `contains` and end with `until`, ignoring whitespace. Without `until`, a
-    stream that a stopping task ends cleanly counts as a success. With `status_only`, no other content makes a response
-    lost, such as a maintenance page or a login form.
+    `expect` lists the successful statuses, by default 2xx: 307, (200, 404), range(200, 400) or "200-399". Without it, a
+    load on `/` moves to the page of the same origin to which that redirects. Other redirects are not followed.
+
+    A response must also contain `contains` and end with `until`, ignoring whitespace. Without `until`, a stream that a
+    stopping task ends cleanly counts as a success. With `status_only`, no other content makes a response lost, such as
+    a maintenance page or a login form.
 
     With `read_back`, such as "/orders/{id}", each request is a write: `{id}` in its path, headers and body becomes a
     unique marker. An acknowledged write must appear at that path within `read_back_timeout`, with the text
@@ -154,6 +156,8 @@ class LoadSettings:
     """Secrets to mask although no route has them, such as the password of a recorded login. Not a keyword either."""
     on_overload: Literal["continue", "lower", "stop"] = dataclasses.field(default="continue", repr=False)
     """What an open-ended load does if its rate overloads a service before the change. Not a keyword either."""
+    follows_redirects: bool = dataclasses.field(default=False, repr=False)
+    """Whether the load moves to the page to which its first requests are redirected. Not a keyword either."""
 
     def __post_init__(self) -> None:
         check_routes(self.routes)
@@ -163,6 +167,10 @@ class LoadSettings:
     def is_open_ended(self) -> bool:
         """Whether the load runs until it is stopped, rather than for a duration or a number of requests."""
         return self.duration is None and (self.requests is None or self.locustfile is not None)
+
+    @property
+    def reads_root(self) -> bool:
+        return self.path == "/" and self.method in ("GET", "HEAD") and self.locustfile is None
 
     @property
     def minimum_sent(self) -> int:

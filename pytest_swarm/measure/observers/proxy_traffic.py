@@ -18,9 +18,9 @@ from typing import TYPE_CHECKING, Any
 from pytest_swarm.analysis.connection_tracking import parse_track
 from pytest_swarm.analysis.reachability import PacketCount
 from pytest_swarm.cluster.conditions import is_running
+from pytest_swarm.cluster.listening_ports import listening_ports
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.connections import task_addresses
-from pytest_swarm.measure.observers.listening_ports import listening_ports
 from pytest_swarm.measure.observers.service_inspection import read_proc
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.host.engine_client import engine_errors

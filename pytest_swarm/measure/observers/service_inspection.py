@@ -23,9 +23,9 @@ from pytest_swarm.analysis.service_facts import (
 )
 from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.image_names import tag_or_digest
+from pytest_swarm.cluster.listening_ports import listening_ports
 from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL, image_of, stop_grace_seconds, update_policy
 from pytest_swarm.load.launcher import has_local_network
-from pytest_swarm.measure.observers.listening_ports import listening_ports
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
@@ -75,11 +75,15 @@ def form_of(cluster: Swarm, spec: Mapping[str, Any]) -> Form:
 
 
 def _with_healthcheck(facts: ServiceFacts, spec: Mapping[str, Any], image: Mapping[str, Any]) -> ServiceFacts:
-    """Add whether there is a healthcheck, from the specification or else from the image."""
     container = (spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}
+    return dataclasses.replace(facts, has_healthcheck=bool(_healthcheck_of(container, image)))
+
+
+def _healthcheck_of(container: Mapping[str, Any], image: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the test from the specification, or else from the image; empty without one."""
     tests = [(source.get("Healthcheck") or {}).get("Test") for source in (container, image)]
     test = next(filter(None, tests), ["NONE"])
-    return dataclasses.replace(facts, has_healthcheck=test[0] != "NONE")
+    return () if test[0] == "NONE" else tuple(test)
 
 
 def signal_name(given: str) -> str:
@@ -124,6 +128,7 @@ def declared_stop(task: Mapping[str, Any], image: Mapping[str, Any]) -> StopFact
         signal=signal_name(container.get("StopSignal") or image.get("StopSignal") or "SIGTERM"),
         grace_seconds=stop_grace_seconds({"TaskTemplate": task["Spec"]}),
         server=_server_of_command(container, image),
+        healthcheck=_healthcheck_of(container, image),
     )
 
 

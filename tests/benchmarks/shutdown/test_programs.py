@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import ast
-
 import pytest
 
 from tests.benchmarks.shutdown import program_images
 from tests.benchmarks.shutdown.conftest import RUNS, check, verdict_of
 from tests.benchmarks.shutdown.programs import PROGRAMS, Program
 from tests.benchmarks.shutdown.slow_request import stop_during_slow_request
+from tests.pasting import keywords_in
 
 pytestmark = [pytest.mark.cluster, pytest.mark.benchmark]
 
@@ -25,13 +24,6 @@ def swarm_images(request: pytest.FixtureRequest) -> dict[str, str]:
 
 def request_to(program: Program) -> dict[str, object]:
     return {"port": program.port, "scheme": program.scheme, "path": program.path}
-
-
-def keywords_in(config: str) -> dict[str, object]:
-    """Read the printed keywords of `deploy`, as Python would when they are pasted."""
-    text = config.partition("# in swarm.deploy()\n")[2]
-    call = ast.parse(f"deploy({text}\n)", mode="eval").body
-    return {keyword.arg: ast.literal_eval(keyword.value) for keyword in call.keywords}
 
 
 @pytest.mark.parametrize("name", PROGRAMS)

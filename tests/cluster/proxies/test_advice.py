@@ -46,7 +46,7 @@ def update(load: Load, web: Service, front: Service, *, is_advised: bool = True)
 def advice_in(run: LoadRun, proxy: Proxy) -> str:
     """The configuration lines that the report advises for this proxy."""
     (finding,) = [each for each in run.causes if each.cause is Cause.PROXY]
-    assert finding.advice.startswith(f"{proxy.title} kept using a task for "), finding.advice
+    assert finding.advice.startswith(f"{proxy.title} kept routing to a task for "), finding.advice
     return finding.lines
 
 

@@ -78,7 +78,7 @@ def test_a_proxy_that_resolves_a_name_only_once_is_reported(tmp_path: Path) -> N
 
     assert result.returncode == 1, result.stdout + result.stderr
     assert re.search(r"The proxy sent requests to a stopped task \(\d+ requests? lost\)", result.stdout)
-    assert " fix nginx kept using a task for " in unwrapped(result.stdout)
+    assert " fix nginx kept routing to a task for " in unwrapped(result.stdout)
     assert "    set $to http://web:8080;\n" in result.stdout
     assert "    proxy_pass $to;\n" in result.stdout
 

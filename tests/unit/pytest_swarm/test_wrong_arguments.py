@@ -75,6 +75,9 @@ class Engine:
         spec = service_spec(Deployment("app:1", "web"))
         return {"ID": identity, "Version": {"Index": 1}, "Spec": spec, "PreviousSpec": spec}
 
+    def inspect_image(self, image: str) -> dict:
+        return {}
+
     def networks(self) -> list:
         return [{"Name": "web", "Id": "id", "Scope": "swarm"}]
 

@@ -21,7 +21,7 @@ STYLE = "stylesheet"
 FRAME = "frame"
 
 _DEFAULT_PORTS = {"http": 80, "https": 443}
-_REDIRECTS = (301, 302, 303, 307, 308)
+REDIRECT_STATUSES = (301, 302, 303, 307, 308)
 _METHOD_PRESERVING_REDIRECTS = (307, 308)
 _UNSAFE_SCHEMES = ("about", "blob", "data", "file", "javascript")
 """Any other scheme is allowed in a page's redirect, because it may open an application."""
@@ -69,7 +69,9 @@ def redirect_rejection(
     url: str, method: str, status: int, headers: Message, cookie: str, *, use: str | None = None
 ) -> str:
     """Check a redirect. `cookie` is the request's Cookie header; `use` is None for a page."""
-    locations = {location.strip() for location in headers.get_all("Location", [])} if status in _REDIRECTS else set()
+    locations = (
+        {location.strip() for location in headers.get_all("Location", [])} if status in REDIRECT_STATUSES else set()
+    )
     if len(locations) > 1:
         return "redirects to several locations"
     if not any(locations):

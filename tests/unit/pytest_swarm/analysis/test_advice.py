@@ -123,8 +123,8 @@ def test_a_service_from_deploy_gets_keywords() -> None:
 @pytest.mark.parametrize(
     ("cause", "keywords"),
     [
-        (Cause.ONE_REPLICA, 'order="start-first", healthcheck=Healthcheck(["CMD", "true"], start_period=120)'),
-        (Cause.ALL_REPLICAS, 'parallelism=1, healthcheck=Healthcheck(["CMD", "true"], start_period=120)'),
+        (Cause.ONE_REPLICA, 'order="start-first", healthcheck={"test": ["CMD", "true"], "start_period": "2m"}'),
+        (Cause.ALL_REPLICAS, 'parallelism=1, healthcheck={"test": ["CMD", "true"], "start_period": "2m"}'),
         (Cause.PROXY, 'endpoint_mode="vip", labels={"traefik.docker.lbswarm": "true"}'),
     ],
 )
@@ -179,3 +179,10 @@ def test_an_unknown_proxy_may_be_nginx() -> None:
 
     assert advice.endswith("nginx re-resolves a name that is in a variable:")
     assert "set $to http://api:8080;" in lines
+
+
+def test_errors_at_the_start_need_a_healthcheck_that_sends_a_request() -> None:
+    facts = dataclasses.replace(FACTS, check=("nc", "-z", "127.0.0.1", "80"))
+
+    assert '"nc"' in advice_for_cause(Cause.NOT_LISTENING, facts, 1.0)[1]
+    assert "the image needs curl" in advice_for_cause(Cause.NOT_READY, facts, 1.0)[0]

@@ -11,6 +11,7 @@ from pytest_swarm.analysis.causes import Cause, ServiceFacts, find_causes
 from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.ledger import ClientRecord, balance
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
+from pytest_swarm.analysis.service_facts import StopFacts
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 from tests.unit.pytest_swarm.analysis.losses import NEW, OLD, OTHER, TWO, UPDATE, lost
 from tests.unit.pytest_swarm.books import record
@@ -160,3 +161,23 @@ def test_losses_are_grouped_not_listed() -> None:
     first, second, *_ = str(finding).splitlines()
     assert first.startswith("20 lost because a new task received traffic before it was listening. Add a healthcheck")
     assert second == "    healthcheck:"
+
+
+@pytest.mark.parametrize(
+    ("fate", "at", "old", "difference"),
+    [
+        ("refused", 27.0, StopFacts(healthcheck=("CMD", "true")), "only the old version has a healthcheck"),
+        ("refused", 27.0, StopFacts(signal="SIGINT"), ""),
+        ("reset", 24.8, StopFacts(signal="SIGINT"), "the old version stops on SIGINT, and the new one on SIGTERM"),
+        ("reset", 24.8, StopFacts(healthcheck=("CMD", "true")), ""),
+    ],
+)
+def test_a_difference_of_the_versions_is_named_if_it_bears_on_the_cause(
+    fate: str, at: float, old: StopFacts, difference: str
+) -> None:
+    lives = [dataclasses.replace(OLD, task="old"), dataclasses.replace(NEW, task="new"), OTHER]
+    ledger = balance([lost(fate, at)], [], split_into_phases(0.0, 61.0, [UPDATE]), 1)
+
+    (finding,) = find_causes(ledger, lives, dataclasses.replace(TWO, stops={"old": old, "new": StopFacts()}))
+
+    assert finding.difference == difference

@@ -78,3 +78,16 @@ def test_a_stale_address_explains_the_losses_while_it_was_used(is_proxied: bool,
 
     assert (finding.cause is Cause.STALE_ADDRESS) is is_stale
     assert finding.advice.startswith("web kept connecting to a stopped task of backend.") is is_stale
+
+
+@pytest.mark.parametrize(("recovers", "text"), [(True, "A pause of 14 s"), (False, "still did so at the end")])
+def test_a_pause_is_advised_only_if_the_proxy_catches_up(recovers: bool, text: str) -> None:
+    facts = dataclasses.replace(TWO, has_healthcheck=True, is_proxied=True, proxy=NGINX, is_dnsrr=True)
+    records = [record(1, at=50.0 if recovers else 1.0), lost("http-error", 32.0, status=502)]
+    ledger = balance(records, [], split_into_phases(0.0, 61.0, [UPDATE]), 2)
+
+    (finding,) = find_causes(ledger, (OLD, NEW, OTHER), facts)
+
+    assert finding.advice.startswith("nginx kept routing to a task for 7.0 s")
+    assert text in finding.advice
+    assert ("only at startup" in finding.advice) != recovers

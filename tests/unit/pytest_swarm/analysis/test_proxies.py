@@ -49,12 +49,12 @@ def test_a_proxy_s_delay_is_reported_in_seconds_with_its_configuration() -> None
         return finding.advice, finding.lines
 
     text, lines = advice(facts)
-    assert text.startswith("Traefik kept using a task for 12.5 s after its shutdown began. Traefik polls for tasks")
+    assert text.startswith("Traefik kept routing to a task for 12.5 s after its shutdown began")
     assert yaml.safe_load(lines) == {"deploy": {"labels": {"traefik.docker.lbswarm": "true"}}}
     assert "set $to http://shop:8000;" in advice(dataclasses.replace(facts, proxy=NGINX))[1]
     assert "dynamic a tasks.shop 8000 {" in advice(dataclasses.replace(facts, proxy=CADDY))[1]
     assert "tasks.shop:8000 check" in advice(dataclasses.replace(facts, proxy=HAPROXY))[1]
-    assert advice(dataclasses.replace(facts, proxy=None))[0].startswith("The proxy kept using a task for 12.5 s")
+    assert advice(dataclasses.replace(facts, proxy=None))[0].startswith("The proxy kept routing to a task for 12.5 s")
 
 
 def reads_label(version: tuple[int, int, int], labels: set[str]) -> bool:

@@ -248,7 +248,7 @@ def test_a_service_that_could_not_be_removed_is_not_forgotten() -> None:
 
 def test_waiting_does_not_slow_an_update_down(monkeypatch: pytest.MonkeyPatch) -> None:
     """Listing tasks is expensive for the managers, so most polls only check whether the update is in progress."""
-    monkeypatch.setattr("pytest_swarm.cluster.service._TASK_POLL_SECONDS", 60.0)
+    monkeypatch.setattr("pytest_swarm.cluster.convergence._TASK_POLL_SECONDS", 60.0)
     calls: list[str] = []
 
     class Updating(Manager):

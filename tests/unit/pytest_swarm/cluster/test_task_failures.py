@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.cluster.task_failures import permanent_failure
+from pytest_swarm.cluster.task_failures import permanent_failure, placement_failure
 
 NEVER_STARTS = 'exec: "serve": executable file not found in $PATH'
 EXIT_1 = "task: non-zero exit (1)"
@@ -104,3 +104,35 @@ def test_a_failed_task_that_is_not_restarted_is_a_permanent_failure_at_once(poli
 def test_during_an_update_the_managers_handle_task_failures() -> None:
     updating = {**service(Condition="none"), "UpdateStatus": {"State": "updating"}}
     assert permanent_failure(updating, [task(1)]) == ""
+
+
+HOST_PORT = "host-mode port already in use on 2 nodes"
+READY = [{"Status": {"State": "ready"}}] * 2
+
+
+def unplaced(reason: str) -> dict[str, Any]:
+    return {**task(1, "pending"), "NodeID": "", "Status": {"State": "pending", "Err": f"no suitable node ({reason})"}}
+
+
+@pytest.mark.parametrize(
+    ("reason", "update", "remedy"),
+    [
+        (HOST_PORT, "", "run fewer replicas, or more than 2 nodes"),
+        (HOST_PORT, "updating", "start-first needs a spare node"),
+        (f"scheduling constraints not satisfied on 1 node; {HOST_PORT}", "", "a volume limits them to one"),
+        ("scheduling constraints not satisfied on 2 nodes", "", "change its constraints"),
+    ],
+)
+def test_a_task_without_a_node_gets_a_remedy(reason: str, update: str, remedy: str) -> None:
+    web = {**service(3), "UpdateStatus": {"State": update}}
+    web["Spec"]["UpdateConfig"] = {"Order": "start-first"}
+
+    assert remedy in placement_failure(web, [unplaced(reason)], READY)
+
+
+def test_a_task_may_wait_for_a_node_that_can_become_free() -> None:
+    stopping = {**task(1, "running", of="other"), "DesiredState": "remove"}
+
+    assert placement_failure(service(), [unplaced(HOST_PORT), stopping], READY) == ""
+    assert placement_failure(service(), [unplaced(HOST_PORT)], [*READY, {"Status": {"State": "down"}}]) == ""
+    assert placement_failure(service(), [unplaced(f"{HOST_PORT}; insufficient resources on 1 node")], READY) == ""

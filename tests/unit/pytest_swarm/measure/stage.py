@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 
 import pytest_swarm.load.launcher
+import pytest_swarm.measure.service_load
 import pytest_swarm.measure.service_target
 from pytest_swarm import LoadRun
 from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
@@ -159,6 +160,8 @@ class Stage:
         nothing: Any = SimpleNamespace(start=lambda: None, stop=lambda: None, tasks_of=lambda records: {})
         monkeypatch.setattr(pytest_swarm.measure.service_target, "ConnectionFollower", lambda *args: nothing)
         monkeypatch.setattr(pytest_swarm.load.launcher, "ControlTarget", lambda *args: Target(self.actions))
+        self.tasks = SimpleNamespace(replicas=1, wait_until_accepting=lambda: 0.0, explain_failure=lambda **_: None)
+        monkeypatch.setattr(pytest_swarm.measure.service_load, "FirstStart", lambda *args: self.tasks)
         config = MeasureConfig("test", results, budget or Budget(), expect_change=expect_change)
         self.target = ServiceTarget(cluster, service, "load1", None)
         self.run = LoadRun(Measurement(self.target, settings or LoadSettings(requests=1), config))

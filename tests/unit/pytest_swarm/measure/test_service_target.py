@@ -14,6 +14,7 @@ from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.load.generator import cooldown_for
 from pytest_swarm.load.launcher import CONFIG_FILE
+from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.measure.service_target import cooldown_after
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from swarm_loadgen.record import ClientRecord
@@ -174,9 +175,11 @@ def test_slow_clients_send_something_after_the_change(begun: list[float], rest: 
 def test_a_load_through_a_proxy_is_sent_to_the_proxy_and_counted_by_the_service(stage: Stage, tmp_path: Path) -> None:
     run = behind_a_proxy(stage)
 
-    run._target._workload = run.settings
-    run._target._new_generator(run._measurement.config, run.run_id)
-    targets = run._target._generator._targets
+    config = run._measurement.config
+    load = ServiceLoad(
+        run.cluster, run.service, run.entrance, workload=run.settings, config=config, run_id="", prepared=None
+    )
+    targets = load.generator._targets
     targets.start(tmp_path)
     assert targets.current == ["10.0.0.1:80"]
     assert run.service is stage.run.service

@@ -41,7 +41,7 @@ def command(**keywords: Any) -> list[str]:
 def test_the_type_hints_cover_every_keyword() -> None:
     settings = {field.name for field in dataclasses.fields(LoadSettings)}
 
-    assert LoadOptions.__annotations__.keys() == settings - {"routes", "masked", "on_overload"}
+    assert LoadOptions.__annotations__.keys() == settings - {"routes", "masked", "on_overload", "follows_redirects"}
 
 
 def test_settings_are_read_as_people_write_them() -> None:

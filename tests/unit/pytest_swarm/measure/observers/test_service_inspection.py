@@ -11,7 +11,7 @@ import pytest
 from pytest_swarm.analysis.fixes import Form
 from pytest_swarm.analysis.service_facts import ServiceFacts, server_named
 from pytest_swarm.cluster.engines import engine_named
-from pytest_swarm.measure.observers.listening_ports import listening_ports
+from pytest_swarm.cluster.listening_ports import listening_ports
 from pytest_swarm.measure.observers.service_inspection import (
     add_container_facts,
     declared_stop,

@@ -1,4 +1,4 @@
-from pytest_swarm.measure.observers.listening_ports import listening_ports
+from pytest_swarm.cluster.listening_ports import listening_ports
 
 
 def test_ports_on_the_loopback_do_not_count() -> None:

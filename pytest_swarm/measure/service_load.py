@@ -1,0 +1,160 @@
+"""Starts the load on a service. It starts again if its first requests say nothing about the change."""
+
+from __future__ import annotations
+
+import dataclasses
+import math
+import time
+
+from pytest_swarm.analysis.findings import Code, RunFinding
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.load import first_responses
+from pytest_swarm.load.first_start import START_SECONDS, FirstStart
+from pytest_swarm.load.generator import LoadGenerator, Overloaded, user_folder
+from pytest_swarm.load.launcher import Launcher, files_of, has_local_network, launcher_for
+from pytest_swarm.load.node_targets import NodeTargets
+from pytest_swarm.load.proxy_route import wait_for_route
+from pytest_swarm.measure.measurement import clear_results
+from pytest_swarm.measure.result import MeasureConfig
+from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.messages import Message
+from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
+
+__tracebackhide__ = is_expected
+_MAX_REDIRECTS = 3
+_MAX_LOWERINGS = 3
+
+
+class ServiceLoad:
+    """`generator` and `workload` are those of the latest start. `prepared` is a pre-started launcher."""
+
+    def __init__(
+        self,
+        swarm: Swarm,
+        service: Service,
+        entrance: Service,
+        *,
+        workload: LoadSettings,
+        config: MeasureConfig,
+        run_id: str,
+        prepared: Launcher | None,
+    ) -> None:
+        self._swarm = swarm
+        self._service = service
+        self._entrance = entrance
+        self._config = config
+        self._run_id = run_id
+        self._restarts = 0
+        self._start_deadline = 0.0
+        self.workload = workload
+        self.generator = self._new_generator(run_id, prepared)
+        self.findings: list[RunFinding] = []
+        self._tasks = FirstStart(swarm, service, entrance, workload) if has_local_network(swarm) else None
+
+    def prepare(self, *, has_fault: bool) -> None:
+        """Wait until the service is reachable. With an active fault, the test is about one that may not be."""
+        self.generator.prepare()
+        if self._tasks is not None and not has_fault:
+            seconds_left = self._tasks.wait_until_accepting()
+            self._start_deadline = time.monotonic() + seconds_left if seconds_left else 0.0
+        wait_for_route(self._swarm, self._service, self._entrance, self.workload)
+
+    def start(self) -> None:
+        """Return when the change may begin. Raises InvalidRun and LoadFailed."""
+        self.generator.begin()
+        self._leave_out_first_start()
+        self._follow_redirects()
+        self.generator.require_success(self.explain_failure)
+        if self.workload.on_overload != "continue" and self.workload.rate is not None and self.workload.is_open_ended:
+            self._avoid_overload()
+
+    def _leave_out_first_start(self) -> None:
+        """If a replica began with failures, wait until all serve. Failures that go on recur in the next start."""
+        if self._tasks is None or not self._start_deadline or self.workload.routes:
+            return
+        replicas = self._tasks.replicas
+        began = time.monotonic()
+        first_served = math.inf
+
+        def outcome() -> Done[bool] | NotYet:
+            nonlocal first_served
+            has_ended = self.generator.has_ended()
+            records = self.generator.reader.records()
+            now = time.monotonic()
+            deadline = began + first_responses.STARTUP_SECONDS
+            if not all(map(first_responses.is_unserved, records)):
+                first_served = min(first_served, now)
+                deadline = first_served + first_responses.STARTUP_SECONDS
+            elif first_responses.says_unavailable(records):
+                deadline = max(deadline, self._start_deadline)
+            if first_responses.all_replicas_serve(records, replicas) or now >= deadline:
+                return Done(first_served < math.inf)
+            if has_ended:
+                self._restart(self.workload)
+            return NotYet(f"{sum(map(first_responses.is_unserved, records))} of {len(records)} requests have failed")
+
+        if first_responses.began_unserved(self.generator.reader.records(), replicas):
+            what = f"every replica of {self._service.name} to serve"
+            if wait_until(outcome, what=what, timeout=2 * START_SECONDS):
+                self._swarm.progress(f"the first requests met the start of {self._service.name}: the load starts again")
+                self._restart(self.workload)
+
+    def _follow_redirects(self) -> None:
+        visited = [self.workload.path]
+        while self.workload.follows_redirects and len(visited) <= _MAX_REDIRECTS:
+            path = first_responses.redirect_path(self.generator.reader.records(), self.workload.request)
+            if not path or path in visited:
+                break
+            visited.append(path)
+            self._swarm.progress(f"following the redirect from {visited[-2]} to {path}")
+            self._restart(dataclasses.replace(self.workload, path=path))
+            self._leave_out_first_start()
+        if len(visited) > 1:
+            self.findings.append(Code.REDIRECT_FOLLOWED(path=visited[-1]))
+
+    def explain_failure(self) -> Message | None:
+        """Return what the tasks show about a load without a success."""
+        if self._tasks is None:
+            return None
+        return self._tasks.explain_failure(
+            has_responses=first_responses.has_http_peer(self.generator.reader.records()),
+            is_deployed_by_test=NAMESPACE_LABEL not in self._entrance.deployment.labels,
+        )
+
+    def _avoid_overload(self) -> None:
+        """Restart the load at lower rates until the service sustains it, if that is allowed. Raises Overloaded."""
+        overloads = []
+        while overload := self.generator.overload():
+            overloads.append(overload)
+            if self.workload.on_overload == "stop" or not overload.can_lower or len(overloads) > _MAX_LOWERINGS:
+                raise Overloaded(overload.message)
+            rate = overload.sustainable
+            self._swarm.progress(f"the load overloads the application: lowering its rate to {rate:g} per second")
+            self._restart(dataclasses.replace(self.workload, rate=rate))
+            self.generator.require_success()
+        if overloads:
+            first = overloads[0]
+            self.findings.append(Code.RATE_LOWERED(first=first.rate, rate=self.workload.rate, symptom=first.symptom))
+
+    def _restart(self, workload: LoadSettings) -> None:
+        """Discard the requests so far."""
+        if self.workload.is_open_ended:
+            self.generator.drain()
+        self.generator.stop()
+        clear_results(self._config.results)
+        self._restarts += 1
+        self.workload = workload
+        self.generator = self._new_generator(f"{self._run_id}-{self._restarts}", None)
+        self.generator.begin()
+
+    def _new_generator(self, run_id: str, prepared: Launcher | None) -> LoadGenerator:
+        settings = self.workload
+        name = self._config.name
+        results = self._config.results
+        files = files_of(self._swarm, name)
+        targets = NodeTargets(self._swarm, self._entrance, settings.targets, settings.port)
+        launcher = prepared or launcher_for(self._swarm, name, files, results, user_folder(settings))
+        return LoadGenerator(targets, launcher, files, settings, run_id, results, is_prepared=prepared is not None)

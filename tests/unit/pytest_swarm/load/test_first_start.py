@@ -1,0 +1,99 @@
+"""What the first responses and a task's sockets say about its start."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_swarm.cluster.listening_ports import accepting_ports
+from pytest_swarm.cluster.task_ports import exposed_port
+from pytest_swarm.load import first_responses
+from swarm_loadgen.record import ClientRecord
+from swarm_loadgen.request import Request
+from tests.unit.pytest_swarm.books import record
+
+
+def responses(*statuses: int | None) -> list[ClientRecord]:
+    return [
+        replace(record(number, "answered" if status == 200 else "http-error", at=number), status=status, path="/")
+        for number, status in enumerate(statuses)
+    ]
+
+
+def sockets(*addresses: str, queued: int = 0) -> str:
+    return "".join(
+        f"  0: {address} 00000000:0000 0A 00000000:{queued:08X}\n" for address in ("0B00007F:9000", *addresses)
+    )
+
+
+@pytest.mark.parametrize(
+    ("statuses", "began_unserved", "all_serve"),
+    [
+        ((200, 200, 200, 200), False, True),
+        ((200, 503, 200, 503, 200), True, False),
+        ((None, 502, 200, 200, 200, 200), True, True),
+        ((503, 503, 302, 302, 302, 302), True, True),
+        ((200, 200, 500, 200), False, False),
+    ],
+)
+def test_only_the_first_failures_of_a_replica_are_its_start(
+    statuses: tuple, began_unserved: bool, all_serve: bool
+) -> None:
+    records = responses(*statuses)[::-1]
+
+    assert first_responses.began_unserved(records, 2) == began_unserved
+    assert first_responses.all_replicas_serve(records, 2) == all_serve
+
+
+@pytest.mark.parametrize(
+    ("locations", "path"),
+    [
+        (["/graph", "graph", "http://198.18.0.2:8080/graph"], "/graph"),
+        (["/Main Page"], "/Main%20Page"),
+        (["/graph", "/other"], ""),
+        (["/graph", ""], ""),
+        (["https://198.18.0.2:8080/graph"], ""),
+        (["//198.18.0.9:8080/graph"], ""),
+        (["/pads/*"], ""),
+        (["http://["], ""),
+    ],
+)
+def test_only_a_redirect_to_one_page_of_the_origin_is_followed(locations: list[str], path: str) -> None:
+    records = [replace(responses(302)[0], shape=SimpleNamespace(location=location)) for location in locations]
+
+    assert first_responses.redirect_path(records, Request()) == path
+
+
+@pytest.mark.parametrize(
+    ("tables", "text"),
+    [
+        (sockets("00000000:0050", "00000000:01BB"), "publish={8080: 80} or publish={8080: 443}"),
+        (sockets("0100007F:1F90", "00000000:0050"), "only on localhost, on port 8080"),
+        (sockets("0100007F:0050"), "only on localhost, on port 80"),
+        (sockets(), "no TCP port"),
+    ],
+)
+def test_a_task_that_listens_elsewhere_gets_the_setting_to_paste(tables: str, text: str) -> None:
+    assert text in first_responses.describe_listeners("web", tables, 8080, 8080, as_keyword=True)
+
+
+def test_a_port_with_a_queued_connection_does_not_accept_yet() -> None:
+    assert [accepting_ports(sockets("00000000:0050", queued=queued)) for queued in (0, 16)] == [{80}, set()]
+
+
+def test_another_protocol_is_named() -> None:
+    assert str(first_responses.describe_protocol("web", 443, "https", "http")).endswith("use scheme='https'")
+    assert "does not speak HTTP" in str(first_responses.describe_protocol("web", 11211, "", "http"))
+    assert first_responses.describe_protocol("web", 80, "http", "http") is None
+
+
+@pytest.mark.parametrize(
+    ("exposed", "port"),
+    [(["80/tcp"], 80), (["80/tcp", "53/udp"], 80), (["80/tcp", "443/tcp"], 8080), (["53/udp"], 8080), ([], 8080)],
+)
+def test_only_a_single_exposed_port_replaces_the_default(exposed: list[str], port: int) -> None:
+    api = SimpleNamespace(inspect_image=lambda _: {"Config": {"ExposedPorts": dict.fromkeys(exposed) or None}})
+
+    assert exposed_port(SimpleNamespace(api=api), "app:1") == port
