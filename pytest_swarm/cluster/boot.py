@@ -28,6 +28,7 @@ from pytest_swarm.runtime.host.subnets import (
     dynamic_range,
     free_subnets,
     gateway_of,
+    ipv4_pool,
     node_address,
     parse_routes,
 )
@@ -171,8 +172,7 @@ def _used_subnets(host: docker.DockerClient) -> list[ipaddress.IPv4Network]:
 
 
 def _node_plans(plan: BootPlan, network: Network, link: Link) -> list[NodePlan]:
-    (pool,) = network.attrs["IPAM"]["Config"]
-    subnet = ipaddress.IPv4Network(pool["Subnet"])
+    subnet = ipaddress.IPv4Network(ipv4_pool(network.attrs)["Subnet"])
     numbered = enumerate(plan.names, start=1)
     return [NodePlan(plan, network, link, name, node_address(subnet, number)) for number, name in numbered]
 

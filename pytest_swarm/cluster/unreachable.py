@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.runtime.errors import ExpectedError, is_expected
+from pytest_swarm.runtime.host.subnets import ipv4_pool
 
 if TYPE_CHECKING:
     from docker.models.networks import Network
@@ -29,10 +30,9 @@ class NodeUnreachable(ExpectedError):
 
 def is_attached(network: Mapping[str, Any]) -> bool:
     """Whether this process can reach a cluster's network: on the engine's machine, its gateway is a local address."""
-    (pool,) = network["IPAM"]["Config"]
     try:
         with socket.socket() as probe:
-            probe.bind((pool["Gateway"], 0))
+            probe.bind((ipv4_pool(network)["Gateway"], 0))
     except OSError:
         return False
     return True

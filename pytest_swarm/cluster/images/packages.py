@@ -89,7 +89,8 @@ def _python_with_pip() -> Iterator[str]:
 
 def _run(command: list[str]) -> None:
     # Only environment variables reach pip's isolated builds. Before pip 25.3, that is PIP_CONSTRAINT.
-    environment = os.environ | dict.fromkeys(("PIP_BUILD_CONSTRAINT", "PIP_CONSTRAINT"), str(LOCKED_VERSIONS))
+    # pip splits them at spaces, which a URL does not have.
+    environment = os.environ | dict.fromkeys(("PIP_BUILD_CONSTRAINT", "PIP_CONSTRAINT"), LOCKED_VERSIONS.as_uri())
     try:
         result = run_program(command, DOWNLOAD_SECONDS, environment)
     except subprocess.TimeoutExpired:

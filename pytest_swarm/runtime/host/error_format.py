@@ -18,6 +18,7 @@ _ADVICE = {
     r"no space left on device|disk quota exceeded": (
         "free some disk space, for example with swarm-rollout clean or docker system prune"
     ),
+    r"too many open files": "raise the limit, for example with ulimit -n 4096",
     r"toomanyrequests": "wait, or log in to the registry (docker login)",
     r"pull access denied|unauthorized: |requested access to the resource is denied": (
         "log in to the registry (docker login), or build the image yourself under that name"

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any
 
 # Reserved for benchmarks (RFC 2544), so it shadows no real network. It also avoids the ranges that Docker (172.16/12,
 # 192.168/16) and swarm mode (10/8) allocate inside the nodes.
@@ -20,6 +21,11 @@ def free_subnets(taken: Iterable[ipaddress.IPv4Network], first: int) -> Iterator
     for candidate in candidates[start:] + candidates[:start]:
         if not any(candidate.overlaps(network) for network in occupied):
             yield candidate
+
+
+def ipv4_pool(network: Mapping[str, Any]) -> Mapping[str, str]:
+    """Return the IPv4 pool of an inspected network. An engine may add an IPv6 pool to every network."""
+    return next(pool for pool in network["IPAM"]["Config"] if ":" not in pool.get("Subnet", ""))
 
 
 def node_address(subnet: ipaddress.IPv4Network, number: int) -> str:
@@ -41,11 +47,14 @@ def dynamic_range(subnet: ipaddress.IPv4Network) -> ipaddress.IPv4Network:
 
 
 def parse_routes(table: str) -> list[ipaddress.IPv4Network]:
-    """Return the destinations in `/proc/net/route`, without the default route."""
+    """Return the destinations in `/proc/net/route`, without the default route and the parts into which a VPN splits it.
+
+    A route that is wider than the whole pool does not mean that the pool is in use.
+    """
     networks = []
     for line in table.splitlines()[1:]:
         fields = line.split()
         destination, mask = (int.from_bytes(bytes.fromhex(fields[column]), "little") for column in (1, 7))
-        if mask:
+        if mask.bit_count() >= _POOL.prefixlen:
             networks.append(ipaddress.IPv4Network((destination, mask.bit_count()), strict=False))
     return networks

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import shlex
 import socket
+import ssl
 import subprocess
 import tempfile
 import threading
@@ -22,6 +23,7 @@ from docker.transport.unixconn import UnixHTTPAdapter, UnixHTTPConnectionPool
 from requests import RequestException, Response
 from requests.adapters import HTTPAdapter
 from urllib3.connection import HTTPConnection
+from urllib3.util import create_urllib3_context
 
 _LOGIN_SECONDS = 30
 _EXIT_SECONDS = 5.0
@@ -50,10 +52,11 @@ class ClosingPool(UnixHTTPConnectionPool):  # type: ignore[misc]  # docker-py ha
 
 class ClosingAdapter(UnixHTTPAdapter):  # type: ignore[misc]  # docker-py has no types
     def get_connection(self, url: str, proxies: Any = None) -> UnixHTTPConnectionPool:
+        """Share one pool among all URLs: idle connections use up open files, and over SSH each costs a login."""
         with self.pools.lock:
-            pool = self.pools.get(url)
+            pool = self.pools.get("")
             if pool is None:
-                pool = self.pools[url] = ClosingPool(self.open_socket, self.timeout, self.max_pool_size)
+                pool = self.pools[""] = ClosingPool(self.open_socket, self.timeout, self.max_pool_size)
         return pool
 
     def open_socket(self, timeout: float | None) -> socket.socket:
@@ -91,8 +94,20 @@ class TlsAdapter(HTTPAdapter):
     """Verifies with the engine's CA (`verify`, as in requests), which REQUESTS_CA_BUNDLE would otherwise override."""
 
     def __init__(self, verify: bool | str) -> None:
-        super().__init__()
         self._verify = verify
+        super().__init__()
+
+    def init_poolmanager(self, *arguments: Any, **options: Any) -> None:
+        super().init_poolmanager(*arguments, **options, ssl_context=self._context())
+
+    def proxy_manager_for(self, proxy: str, **options: Any) -> Any:
+        return super().proxy_manager_for(proxy, **options, ssl_context=self._context())
+
+    def _context(self) -> ssl.SSLContext:
+        """Verify as the Docker CLI does. Python 3.13's strict mode rejects the certificates of Docker's own guide."""
+        context = create_urllib3_context(cert_reqs=ssl.CERT_REQUIRED if self._verify else ssl.CERT_NONE)
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        return context
 
     def send(self, *arguments: Any, **options: Any) -> Response:
         return super().send(*arguments, **{**options, "verify": self._verify})
@@ -107,10 +122,6 @@ class SshAdapter(ClosingAdapter):
         self._lock = threading.Lock()
         self._stderr = tempfile.TemporaryFile()  # noqa: SIM115 - `close` closes it
         super().__init__("", timeout)
-
-    def get_connection(self, url: str, proxies: Any = None) -> UnixHTTPConnectionPool:
-        """Share one pool among all URLs, because each new connection costs a login."""
-        return super().get_connection("", proxies)
 
     def open_socket(self, timeout: float | None) -> socket.socket:
         """Start another process, and return a socket that is connected to the engine."""

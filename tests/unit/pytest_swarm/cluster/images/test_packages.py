@@ -67,3 +67,10 @@ def test_without_any_pip_the_message_says_what_to_install(tmp_path: Path, monkey
 
     with pytest.raises(DownloadError, match="has neither pip nor ensurepip: install pip into its environment"):
         download(["aiohttp"], "amd64", tmp_path)
+
+
+def test_pip_gets_its_constraints_without_a_space(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(container_packages, "LOCKED_VERSIONS", Path("/Application Support/locked.txt"))
+
+    with pytest.raises(DownloadError, match="file:///Application%20Support/locked"):
+        container_packages._run(["sh", "-c", 'echo "$PIP_CONSTRAINT" >&2; false'])

@@ -11,6 +11,7 @@ from pytest_swarm.runtime.host.subnets import (
     dynamic_range,
     free_subnets,
     gateway_of,
+    ipv4_pool,
     node_address,
     parse_routes,
 )
@@ -34,10 +35,17 @@ def test_a_node_has_a_reserved_address() -> None:
         node_address(subnet, 127)
 
 
-def test_routes_are_read_without_the_default_one() -> None:
+def test_routes_are_read_without_the_default_one_and_a_vpns_half_of_it() -> None:
     table = (
         "Iface\tDestination\tGateway\tFlags\tRefCnt\tUse\tMetric\tMask\tMTU\tWindow\tIRTT\n"
         "eth0\t00000000\t0100A8C0\t0003\t0\t0\t0\t00000000\t0\t0\t0\n"
+        "tun0\t00000080\t0100080A\t0003\t0\t0\t0\t00000080\t0\t0\t0\n"
         "eth0\t0000A8C0\t00000000\t0001\t0\t0\t0\t00FFFFFF\t0\t0\t0\n"
     )
     assert parse_routes(table) == [ipaddress.IPv4Network("192.168.0.0/24")]
+
+
+def test_a_dual_stack_network_is_used_over_ipv4() -> None:
+    pools = [{"Subnet": "fd12:3456:789a::/64"}, {"Subnet": "198.18.8.0/24"}]
+
+    assert ipv4_pool({"IPAM": {"Config": pools}}) == pools[1]

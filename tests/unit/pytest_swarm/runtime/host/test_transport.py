@@ -1,16 +1,17 @@
-"""A socket that cannot connect is closed: any other would be reported as a leak by the test that runs then."""
+"""The connections to an engine: none leaks, few stay open, and TLS is verified as the Docker CLI does."""
 
 from __future__ import annotations
 
 import gc
 import socket
+import ssl
 import warnings
 from pathlib import Path
 
 import pytest
 import requests
 
-from pytest_swarm.runtime.host.transport import ClosingAdapter
+from pytest_swarm.runtime.host.transport import ClosingAdapter, TlsAdapter
 
 
 def test_a_socket_is_closed_after_a_refused_connection(tmp_path: Path) -> None:
@@ -24,3 +25,16 @@ def test_a_socket_is_closed_after_a_refused_connection(tmp_path: Path) -> None:
         with pytest.raises(requests.ConnectionError, match="Connection refused"):
             session.get("http+docker://localhost/_ping")
         gc.collect()
+
+
+def test_all_urls_share_their_connections() -> None:
+    adapter = ClosingAdapter("http+unix:///absent.sock")
+
+    assert adapter.get_connection("http+docker://localhost/a") is adapter.get_connection("http+docker://localhost/b")
+
+
+def test_tls_is_verified_but_not_in_strict_mode() -> None:
+    context = TlsAdapter("ca.pem").poolmanager.connection_pool_kw["ssl_context"]
+
+    assert (context.verify_mode, context.check_hostname) == (ssl.CERT_REQUIRED, True)
+    assert not context.verify_flags & ssl.VERIFY_X509_STRICT
