@@ -120,6 +120,14 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
         return len(self.dropped) + len(self.errors) + len(self.trapped_clients) + len(self.lost_holds)
 
     @property
+    def server_has_handler(self) -> bool:
+        """Node catches every SIGTERM. Without a handler of the program, it then stops catching it, and raises it."""
+        if self.exit_code == 0 and self.launcher is None:
+            return True  # an interpreter drops its handlers during an orderly exit, too
+        later = [process for process in self.later_processes if process.pid == self.server.pid]
+        return all(process.handles_signal for process in (self.server, *later))
+
+    @property
     def has_evidence(self) -> bool:
         """Whether the server was seen to wait for a request that must survive."""
         return bool(self.finished_holds) or (self.route_shows_waiting and self.latency >= self.longest_request)
@@ -171,12 +179,16 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
             failure
             for failure in self.failures
             if failure.is_complete and failure.read is not None and failure.read < 0 < failure.ended
-            if not self._is_health_signal(failure.status)
+            if not self._may_be_health_signal(failure.status)
         ]
 
     @property
     def trapped_clients(self) -> dict[str, int]:
-        return {client: status for client, status in self.trapped.items() if not self._is_health_signal(status)}
+        return {
+            client: status
+            for client, status in self.trapped.items()
+            if not (self.rejects_only_route and self._may_be_health_signal(status))
+        }
 
     @property
     def first_loss(self) -> float:
@@ -244,7 +256,6 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
         """A pause outlasts the orchestrator's or a proxy's routes to the task, but not a client's connection."""
         return failure.sent <= 0 or not self.has_paused or self.path_reuses_connections
 
-    def _is_health_signal(self, status: int) -> bool:
-        """A health route should return 503 during a shutdown."""
-        is_health_route = self.rejects_only_route and self.latency < _INSTANT_SECONDS
-        return is_health_route and status == http.HTTPStatus.SERVICE_UNAVAILABLE
+    def _may_be_health_signal(self, status: int) -> bool:
+        """A health route should return 503 during a shutdown. Once the listener is closed, no other path can tell."""
+        return self.latency < _INSTANT_SECONDS and status == http.HTTPStatus.SERVICE_UNAVAILABLE

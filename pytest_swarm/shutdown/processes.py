@@ -55,12 +55,6 @@ class ProcessTree(Struct, frozen=True, kw_only=True):
     """Half a second after it; empty if the task had exited."""
 
     @property
-    def server_has_handler(self) -> bool:
-        """Node catches every SIGTERM. Without a handler of the program, it then stops catching it, and raises it."""
-        later = [process for process in self.later_processes if process.pid == self.server.pid]
-        return all(process.handles_signal for process in (self.server, *later))
-
-    @property
     def sleep_seconds(self) -> float:
         """The time of a `sleep` that the signal has started, or 0."""
         earlier = {process.argv for process in self.processes}

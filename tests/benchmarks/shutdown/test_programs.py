@@ -43,7 +43,8 @@ def test_the_printed_fix_works(deploy_one, record, name: str) -> None:
     """Both the truth's slow request and the check must pass with it."""
     program = PROGRAMS[name]
     fault = check(deploy_one(program.image), **request_to(program)).fault
-    keywords = keywords_in(fault.config if fault else "")
+    # The fix asks the user to fill in what it has masked.
+    keywords = keywords_in(fault.config.replace("token=*", "token=benchmark") if fault else "")
 
     outcome = stop_during_slow_request(
         program,

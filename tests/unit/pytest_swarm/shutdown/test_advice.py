@@ -339,3 +339,9 @@ def test_the_commands_before_a_pipeline_are_not_dropped() -> None:
     )
 
     assert fault(serving_until_killed(processes), clean(processes)).config == ""
+
+
+def test_a_server_that_exits_cleanly_had_a_handler() -> None:
+    found = fault(cutting_holds(exit_code=0, later_processes=tree(NODE, handles=False)))
+
+    assert "has no handler" not in found.in_code

@@ -93,7 +93,7 @@ def test_a_server_may_discard_what_arrives_as_it_closes(read: float, previous, h
 
 @pytest.mark.parametrize(
     ("status", "latency", "is_only_route", "abandoned"),
-    [(503, 0.001, True, 0), (503, 0.001, False, 2), (500, 0.001, True, 2), (503, 0.02, True, 2)],
+    [(503, 0.001, True, 0), (503, 0.001, False, 1), (500, 0.001, True, 2), (503, 0.02, True, 2)],
 )
 def test_only_a_health_route_may_fail_during_the_stop(status, latency, is_only_route: bool, abandoned: int) -> None:
     in_flight = FailedRequest(-0.01, -0.005, 0.01, status, True)
