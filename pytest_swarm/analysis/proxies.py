@@ -57,7 +57,7 @@ _BY_KEYWORD = {"traefik": TRAEFIK, "nginx": NGINX, "openresty": NGINX, "caddy": 
 
 
 def recognise(image: str, banners: Iterable[str]) -> Proxy | None:
-    """Identify a proxy by its image name, or else by the Server and Via headers of its responses."""
+    """Identify a proxy by its image name, or else by its program, or the Server and Via headers of its responses."""
     name = image.partition("@")[0].rpartition("/")[2]
     texts = (text.lower() for text in (name, *banners))
     return next((proxy for text in texts for keyword, proxy in _BY_KEYWORD.items() if keyword in text), None)

@@ -38,7 +38,7 @@ from pytest_swarm.measure.observers.held_connections import STREAMS, WEBSOCKETS,
 from pytest_swarm.measure.observers.proxy_traffic import ArrivalCounter, wait_for_stale_upstreams
 from pytest_swarm.measure.observers.proxy_upstreams import finds_tasks
 from pytest_swarm.measure.observers.server_log import LogCollector, first_served
-from pytest_swarm.measure.observers.service_inspection import add_container_facts, facts_from_spec, form_of
+from pytest_swarm.measure.observers.service_inspection import add_container_facts, facts_from_spec, form_of, program_of
 from pytest_swarm.measure.observers.stale_addresses import find_stale_addresses
 from pytest_swarm.measure.observers.stopped_tasks import StoppedTasks
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, ServiceInfo
@@ -354,7 +354,7 @@ class ServiceTarget:
         if self._is_proxied:
             servers = list(dict.fromkeys(record.server for record in records if record.server))
             image = self.entrance.deployment.image
-            proxy = recognise(image, servers[:_MAX_SERVER_HEADERS])
+            proxy = recognise(image, [program_of(self.swarm, self.entrance), *servers[:_MAX_SERVER_HEADERS]])
             version = version_of(image)
             facts = dataclasses.replace(
                 facts, proxy=proxy, proxy_version=version, has_stale_upstreams=bool(route.has_stale_upstreams)

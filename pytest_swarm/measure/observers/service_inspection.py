@@ -162,6 +162,14 @@ def _container_config(cluster: Cluster, task: Mapping[str, Any]) -> Mapping[str,
     return dict(cluster.node_of(task).client.api.inspect_container(container)["Config"])
 
 
+def program_of(cluster: Swarm, service: Service) -> str:
+    """Return the name of the program that the service's tasks run, or "" if that cannot be read."""
+    if has_local_network(cluster):
+        with contextlib.suppress(*engine_errors(), LookupError, RuntimeError, StopIteration, ValueError):
+            return _main_process(cluster, next(filter(is_running, service.tasks())))[0]
+    return ""
+
+
 def _main_process(cluster: Cluster, task: Mapping[str, Any]) -> tuple[str, set[str]]:
     """Return the program that receives the stop signal, and the signals that it handles."""
     program, caught = process_of(read_proc(cluster, task, "status", "cmdline"))
