@@ -54,7 +54,7 @@ def _http_check(program: str, url: str) -> Command:
 def _tcp_checks(port: int) -> Iterator[Command]:
     """Yield checks for servers that do not speak HTTP, such as PHP-FPM."""
     yield "php", "-r", f"exit(@fsockopen('{_HOST}', {port}) ? 0 : 1);"
-    yield "python3", "-c", f"import socket; socket.create_connection(('{_HOST}', {port}))"
+    yield "python3", "-c", f"import socket; socket.socket().connect(('{_HOST}', {port}))"
     yield "node", "-e", f"require('net').connect({port}, '{_HOST}', () => process.exit())"
     yield "nc", "-z", _HOST, str(port)
     yield "bash", "-c", f"</dev/tcp/{_HOST}/{port}"
