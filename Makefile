@@ -366,7 +366,7 @@ package: environment
 
 # Build the images of the nodes and of the sample service.
 images: environment
-	@.venv/bin/python -m pytest_swarm.cluster.preflight
+	@.venv/bin/python -m pytest_swarm.cluster.lifecycle.preflight
 
 # Install the browser for the tests of report.html.
 browser:

@@ -11,18 +11,18 @@ from typing import TYPE_CHECKING, Any
 from pytest_swarm.compat.finder import install as _install_compat
 
 if TYPE_CHECKING:
-    from pytest_swarm.analysis.audits.acceptance import AcceptanceAudit as AcceptanceAudit
     from pytest_swarm.analysis.audits.collection import Audits as Audits
     from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit as OrchestrationAudit
-    from pytest_swarm.analysis.audits.release import ReleaseAudit as ReleaseAudit
-    from pytest_swarm.analysis.audits.replay import ReplayAudit as ReplayAudit
-    from pytest_swarm.analysis.audits.schema import SchemaAudit as SchemaAudit
-    from pytest_swarm.analysis.audits.services import ServicesAudit as ServicesAudit
+    from pytest_swarm.analysis.audits.release.acceptance import AcceptanceAudit as AcceptanceAudit
+    from pytest_swarm.analysis.audits.release.release import ReleaseAudit as ReleaseAudit
+    from pytest_swarm.analysis.audits.release.replay import ReplayAudit as ReplayAudit
+    from pytest_swarm.analysis.audits.release.schema import SchemaAudit as SchemaAudit
+    from pytest_swarm.analysis.audits.release.services import ServicesAudit as ServicesAudit
+    from pytest_swarm.analysis.audits.release.skew import SkewAudit as SkewAudit
+    from pytest_swarm.analysis.audits.release.statements import StatementsAudit as StatementsAudit
     from pytest_swarm.analysis.audits.shutdown import ShutdownAudit as ShutdownAudit
     from pytest_swarm.analysis.audits.shutdown import ShutdownFault as ShutdownFault
     from pytest_swarm.analysis.audits.shutdown import TaskStop as TaskStop
-    from pytest_swarm.analysis.audits.skew import SkewAudit as SkewAudit
-    from pytest_swarm.analysis.audits.statements import StatementsAudit as StatementsAudit
     from pytest_swarm.analysis.audits.writes import WritesAudit as WritesAudit
     from pytest_swarm.analysis.budget import BadBudget as BadBudget
     from pytest_swarm.analysis.budget import Budget as Budget
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from pytest_swarm.analysis.phases import Operation as Operation
     from pytest_swarm.cluster.access import SwarmNode as SwarmNode
     from pytest_swarm.cluster.compose.compose_files import BadStack as BadStack
-    from pytest_swarm.cluster.conditions import OperationFailed as OperationFailed
     from pytest_swarm.cluster.dns.ledger import DnsLedger as DnsLedger
     from pytest_swarm.cluster.dns.watcher import DnsWatch as DnsWatch
     from pytest_swarm.cluster.existing import ExistingSwarm as ExistingSwarm
@@ -45,9 +44,10 @@ if TYPE_CHECKING:
     from pytest_swarm.cluster.images.services import BadImage as BadImage
     from pytest_swarm.cluster.local import Cluster as Cluster
     from pytest_swarm.cluster.node import Node as Node
-    from pytest_swarm.cluster.service import Service as Service
-    from pytest_swarm.cluster.service_options import Healthcheck as Healthcheck
-    from pytest_swarm.cluster.service_options import ServiceOptions as ServiceOptions
+    from pytest_swarm.cluster.services.conditions import OperationFailed as OperationFailed
+    from pytest_swarm.cluster.services.service import Service as Service
+    from pytest_swarm.cluster.services.service_options import Healthcheck as Healthcheck
+    from pytest_swarm.cluster.services.service_options import ServiceOptions as ServiceOptions
     from pytest_swarm.cluster.swarm import NoSuchService as NoSuchService
     from pytest_swarm.cluster.swarm import ShutdownNotTested as ShutdownNotTested
     from pytest_swarm.load.generator import InvalidRun as InvalidRun
@@ -76,16 +76,16 @@ if TYPE_CHECKING:
     __version__: str
 
 _EXPORTS = {
-    "analysis.audits.acceptance": ("AcceptanceAudit",),
+    "analysis.audits.release.acceptance": ("AcceptanceAudit",),
     "analysis.audits.collection": ("Audits",),
     "analysis.audits.orchestration": ("OrchestrationAudit",),
-    "analysis.audits.release": ("ReleaseAudit",),
-    "analysis.audits.replay": ("ReplayAudit",),
-    "analysis.audits.schema": ("SchemaAudit",),
-    "analysis.audits.services": ("ServicesAudit",),
+    "analysis.audits.release.release": ("ReleaseAudit",),
+    "analysis.audits.release.replay": ("ReplayAudit",),
+    "analysis.audits.release.schema": ("SchemaAudit",),
+    "analysis.audits.release.services": ("ServicesAudit",),
     "analysis.audits.shutdown": ("ShutdownAudit", "ShutdownFault", "TaskStop"),
-    "analysis.audits.skew": ("SkewAudit",),
-    "analysis.audits.statements": ("StatementsAudit",),
+    "analysis.audits.release.skew": ("SkewAudit",),
+    "analysis.audits.release.statements": ("StatementsAudit",),
     "analysis.audits.writes": ("WritesAudit",),
     "analysis.budget": ("BadBudget", "Budget"),
     "analysis.entry": ("Entry",),
@@ -96,7 +96,7 @@ _EXPORTS = {
     "analysis.phases": ("Operation",),
     "cluster.access": ("SwarmNode",),
     "cluster.compose.compose_files": ("BadStack",),
-    "cluster.conditions": ("OperationFailed",),
+    "cluster.services.conditions": ("OperationFailed",),
     "cluster.dns.ledger": ("DnsLedger",),
     "cluster.dns.watcher": ("DnsWatch",),
     "cluster.existing": ("ExistingSwarm", "Refused"),
@@ -104,8 +104,8 @@ _EXPORTS = {
     "cluster.images.services": ("BadImage",),
     "cluster.local": ("Cluster",),
     "cluster.node": ("Node",),
-    "cluster.service": ("Service",),
-    "cluster.service_options": ("Healthcheck", "ServiceOptions"),
+    "cluster.services.service": ("Service",),
+    "cluster.services.service_options": ("Healthcheck", "ServiceOptions"),
     "cluster.swarm": ("NoSuchService", "ShutdownNotTested"),
     "load.generator": ("InvalidRun", "LoadFailed"),
     "measure.result": ("Result",),

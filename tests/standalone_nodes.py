@@ -10,9 +10,9 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pytest_swarm.cluster.boot import BootPlan, boot
-from pytest_swarm.cluster.cleanup import owned_resources
 from pytest_swarm.cluster.engines import engine_on
+from pytest_swarm.cluster.lifecycle.boot import BootPlan, boot
+from pytest_swarm.cluster.lifecycle.cleanup import owned_resources
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.runtime.signals import sigterm_as_interrupt
 from pytest_swarm.session.session import Session

@@ -6,11 +6,11 @@ import dataclasses
 import heapq
 from collections.abc import Iterable, Iterator, Sequence
 
-from pytest_swarm.analysis.denials import reports_quota
 from pytest_swarm.analysis.findings import Code, RunFinding, Severity
 from pytest_swarm.analysis.kinds import NOT_JUDGED
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import AFTER, BEFORE, MIGRATION, ROLLBACK, Operation, Phase, is_named
+from pytest_swarm.analysis.responses.denials import reports_quota
 from pytest_swarm.runtime.messages import Message
 from swarm_loadgen.record import ANSWERED, UNSENT, ClientRecord
 

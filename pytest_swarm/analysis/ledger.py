@@ -14,15 +14,15 @@ import operator
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 
-from pytest_swarm.analysis.changes import Change
-from pytest_swarm.analysis.classification import DEFAULT_RULES, Rules, classify
 from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.entry import Entry, ServerEvent
 from pytest_swarm.analysis.held_connections import WebSockets
 from pytest_swarm.analysis.kinds import NOT_JUDGED, format_kinds
 from pytest_swarm.analysis.log_join import join
 from pytest_swarm.analysis.phases import MIGRATION, ROLLBACK, Phase, is_named
-from pytest_swarm.analysis.rejections import rejection_notes
+from pytest_swarm.analysis.responses.changes import Change
+from pytest_swarm.analysis.responses.classification import DEFAULT_RULES, Rules, classify
+from pytest_swarm.analysis.responses.rejections import rejection_notes
 from swarm_loadgen.reading_limits import limit_caveats
 from swarm_loadgen.record import ANSWERED, CLASSES, DUPLICATE, LOST_CLASSES, UNSENT, ClientRecord, Instant
 

@@ -7,9 +7,9 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 
-from pytest_swarm.analysis.changes import common_path
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.kinds import format_times, is_reported
+from pytest_swarm.analysis.responses.changes import common_path
 from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.record import ERROR_PAGE, REJECTED, ClientRecord
 

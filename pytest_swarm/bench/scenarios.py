@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from enum import StrEnum
 
 from pytest_swarm.analysis.budget import AUDIT_KEYS
-from pytest_swarm.cluster.service_options import Order
+from pytest_swarm.cluster.services.service_options import Order
 
 _QUORUM_AFTER_A_LOSS = 3
 

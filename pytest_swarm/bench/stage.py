@@ -10,13 +10,13 @@ from collections.abc import Mapping
 from pytest_swarm.analysis.load_settings.keywords import LoadOptions
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.bench.scenarios import Event, Scenario, TrafficKind
-from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.images.sample_service import COMMAND, NAME
-from pytest_swarm.cluster.listening_ports import listening_ports
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_options import Healthcheck, Spec
-from pytest_swarm.cluster.submission import api_errors
+from pytest_swarm.cluster.services.conditions import is_running
+from pytest_swarm.cluster.services.listening_ports import listening_ports
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_options import Healthcheck, Spec
+from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.measure.observers.service_inspection import read_proc
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until

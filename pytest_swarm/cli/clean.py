@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.cli.arguments import Commands, add_examples
-from pytest_swarm.cluster import cleanup
 from pytest_swarm.cluster.images.unpacked import VOLUME_KIND
+from pytest_swarm.cluster.lifecycle import cleanup
 from pytest_swarm.runtime.host.entry_point import with_engine
 from pytest_swarm.runtime.host.folders import cache_path
 from pytest_swarm.runtime.host.ownership import LABEL, PREFIX, OwnerState

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pytest_swarm.cli.arguments import Commands, add_engine_option, add_examples, argument, count
-from pytest_swarm.cluster import cleanup, persistent
+from pytest_swarm.cluster.lifecycle import cleanup, persistent
 from pytest_swarm.options import DEFAULT_DOCKER, DOCKER_VERSIONS, default_managers, docker_major
 from pytest_swarm.runtime.host.entry_point import CommandError, with_engine
 from pytest_swarm.runtime.progress import Progress
@@ -100,7 +100,7 @@ def _name(text: str) -> str:
 def _create(host: docker.DockerClient, options: argparse.Namespace, progress: Progress) -> int:
     from pytest_swarm.cluster.images.node import ensure_service_images
     from pytest_swarm.cluster.images.services import as_archives
-    from pytest_swarm.cluster.preflight import usable_node_image
+    from pytest_swarm.cluster.lifecycle.preflight import usable_node_image
     from pytest_swarm.runtime.host.folders import cache_directory
 
     managers = options.managers or default_managers(options.nodes)
@@ -142,8 +142,8 @@ def _ls(host: docker.DockerClient, options: argparse.Namespace, progress: Progre
 
 @with_engine
 def _env(host: docker.DockerClient, options: argparse.Namespace, progress: Progress) -> int:
-    from pytest_swarm.cluster.lasting_link import lasting_socket
-    from pytest_swarm.cluster.unreachable import is_attached
+    from pytest_swarm.cluster.lifecycle.lasting_link import lasting_socket
+    from pytest_swarm.cluster.lifecycle.unreachable import is_attached
 
     found = persistent.find(host, options.name)
     if options.node not in found.nodes:
@@ -178,7 +178,7 @@ def _address_here(found: persistent.ClusterInfo, node: str) -> str:
 @with_engine
 def _load(host: docker.DockerClient, options: argparse.Namespace, progress: Progress) -> int:
     from pytest_swarm.cluster.images.services import Source, archive_tag, as_archives, load_into_all
-    from pytest_swarm.cluster.lasting_link import lasting_socket
+    from pytest_swarm.cluster.lifecycle.lasting_link import lasting_socket
     from pytest_swarm.runtime.host.engine_client import connect_node
     from pytest_swarm.runtime.host.folders import cache_directory
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from pytest_swarm.analysis.audits.release import VersionNames
+from pytest_swarm.analysis.audits.release.release import VersionNames
 from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER
 from pytest_swarm.measure.measurement import results_directory
 from pytest_swarm.measure.result import MeasureConfig, Result, Status

@@ -9,7 +9,7 @@ from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.service_options import Spec
+from pytest_swarm.cluster.services.service_options import Spec
 
 if TYPE_CHECKING:
     import docker

@@ -8,7 +8,7 @@ import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from pytest_swarm.cluster.service_spec import PublishMode as PublishMode
+from pytest_swarm.cluster.services.service_spec import PublishMode as PublishMode
 from pytest_swarm.runtime.host.engine_client import API_MOUNT
 from pytest_swarm.runtime.host.short_lived import output_of
 

@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING, Any, cast
 
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.access import SwarmAccess, SwarmNode
-from pytest_swarm.cluster.change_log import POLICY, ChangeLog, Restoration
 from pytest_swarm.cluster.endpoints import Endpoint, NoSwarm, endpoint_of_context, endpoint_of_host, open_client
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.faults.methods import FaultMethods
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
-from pytest_swarm.cluster.service_spec import Deployment, Spec, image_of
-from pytest_swarm.cluster.submission import api_errors, send_spec, submit
+from pytest_swarm.cluster.services.change_log import POLICY, ChangeLog, Restoration
+from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service
+from pytest_swarm.cluster.services.service_spec import Deployment, Spec, image_of
+from pytest_swarm.cluster.services.submission import api_errors, send_spec, submit
 from pytest_swarm.cluster.swarm import Swarm, Task, try_all
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import ExpectedError, SwarmError

@@ -15,30 +15,37 @@ from msgspec import structs
 
 from pytest_swarm.analysis.audits.orchestration import DnsCounts
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
-from pytest_swarm.cluster import reuse
 from pytest_swarm.cluster.access import SwarmNode
-from pytest_swarm.cluster.boot import Booted, BootPlan, boot, wait_until_ready
-from pytest_swarm.cluster.cleanup import owned_resources
 from pytest_swarm.cluster.compose.service_keywords import Translation, translate_options
-from pytest_swarm.cluster.created import CreatedResources
 from pytest_swarm.cluster.dns.watcher import DnsWatch
 from pytest_swarm.cluster.engines import host_mode_note
 from pytest_swarm.cluster.faults.fault import Fault
 from pytest_swarm.cluster.faults.faults import Faults
 from pytest_swarm.cluster.faults.methods import FaultMethods
-from pytest_swarm.cluster.folder import lock_cluster
 from pytest_swarm.cluster.images.services import Archive, Source, as_archives, load_into_all
 from pytest_swarm.cluster.images.unpacked import Unpacked
-from pytest_swarm.cluster.leftovers import remove_stacks
+from pytest_swarm.cluster.lifecycle import reuse
+from pytest_swarm.cluster.lifecycle.boot import Booted, BootPlan, boot, wait_until_ready
+from pytest_swarm.cluster.lifecycle.cleanup import owned_resources
+from pytest_swarm.cluster.lifecycle.created import CreatedResources
+from pytest_swarm.cluster.lifecycle.folder import lock_cluster
+from pytest_swarm.cluster.lifecycle.leftovers import remove_stacks
+from pytest_swarm.cluster.lifecycle.persistent import ClusterInfo, ClusterSpec
+from pytest_swarm.cluster.lifecycle.unreachable import guard_addresses
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.persistent import ClusterInfo, ClusterSpec
-from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service, removal_steps
-from pytest_swarm.cluster.service_options import COMPOSE_FIELDS, Ports, ServiceOptions, Spec, read_options, with_options
-from pytest_swarm.cluster.service_spec import Deployment, EndpointMode, Replicas, service_spec
-from pytest_swarm.cluster.submission import api_errors, create_from_spec
+from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service, removal_steps
+from pytest_swarm.cluster.services.service_options import (
+    COMPOSE_FIELDS,
+    Ports,
+    ServiceOptions,
+    Spec,
+    read_options,
+    with_options,
+)
+from pytest_swarm.cluster.services.service_spec import Deployment, EndpointMode, Replicas, service_spec
+from pytest_swarm.cluster.services.submission import api_errors, create_from_spec
+from pytest_swarm.cluster.services.task_ports import DEFAULT_PORT, exposed_port, listens_on_default_port
 from pytest_swarm.cluster.swarm import Swarm, Task, node_named, try_all
-from pytest_swarm.cluster.task_ports import DEFAULT_PORT, exposed_port, listens_on_default_port
-from pytest_swarm.cluster.unreachable import guard_addresses
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.cluster.engines import API_SOCKET, Engine
 from pytest_swarm.cluster.images.unpacked import VOLUME_MOUNT, Unpacked
-from pytest_swarm.cluster.link import SOCKET_NAME as SOCKET_NAME
-from pytest_swarm.cluster.link import Link, socket_mount
-from pytest_swarm.cluster.submission import api_errors
+from pytest_swarm.cluster.lifecycle.link import SOCKET_NAME as SOCKET_NAME
+from pytest_swarm.cluster.lifecycle.link import Link, socket_mount
+from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.runtime.host.engine_client import API_MOUNT, connect_node
 from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.runtime.waiting import Done, NotYet

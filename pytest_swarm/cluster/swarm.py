@@ -11,13 +11,13 @@ from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.phases import Operation, Replacement
 from pytest_swarm.cluster.access import SwarmNode
-from pytest_swarm.cluster.conditions import AT_REST, is_running, node_is_empty, slot_of
 from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.logs.log_archive import LogArchive
-from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
-from pytest_swarm.cluster.service_options import COMPOSE_FIELDS, Spec, with_options
-from pytest_swarm.cluster.service_spec import deployment_of
-from pytest_swarm.cluster.submission import create_from_spec, submit
+from pytest_swarm.cluster.services.conditions import AT_REST, is_running, node_is_empty, slot_of
+from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service
+from pytest_swarm.cluster.services.service_options import COMPOSE_FIELDS, Spec, with_options
+from pytest_swarm.cluster.services.service_spec import deployment_of
+from pytest_swarm.cluster.services.submission import create_from_spec, submit
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import ExpectedError, is_expected

@@ -17,7 +17,7 @@ MOVED = {
     "workloads.edge.image": "tests.cluster.proxies.edge",
 }
 RENAMED = {
-    "pytest_swarm.cluster.cleanup": {"find_dead_owners": "tests.cluster.run_resources"},
+    "pytest_swarm.cluster.lifecycle.cleanup": {"find_dead_owners": "tests.cluster.run_resources"},
     "pytest_swarm.cluster.images.node": {"ensure_edge_image": "tests.cluster.proxies.edge"},
     "tests.fakes.cluster_backend": {"cluster_of_one": "single_node_cluster"},
     "tests.fakes.conformance_engine": {

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
-from pytest_swarm.cluster.listening_ports import listening_ports, loopback_ports
+from pytest_swarm.cluster.services.listening_ports import listening_ports, loopback_ports
 from pytest_swarm.runtime.messages import Message
 from swarm_loadgen.browser_rules import REDIRECT_STATUSES, origin_of
 from swarm_loadgen.record import (

@@ -9,12 +9,12 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
-from pytest_swarm.cluster.conditions import ApiObject, is_running, is_updating, revision_of, state_of
-from pytest_swarm.cluster.listening_ports import accepting_ports, listening_ports, loopback_ports
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.submission import api_errors
-from pytest_swarm.cluster.task_failures import changed_at
-from pytest_swarm.cluster.task_ports import socket_tables
+from pytest_swarm.cluster.services.conditions import ApiObject, is_running, is_updating, revision_of, state_of
+from pytest_swarm.cluster.services.listening_ports import accepting_ports, listening_ports, loopback_ports
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.submission import api_errors
+from pytest_swarm.cluster.services.task_failures import changed_at
+from pytest_swarm.cluster.services.task_ports import socket_tables
 from pytest_swarm.load.first_responses import describe_listeners, describe_protocol
 from pytest_swarm.load.node_targets import published_port
 from pytest_swarm.load.proxy_route import probe_ports

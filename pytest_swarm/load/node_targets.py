@@ -17,9 +17,9 @@ from typing import Any
 from pytest_swarm.analysis.load_settings.keywords import TARGET_CHOICES, Targets
 from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings
 from pytest_swarm.analysis.load_settings.url import Destination
-from pytest_swarm.cluster.conditions import is_running
-from pytest_swarm.cluster.link import LinkStall
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.lifecycle.link import LinkStall
+from pytest_swarm.cluster.services.conditions import is_running
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.messages import Message

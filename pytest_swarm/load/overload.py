@@ -14,8 +14,8 @@ from collections.abc import Sequence
 from statistics import median
 from typing import NamedTuple
 
-from pytest_swarm.analysis.changes import Endpoint
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.analysis.responses.changes import Endpoint
 from pytest_swarm.runtime.messages import Message
 from swarm_loadgen.record import ANSWERED, HTTP_ERROR, REFUSED, UNSENT, ClientRecord
 

@@ -9,8 +9,8 @@ from typing import Any
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.load_settings.validation import read_statuses
-from pytest_swarm.cluster.conditions import is_running, parse_timestamp
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.conditions import is_running, parse_timestamp
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load import probe
 from pytest_swarm.load.launcher import has_local_network

@@ -10,10 +10,10 @@ from msgspec import structs
 
 from pytest_swarm.analysis import loss_groups
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.release import VersionNames
+from pytest_swarm.analysis.audits.release.release import VersionNames
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY, Budget, Verdict
-from pytest_swarm.analysis.causes import Finding
+from pytest_swarm.analysis.causes.causes import Finding
 from pytest_swarm.analysis.findings import Code, RunFinding, Severity
 from pytest_swarm.analysis.guards import Control, Expectations, blind_spots, not_judged, verdict, violations
 from pytest_swarm.analysis.ledger import Ledger

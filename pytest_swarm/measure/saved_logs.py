@@ -6,11 +6,11 @@ from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path
 
 from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
-from pytest_swarm.cluster.conditions import ApiObject
 from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER, LogArchive
 from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_logs
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.services.conditions import ApiObject
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.stack_tasks import COPY_LABEL

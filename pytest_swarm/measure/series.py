@@ -10,7 +10,7 @@ from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings
 from pytest_swarm.analysis.load_settings.validation import read_body
 from pytest_swarm.analysis.load_settings.workers import NOT_ON_LOCAL_CLUSTER
 from pytest_swarm.cluster.confidential import secret_values
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import ContainerLauncher, files_of, has_local_network
 from pytest_swarm.load.node_targets import published_port, require_nodes, resolve_url

@@ -8,8 +8,8 @@ import time
 
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load import first_responses
 from pytest_swarm.load.first_start import START_SECONDS, FirstStart

@@ -10,24 +10,24 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.replay import ReplayAudit
-from pytest_swarm.analysis.causes import Cause, Finding, ServiceFacts, find_causes
+from pytest_swarm.analysis.audits.release.replay import ReplayAudit
+from pytest_swarm.analysis.causes.causes import Cause, Finding, ServiceFacts, find_causes
+from pytest_swarm.analysis.causes.fixes import Form
+from pytest_swarm.analysis.causes.proxies import recognise, version_of
+from pytest_swarm.analysis.causes.stalls import migration_stalls
 from pytest_swarm.analysis.entry import ServerEvent
 from pytest_swarm.analysis.findings import Code, RunFinding
-from pytest_swarm.analysis.fixes import Form
 from pytest_swarm.analysis.guards import Expectations, LoadOutput
 from pytest_swarm.analysis.ledger import Ledger, balance
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation, images_in_service, split_into_phases, with_first_served
-from pytest_swarm.analysis.proxies import recognise, version_of
 from pytest_swarm.analysis.reachability import ServiceRoute, route_findings, saw_change
-from pytest_swarm.analysis.stalls import migration_stalls
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
-from pytest_swarm.cluster.conditions import is_updating, was_updating_at
 from pytest_swarm.cluster.engines import engine_named
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_spec import update_policy
-from pytest_swarm.cluster.submission import api_errors
+from pytest_swarm.cluster.services.conditions import is_updating, was_updating_at
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_spec import update_policy
+from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.first_responses import diagnose
 from pytest_swarm.load.generator import AFTER_SECONDS

@@ -10,18 +10,18 @@ from typing import Any, Protocol
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.quotes import LogLine, TaskLog, may_have_exception, quote_exceptions
-from pytest_swarm.analysis.audits.schema import SchemaAudit
-from pytest_swarm.analysis.audits.services import LoggedException, ServicesAudit
+from pytest_swarm.analysis.audits.release.quotes import LogLine, TaskLog, may_have_exception, quote_exceptions
+from pytest_swarm.analysis.audits.release.schema import SchemaAudit
+from pytest_swarm.analysis.audits.release.services import LoggedException, ServicesAudit
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.cluster.conditions import ApiObject, state_of
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.logs.log_archive import bounded_log
 from pytest_swarm.cluster.logs.swarm_logs import source_of
 from pytest_swarm.cluster.logs.task_logs import read_task_log
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.services.conditions import ApiObject, state_of
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.server_log import LogCollector

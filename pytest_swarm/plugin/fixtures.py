@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
     from pytest_swarm.cluster.existing import ExistingSwarm
     from pytest_swarm.cluster.local import Cluster
-    from pytest_swarm.cluster.service import Service
+    from pytest_swarm.cluster.services.service import Service
     from pytest_swarm.cluster.swarm import Swarm
     from pytest_swarm.measure.result import MeasureConfig
     from pytest_swarm.measure.stack_watch import SchemaWatch
@@ -81,7 +81,7 @@ def swarm_sample_images(request: pytest.FixtureRequest, swarm_host: docker.Docke
 @pytest.fixture(scope="session")
 def swarm_node_image(request: pytest.FixtureRequest, swarm_host: docker.DockerClient) -> str:
     """The tag of the image that every node runs, which is built if necessary."""
-    from pytest_swarm.cluster.preflight import usable_node_image
+    from pytest_swarm.cluster.lifecycle.preflight import usable_node_image
     from pytest_swarm.runtime.host.folders import cache_path
     from pytest_swarm.runtime.host.writable import write_problem
 
@@ -149,7 +149,7 @@ def _boot(
     reuse: str | None,
 ) -> Iterator[Cluster]:
     from pytest_swarm.cluster.images.services import find_images
-    from pytest_swarm.cluster.reuse import CannotReuse
+    from pytest_swarm.cluster.lifecycle.reuse import CannotReuse
     from pytest_swarm.session.clusters import session_cluster
 
     session = session_of(request.config)

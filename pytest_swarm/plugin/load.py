@@ -16,8 +16,8 @@ from pytest_swarm.analysis.budget import breach_report
 from pytest_swarm.analysis.load_settings.keywords import LoadOptions
 from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_settings
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_spec import UpdatePolicy
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_spec import UpdatePolicy
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.generator import InvalidRun
 from pytest_swarm.measure.measurement import Measurement

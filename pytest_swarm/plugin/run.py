@@ -9,7 +9,7 @@ from typing import Any, Self
 
 from pytest_swarm.analysis.audits.writes import WritesAudit
 from pytest_swarm.analysis.budget import Budget, Verdict, breach_report
-from pytest_swarm.analysis.causes import Finding
+from pytest_swarm.analysis.causes.causes import Finding
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.guards import Control
 from pytest_swarm.analysis.ledger import Ledger

@@ -10,11 +10,11 @@ from typing import Self, Unpack
 
 import pytest
 
-from pytest_swarm.analysis.audits.combinations import Combination
+from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.analysis.load_settings.keywords import LoadOptions
 from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.plugin.load import Load, LoadRun
 from pytest_swarm.plugin.markers import CONTROL, HAS_PASSED_KEY, LAST_REQUESTS_KEY, VERSION_SKEW
 from pytest_swarm.release.skew.core.control import Visit, recording

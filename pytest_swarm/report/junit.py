@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from xml.etree import ElementTree
 
-from pytest_swarm.analysis.audits.combinations import Outcome
+from pytest_swarm.analysis.audits.release.combinations import Outcome
 from pytest_swarm.analysis.baseline import Figures
 from pytest_swarm.analysis.budget import figures_of, is_figure
 from pytest_swarm.analysis.findings import Severity
@@ -17,10 +17,10 @@ from pytest_swarm.runtime.host.writable import add_path_to_disk_full
 from swarm_loadgen.masking import printable
 
 if TYPE_CHECKING:
-    from pytest_swarm.analysis.audits.replay import ReplayAudit
+    from pytest_swarm.analysis.audits.release.replay import ReplayAudit
+    from pytest_swarm.analysis.audits.release.skew import SkewAudit
+    from pytest_swarm.analysis.audits.release.statements import StatementsAudit
     from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
-    from pytest_swarm.analysis.audits.skew import SkewAudit
-    from pytest_swarm.analysis.audits.statements import StatementsAudit
     from pytest_swarm.measure.result import Result
 
 _PREFIX = "swarm"

@@ -9,13 +9,13 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 from pytest_swarm.cluster.existing import ExistingSwarm, connect
-from pytest_swarm.cluster.folder import changed_images, record_images
 from pytest_swarm.cluster.images.architecture import require_architecture
 from pytest_swarm.cluster.images.services import Found, save_images, tag_image
 from pytest_swarm.cluster.images.unpacked import Unpacked, unpack
+from pytest_swarm.cluster.lifecycle.folder import changed_images, record_images
+from pytest_swarm.cluster.lifecycle.persistent import ClusterSpec
+from pytest_swarm.cluster.lifecycle.reuse import claimed
 from pytest_swarm.cluster.local import Cluster, persistent_cluster, reused_cluster, running_cluster
-from pytest_swarm.cluster.persistent import ClusterSpec
-from pytest_swarm.cluster.reuse import claimed
 from pytest_swarm.runtime.host.folders import cache_directory
 
 if TYPE_CHECKING:

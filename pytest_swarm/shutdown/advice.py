@@ -7,8 +7,8 @@ from collections.abc import Callable
 
 from msgspec import structs
 
-from pytest_swarm.analysis import fixes
 from pytest_swarm.analysis.audits.shutdown import ShutdownFault
+from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.shutdown.definition import ServiceDefinition
 from pytest_swarm.shutdown.diagnosis import Diagnosis, ShutdownCause, diagnose
 from pytest_swarm.shutdown.launcher_fixes import fix_launcher

@@ -11,8 +11,8 @@ from msgspec import structs
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_spec import Spec
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_spec import Spec
 from pytest_swarm.cluster.swarm import ON_EXISTING_SWARM, Swarm
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.result import Result

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit, ShutdownFault
 from pytest_swarm.cluster.confidential import OutputFilter, secrets_in_spec
-from pytest_swarm.cluster.service_spec import Spec, image_of
+from pytest_swarm.cluster.services.service_spec import Spec, image_of
 from pytest_swarm.cluster.swarm import ShutdownNotTested, Swarm
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.host.engine_client import engine_errors

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import Any
 
-from pytest_swarm.analysis.fixes import Fix, Form
+from pytest_swarm.analysis.causes.fixes import Fix, Form
 from pytest_swarm.shutdown.processes import ObservedProcess
 
 _INSTRUCTIONS = {"StopSignal": "STOPSIGNAL", "Entrypoint": "ENTRYPOINT", "Cmd": "CMD", "User": "USER"}

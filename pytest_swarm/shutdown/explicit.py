@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
-from pytest_swarm.cluster.conditions import AT_REST, is_running
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.conditions import AT_REST, is_running
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.swarm import ShutdownNotTested, Swarm
 from pytest_swarm.runtime.arguments import read
 from pytest_swarm.runtime.errors import is_expected

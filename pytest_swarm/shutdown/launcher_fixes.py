@@ -6,10 +6,10 @@ import re
 import shlex
 from pathlib import PurePosixPath
 
-from pytest_swarm.analysis import fixes
-from pytest_swarm.analysis.advice import Advice
-from pytest_swarm.analysis.fixes import Fix
-from pytest_swarm.analysis.service_facts import SHELLS
+from pytest_swarm.analysis.causes import fixes
+from pytest_swarm.analysis.causes.advice import Advice
+from pytest_swarm.analysis.causes.fixes import Fix
+from pytest_swarm.analysis.causes.service_facts import SHELLS
 from pytest_swarm.shutdown.definition import ServiceDefinition
 from pytest_swarm.shutdown.diagnosis import has_deliberate_pause
 from pytest_swarm.shutdown.observation import ObservedStop

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import Struct
 
-from pytest_swarm.analysis.service_facts import INITS, KnownServer, server_named
+from pytest_swarm.analysis.causes.service_facts import INITS, KnownServer, server_named
 
 _PLAIN_ARGUMENT = re.compile(r"[\w./][\w./-]{0,39}")
 _SLEEP = re.compile(r"(?:\S*busybox )?(?:\S*/)?sleep (\d+(?:\.\d+)?)s?")

@@ -8,8 +8,8 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from pytest_swarm.analysis import fixes
-from pytest_swarm.analysis.fixes import Fix
+from pytest_swarm.analysis.causes import fixes
+from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.shutdown.definition import ServiceDefinition
 from pytest_swarm.shutdown.diagnosis import ShutdownCause, has_deliberate_pause, timeout_option
 from pytest_swarm.shutdown.observation import WAITED_SECONDS, ObservedStop

@@ -16,7 +16,7 @@ import msgspec
 
 from pytest_swarm.analysis.load_settings.settings import MAX_STOP_SECONDS
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.service_spec import stop_grace_seconds
+from pytest_swarm.cluster.services.service_spec import stop_grace_seconds
 from pytest_swarm.cluster.swarm import ShutdownNotTested
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.shutdown.confirmation import FIRST_ATTEMPT, Attempt

@@ -8,12 +8,12 @@ import secrets
 from collections.abc import Iterator
 from typing import Any, cast
 
-from pytest_swarm.analysis.fixes import Form
-from pytest_swarm.cluster.conditions import AT_REST, is_running
+from pytest_swarm.analysis.causes.fixes import Form
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_copy import copy_spec, has_writable_volume
-from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL, Spec, stop_grace_seconds
+from pytest_swarm.cluster.services.conditions import AT_REST, is_running
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_copy import copy_spec, has_writable_volume
+from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL, Spec, stop_grace_seconds
 from pytest_swarm.cluster.swarm import ShutdownNotTested, Swarm
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.host.ownership import SERVICE_LABEL

@@ -5,11 +5,11 @@ from __future__ import annotations
 import math
 from collections.abc import Iterator, Sequence
 
-from pytest_swarm.analysis.changes import format_paths
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.held_connections import WebSockets
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.resolution import milliseconds
+from pytest_swarm.analysis.responses.changes import format_paths
 from swarm_loadgen.record import ANSWERED, MISSING_ASSET, MISSING_OLD_ASSET, UNSENT
 
 _APPLICATION_CLOSE = "closed-4"  # the prefix of WebSocket close codes 4000 to 4999, which applications define

@@ -9,7 +9,7 @@ from typing import Literal, NamedTuple
 
 from msgspec import structs
 
-from pytest_swarm.analysis.audits.schema import SchemaChange, changes_named_in
+from pytest_swarm.analysis.audits.release.schema import SchemaChange, changes_named_in
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.verdict.model import Evidence, Step
 from swarm_loadgen.ids import without_ids

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 
-from pytest_swarm.analysis.advice import START_CAUSES, VERSION_SKEW_CAUSES, Cause
-from pytest_swarm.analysis.audits.quotes import may_have_exception
-from pytest_swarm.analysis.audits.release import ReleaseCode
-from pytest_swarm.analysis.causes import Finding
+from pytest_swarm.analysis.audits.release.quotes import may_have_exception
+from pytest_swarm.analysis.audits.release.release import ReleaseCode
+from pytest_swarm.analysis.causes.advice import START_CAUSES, VERSION_SKEW_CAUSES, Cause
+from pytest_swarm.analysis.causes.causes import Finding
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.findings import Code, Severity
 from pytest_swarm.analysis.kinds import MISSING_ASSET, format_times

@@ -9,12 +9,12 @@ from typing import Protocol
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.budget import Verdict
-from pytest_swarm.analysis.causes import Finding
+from pytest_swarm.analysis.causes.causes import Finding
 from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.cluster.service_spec import UpdatePolicy
+from pytest_swarm.cluster.services.service_spec import UpdatePolicy
 
 SURVIVED = "the deploy could not be ended before the undo, and may run as another user: check what is deployed"
 

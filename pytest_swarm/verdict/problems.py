@@ -5,10 +5,10 @@ from __future__ import annotations
 import textwrap
 from collections.abc import Iterator, Sequence
 
-from pytest_swarm.analysis.audits.schema import SchemaChange, changes_named_in
+from pytest_swarm.analysis.audits.release.schema import SchemaChange, changes_named_in
 from pytest_swarm.analysis.budget import LOCK_KEY, is_latency_key, unit_of
+from pytest_swarm.analysis.causes.slow_requests import cause_of_slow_requests
 from pytest_swarm.analysis.findings import Code, Severity
-from pytest_swarm.analysis.slow_requests import cause_of_slow_requests
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.verdict.clients import cut_lines
 from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank, merge

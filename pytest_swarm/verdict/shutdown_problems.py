@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.budget import ABANDONED_KEY
+from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.drafts import Draft, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer

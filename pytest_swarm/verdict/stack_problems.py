@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from pytest_swarm.analysis.advice import Cause
-from pytest_swarm.analysis.audits.acceptance import FAILED_RESTART
-from pytest_swarm.analysis.audits.services import VERBS, ServiceFailure, ServicesFinding
-from pytest_swarm.analysis.exceptions import relevant_line
+from pytest_swarm.analysis.audits.release.acceptance import FAILED_RESTART
+from pytest_swarm.analysis.audits.release.services import VERBS, ServiceFailure, ServicesFinding
+from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.skew_causes import SkewCause
+from pytest_swarm.analysis.log_errors import relevant_line
 from pytest_swarm.analysis.phases import MIGRATION, ROLLBACK, is_named
-from pytest_swarm.analysis.skew_causes import SkewCause
 from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
 from pytest_swarm.verdict.model import Step

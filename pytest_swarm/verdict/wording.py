@@ -6,7 +6,7 @@ import dataclasses
 import re
 from collections.abc import Iterable, Sequence
 
-from pytest_swarm.analysis.audits.release import VersionNames
+from pytest_swarm.analysis.audits.release.release import VersionNames
 from pytest_swarm.verdict.drafts import OldOrNew
 from pytest_swarm.verdict.outcome import Measured
 

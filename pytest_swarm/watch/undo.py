@@ -13,12 +13,12 @@ from collections import Counter
 from collections.abc import Sequence
 
 from pytest_swarm.analysis.budget import Budget, Verdict
-from pytest_swarm.analysis.changes import ResponseComparison, without_broken_links
-from pytest_swarm.analysis.classification import DEFAULT_RULES, Rules
-from pytest_swarm.analysis.denials import without_denials
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation, Phase
-from pytest_swarm.analysis.rejections import with_rejections
+from pytest_swarm.analysis.responses.changes import ResponseComparison, without_broken_links
+from pytest_swarm.analysis.responses.classification import DEFAULT_RULES, Rules
+from pytest_swarm.analysis.responses.denials import without_denials
+from pytest_swarm.analysis.responses.rejections import with_rejections
 from swarm_loadgen.record import ANSWERED, CLASSES, HTTP_ERROR, LOST_CLASSES, ClientRecord, Instant
 
 _DOWNTIME = "longest_gap"

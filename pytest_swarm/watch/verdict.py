@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from pytest_swarm.analysis.advice import Cause
+from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.findings import Code, FindingKind
 from pytest_swarm.analysis.ledger import Ledger

@@ -13,7 +13,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
-from pytest_swarm.analysis.significance import STRICT_LEVEL, is_significant
+from pytest_swarm.analysis.responses.significance import STRICT_LEVEL, is_significant
 from swarm_loadgen.record import ANSWERED, ClientRecord
 
 _MIN_NEW = 4  # responses with a new value that are needed: a rare variant is not a new version

@@ -7,11 +7,11 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.service_spec import Spec
-from pytest_swarm.cluster.submission import send_spec, submit
+from pytest_swarm.cluster.services.conditions import is_running
+from pytest_swarm.cluster.services.service_spec import Spec
+from pytest_swarm.cluster.services.submission import send_spec, submit
 from pytest_swarm.runtime.host.engine_client import SERVICE_LABEL
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.conftest import COMMAND, IMAGE

@@ -10,7 +10,7 @@ from functools import partial
 import pytest
 
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service_spec import with_image, with_replicas
+from pytest_swarm.cluster.services.service_spec import with_image, with_replicas
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.benchmarks.one_service import TIMEOUT_SECONDS, change, mode, template, until_running, usage, wait_gone
 from tests.benchmarks.test_failover import kill_the_leader

@@ -22,11 +22,11 @@ import pytest
 
 from pytest_swarm import InvalidRun, Load
 from pytest_swarm.analysis.load_settings.keywords import Targets
-from pytest_swarm.cluster.conditions import AT_REST, OperationFailed, is_running
 from pytest_swarm.cluster.faults.fault import Fault
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.conditions import AT_REST, OperationFailed, is_running
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.benchmarks.result_log import ResultLog, print_uncaptured
 from tests.benchmarks.results import fault_table, table_of

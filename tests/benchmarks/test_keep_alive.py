@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 
 pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(600)]
 

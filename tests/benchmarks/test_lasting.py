@@ -20,9 +20,9 @@ from tabulate import tabulate
 from pytest_swarm import Load
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_spec import Deployment
-from pytest_swarm.cluster.submission import send_spec, submit
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_spec import Deployment
+from pytest_swarm.cluster.services.submission import send_spec, submit
 from pytest_swarm.plugin.stash import session_of
 from tests.benchmarks.growth import Sample, trends
 from tests.benchmarks.one_service import PATTERNS, TIMEOUT_SECONDS, mode, template

@@ -14,7 +14,7 @@ import pytest
 from pytest_swarm import Load
 from pytest_swarm.bench.stage import wait_listening
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 from tests.cluster.conftest import NEXT_IMAGE
 
 TIMEOUT_SECONDS = 600

@@ -14,11 +14,11 @@ from typing import Protocol
 
 import pytest
 
-from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.dns.ledger import DnsLedger, Life, Sample, Span, check_responses
 from pytest_swarm.cluster.dns.watcher import LINGER_SECONDS
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.conditions import is_running
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.benchmarks.result_log import ResultLog, print_uncaptured
 from tests.benchmarks.results import names_table, table_of

@@ -14,7 +14,7 @@ from typing import Any
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 IMAGE = "docker-swarm-test:1"

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.runtime.host.folders import cache_directory
 from tests.cluster.proxies.images import TRAEFIK, NoBinary, ensure_archive
 

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from pytest_swarm import Load
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 
 LONGEST_SECONDS = 60.0
 

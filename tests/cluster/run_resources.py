@@ -6,7 +6,7 @@ import tempfile
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pytest_swarm.cluster.cleanup import find_run_resources
+from pytest_swarm.cluster.lifecycle.cleanup import find_run_resources
 from pytest_swarm.runtime.host.ownership import LABEL, PREFIX, Owner
 
 if TYPE_CHECKING:

@@ -11,10 +11,10 @@ from typing import Any, Protocol
 import pytest
 
 from pytest_swarm import InvalidRun, Load, LoadRun
-from pytest_swarm.analysis.causes import Cause
+from pytest_swarm.analysis.causes.causes import Cause
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_spec import Healthcheck
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_spec import Healthcheck
 from tests.cluster.conftest import IMAGE, NEXT_IMAGE, QUICK, command_of
 from tests.pasting import keywords_in
 

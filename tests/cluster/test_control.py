@@ -9,7 +9,7 @@ import pytest
 from pytest_swarm import Load
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 
 pytestmark = pytest.mark.cluster
 

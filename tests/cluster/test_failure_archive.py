@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_spec import Healthcheck
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_spec import Healthcheck
 from pytest_swarm.report.failure_archive import write_failure_archive
 
 pytestmark = pytest.mark.cluster

@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from pytest_swarm.cluster.cleanup import main as clean_up
-from pytest_swarm.cluster.cleanup import remove_owned
+from pytest_swarm.cluster.lifecycle.cleanup import main as clean_up
+from pytest_swarm.cluster.lifecycle.cleanup import remove_owned
 from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.run_resources import find_dead_owners, folders, labelled, runs_of

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm import Load
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 from tests.cluster.conftest import QUICK
 
 pytestmark = pytest.mark.cluster

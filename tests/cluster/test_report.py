@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from pytest_swarm import Load
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.report.summary import SCHEMA_FILE, summarize_run
 
 pytestmark = pytest.mark.cluster

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 import docker
 import pytest
 
-from pytest_swarm.cluster import cleanup
+from pytest_swarm.cluster.lifecycle import cleanup
 from tests.cluster.run_resources import find_dead_owners
 
 pytestmark = pytest.mark.cluster

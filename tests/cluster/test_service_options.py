@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm import BadArgument, BudgetBroken, Cluster, InvalidRun, Load, Service
-from pytest_swarm.cluster.service_spec import with_container
+from pytest_swarm.cluster.services.service_spec import with_container
 from tests.cluster.conftest import COMMAND, IMAGE, QUICK, command_of
 
 pytestmark = pytest.mark.cluster

@@ -7,8 +7,8 @@ from collections.abc import Callable
 import pytest
 
 from pytest_swarm import InvalidRun, Load
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_spec import with_replicas
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_spec import with_replicas
 
 pytestmark = [pytest.mark.cluster, pytest.mark.loss_budget(lost=0)]
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pytest_swarm import Load
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 from tests.cluster.conftest import NEXT_IMAGE, QUICK
 
 pytestmark = [pytest.mark.cluster, pytest.mark.soak]

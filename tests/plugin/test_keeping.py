@@ -13,9 +13,9 @@ FAKE_CLUSTER = """
     from types import SimpleNamespace
 
     import pytest
-    import pytest_swarm.cluster.cleanup
+    from pytest_swarm.cluster.lifecycle import cleanup
     import pytest_swarm.cluster.local
-    from pytest_swarm.cluster.boot import Booted, BootTimes
+    from pytest_swarm.cluster.lifecycle.boot import Booted, BootTimes
 
 
     class Api:
@@ -68,7 +68,7 @@ FAKE_CLUSTER = """
         link = SimpleNamespace(close=lambda: None)
         booted = Booted((node,), network, BootTimes(1.0, 1.0, 1.0, 1.0), "26.1.5", link)
         patch.setattr(pytest_swarm.cluster.local, "boot", lambda plan, progress: booted)
-        patch.setattr(pytest_swarm.cluster.cleanup, "remove_owned", lambda host, owner: note("removed cluster"))
+        patch.setattr(cleanup, "remove_owned", lambda host, owner: note("removed cluster"))
         yield
         patch.undo()
 

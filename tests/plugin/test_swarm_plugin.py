@@ -168,7 +168,7 @@ def test_nothing_heavy_is_imported(project: pytest.Pytester) -> None:
 def test_the_cleanup_reports_a_missing_engine(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    from pytest_swarm.cluster.cleanup import main
+    from pytest_swarm.cluster.lifecycle.cleanup import main
 
     monkeypatch.setenv("DOCKER_HOST", NO_DOCKER)
 

@@ -97,7 +97,7 @@ def test_an_engine_that_is_gone_after_the_test_is_one_message(pytester: pytest.P
     pytester.makepyfile(
         """
         import requests
-        from pytest_swarm.cluster import cleanup
+        from pytest_swarm.cluster.lifecycle import cleanup
 
         def fail(*_, **__):
             raise requests.ConnectionError("Connection aborted.")

@@ -12,7 +12,7 @@ CONFTEST = """
 
     import pytest
     from pytest_swarm.report import failure_archive
-    from pytest_swarm.cluster.boot import BootTimes
+    from pytest_swarm.cluster.lifecycle.boot import BootTimes
     from pytest_swarm.cluster.local import Cluster
     from pytest_swarm.report.failure_archive import FailureArchive
     from pytest_swarm.plugin.stash import session_of

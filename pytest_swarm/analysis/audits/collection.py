@@ -6,17 +6,17 @@ from collections.abc import Sequence
 
 from msgspec import Struct, structs
 
-from pytest_swarm.analysis.audits.acceptance import AcceptanceAudit
 from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
-from pytest_swarm.analysis.audits.proof import missing_evidence, missing_of_release
-from pytest_swarm.analysis.audits.release import ReleaseAudit, VersionNames
-from pytest_swarm.analysis.audits.replay import ReplayAudit
-from pytest_swarm.analysis.audits.schema import SchemaAudit, SchemaChange
-from pytest_swarm.analysis.audits.services import ServicesAudit
+from pytest_swarm.analysis.audits.release.acceptance import AcceptanceAudit
+from pytest_swarm.analysis.audits.release.proof import missing_evidence, missing_of_release
+from pytest_swarm.analysis.audits.release.release import ReleaseAudit, VersionNames
+from pytest_swarm.analysis.audits.release.replay import ReplayAudit
+from pytest_swarm.analysis.audits.release.schema import SchemaAudit, SchemaChange
+from pytest_swarm.analysis.audits.release.services import ServicesAudit
+from pytest_swarm.analysis.audits.release.skew import SkewAudit
+from pytest_swarm.analysis.audits.release.statements import StatementsAudit
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
-from pytest_swarm.analysis.audits.skew import SkewAudit
-from pytest_swarm.analysis.audits.statements import StatementsAudit
 from pytest_swarm.analysis.audits.writes import WritesAudit
 from pytest_swarm.analysis.findings import RunFinding
 

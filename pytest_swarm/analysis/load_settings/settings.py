@@ -8,11 +8,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Literal
 
-from pytest_swarm.analysis.classification import Rules
 from pytest_swarm.analysis.load_settings import read_back, validation, workers
 from pytest_swarm.analysis.load_settings.keywords import LoadOptions, Scheme, Targets
 from pytest_swarm.analysis.load_settings.routes import RouteSettings, check_routes, distinct_routes
 from pytest_swarm.analysis.load_settings.url import Destination, destination, read_connect_to, read_url
+from pytest_swarm.analysis.responses.classification import Rules
 from pytest_swarm.runtime.arguments import annotations_of, read_keywords
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.messages import Message

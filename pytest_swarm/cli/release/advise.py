@@ -14,8 +14,8 @@ from pytest_swarm.cli.release.check_config import AdviseConfig
 from pytest_swarm.cli.release.deployment import DeployedStack, Deploying
 from pytest_swarm.cli.reporting import FAILED, PASSED, UNPROVEN, Reporter
 from pytest_swarm.cluster.compose.translation import BadStack
-from pytest_swarm.cluster.conditions import is_running
-from pytest_swarm.cluster.service_spec import pinned_image_of, with_policy
+from pytest_swarm.cluster.services.conditions import is_running
+from pytest_swarm.cluster.services.service_spec import pinned_image_of, with_policy
 from pytest_swarm.load.generator import InvalidRun, LoadFailed
 from pytest_swarm.measure.result import Status
 from pytest_swarm.release.stack.rolling_update import RollingUpdate

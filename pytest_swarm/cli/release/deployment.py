@@ -16,12 +16,12 @@ from pytest_swarm.cluster.compose.compose_files import find_file
 from pytest_swarm.cluster.compose.plan import StackPlan
 from pytest_swarm.cluster.compose.provisioning import image_sources
 from pytest_swarm.cluster.compose.translation import BadStack
-from pytest_swarm.cluster.conditions import has_run_once
 from pytest_swarm.cluster.engines import engine_on
 from pytest_swarm.cluster.images.services import find_images
+from pytest_swarm.cluster.lifecycle.preflight import usable_node_image
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.preflight import usable_node_image
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.conditions import has_run_once
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.measure.result import ChangeOutcome, Result
 from pytest_swarm.measure.series import Series

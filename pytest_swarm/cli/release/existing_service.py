@@ -10,14 +10,14 @@ from typing import cast
 from pytest_swarm.cli.release.check_config import AdviseConfig, DeploymentConfig
 from pytest_swarm.cli.release.deployment import DeployedStack
 from pytest_swarm.cli.reporting import Reporter
-from pytest_swarm.cluster.change_log import IMAGE, POLICY
 from pytest_swarm.cluster.compose.translation import BadStack
-from pytest_swarm.cluster.conditions import AT_REST, has_run_once
 from pytest_swarm.cluster.existing import ExistingService, ExistingSwarm, NotRestored
-from pytest_swarm.cluster.one_shot import is_temporary
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL, pinned_image_of
-from pytest_swarm.cluster.submission import api_errors
+from pytest_swarm.cluster.services.change_log import IMAGE, POLICY
+from pytest_swarm.cluster.services.conditions import AT_REST, has_run_once
+from pytest_swarm.cluster.services.one_shot import is_temporary
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL, pinned_image_of
+from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.measure.series import Series
 from pytest_swarm.release.database.schemas import StackSchemas
 from pytest_swarm.release.stack.members import running_member

@@ -58,8 +58,8 @@ def add_replay_options(
 
 def choices_from(args: argparse.Namespace, *, is_disposable: bool) -> Choices:
     """Raises UsageError."""
-    from pytest_swarm.analysis.audits.combinations import OF_A_RELEASE, Combination
-    from pytest_swarm.analysis.audits.skew import Method
+    from pytest_swarm.analysis.audits.release.combinations import OF_A_RELEASE, Combination
+    from pytest_swarm.analysis.audits.release.skew import Method
     from pytest_swarm.release.skew.core.plan import RERUN_SECONDS, Choices
 
     if not args.tests and (args.skew_method or args.rerun_time):

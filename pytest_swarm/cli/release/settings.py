@@ -9,8 +9,8 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, get_args
 
-from pytest_swarm.analysis.audits.acceptance import FAILED_RESTART, KnownProblem, Subject
-from pytest_swarm.analysis.audits.skew import CauseCode
+from pytest_swarm.analysis.audits.release.acceptance import FAILED_RESTART, KnownProblem, Subject
+from pytest_swarm.analysis.audits.release.skew import CauseCode
 from pytest_swarm.cli.release.settings_file import read_settings
 from pytest_swarm.runtime.host.entry_point import UsageError
 

@@ -9,15 +9,15 @@ from collections.abc import Callable
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.statements import SqlFinding
+from pytest_swarm.analysis.audits.release.statements import SqlFinding
+from pytest_swarm.analysis.causes.stalls import migration_stalls
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
-from pytest_swarm.analysis.stalls import migration_stalls
 from pytest_swarm.cli.release.check_config import SkewConfig
 from pytest_swarm.cli.release.first_problem import FirstProblem
 from pytest_swarm.cli.release.from_ref import with_old_tests
 from pytest_swarm.cli.reporting import FAILED, Reporter, exit_status
-from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.measure.result import ChangeOutcome, Observation, Result, evaluate
 from pytest_swarm.release.skew.compose.backend import ComposeBackend
 from pytest_swarm.release.skew.compose.chosen_stack import chosen_stack

@@ -19,7 +19,7 @@ from pytest_swarm.cluster.compose.plan import StackPlan
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.cluster.confidential import values_in_file
 from pytest_swarm.cluster.images.services import Source, has_image
-from pytest_swarm.cluster.leftovers import STACK_LABELS, record_paths, record_stack, with_stack_labels
+from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS, record_paths, record_stack, with_stack_labels
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.progress import Progress

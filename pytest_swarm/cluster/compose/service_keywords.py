@@ -23,9 +23,9 @@ from pytest_swarm.cluster.compose.drafts import draft_body
 from pytest_swarm.cluster.compose.plan import StackPlan, plan_stack
 from pytest_swarm.cluster.compose.provisioning import StackCluster, provide, run_stack_deploy
 from pytest_swarm.cluster.compose.translation import BadStack, Body, translate
-from pytest_swarm.cluster.one_shot import remove_service
-from pytest_swarm.cluster.service_options import COMPOSE_FIELDS, Spec
-from pytest_swarm.cluster.service_spec import pinned_image_of
+from pytest_swarm.cluster.services.one_shot import remove_service
+from pytest_swarm.cluster.services.service_options import COMPOSE_FIELDS, Spec
+from pytest_swarm.cluster.services.service_spec import pinned_image_of
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.nested import lookup

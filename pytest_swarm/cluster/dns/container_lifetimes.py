@@ -13,8 +13,8 @@ import threading
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from pytest_swarm.cluster.conditions import parse_timestamp
 from pytest_swarm.cluster.dns.ledger import Life
+from pytest_swarm.cluster.services.conditions import parse_timestamp
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.host.engine_client import SERVICE_LABEL, TASK_LABEL, engine_errors
 

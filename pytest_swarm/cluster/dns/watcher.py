@@ -19,11 +19,11 @@ from typing import Any
 
 from pytest_swarm.analysis.audits.orchestration import DnsCounts
 from pytest_swarm.cluster.access import ClusterAccess
-from pytest_swarm.cluster.conditions import is_running, parse_timestamp
 from pytest_swarm.cluster.dns.container_lifetimes import LifetimeRecorder
 from pytest_swarm.cluster.dns.ledger import DnsLedger, Life, Sample, Serving, Span, check_responses, read_samples
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.submission import submit
+from pytest_swarm.cluster.services.conditions import is_running, parse_timestamp
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.submission import submit
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.host.engine_client import SERVICE_LABEL
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until

@@ -9,12 +9,12 @@ from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from pytest_swarm.cluster.access import ClusterAccess
-from pytest_swarm.cluster.boot import prepare_node
-from pytest_swarm.cluster.conditions import no_stale_tasks
 from pytest_swarm.cluster.faults.fault import STOPPED, Fault, Kind, NodeIsDown
 from pytest_swarm.cluster.faults.inside_node import Process, process_id
 from pytest_swarm.cluster.faults.network_rules import Cut, rule_set, usable_managers
+from pytest_swarm.cluster.lifecycle.boot import prepare_node
 from pytest_swarm.cluster.node import Node
+from pytest_swarm.cluster.services.conditions import no_stale_tasks
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until

@@ -9,7 +9,7 @@ import re
 from collections import deque
 from collections.abc import Iterable, Sequence
 
-from pytest_swarm.analysis.audits.quotes import LogLine
+from pytest_swarm.analysis.audits.release.quotes import LogLine
 
 TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\dT[\d:.]+Z ")
 MARK = "{sql "

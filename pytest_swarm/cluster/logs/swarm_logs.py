@@ -6,10 +6,10 @@ import threading
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 
-from pytest_swarm.cluster.conditions import ApiObject
 from pytest_swarm.cluster.logs.log_archive import READ_SECONDS
 from pytest_swarm.cluster.logs.log_files import LogSource, RawLog
-from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.services.conditions import ApiObject
+from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime.one_line import one_line
 

@@ -10,10 +10,10 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from pytest_swarm.analysis.audits.quotes import LogLine
+from pytest_swarm.analysis.audits.release.quotes import LogLine
 from pytest_swarm.cluster.access import SwarmNode
-from pytest_swarm.cluster.conditions import FAILED_STATES, ApiObject, state_of
 from pytest_swarm.cluster.logs.log_lines import parse_lines, split_lines, without_statements
+from pytest_swarm.cluster.services.conditions import FAILED_STATES, ApiObject, state_of
 from pytest_swarm.runtime.host.engine_client import SERVICE_LABEL, engine_errors
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 

@@ -18,7 +18,7 @@ from typing import Any
 from pytest_swarm.analysis.connection_tracking import Flow, TaskPlace, parse_flow, trace
 from pytest_swarm.analysis.load_settings.settings import MAX_LOAD_SECONDS
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.runtime import clock

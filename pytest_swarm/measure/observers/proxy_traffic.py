@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.analysis.connection_tracking import parse_track
 from pytest_swarm.analysis.reachability import PacketCount
-from pytest_swarm.cluster.conditions import is_running
-from pytest_swarm.cluster.listening_ports import listening_ports
+from pytest_swarm.cluster.services.conditions import is_running
+from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.connections import task_addresses
 from pytest_swarm.measure.observers.service_inspection import read_proc
@@ -29,7 +29,7 @@ from swarm_loadgen.record import ANSWERED, LOST_CLASSES, UNSENT, ClientRecord
 
 if TYPE_CHECKING:
     from pytest_swarm.cluster.local import Cluster
-    from pytest_swarm.cluster.service import Service
+    from pytest_swarm.cluster.services.service import Service
     from pytest_swarm.cluster.swarm import Swarm
     from pytest_swarm.load.generator import LoadGenerator
 

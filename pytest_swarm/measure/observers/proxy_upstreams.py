@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import contextlib
 
-from pytest_swarm.analysis.proxies import TRAEFIK
-from pytest_swarm.analysis.service_facts import ServiceFacts
-from pytest_swarm.cluster.conditions import is_running
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.analysis.causes.proxies import TRAEFIK
+from pytest_swarm.analysis.causes.service_facts import ServiceFacts
+from pytest_swarm.cluster.services.conditions import is_running
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.runtime.host.engine_client import engine_errors

@@ -16,7 +16,7 @@ import time
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from pytest_swarm.analysis.audits.quotes import LogLine
+from pytest_swarm.analysis.audits.release.quotes import LogLine
 from pytest_swarm.analysis.entry import FINISHED, RECEIVED, ServerEvent
 from pytest_swarm.cluster.logs.log_lines import LogTail, split_lines, without_timestamp
 from pytest_swarm.cluster.logs.task_logs import LogReader

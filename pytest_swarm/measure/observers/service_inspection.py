@@ -10,9 +10,9 @@ import time
 from collections.abc import Mapping, Set
 from typing import TYPE_CHECKING, Any
 
-from pytest_swarm.analysis.fixes import Form
-from pytest_swarm.analysis.healthchecks import Command, candidate_checks
-from pytest_swarm.analysis.service_facts import (
+from pytest_swarm.analysis.causes.fixes import Form
+from pytest_swarm.analysis.causes.healthchecks import Command, candidate_checks
+from pytest_swarm.analysis.causes.service_facts import (
     INITS,
     PHP_FPM,
     SHELLS,
@@ -21,10 +21,10 @@ from pytest_swarm.analysis.service_facts import (
     StopFacts,
     server_named,
 )
-from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.image_names import tag_or_digest
-from pytest_swarm.cluster.listening_ports import listening_ports
-from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL, image_of, stop_grace_seconds, update_policy
+from pytest_swarm.cluster.services.conditions import is_running
+from pytest_swarm.cluster.services.listening_ports import listening_ports
+from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL, image_of, stop_grace_seconds, update_policy
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
@@ -32,7 +32,7 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_un
 if TYPE_CHECKING:
     from pytest_swarm.cluster.engines import Engine
     from pytest_swarm.cluster.local import Cluster
-    from pytest_swarm.cluster.service import Service
+    from pytest_swarm.cluster.services.service import Service
     from pytest_swarm.cluster.swarm import Swarm
 
 _CANNOT_RUN = (126, 127, 128)  # exit statuses of a command that the container lacks

@@ -12,18 +12,18 @@ import threading
 from collections import Counter
 from collections.abc import Collection, Sequence
 
-from pytest_swarm.analysis.audits.services import How, ServicesAudit
-from pytest_swarm.analysis.audits.task_failures import FailedTask, judge_failures
-from pytest_swarm.analysis.exceptions import MAX_LENGTH, SEARCHED_LINES, last_message, relevant_line
+from pytest_swarm.analysis.audits.release.services import How, ServicesAudit
+from pytest_swarm.analysis.audits.release.task_failures import FailedTask, judge_failures
+from pytest_swarm.analysis.log_errors import MAX_LENGTH, SEARCHED_LINES, last_message, relevant_line
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.cluster.conditions import ApiObject, is_running, may_exit, state_of
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.image_names import tag_or_digest
 from pytest_swarm.cluster.logs.swarm_logs import source_of
 from pytest_swarm.cluster.logs.task_logs import healthcheck_output, read_task_log
-from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.services.conditions import ApiObject, is_running, may_exit, state_of
+from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.services.task_failures import changed_at
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.cluster.task_failures import changed_at
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.one_line import one_line

@@ -10,10 +10,10 @@ import math
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
+from pytest_swarm.analysis.causes.service_facts import StaleAddress
 from pytest_swarm.analysis.connection_tracking import last_attempts
-from pytest_swarm.analysis.service_facts import StaleAddress
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
-from pytest_swarm.cluster.conditions import is_running
+from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.connections import task_addresses
 from pytest_swarm.runtime import clock
@@ -21,7 +21,7 @@ from pytest_swarm.runtime.host.engine_client import engine_errors
 
 if TYPE_CHECKING:
     from pytest_swarm.cluster.local import Cluster
-    from pytest_swarm.cluster.service import Service
+    from pytest_swarm.cluster.services.service import Service
     from pytest_swarm.cluster.swarm import Swarm
 
 

@@ -12,9 +12,9 @@ import json
 import threading
 from collections.abc import Sequence
 
-from pytest_swarm.analysis.service_facts import StopFacts
-from pytest_swarm.cluster.conditions import ApiObject, is_running, state_of
-from pytest_swarm.cluster.service_spec import image_of
+from pytest_swarm.analysis.causes.service_facts import StopFacts
+from pytest_swarm.cluster.services.conditions import ApiObject, is_running, state_of
+from pytest_swarm.cluster.services.service_spec import image_of
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.service_inspection import declared_stop, inspected_stop

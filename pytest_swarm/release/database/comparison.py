@@ -7,7 +7,7 @@ import functools
 import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 
-from pytest_swarm.analysis.audits.schema import SchemaChange
+from pytest_swarm.analysis.audits.release.schema import SchemaChange
 from pytest_swarm.release.database.check_constraints import is_implied
 from pytest_swarm.release.database.column_types import loses_characters, type_change
 

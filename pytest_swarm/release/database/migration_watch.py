@@ -9,7 +9,7 @@ from collections.abc import Iterator
 
 from msgspec import structs
 
-from pytest_swarm.analysis.audits.schema import LockWait, VanishedRows
+from pytest_swarm.analysis.audits.release.schema import LockWait, VanishedRows
 from pytest_swarm.analysis.budget import LOCK_SECONDS
 from pytest_swarm.release.database.container_access import read_errors
 from pytest_swarm.release.database.locks import MIN_WAIT_SECONDS, BlockedQuery

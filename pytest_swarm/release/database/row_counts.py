@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from pytest_swarm.analysis.audits.schema import MAX_ROWS, VanishedRows
+from pytest_swarm.analysis.audits.release.schema import MAX_ROWS, VanishedRows
 from pytest_swarm.release.database.catalog import name_of
 
 _TABLES_PER_QUERY = 100  # a query is one argument of a command, and their length is limited

@@ -13,9 +13,9 @@ from typing import TypeVar
 
 from msgspec import structs
 
-from pytest_swarm.analysis.audits.schema import SchemaAudit, SchemaChange, TableUse, VanishedRows
-from pytest_swarm.cluster.conditions import is_running
-from pytest_swarm.cluster.service_spec import image_of
+from pytest_swarm.analysis.audits.release.schema import SchemaAudit, SchemaChange, TableUse, VanishedRows
+from pytest_swarm.cluster.services.conditions import is_running
+from pytest_swarm.cluster.services.service_spec import image_of
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.stack_tasks import short_name, stack_services

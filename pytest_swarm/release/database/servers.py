@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Any
 
 from pytest_swarm.cluster.confidential import OutputFilter
-from pytest_swarm.cluster.listening_ports import listening_ports
+from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.release.database import catalog
 from pytest_swarm.release.database.comparison import Snapshot
 from pytest_swarm.release.database.container_access import Container, Unreadable, read_errors

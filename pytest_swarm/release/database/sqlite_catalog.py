@@ -10,7 +10,7 @@ import re
 import sqlite3
 from collections.abc import Collection, Iterator, Sequence
 
-from pytest_swarm.analysis.audits.schema import MAX_ROWS
+from pytest_swarm.analysis.audits.release.schema import MAX_ROWS
 from pytest_swarm.release.database.catalog import name_of
 from pytest_swarm.release.database.comparison import CHECK, UNIQUE, Column, Constraint, Table
 

@@ -12,7 +12,7 @@ import math
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from pytest_swarm.analysis.audits.schema import TableUse
+from pytest_swarm.analysis.audits.release.schema import TableUse
 from pytest_swarm.release.database.catalog import name_of, rows_of
 
 PUBLISH_SECONDS = 1.0

@@ -6,7 +6,7 @@ import threading
 import time
 from collections.abc import Collection
 
-from pytest_swarm.analysis.audits.schema import TableUse
+from pytest_swarm.analysis.audits.release.schema import TableUse
 from pytest_swarm.release.database import statistics
 from pytest_swarm.release.database.container_access import read_errors
 from pytest_swarm.release.database.logins import POSTGRES

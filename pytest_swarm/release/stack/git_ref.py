@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pytest_swarm.analysis.audits.release import VersionNames
+from pytest_swarm.analysis.audits.release.release import VersionNames
 from pytest_swarm.cluster.compose.compose_files import HINT_KEY, Merged, find_file, resolve
 from pytest_swarm.cluster.compose.export_view import VIEW_FILE, VIEW_KEY
 from pytest_swarm.cluster.compose.hooks import owner_of

@@ -7,8 +7,8 @@ from typing import Any
 
 from pytest_swarm.cluster.compose.compose_files import Merged
 from pytest_swarm.cluster.compose.plan import StackPlan, is_one_shot
-from pytest_swarm.cluster.conditions import ApiObject, has_run_once, may_exit
-from pytest_swarm.cluster.service_spec import pinned_image_of
+from pytest_swarm.cluster.services.conditions import ApiObject, has_run_once, may_exit
+from pytest_swarm.cluster.services.service_spec import pinned_image_of
 from pytest_swarm.release.stack.release_plan import Member
 from pytest_swarm.runtime.nested import lookup
 

@@ -9,7 +9,7 @@ import dataclasses
 import re
 from collections.abc import Collection, Mapping, Sequence
 
-from pytest_swarm.analysis.audits.release import SkippedMigration
+from pytest_swarm.analysis.audits.release.release import SkippedMigration
 from pytest_swarm.cluster.compose.selection import LEFT_OUT, NOT_CHOSEN
 from pytest_swarm.cluster.compose.translation import Body, note
 from pytest_swarm.release.stack.release_plan import ReleaseRequest, repository_of

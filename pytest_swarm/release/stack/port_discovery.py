@@ -10,7 +10,7 @@ from pytest_swarm.analysis.load_settings.keywords import Scheme
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.load_settings.url import Destination
 from pytest_swarm.cluster.compose.translation import BadStack
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.node_targets import port_of
 from pytest_swarm.load.probe import Result

@@ -9,16 +9,16 @@ import time
 from collections.abc import Mapping, MutableMapping
 from typing import Any, cast
 
-from pytest_swarm.analysis.audits.release import SameCode, SkippedMigration
+from pytest_swarm.analysis.audits.release.release import SameCode, SkippedMigration
 from pytest_swarm.cluster.compose.drafts import draft_body, from_draft
 from pytest_swarm.cluster.compose.plan import StackPlan, name_in_nodes
 from pytest_swarm.cluster.compose.provisioning import StackCluster, provide, run_stack_deploy
 from pytest_swarm.cluster.compose.translation import BadStack
-from pytest_swarm.cluster.conditions import AT_REST, has_run_once, is_running, parse_timestamp
-from pytest_swarm.cluster.leftovers import STACK_LABELS
-from pytest_swarm.cluster.one_shot import remove_service, with_command
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_spec import Spec, pinned_image_of, with_image
+from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS
+from pytest_swarm.cluster.services.conditions import AT_REST, has_run_once, is_running, parse_timestamp
+from pytest_swarm.cluster.services.one_shot import remove_service, with_command
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_spec import Spec, pinned_image_of, with_image
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.release.stack.members import planned_members, running_member
 from pytest_swarm.release.stack.migrations import plan_dormant

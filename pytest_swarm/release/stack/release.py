@@ -6,7 +6,7 @@ import contextlib
 import dataclasses
 from collections.abc import Collection, Mapping, MutableMapping, Sequence
 
-from pytest_swarm.analysis.audits.release import (
+from pytest_swarm.analysis.audits.release.release import (
     KeptService,
     MigrationRun,
     ReleaseAudit,
@@ -17,12 +17,12 @@ from pytest_swarm.analysis.audits.release import (
 )
 from pytest_swarm.analysis.load_settings.settings import MAX_LOAD_SECONDS
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.cluster.conditions import OperationFailed, has_run_once, is_live
 from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
-from pytest_swarm.cluster.one_shot import run_once
-from pytest_swarm.cluster.service import CONVERGE_SECONDS, Service
-from pytest_swarm.cluster.service_spec import Spec, pinned_image_of, replaces_tasks, with_image
-from pytest_swarm.cluster.submission import api_errors
+from pytest_swarm.cluster.services.conditions import OperationFailed, has_run_once, is_live
+from pytest_swarm.cluster.services.one_shot import run_once
+from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service
+from pytest_swarm.cluster.services.service_spec import Spec, pinned_image_of, replaces_tasks, with_image
+from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.release.stack.rollout import ServiceStep, recorded, roll_out
 from pytest_swarm.runtime import clock

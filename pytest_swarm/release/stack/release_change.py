@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable, Iterator
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.load.generator import AFTER_SECONDS
 from pytest_swarm.measure.result import ChangeOutcome
 from pytest_swarm.measure.service_target import ServiceTarget

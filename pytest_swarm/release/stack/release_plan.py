@@ -7,7 +7,7 @@ import graphlib
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 
-from pytest_swarm.analysis.audits.release import KeptService, VersionNames
+from pytest_swarm.analysis.audits.release.release import KeptService, VersionNames
 from pytest_swarm.cluster.compose.hooks import owner_of
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.runtime.arguments import read_command

@@ -9,11 +9,11 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.access import SwarmAccess
-from pytest_swarm.cluster.hold import Hold
 from pytest_swarm.cluster.image_names import version_names
-from pytest_swarm.cluster.observer import replacements
-from pytest_swarm.cluster.service import Service, explaining_delays
-from pytest_swarm.cluster.service_spec import Spec, pinned_image_of
+from pytest_swarm.cluster.services.hold import Hold
+from pytest_swarm.cluster.services.observer import replacements
+from pytest_swarm.cluster.services.service import Service, explaining_delays
+from pytest_swarm.cluster.services.service_spec import Spec, pinned_image_of
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import is_expected
 

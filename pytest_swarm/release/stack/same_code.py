@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import PurePosixPath
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from pytest_swarm.analysis.audits.release import SameCode
+from pytest_swarm.analysis.audits.release.release import SameCode
 from pytest_swarm.release.stack.content import files_at, fingerprint, opened
 from pytest_swarm.release.stack.file_kinds import HEAD_BYTES, changes_program, is_server_code
 

@@ -9,17 +9,17 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import cast
 
-from pytest_swarm.analysis.audits.release import ReleaseCode
-from pytest_swarm.analysis.exceptions import SEARCHED_LINES, excerpt
+from pytest_swarm.analysis.audits.release.release import ReleaseCode
+from pytest_swarm.analysis.log_errors import SEARCHED_LINES, excerpt
 from pytest_swarm.cluster.compose.compose_files import find_file, resolve
 from pytest_swarm.cluster.compose.plan import StackPlan, plan_stack, stack_name
 from pytest_swarm.cluster.compose.provisioning import StackCluster, image_sources, provide, run_stack_deploy
 from pytest_swarm.cluster.compose.translation import BadStack
-from pytest_swarm.cluster.conditions import LIVE_STATES, OperationFailed, describe_tasks, may_exit, state_of
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.images.services import has_image
-from pytest_swarm.cluster.service import CONVERGE_SECONDS, QUOTED_LINES, Service, removal_steps
-from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.services.conditions import LIVE_STATES, OperationFailed, describe_tasks, may_exit, state_of
+from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, QUOTED_LINES, Service, removal_steps
+from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.release.stack.preparation import prepare, with_new_images
 from pytest_swarm.release.stack.release import Release

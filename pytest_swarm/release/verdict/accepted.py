@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.replay import MAX_ASSETS
+from pytest_swarm.analysis.audits.release.replay import MAX_ASSETS
 from pytest_swarm.release.verdict.skew_problems import step_of
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.drafts import Draft

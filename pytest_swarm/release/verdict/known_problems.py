@@ -12,7 +12,8 @@ from collections.abc import Iterator, Sequence
 
 from msgspec import structs
 
-from pytest_swarm.analysis.audits.acceptance import (
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.release.acceptance import (
     FAILED_RESTART,
     AcceptanceAudit,
     Accepted,
@@ -20,11 +21,10 @@ from pytest_swarm.analysis.audits.acceptance import (
     Subject,
     fits,
 )
-from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.combinations import Combination, Outcome
-from pytest_swarm.analysis.audits.replay import ReplayAudit, RouteFailure
-from pytest_swarm.analysis.audits.skew import LoggedError, SkewAudit, SkewProblem, TestFailure
-from pytest_swarm.analysis.audits.statements import StatementsAudit
+from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
+from pytest_swarm.analysis.audits.release.replay import ReplayAudit, RouteFailure
+from pytest_swarm.analysis.audits.release.skew import LoggedError, SkewAudit, SkewProblem, TestFailure
+from pytest_swarm.analysis.audits.release.statements import StatementsAudit
 from swarm_loadgen.ids import is_id, path_without_ids
 
 WHOLE_COMMAND = "the test command"

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.budget import LOCK_KEY, LOCK_SECONDS
+from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.verdict.drafts import Draft, Rank
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured

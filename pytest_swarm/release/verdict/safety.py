@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from pytest_swarm.analysis.audits.combinations import Combination
-from pytest_swarm.analysis.audits.release import ReleaseCode
-from pytest_swarm.analysis.audits.skew import NOT_IN_RELEASE
+from pytest_swarm.analysis.audits.release.combinations import Combination
+from pytest_swarm.analysis.audits.release.release import ReleaseCode
+from pytest_swarm.analysis.audits.release.skew import NOT_IN_RELEASE
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.phases import ROLLBACK, is_named
 from pytest_swarm.release.verdict.accepted import has_accepted

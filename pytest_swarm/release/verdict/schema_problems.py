@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from pytest_swarm.analysis.advice import Cause
-from pytest_swarm.analysis.audits.schema import UPSERT_ERROR, Kind, SchemaChange
+from pytest_swarm.analysis.audits.release.schema import UPSERT_ERROR, Kind, SchemaChange
+from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.release.verdict.migration_problems import explain_by_rows, with_lock
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.drafts import Draft

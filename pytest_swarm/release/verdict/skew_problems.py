@@ -5,11 +5,11 @@ from __future__ import annotations
 import itertools
 from collections.abc import Iterator, Sequence
 
-from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.combinations import Combination
-from pytest_swarm.analysis.audits.replay import ReplayAudit, RouteFailure
-from pytest_swarm.analysis.audits.skew import SkewProblem
+from pytest_swarm.analysis.audits.release.combinations import Combination
+from pytest_swarm.analysis.audits.release.replay import ReplayAudit, RouteFailure
+from pytest_swarm.analysis.audits.release.skew import SkewProblem
+from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.release.verdict.known_problems import entries_for
 from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank
 from pytest_swarm.verdict.loss_problems import draft_of_cause

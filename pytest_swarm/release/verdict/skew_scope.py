@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from pytest_swarm.analysis.audits.proof import untested_services
-from pytest_swarm.analysis.audits.replay import ReplayAudit, ReplayCode
-from pytest_swarm.analysis.audits.skew import Method, SkewAudit
+from pytest_swarm.analysis.audits.release.proof import untested_services
+from pytest_swarm.analysis.audits.release.replay import ReplayAudit, ReplayCode
+from pytest_swarm.analysis.audits.release.skew import Method, SkewAudit
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.release.verdict.skew_problems import skew_drafts
 from pytest_swarm.runtime.messages import Dialect

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 
-from pytest_swarm.analysis.audits.statements import KEY, ON_ROWS, FailedStatement, StatementsAudit
+from pytest_swarm.analysis.audits.release.statements import KEY, ON_ROWS, FailedStatement, StatementsAudit
 from pytest_swarm.release.verdict.skew_scope import summary_without_update
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank

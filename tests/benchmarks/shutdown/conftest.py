@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterator
 import pytest
 
 from pytest_swarm import Cluster, Service, ShutdownAudit, ShutdownNotTested
-from pytest_swarm.cluster.service_options import read_options
-from pytest_swarm.cluster.service_spec import Deployment, service_spec
+from pytest_swarm.cluster.services.service_options import read_options
+from pytest_swarm.cluster.services.service_spec import Deployment, service_spec
 from tests.benchmarks.result_log import ResultLog
 
 RUNS = int(os.environ.get("RUNS", "5"))

@@ -19,7 +19,7 @@ import pytest
 from pytest_swarm import Load
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 from tests.cluster.command_line import read
 from tests.cluster.conftest import COMMAND, IMAGE, QUICK
 

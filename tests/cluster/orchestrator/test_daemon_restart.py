@@ -10,7 +10,7 @@ from collections.abc import Callable
 import pytest
 
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.runtime.waiting import wait_until
 from tests.cluster.command_line import IMAGE, read
 from tests.cluster.conftest import IMAGE as SAMPLE

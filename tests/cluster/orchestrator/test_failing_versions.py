@@ -11,9 +11,9 @@ from typing import Protocol
 import pytest
 
 from pytest_swarm import Load, LoadRun
-from pytest_swarm.cluster.conditions import OperationFailed
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.conditions import OperationFailed
+from pytest_swarm.cluster.services.service import Service
 from tests.cluster.command_line import begin_update, recorded_operation, tasks_of, wait_for_update
 from tests.cluster.conftest import IMAGE, NEXT_IMAGE, QUICK
 from tests.cluster.losses import assert_nothing_lost

@@ -8,8 +8,8 @@ import pytest
 
 from pytest_swarm import Load
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_spec import Healthcheck
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_spec import Healthcheck
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 pytestmark = pytest.mark.cluster

@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 from tests.cluster.conftest import IMAGE
 
 pytestmark = pytest.mark.cluster

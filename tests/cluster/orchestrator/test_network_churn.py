@@ -16,10 +16,10 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.cluster.conditions import LIVE_STATES
 from pytest_swarm.cluster.dns import probe as dns_probe
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
+from pytest_swarm.cluster.services.conditions import LIVE_STATES
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.command_line import command, read
 from tests.cluster.conftest import COMMAND, IMAGE

@@ -11,9 +11,9 @@ from collections.abc import Callable
 import pytest
 
 from pytest_swarm import Load
-from pytest_swarm.analysis.causes import Cause
+from pytest_swarm.analysis.causes.causes import Cause
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.command_line import begin_update, recorded_operation, succeed, wait_for_update
 from tests.cluster.conftest import COMMAND, IMAGE, NEXT_IMAGE, QUICK

@@ -11,7 +11,7 @@ import pytest
 
 from pytest_swarm import Load
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 from tests.cluster.command_line import command, read, update_and_wait
 from tests.cluster.conftest import overlay_network
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from pytest_swarm import Load
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 
 pytestmark = pytest.mark.cluster
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pytest_swarm import Load
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 
 pytestmark = [pytest.mark.cluster, pytest.mark.loss_budget(lost=0, duplicates=0)]
 

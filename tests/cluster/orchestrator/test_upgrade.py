@@ -17,13 +17,13 @@ import pytest
 
 from orchestrator.state.levels import MAX_FEATURE_LEVEL
 from pytest_swarm import Load
-from pytest_swarm.cluster import persistent
 from pytest_swarm.cluster.images.node import ENTRYPOINT, SITE_PACKAGES
 from pytest_swarm.cluster.images.packages import download
+from pytest_swarm.cluster.lifecycle import persistent
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_spec import with_forced_update
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_spec import with_forced_update
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.host.ownership import LABEL, Owner
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until

@@ -12,7 +12,7 @@ import pytest
 from pytest_swarm import Load
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from tests.cluster.command_line import begin_update
 from tests.cluster.conftest import NEXT_IMAGE, QUICK

@@ -15,7 +15,7 @@ import pytest
 
 from pytest_swarm.cluster.images.services import Archive, load_archive
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.runtime.host.folders import cache_directory
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.command_line import command, succeed

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 
-from pytest_swarm.analysis.proxies import CADDY, HAPROXY, NGINX, Proxy
+from pytest_swarm.analysis.causes.proxies import CADDY, HAPROXY, NGINX, Proxy
 
 CONFIGURATION = "/front.conf"
 

@@ -13,10 +13,10 @@ import pytest
 import yaml
 
 from pytest_swarm import InvalidRun, Load, LoadRun
-from pytest_swarm.analysis.causes import Cause
-from pytest_swarm.analysis.proxies import NGINX, TRAEFIK, Proxy
+from pytest_swarm.analysis.causes.causes import Cause
+from pytest_swarm.analysis.causes.proxies import NGINX, TRAEFIK, Proxy
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 from tests.cluster.command_line import succeed
 from tests.cluster.conftest import IMAGE, NEXT_IMAGE, command_of
 from tests.cluster.proxies.conftest import HOST, NETWORK, PROXIES, wait_for_route

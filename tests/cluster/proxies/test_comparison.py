@@ -14,7 +14,7 @@ from collections.abc import Callable
 import pytest
 
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 from tests.benchmarks.result_log import result_log_of
 from tests.benchmarks.watched import Row, watched
 from tests.cluster.command_line import succeed

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from pytest_swarm.analysis.service_facts import server_named
+from pytest_swarm.analysis.causes.service_facts import server_named
 from pytest_swarm.cluster.images.node import ensure_node_image
 from pytest_swarm.cluster.images.sample_service import PACKED, pack
 from pytest_swarm.runtime.host.ownership import Owner

@@ -11,7 +11,7 @@ import pytest
 from orchestrator.model.zero_loss import DEFAULT_DRAIN_IDLE_TIMEOUT_S
 from pytest_swarm import Load, LoadRun
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 from tests.cluster.conftest import COMMAND, IMAGE, NEXT_IMAGE
 from tests.cluster.losses import assert_only_docker_loses
 from tests.cluster.proxies.conftest import HOST, DeployBehind, Proxy, proxy_name

@@ -16,7 +16,7 @@ import pytest
 from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.cluster.compose.compose_program import compose_command
 from pytest_swarm.cluster.compose.translation import BadStack
-from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.plugin.stash import session_of
 from pytest_swarm.release.skew.compose.backend import ComposeBackend
 from pytest_swarm.release.skew.compose.deployment import ComposeConfig, deployed

@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.existing import connect
-from pytest_swarm.cluster.lasting_link import lasting_socket
-from pytest_swarm.cluster.persistent import find
+from pytest_swarm.cluster.lifecycle.lasting_link import lasting_socket
+from pytest_swarm.cluster.lifecycle.persistent import find
+from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.runtime.host.engine_client import connect_node
 from pytest_swarm.runtime.progress import Progress
 

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from pytest_swarm.cluster import persistent
 from pytest_swarm.cluster.images.debian_base import stream_root_file_system
 from pytest_swarm.cluster.images.services import has_image, import_error
+from pytest_swarm.cluster.lifecycle import persistent
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.plugin.load import Load
 from tests.printed import unwrapped

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from pytest_swarm.analysis.audits.schema import MAX_ROWS, SchemaAudit, TableUse
+from pytest_swarm.analysis.audits.release.schema import MAX_ROWS, SchemaAudit, TableUse
 from pytest_swarm.release.database.container_access import Container
 from pytest_swarm.release.database.schemas import Schemas
 from pytest_swarm.runtime.host.ownership import Owner

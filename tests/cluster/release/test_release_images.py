@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_swarm.analysis.audits.release import SameCode
+from pytest_swarm.analysis.audits.release.release import SameCode
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.release.skew.compose.engine import ComposeEngine, connected, owning
 from pytest_swarm.release.skew.compose.files import File, archive_of

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from pytest_swarm import Load
-from pytest_swarm.analysis.audits.schema import SchemaAudit
-from pytest_swarm.cluster.conditions import is_running
+from pytest_swarm.analysis.audits.release.schema import SchemaAudit
 from pytest_swarm.cluster.local import Cluster
+from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.release.stack.stack import Stack
 from tests.cluster.release.database_images import MARIADB, PASSWORD, POSTGRES, Database, built
 from tests.cluster.release.small_stacks import WEB, deploy_services

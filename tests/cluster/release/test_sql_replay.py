@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_swarm.analysis.audits.statements import FailedStatement
+from pytest_swarm.analysis.audits.release.statements import FailedStatement
 from pytest_swarm.cluster.logs.task_logs import read_lines
 from pytest_swarm.release.database.comparison import breaking_changes
 from pytest_swarm.release.database.servers import DatabaseServer, log_in, server_processes

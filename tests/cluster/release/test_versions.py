@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from pytest_swarm import Load, LoadRun
-from pytest_swarm.analysis.advice import VERSION_SKEW_CAUSES, Cause
+from pytest_swarm.analysis.causes.advice import VERSION_SKEW_CAUSES, Cause
 from pytest_swarm.cluster.local import Cluster
 from tests.cluster.conftest import IMAGE, NEXT_IMAGE, command_of, overlay_network
 

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 
 from pytest_swarm import BudgetBroken, Load
-from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_spec import with_image
+from pytest_swarm.cluster.services.conditions import is_running
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_spec import with_image
 from pytest_swarm.release.stack.stack import Stack
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.conftest import NEXT_IMAGE, command_of

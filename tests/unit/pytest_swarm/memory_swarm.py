@@ -12,8 +12,8 @@ from unittest import mock
 from docker.errors import NotFound
 
 from pytest_swarm.cluster.existing import ExistingService
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_spec import NAMESPACE_LABEL
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime.progress import Progress
 

@@ -14,8 +14,8 @@ from pytest_swarm.analysis.guards import Control
 from pytest_swarm.analysis.ledger import ClientRecord, Ledger, ServerEvent, balance
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
-from pytest_swarm.cluster.boot import BootTimes
-from pytest_swarm.cluster.service_spec import update_policy
+from pytest_swarm.cluster.lifecycle.boot import BootTimes
+from pytest_swarm.cluster.services.service_spec import update_policy
 from pytest_swarm.measure.result import MeasureConfig, Result, ServiceInfo
 from pytest_swarm.plugin.options import resolve
 from pytest_swarm.release.verdict.explainers import RELEASE_EXPLAINERS

@@ -13,12 +13,12 @@ import pytest
 import yaml
 
 from pytest_swarm import Cluster
-from pytest_swarm.analysis import fixes
-from pytest_swarm.analysis.advice import _traefik_fix
-from pytest_swarm.analysis.fixes import Fix, Form
-from pytest_swarm.analysis.healthchecks import candidate_checks
-from pytest_swarm.cluster.service_options import with_options
-from pytest_swarm.cluster.service_spec import service_spec
+from pytest_swarm.analysis.causes import fixes
+from pytest_swarm.analysis.causes.advice import _traefik_fix
+from pytest_swarm.analysis.causes.fixes import Fix, Form
+from pytest_swarm.analysis.causes.healthchecks import candidate_checks
+from pytest_swarm.cluster.services.service_options import with_options
+from pytest_swarm.cluster.services.service_spec import service_spec
 from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.shutdown.definition import ServiceDefinition
 from tests.pasting import keywords_in

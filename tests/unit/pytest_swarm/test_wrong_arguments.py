@@ -22,8 +22,8 @@ from pytest_swarm.analysis.load_settings.keywords import LoadOptions, RequestOpt
 from pytest_swarm.cluster.compose import service_keywords
 from pytest_swarm.cluster.engines import Orchestrator
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.service_options import ServiceOptions
-from pytest_swarm.cluster.service_spec import Deployment, service_spec
+from pytest_swarm.cluster.services.service_options import ServiceOptions
+from pytest_swarm.cluster.services.service_spec import Deployment, service_spec
 from pytest_swarm.measure.series import Series
 from pytest_swarm.plugin.watch import WatchKeywords
 from pytest_swarm.runtime.progress import Progress
@@ -105,9 +105,15 @@ class OfflineNode(Node):
 
 @pytest.fixture
 def subjects(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> dict[str, object]:
-    monkeypatch.setattr("pytest_swarm.cluster.observer.TaskObserver.start", lambda self: None)
-    monkeypatch.setattr("pytest_swarm.cluster.observer.TaskObserver.follow", lambda self: contextlib.nullcontext())
-    for name in ("cluster.service.wait_until", "cluster.local.wait_until", "shutdown.explicit._check_running_version"):
+    monkeypatch.setattr("pytest_swarm.cluster.services.observer.TaskObserver.start", lambda self: None)
+    monkeypatch.setattr(
+        "pytest_swarm.cluster.services.observer.TaskObserver.follow", lambda self: contextlib.nullcontext()
+    )
+    for name in (
+        "cluster.services.service.wait_until",
+        "cluster.local.wait_until",
+        "shutdown.explicit._check_running_version",
+    ):
         monkeypatch.setattr(f"pytest_swarm.{name}", accept)
     monkeypatch.setattr(service_keywords, "normalize", accept)
     monkeypatch.setattr("pytest_swarm.cluster.faults.faults.Faults.begin", accept)

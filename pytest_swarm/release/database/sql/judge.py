@@ -8,8 +8,8 @@ import functools
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from pytest_swarm.analysis.audits.schema import SchemaChange, TableUse, changes_named_in
-from pytest_swarm.analysis.audits.statements import FailedStatement
+from pytest_swarm.analysis.audits.release.schema import SchemaChange, TableUse, changes_named_in
+from pytest_swarm.analysis.audits.release.statements import FailedStatement
 from pytest_swarm.release.database.catalog import name_of
 from pytest_swarm.release.database.comparison import Table
 from pytest_swarm.release.database.sql.masking import masked, words_in

@@ -6,8 +6,8 @@ import collections
 import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 
-from pytest_swarm.analysis.audits.schema import SchemaChange
-from pytest_swarm.analysis.audits.statements import FailedStatement
+from pytest_swarm.analysis.audits.release.schema import SchemaChange
+from pytest_swarm.analysis.audits.release.statements import FailedStatement
 from pytest_swarm.release.database.comparison import Table
 from pytest_swarm.release.database.container_access import Unreadable
 from pytest_swarm.release.database.logins import MYSQL, POSTGRES

@@ -9,18 +9,18 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.release import (
+from pytest_swarm.analysis.audits.release.release import (
     MigrationRun,
     ReleaseAudit,
     ReleasedService,
     SkippedMigration,
 )
-from pytest_swarm.analysis.audits.services import Restart, ServiceFailure, ServicesAudit
-from pytest_swarm.analysis.exceptions import SEARCHED_LINES, excerpt
+from pytest_swarm.analysis.audits.release.services import Restart, ServiceFailure, ServicesAudit
 from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.analysis.log_errors import SEARCHED_LINES, excerpt
 from pytest_swarm.analysis.phases import MIGRATION, Operation
-from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.release.database.container_access import Container
 from pytest_swarm.release.database.schemas import Schemas
 from pytest_swarm.release.skew.compose.arrivals import RequestArrivals

@@ -11,11 +11,11 @@ import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
-from pytest_swarm.analysis.exceptions import relevant_line
-from pytest_swarm.cluster.conditions import OperationFailed, parse_timestamp
+from pytest_swarm.analysis.log_errors import relevant_line
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.logs.log_files import LogSource
 from pytest_swarm.cluster.logs.task_logs import read_lines
+from pytest_swarm.cluster.services.conditions import OperationFailed, parse_timestamp
 from pytest_swarm.release.database.container_access import Container, read_errors
 from pytest_swarm.release.database.servers import server_processes
 from pytest_swarm.release.skew.compose.engine import ComposeEngine

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from concurrent.futures import Executor
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
-from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.release.skew.compose.arrivals import RequestArrivals
 from pytest_swarm.release.skew.compose.containers import POLL_SECONDS, Task, Template
 from pytest_swarm.release.skew.compose.stack import ComposeStack

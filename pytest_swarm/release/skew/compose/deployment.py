@@ -9,7 +9,7 @@ from pathlib import Path
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.cluster.compose.selection import Selection
-from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.load.proxy_route import NO_ROUTE
 from pytest_swarm.measure.saved_logs import notes_on_logs
 from pytest_swarm.release.skew.compose.backend import ComposeBackend

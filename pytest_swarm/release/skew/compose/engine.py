@@ -11,14 +11,14 @@ import threading
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from pytest_swarm.cluster.cleanup import remove_owned
 from pytest_swarm.cluster.compose.compose_program import compose_command
 from pytest_swarm.cluster.compose.translation import BadStack, Body
-from pytest_swarm.cluster.conditions import parse_timestamp
 from pytest_swarm.cluster.endpoints import NoSwarm, endpoint_of_context, endpoint_of_host, open_client
-from pytest_swarm.cluster.leftovers import repeat_removal
+from pytest_swarm.cluster.lifecycle.cleanup import remove_owned
+from pytest_swarm.cluster.lifecycle.leftovers import repeat_removal
 from pytest_swarm.cluster.logs.log_archive import LogArchive
 from pytest_swarm.cluster.logs.log_files import LogSource
+from pytest_swarm.cluster.services.conditions import parse_timestamp
 from pytest_swarm.release.skew.compose.files import File, archive_of, place_in_volume
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.host.engine_address import current_context, engine_address

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Collection
 
-from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.release.skew.compose.containers import NANOSECONDS, POLL_SECONDS, Task, Template
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 

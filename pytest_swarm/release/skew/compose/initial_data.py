@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from pytest_swarm.cluster.compose.translation import STARTED
-from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.release.database.schemas import Schemas
 from pytest_swarm.release.skew.compose.containers import Task
 from pytest_swarm.release.skew.compose.stack import ComposeStack

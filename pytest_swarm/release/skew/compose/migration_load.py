@@ -9,9 +9,9 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from http import HTTPStatus
 
-from pytest_swarm.analysis.advice import Cause
-from pytest_swarm.analysis.audits.acceptance import AcceptanceAudit
-from pytest_swarm.analysis.causes import Finding
+from pytest_swarm.analysis.audits.release.acceptance import AcceptanceAudit
+from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.causes import Finding
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger, balance
 from pytest_swarm.analysis.load_settings.routes import RouteSettings

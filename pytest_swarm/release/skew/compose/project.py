@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
-from pytest_swarm.analysis.audits.release import SameCode
+from pytest_swarm.analysis.audits.release.release import SameCode
 from pytest_swarm.cluster.compose.compose_files import Merged, find_file, resolve
 from pytest_swarm.cluster.compose.translation import Body, note
 from pytest_swarm.cluster.confidential import values_in_file

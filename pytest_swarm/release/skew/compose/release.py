@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime
 
-from pytest_swarm.analysis.audits.release import SkippedMigration
+from pytest_swarm.analysis.audits.release.release import SkippedMigration
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.release.database.container_access import Container, read_errors
 from pytest_swarm.release.database.sqlite_files import find_files

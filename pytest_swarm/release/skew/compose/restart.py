@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_swarm.analysis.audits.services import Restart
+from pytest_swarm.analysis.audits.release.services import Restart
 from pytest_swarm.release.skew.compose.stack import ComposeStack
 from pytest_swarm.release.skew.compose.startup import is_placeholder, wait_until_started
 

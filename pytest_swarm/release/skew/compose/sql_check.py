@@ -10,12 +10,12 @@ from collections.abc import Callable, Iterable, Iterator
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.combinations import Outcome
-from pytest_swarm.analysis.audits.schema import SchemaChange, TableUse
-from pytest_swarm.analysis.audits.services import Restart
-from pytest_swarm.analysis.audits.statements import ON_ROWS, FailedStatement, StatementsAudit
-from pytest_swarm.analysis.exceptions import relevant_line
-from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.analysis.audits.release.combinations import Outcome
+from pytest_swarm.analysis.audits.release.schema import SchemaChange, TableUse
+from pytest_swarm.analysis.audits.release.services import Restart
+from pytest_swarm.analysis.audits.release.statements import ON_ROWS, FailedStatement, StatementsAudit
+from pytest_swarm.analysis.log_errors import relevant_line
+from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.release.database.comparison import breaking_changes
 from pytest_swarm.release.database.container_access import Unreadable, read_errors
 from pytest_swarm.release.database.probes import ServerProbe

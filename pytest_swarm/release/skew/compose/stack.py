@@ -10,7 +10,7 @@ from pathlib import Path
 
 from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.cluster.compose.translation import Dependencies
-from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.measure.saved_logs import write_logs
 from pytest_swarm.release.database.container_access import read_errors
 from pytest_swarm.release.skew.compose.containers import Task, Template

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from urllib.parse import urlsplit
 
 from pytest_swarm.cluster.compose.translation import BadStack
-from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.release.skew.compose.compose_guard import guarding_compose
 from pytest_swarm.release.skew.compose.containers import Template
 from pytest_swarm.release.skew.compose.entrance import Entrance

@@ -7,7 +7,7 @@ import dataclasses
 from collections.abc import Sequence
 from typing import Protocol
 
-from pytest_swarm.analysis.audits.release import ReleaseAudit
+from pytest_swarm.analysis.audits.release.release import ReleaseAudit
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.load.host_target import HostTarget
 from pytest_swarm.release.skew.core.plan import Layout

@@ -7,8 +7,8 @@ import time
 from collections.abc import Callable, Sequence
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.combinations import OF_A_RELEASE, Combination, Outcome
-from pytest_swarm.analysis.audits.skew import NOT_IN_RELEASE
+from pytest_swarm.analysis.audits.release.combinations import OF_A_RELEASE, Combination, Outcome
+from pytest_swarm.analysis.audits.release.skew import NOT_IN_RELEASE
 from pytest_swarm.release.skew.core.backend import CopyFailed
 from pytest_swarm.release.skew.core.clients import Clients
 from pytest_swarm.release.skew.core.control import SkewControl

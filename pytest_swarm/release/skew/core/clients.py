@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Collection
 
-from pytest_swarm.analysis.audits.combinations import Combination, Outcome
+from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
 from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, Symptoms, VersionAge, tests_of
 from pytest_swarm.release.skew.core.intent import Intent
 from pytest_swarm.release.skew.core.reference import Reference

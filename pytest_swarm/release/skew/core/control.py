@@ -7,9 +7,9 @@ import dataclasses
 import time
 from collections.abc import Iterator, Sequence
 
-from pytest_swarm.analysis.audits.combinations import Combination, Outcome
-from pytest_swarm.analysis.audits.replay import Notice, ReplayCode
-from pytest_swarm.analysis.audits.skew import Method
+from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
+from pytest_swarm.analysis.audits.release.replay import Notice, ReplayCode
+from pytest_swarm.analysis.audits.release.skew import Method
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.release.skew.core.backend import CopyFailed
 from pytest_swarm.release.skew.core.evidence import VersionAge

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
 
-from pytest_swarm.analysis.audits.combinations import Combination
-from pytest_swarm.analysis.audits.skew import CauseCode, LoggedError, SkewProblem, TestFailure
-from pytest_swarm.analysis.skew_causes import SkewCause
+from pytest_swarm.analysis.audits.release.combinations import Combination
+from pytest_swarm.analysis.audits.release.skew import CauseCode, LoggedError, SkewProblem, TestFailure
+from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.release.skew.core.evidence import Failures, Occurrence, Symptom, SymptomKind, VersionAge
 from pytest_swarm.release.skew.core.plan import Layout
 

@@ -7,7 +7,7 @@ import enum
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from pytest_swarm.analysis.audits.combinations import Combination
+from pytest_swarm.analysis.audits.release.combinations import Combination
 
 
 class VersionAge(enum.StrEnum):

@@ -6,7 +6,7 @@ import dataclasses
 import itertools
 from collections.abc import Callable, Collection, Hashable, Mapping
 
-from pytest_swarm.analysis.audits.combinations import Combination, Outcome
+from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
 from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, SymptomKind, Symptoms, VersionAge, tests_of
 from pytest_swarm.release.skew.core.reference import Reference
 from pytest_swarm.release.skew.core.stages import Pair

@@ -7,8 +7,8 @@ import functools
 import re
 from collections.abc import Callable, Iterable, Sequence
 
-from pytest_swarm.analysis.audits.combinations import Combination
-from pytest_swarm.analysis.exceptions import errors_in, relevant_line, shortened
+from pytest_swarm.analysis.audits.release.combinations import Combination
+from pytest_swarm.analysis.log_errors import errors_in, relevant_line, shortened
 from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, SymptomKind, Symptoms, VersionAge
 from pytest_swarm.release.skew.core.plan import Layout
 from pytest_swarm.release.skew.replay.messages import Response

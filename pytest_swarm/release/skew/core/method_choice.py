@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pytest_swarm.analysis.audits.combinations import Combination, Outcome
-from pytest_swarm.analysis.audits.skew import Method
+from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
+from pytest_swarm.analysis.audits.release.skew import Method
 from pytest_swarm.release.skew.core import selection
 from pytest_swarm.release.skew.core.plan import Choices
 from pytest_swarm.release.skew.core.reference import Reference

@@ -5,9 +5,9 @@ from __future__ import annotations
 import dataclasses
 import enum
 
-from pytest_swarm.analysis.audits.acceptance import KnownProblem
-from pytest_swarm.analysis.audits.combinations import OF_A_RELEASE, Combination
-from pytest_swarm.analysis.audits.skew import Method
+from pytest_swarm.analysis.audits.release.acceptance import KnownProblem
+from pytest_swarm.analysis.audits.release.combinations import OF_A_RELEASE, Combination
+from pytest_swarm.analysis.audits.release.skew import Method
 
 RERUN_SECONDS = 1200.0
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable, Collection, Iterable
 
-from pytest_swarm.analysis.audits.combinations import Combination, Outcome
+from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
 from pytest_swarm.release.skew.core.backend import CopyFailed
 from pytest_swarm.release.skew.core.evidence import Symptom, SymptomKind, Symptoms, tests_of
 from pytest_swarm.release.skew.core.logged_errors import logged_errors

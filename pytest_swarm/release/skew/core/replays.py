@@ -8,8 +8,8 @@ import time
 from collections.abc import Iterator, Sequence
 from http import HTTPStatus
 
-from pytest_swarm.analysis.audits.combinations import Combination, Outcome
-from pytest_swarm.analysis.audits.replay import Notice, ReplayCode
+from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
+from pytest_swarm.analysis.audits.release.replay import Notice, ReplayCode
 from pytest_swarm.release.skew.core.backend import CopyFailed
 from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, SymptomKind, Symptoms, VersionAge
 from pytest_swarm.release.skew.core.logged_errors import log_delay, logged_during, logged_errors, with_effects

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 from http import HTTPStatus
 
-from pytest_swarm.analysis.audits.combinations import Combination, Outcome
-from pytest_swarm.analysis.audits.skew import TestResult
+from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
+from pytest_swarm.analysis.audits.release.skew import TestResult
 from pytest_swarm.release.skew.core import selection
 from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, SymptomKind, Symptoms, VersionAge, tests_of
 from pytest_swarm.release.skew.core.intent import Intent

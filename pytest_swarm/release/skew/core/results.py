@@ -8,9 +8,9 @@ from collections.abc import Iterator, Sequence
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.combinations import Combination, Outcome, worst
-from pytest_swarm.analysis.audits.proof import Exercised
-from pytest_swarm.analysis.audits.replay import (
+from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome, worst
+from pytest_swarm.analysis.audits.release.proof import Exercised
+from pytest_swarm.analysis.audits.release.replay import (
     ExcludedRoute,
     MissingAsset,
     Notice,
@@ -19,8 +19,8 @@ from pytest_swarm.analysis.audits.replay import (
     RouteFailure,
     RouteResult,
 )
-from pytest_swarm.analysis.audits.skew import Method, SkewAudit, TestResult
-from pytest_swarm.analysis.skew_causes import SkewCause
+from pytest_swarm.analysis.audits.release.skew import Method, SkewAudit, TestResult
+from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.release.skew.core.backend import CopyFailed
 from pytest_swarm.release.skew.core.clients import Clients
 from pytest_swarm.release.skew.core.control import SkewControl

@@ -6,7 +6,7 @@ import dataclasses
 import threading
 from collections.abc import Callable, Sequence
 
-from pytest_swarm.analysis.audits.combinations import Combination
+from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.release.skew.core.evidence import VersionAge
 from pytest_swarm.release.skew.core.stages import Pair
 from pytest_swarm.release.skew.core.traffic import ServedExchange

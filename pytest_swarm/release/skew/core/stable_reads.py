@@ -6,7 +6,7 @@ import dataclasses
 import itertools
 from collections.abc import Iterable, Sequence
 
-from pytest_swarm.analysis.audits.combinations import Outcome
+from pytest_swarm.analysis.audits.release.combinations import Outcome
 from pytest_swarm.release.skew.replay.comparison import Judgement, asks_for_login, judge, record_of
 from pytest_swarm.release.skew.replay.destructive import is_destructive
 from pytest_swarm.release.skew.replay.messages import Request, Response

@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Callable
 from typing import NamedTuple
 
-from pytest_swarm.analysis.audits.combinations import Combination
+from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.release.skew.core.backend import START_SECONDS, Backend, Copy, CopyFailed
 from pytest_swarm.release.skew.core.evidence import VersionAge
 from pytest_swarm.release.skew.core.plan import ReleaseStage, needs_copy, stage_of

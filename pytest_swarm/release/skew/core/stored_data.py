@@ -8,8 +8,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from http import HTTPStatus
 from typing import NamedTuple
 
-from pytest_swarm.analysis.audits.combinations import Combination
-from pytest_swarm.analysis.audits.skew import OldReads
+from pytest_swarm.analysis.audits.release.combinations import Combination
+from pytest_swarm.analysis.audits.release.skew import OldReads
 from pytest_swarm.release.skew.core.backend import Backend
 from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, Symptoms, VersionAge
 from pytest_swarm.release.skew.core.logged_errors import Redact, log_delay, logged_during, logged_errors, with_effects

@@ -7,8 +7,8 @@ import dataclasses
 
 from msgspec import structs
 
-from pytest_swarm.analysis.audits.combinations import Combination
-from pytest_swarm.analysis.audits.proof import Exercised, missing_evidence
+from pytest_swarm.analysis.audits.release.combinations import Combination
+from pytest_swarm.analysis.audits.release.proof import Exercised, missing_evidence
 from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.release.skew.core.backend import Backend, CopyFailed
 from pytest_swarm.release.skew.core.plan import ReleaseStage, occurs

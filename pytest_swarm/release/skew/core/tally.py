@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable, Container
 
-from pytest_swarm.analysis.audits.combinations import Combination
+from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, SymptomKind, Symptoms, VersionAge
 
 ALONE_TIMES = 5

@@ -8,7 +8,7 @@ import itertools
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence, Set
 
-from pytest_swarm.analysis.audits.combinations import Combination, Outcome
+from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
 from pytest_swarm.release.skew.core.backend import Backend
 from pytest_swarm.release.skew.core.leftovers import Leftovers
 from pytest_swarm.release.skew.core.logged_errors import log_delay

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from http import HTTPStatus
 
-from pytest_swarm.analysis.audits.replay import MissingAsset
+from pytest_swarm.analysis.audits.release.replay import MissingAsset
 from pytest_swarm.release.skew.replay.comparison import asks_for_login, record_of
 from pytest_swarm.release.skew.replay.messages import Request, Response
 from pytest_swarm.release.skew.replay.replayer import Send, in_time

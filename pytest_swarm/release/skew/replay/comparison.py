@@ -8,9 +8,9 @@ import re
 from collections.abc import Sequence
 from http import HTTPStatus
 
-from pytest_swarm.analysis.audits.replay import Outcome
-from pytest_swarm.analysis.denials import reports_quota
-from pytest_swarm.analysis.differences import DifferenceCode, ResponseBaseline, difference
+from pytest_swarm.analysis.audits.release.replay import Outcome
+from pytest_swarm.analysis.responses.denials import reports_quota
+from pytest_swarm.analysis.responses.differences import DifferenceCode, ResponseBaseline, difference
 from pytest_swarm.release.skew.replay.bindings import MARKER
 from pytest_swarm.release.skew.replay.messages import Response
 from pytest_swarm.release.skew.replay.operations import failed_calls

@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Mapping, Sequence
 from http import HTTPStatus
 
-from pytest_swarm.analysis.audits.replay import Outcome
+from pytest_swarm.analysis.audits.release.replay import Outcome
 from pytest_swarm.release.skew.replay.bindings import key_of_name, keys_in
 from pytest_swarm.release.skew.replay.client_values import is_reference, made_up, names_in
 from pytest_swarm.release.skew.replay.comparison import Judgement, record_of

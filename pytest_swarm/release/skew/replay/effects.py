@@ -6,7 +6,7 @@ import re
 from collections.abc import Sequence
 from http import HTTPStatus
 
-from pytest_swarm.analysis.audits.replay import Outcome
+from pytest_swarm.analysis.audits.release.replay import Outcome
 from pytest_swarm.release.skew.replay.addresses import place_of
 from pytest_swarm.release.skew.replay.comparison import Judgement
 from pytest_swarm.release.skew.replay.issued import issued_by

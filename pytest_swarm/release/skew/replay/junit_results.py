@@ -13,7 +13,7 @@ from datetime import datetime
 from urllib.parse import urlsplit
 from xml.etree import ElementTree
 
-from pytest_swarm.analysis.audits.combinations import Outcome
+from pytest_swarm.analysis.audits.release.combinations import Outcome
 from pytest_swarm.release.skew.replay.places import place_in, without_colours
 
 _SLACK_SECONDS = 0.3

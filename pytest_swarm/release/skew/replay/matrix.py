@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from pytest_swarm.analysis.audits.combinations import Combination, Outcome, worst
-from pytest_swarm.analysis.audits.replay import ExcludedRoute, Notice, ReplayCode, RouteResult
+from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome, worst
+from pytest_swarm.analysis.audits.release.replay import ExcludedRoute, Notice, ReplayCode, RouteResult
 from pytest_swarm.release.skew.replay.comparison import asks_for_login, record_of
 from pytest_swarm.release.skew.replay.control import ReplayControl
 from pytest_swarm.release.skew.replay.replayer import Attempt, Send

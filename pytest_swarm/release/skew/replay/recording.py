@@ -11,7 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 from urllib.parse import quote, urljoin, urlsplit
 
-from pytest_swarm.analysis.audits.replay import MAX_ASSETS
+from pytest_swarm.analysis.audits.release.replay import MAX_ASSETS
 from pytest_swarm.measure.process import NOT_EXECUTABLE, NOT_FOUND
 from pytest_swarm.release.skew.replay import explorer
 from pytest_swarm.release.skew.replay.destructive import is_destructive

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from http import HTTPStatus
 from urllib.parse import urljoin, urlsplit
 
-from pytest_swarm.analysis.audits.replay import Outcome
+from pytest_swarm.analysis.audits.release.replay import Outcome
 from pytest_swarm.release.skew.replay.addresses import LOCATION, Label, Source, addresses_in, place_of, sources_of
 from pytest_swarm.release.skew.replay.comparison import Judgement, redirect_of
 from pytest_swarm.release.skew.replay.destructive import is_destructive

@@ -11,7 +11,7 @@ from http import HTTPStatus
 from typing import TypeVar
 from urllib.parse import unquote
 
-from pytest_swarm.analysis.audits.replay import Outcome
+from pytest_swarm.analysis.audits.release.replay import Outcome
 from pytest_swarm.release.skew.replay.addresses import LOCATION
 from pytest_swarm.release.skew.replay.bindings import ANYWHERE, IDEMPOTENCY, Bindings, Key, key_of, key_of_name, keys_in
 from pytest_swarm.release.skew.replay.comparison import (

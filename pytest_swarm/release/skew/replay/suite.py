@@ -12,8 +12,8 @@ import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path, PurePath
 
-from pytest_swarm.analysis.audits.combinations import Outcome
-from pytest_swarm.analysis.exceptions import errors_in
+from pytest_swarm.analysis.audits.release.combinations import Outcome
+from pytest_swarm.analysis.log_errors import errors_in
 from pytest_swarm.measure.process import GRACE_SECONDS, RunningCommand
 from pytest_swarm.release.skew.replay import old_imports, runner_hooks
 from pytest_swarm.release.skew.replay.junit_results import Case, combined, reported

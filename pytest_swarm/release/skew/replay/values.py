@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any
 
-from pytest_swarm.analysis.differences import quote_keys
+from pytest_swarm.analysis.responses.differences import quote_keys
 from pytest_swarm.release.skew.replay.destructive import phrases, words
 from pytest_swarm.release.skew.replay.json_fields import Path, objects_in
 from pytest_swarm.release.skew.replay.messages import Response

@@ -6,16 +6,16 @@ import contextlib
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
-from pytest_swarm.analysis.audits.release import ReleaseAudit
+from pytest_swarm.analysis.audits.release.release import ReleaseAudit
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
-from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.logs.task_logs import read_lines
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_copy import has_writable_volume
-from pytest_swarm.cluster.service_spec import Spec, image_of, update_policy
-from pytest_swarm.cluster.submission import api_errors
+from pytest_swarm.cluster.services.conditions import is_running
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_copy import has_writable_volume
+from pytest_swarm.cluster.services.service_spec import Spec, image_of, update_policy
+from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.load.node_targets import published_port, resolve_url
 from pytest_swarm.load.proxy_route import wait_for_route
 from pytest_swarm.release.skew.core.backend import UNNAMED, Copy, CopyFailed

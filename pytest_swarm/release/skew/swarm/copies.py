@@ -13,20 +13,20 @@ import secrets
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
-from pytest_swarm.analysis.exceptions import SEARCHED_LINES, relevant_line
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
-from pytest_swarm.cluster.conditions import is_live, is_running
+from pytest_swarm.analysis.log_errors import SEARCHED_LINES, relevant_line
 from pytest_swarm.cluster.confidential import OutputFilter
-from pytest_swarm.cluster.leftovers import STACK_LABELS
-from pytest_swarm.cluster.listening_ports import listening_ports
+from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
 from pytest_swarm.cluster.logs.task_logs import read_lines
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.service import Service
-from pytest_swarm.cluster.service_copy import copy_spec, has_writable_volume
-from pytest_swarm.cluster.service_spec import Spec
-from pytest_swarm.cluster.submission import api_errors
+from pytest_swarm.cluster.services.conditions import is_live, is_running
+from pytest_swarm.cluster.services.listening_ports import listening_ports
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_copy import copy_spec, has_writable_volume
+from pytest_swarm.cluster.services.service_spec import Spec
+from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.release.skew.core.backend import CopyFailed
 from pytest_swarm.release.skew.replay.versions import Probe, Version, upstream_at, wait_until_serving
 from pytest_swarm.release.skew.swarm import copy_specs

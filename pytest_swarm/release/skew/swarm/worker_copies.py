@@ -5,11 +5,11 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterator, Mapping
 
-from pytest_swarm.cluster.conditions import OperationFailed
-from pytest_swarm.cluster.leftovers import STACK_LABELS
+from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS
 from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_log
-from pytest_swarm.cluster.service_copy import copy_spec
-from pytest_swarm.cluster.submission import api_errors
+from pytest_swarm.cluster.services.conditions import OperationFailed
+from pytest_swarm.cluster.services.service_copy import copy_spec
+from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.release.skew.core.backend import START_SECONDS, CopyFailed
 from pytest_swarm.release.skew.swarm.copies import node_of

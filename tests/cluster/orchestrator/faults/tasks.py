@@ -11,10 +11,10 @@ from docker.errors import DockerException
 
 from pytest_swarm import LoadRun
 from pytest_swarm.analysis.phases import Operation
-from pytest_swarm.cluster.conditions import is_running
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.conditions import is_running
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.runtime.host.engine_client import SERVICE_LABEL
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.command_line import read

@@ -7,9 +7,9 @@ import time
 import pytest
 from docker import DockerClient
 
-from pytest_swarm.cluster.conditions import parse_timestamp
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
+from pytest_swarm.cluster.services.conditions import parse_timestamp
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.command_line import read
 from tests.cluster.orchestrator.faults.probes import connects, datagram_arrives, echoes, process

@@ -15,7 +15,7 @@ from docker.errors import APIError
 from pytest_swarm import Load
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.node import Node
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 from tests.cluster.conftest import QUICK
 from tests.cluster.orchestrator.faults import keep_connections

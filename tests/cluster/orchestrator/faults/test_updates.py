@@ -8,7 +8,7 @@ import pytest
 
 from pytest_swarm import Load
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.service import Service
 from tests.cluster.conftest import NEXT_IMAGE
 from tests.cluster.orchestrator.faults.tasks import containers, others, report, running, updating, wait_running
 

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from pytest_swarm.cluster.cleanup import owned_resources
 from pytest_swarm.cluster.images.debian_package import build
+from pytest_swarm.cluster.lifecycle.cleanup import owned_resources
 from pytest_swarm.plugin.stash import session_of
 from tests.cluster.orchestrator.hosts.plain_hosts import Host, Hosts, background_load, plain_hosts
 

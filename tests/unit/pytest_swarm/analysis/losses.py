@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import math
 
-from pytest_swarm.analysis.causes import ServiceFacts
+from pytest_swarm.analysis.causes.causes import ServiceFacts
 from pytest_swarm.analysis.ledger import ClientRecord
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime

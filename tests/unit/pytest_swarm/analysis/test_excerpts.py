@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from pytest_swarm.analysis.exceptions import errors_in, excerpt, last_message, relevant_line
+from pytest_swarm.analysis.log_errors import errors_in, excerpt, last_message, relevant_line
 
 FRAMES = 40
 TRACES = {

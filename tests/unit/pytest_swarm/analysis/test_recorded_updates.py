@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.analysis.causes import Cause, ServiceFacts, find_causes
+from pytest_swarm.analysis.causes.causes import Cause, ServiceFacts, find_causes
 from pytest_swarm.analysis.ledger import ClientRecord, balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime

@@ -13,9 +13,9 @@ from requests import ReadTimeout
 
 from pytest_swarm.cli import main
 from pytest_swarm.cli.clean import Image, removable
-from pytest_swarm.cluster import cleanup
-from pytest_swarm.cluster.cleanup import RunResources
 from pytest_swarm.cluster.images.unpacked import VOLUME_KIND
+from pytest_swarm.cluster.lifecycle import cleanup
+from pytest_swarm.cluster.lifecycle.cleanup import RunResources
 from pytest_swarm.runtime.host import entry_point
 from pytest_swarm.runtime.host.ownership import LABEL, Owner, OwnerState
 

@@ -10,7 +10,7 @@ from xml.etree import ElementTree
 import pytest
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.replay import Combination, Outcome, ReplayAudit, RouteFailure, RouteResult
+from pytest_swarm.analysis.audits.release.replay import Combination, Outcome, ReplayAudit, RouteFailure, RouteResult
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases

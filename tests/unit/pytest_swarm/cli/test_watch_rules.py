@@ -12,11 +12,11 @@ from typing import Any
 import pytest
 
 from pytest_swarm.analysis.budget import Budget
-from pytest_swarm.analysis.classification import classify
 from pytest_swarm.analysis.guards import Control, LoadOutput
 from pytest_swarm.analysis.load_settings.settings import BadLoad, parse_settings
 from pytest_swarm.analysis.phases import Replacement
 from pytest_swarm.analysis.resolution import shortest_seen
+from pytest_swarm.analysis.responses.classification import classify
 from pytest_swarm.cli.main import _parser
 from pytest_swarm.cli.reporting import exit_status
 from pytest_swarm.load.first_responses import diagnose

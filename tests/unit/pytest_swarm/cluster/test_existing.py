@@ -14,7 +14,7 @@ from docker.errors import APIError
 
 from pytest_swarm.cluster.endpoints import Endpoint
 from pytest_swarm.cluster.existing import ExistingSwarm, Refused
-from pytest_swarm.cluster.service_spec import with_image
+from pytest_swarm.cluster.services.service_spec import with_image
 from pytest_swarm.runtime.progress import Progress
 
 MODE = {"Replicated": {"Replicas": 1}}

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from docker.errors import APIError
 
-from pytest_swarm.cluster.boot import Booted, BootTimes
 from pytest_swarm.cluster.faults.fault import Kind
+from pytest_swarm.cluster.lifecycle.boot import Booted, BootTimes
 from pytest_swarm.cluster.local import Cluster
 
 

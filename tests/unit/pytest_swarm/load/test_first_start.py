@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_swarm.cluster.listening_ports import accepting_ports
-from pytest_swarm.cluster.task_ports import exposed_port
+from pytest_swarm.cluster.services.listening_ports import accepting_ports
+from pytest_swarm.cluster.services.task_ports import exposed_port
 from pytest_swarm.load import first_responses
 from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.request import Request

@@ -13,8 +13,8 @@ import pytest
 from pytest_swarm.analysis.load_settings.keywords import Targets as Wanted
 from pytest_swarm.analysis.load_settings.settings import BadLoad
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.cluster.observer import Follower
-from pytest_swarm.cluster.service import Service
+from pytest_swarm.cluster.services.observer import Follower
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.load.node_targets import FILE_NAME, NodeTargets
 from swarm_loadgen.targets import Targets
 

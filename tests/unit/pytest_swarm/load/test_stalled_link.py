@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
-from pytest_swarm.cluster import link as link_module
-from pytest_swarm.cluster.link import Link, LinkStall
+from pytest_swarm.cluster.lifecycle import link as link_module
+from pytest_swarm.cluster.lifecycle.link import Link, LinkStall
 from pytest_swarm.load.generator import InvalidRun, LoadGenerator
 from pytest_swarm.load.launcher import ContainerLauncher
 from pytest_swarm.load.node_targets import NodeTargets, stale_targets_reason

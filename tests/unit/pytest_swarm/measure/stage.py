@@ -21,7 +21,7 @@ from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.logs.log_archive import LogArchive
-from pytest_swarm.cluster.service_spec import Deployment
+from pytest_swarm.cluster.services.service_spec import Deployment
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.measure.service_target import ServiceTarget

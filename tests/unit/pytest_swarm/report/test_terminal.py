@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.baseline import compare, parse_tolerances
-from pytest_swarm.analysis.causes import Finding
+from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.causes import Finding
 from pytest_swarm.report.model import BootSeconds, ClassCounts, FailureSummary, Summary
 from pytest_swarm.report.summary import summarize_run
 from pytest_swarm.report.terminal import (

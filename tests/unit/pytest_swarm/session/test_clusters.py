@@ -14,7 +14,7 @@ import pytest
 from pytest_swarm.cluster.compose.compose_files import BadStack
 from pytest_swarm.cluster.images.services import Archive, BadImage
 from pytest_swarm.cluster.images.unpacked import Unpacked
-from pytest_swarm.cluster.reuse import changed_images, note_images
+from pytest_swarm.cluster.lifecycle.reuse import changed_images, note_images
 from pytest_swarm.runtime.host.entry_point import INTERRUPTED, run_command
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session import clusters as module

@@ -9,7 +9,7 @@ import pytest
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownFault
-from pytest_swarm.analysis.fixes import Form
+from pytest_swarm.analysis.causes.fixes import Form
 from pytest_swarm.shutdown.advice import FaultEvidence, fault_of
 from pytest_swarm.shutdown.definition import ServiceDefinition
 from pytest_swarm.shutdown.diagnosis import signal_to_try

@@ -11,7 +11,7 @@ import pytest
 from pytest_swarm import Result, ShutdownAudit
 from pytest_swarm.analysis.audits.shutdown import ShutdownFault, TaskStop
 from pytest_swarm.analysis.budget import Budget
-from pytest_swarm.analysis.causes import Cause, Finding
+from pytest_swarm.analysis.causes.causes import Cause, Finding
 from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.shutdown import after_loads as shutdown
 from tests.unit.pytest_swarm.rollouts import STARTED, books, load_run

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_swarm import ShutdownAudit, ShutdownNotTested
-from pytest_swarm.cluster.service_spec import with_container
+from pytest_swarm.cluster.services.service_spec import with_container
 from pytest_swarm.shutdown import check, tasks
 from pytest_swarm.shutdown.confirmation import Attempt
 from pytest_swarm.shutdown.observation import HeldRequest, ObservedStop

@@ -5,16 +5,16 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Sequence
 
-from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.combinations import OF_A_RELEASE, Combination, Outcome
-from pytest_swarm.analysis.audits.release import MigrationRun, ReleaseAudit, ReleasedService
-from pytest_swarm.analysis.audits.replay import MissingAsset, ReplayAudit, RouteFailure, RouteResult
-from pytest_swarm.analysis.audits.schema import SchemaAudit, SchemaChange
-from pytest_swarm.analysis.audits.services import LoggedException, ServiceFailure, ServicesAudit
-from pytest_swarm.analysis.audits.skew import LoggedError, Method, SkewAudit, SkewProblem
+from pytest_swarm.analysis.audits.release.combinations import OF_A_RELEASE, Combination, Outcome
+from pytest_swarm.analysis.audits.release.release import MigrationRun, ReleaseAudit, ReleasedService
+from pytest_swarm.analysis.audits.release.replay import MissingAsset, ReplayAudit, RouteFailure, RouteResult
+from pytest_swarm.analysis.audits.release.schema import SchemaAudit, SchemaChange
+from pytest_swarm.analysis.audits.release.services import LoggedException, ServiceFailure, ServicesAudit
+from pytest_swarm.analysis.audits.release.skew import LoggedError, Method, SkewAudit, SkewProblem
 from pytest_swarm.analysis.budget import Budget
-from pytest_swarm.analysis.causes import Finding
+from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.causes import Finding
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.loss_groups import group_losses
 from pytest_swarm.analysis.phases import Operation, split_into_phases

@@ -8,15 +8,15 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.combinations import Combination
-from pytest_swarm.analysis.audits.release import ReleaseAudit, ReleasedService
-from pytest_swarm.analysis.audits.services import ServiceFailure, ServicesAudit
-from pytest_swarm.analysis.audits.skew import Method, SkewAudit
+from pytest_swarm.analysis.audits.release.combinations import Combination
+from pytest_swarm.analysis.audits.release.release import ReleaseAudit, ReleasedService
+from pytest_swarm.analysis.audits.release.services import ServiceFailure, ServicesAudit
+from pytest_swarm.analysis.audits.release.skew import Method, SkewAudit
 from pytest_swarm.analysis.audits.writes import WritesAudit
 from pytest_swarm.analysis.budget import Budget, Verdict
-from pytest_swarm.analysis.causes import Finding
+from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.causes import Finding
 from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.load_settings.routes import RouteSettings

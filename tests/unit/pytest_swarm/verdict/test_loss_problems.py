@@ -7,9 +7,9 @@ import dataclasses
 import pytest
 from msgspec import structs
 
-from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.writes import WritesAudit
+from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.phases import Replacement
 from pytest_swarm.verdict.problems import problems_of

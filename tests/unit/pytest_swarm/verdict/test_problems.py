@@ -8,12 +8,12 @@ import random
 import pytest
 from msgspec import structs
 
-from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.combinations import Combination
-from pytest_swarm.analysis.audits.release import MigrationRun, ReleaseAudit
-from pytest_swarm.analysis.audits.schema import SchemaAudit
-from pytest_swarm.analysis.audits.skew import TestResult as SuiteTest
+from pytest_swarm.analysis.audits.release.combinations import Combination
+from pytest_swarm.analysis.audits.release.release import MigrationRun, ReleaseAudit
+from pytest_swarm.analysis.audits.release.schema import SchemaAudit
+from pytest_swarm.analysis.audits.release.skew import TestResult as SuiteTest
+from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.findings import Code
 from pytest_swarm.cli.main import _parser
 from pytest_swarm.measure.result import Result

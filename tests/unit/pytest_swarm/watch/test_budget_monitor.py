@@ -10,10 +10,10 @@ from collections.abc import Sequence
 
 import pytest
 
-from pytest_swarm.analysis import changes
 from pytest_swarm.analysis.budget import Budget
-from pytest_swarm.analysis.classification import classify
 from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.analysis.responses import changes
+from pytest_swarm.analysis.responses.classification import classify
 from pytest_swarm.load.compact_record import compact
 from pytest_swarm.watch.undo import BudgetMonitor, have_ended, needs_verdict
 from swarm_loadgen.record import ANSWERED, LOST_CLASSES, MISSING_ASSET, ClientRecord, Instant, Shape

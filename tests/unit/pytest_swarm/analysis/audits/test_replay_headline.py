@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.analysis.audits.combinations import Combination
-from pytest_swarm.analysis.audits.replay import MissingAsset, ReplayAudit, RouteFailure, RouteResult
+from pytest_swarm.analysis.audits.release.combinations import Combination
+from pytest_swarm.analysis.audits.release.replay import MissingAsset, ReplayAudit, RouteFailure, RouteResult
 
 ROUTES = [RouteResult(method="GET", route=route, cells={}) for route in ("/", "/orders", "/cart")]
 ASSET = MissingAsset(path="/app.js", status=404)

@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.analysis.causes import Cause, Finding
+from pytest_swarm.analysis.causes.causes import Cause, Finding
 from pytest_swarm.analysis.findings import Code
 from pytest_swarm.cli.release.advise import PolicyTrial, advise, candidates
 from pytest_swarm.cli.release.check_config import advise_config

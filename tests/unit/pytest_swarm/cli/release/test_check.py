@@ -15,10 +15,10 @@ from xml.etree import ElementTree
 import pytest
 
 from pytest_swarm import BadLoad
-from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.release import ReleaseAudit, ReleaseCode, ReleasedService
-from pytest_swarm.analysis.causes import Finding
+from pytest_swarm.analysis.audits.release.release import ReleaseAudit, ReleaseCode, ReleasedService
+from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.causes import Finding
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cli.main import _parser

@@ -7,9 +7,9 @@ from unittest import mock
 import pytest
 
 from pytest_swarm.cli.release.existing_service import _restore_all, _services_in_scope
-from pytest_swarm.cluster.change_log import IMAGE, POLICY
 from pytest_swarm.cluster.compose.translation import BadStack
-from pytest_swarm.cluster.service_spec import pinned_image_of
+from pytest_swarm.cluster.services.change_log import IMAGE, POLICY
+from pytest_swarm.cluster.services.service_spec import pinned_image_of
 from pytest_swarm.release.stack.release_plan import ReleaseRequest
 from tests.unit.pytest_swarm.memory_swarm import MemorySwarm
 

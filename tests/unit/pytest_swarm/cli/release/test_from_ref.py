@@ -13,7 +13,7 @@ from unittest.mock import MagicMock, Mock, patch
 import pytest
 import yaml
 
-from pytest_swarm.analysis.audits.release import VersionNames
+from pytest_swarm.analysis.audits.release.release import VersionNames
 from pytest_swarm.cli.main import main
 from pytest_swarm.cluster.compose.compose_files import resolve
 from pytest_swarm.cluster.compose.translation import BadStack

@@ -10,10 +10,10 @@ from typing import Any
 import pytest
 from docker.errors import APIError, NotFound
 
-from pytest_swarm.cluster.conditions import parse_timestamp
 from pytest_swarm.cluster.dns import container_lifetimes
 from pytest_swarm.cluster.dns.container_lifetimes import LifetimeRecorder
 from pytest_swarm.cluster.dns.ledger import Life
+from pytest_swarm.cluster.services.conditions import parse_timestamp
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 BORN = "2026-11-29T03:00:00.5Z"

@@ -8,10 +8,10 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.analysis.fixes import Form
-from pytest_swarm.analysis.service_facts import ServiceFacts, server_named
+from pytest_swarm.analysis.causes.fixes import Form
+from pytest_swarm.analysis.causes.service_facts import ServiceFacts, server_named
 from pytest_swarm.cluster.engines import engine_named
-from pytest_swarm.cluster.listening_ports import listening_ports
+from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.measure.observers.service_inspection import (
     add_container_facts,
     declared_stop,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from types import SimpleNamespace
 from typing import Any
 
-from pytest_swarm.analysis.service_facts import StopFacts
+from pytest_swarm.analysis.causes.service_facts import StopFacts
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.measure.observers.stopped_tasks import StoppedTasks
 from tests.unit.pytest_swarm.measure.observers.test_service_inspection import NGINX, SCRIPT, Container, swarm_of

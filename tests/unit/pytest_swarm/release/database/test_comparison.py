@@ -8,8 +8,8 @@ import pytest
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.schema import SchemaAudit, SchemaChange, TableUse, changes_named_in
-from pytest_swarm.analysis.audits.services import ServiceFailure, ServicesAudit
+from pytest_swarm.analysis.audits.release.schema import SchemaAudit, SchemaChange, TableUse, changes_named_in
+from pytest_swarm.analysis.audits.release.services import ServiceFailure, ServicesAudit
 from pytest_swarm.release.database.catalog import rows_of, snapshot_of
 from pytest_swarm.release.database.check_constraints import is_implied
 from pytest_swarm.release.database.column_types import loses_characters, type_change

@@ -11,9 +11,9 @@ import pytest
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.release import ReleaseAudit
-from pytest_swarm.analysis.audits.schema import SchemaAudit, SchemaChange
-from pytest_swarm.analysis.audits.statements import ON_ROWS, FailedStatement, StatementsAudit
+from pytest_swarm.analysis.audits.release.release import ReleaseAudit
+from pytest_swarm.analysis.audits.release.schema import SchemaAudit, SchemaChange
+from pytest_swarm.analysis.audits.release.statements import ON_ROWS, FailedStatement, StatementsAudit
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.load_settings.settings import LoadSettings

@@ -6,7 +6,7 @@ import dataclasses
 
 import pytest
 
-from pytest_swarm.analysis.audits.schema import TableUse
+from pytest_swarm.analysis.audits.release.schema import TableUse
 from pytest_swarm.release.database.statistics import Connection, TableCounts, UseSample, sample_of, use_of
 
 

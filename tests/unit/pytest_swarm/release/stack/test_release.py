@@ -11,7 +11,7 @@ import pytest
 
 from pytest_swarm.cluster.compose.compose_files import Merged
 from pytest_swarm.cluster.compose.plan import plan_stack
-from pytest_swarm.cluster.service_spec import pinned_image_of
+from pytest_swarm.cluster.services.service_spec import pinned_image_of
 from pytest_swarm.release.stack.preparation import prepare
 from pytest_swarm.release.stack.release import MigrationFailed
 from pytest_swarm.release.stack.release_plan import ReleaseRequest

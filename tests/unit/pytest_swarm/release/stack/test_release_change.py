@@ -10,8 +10,8 @@ from unittest import mock
 import pytest
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.release import KeptService, MigrationRun, ReleaseAudit, ReleasedService
-from pytest_swarm.analysis.audits.replay import ReplayAudit
+from pytest_swarm.analysis.audits.release.release import KeptService, MigrationRun, ReleaseAudit, ReleasedService
+from pytest_swarm.analysis.audits.release.replay import ReplayAudit
 from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.load_settings.settings import LoadSettings

@@ -10,8 +10,8 @@ from pytest_swarm.cluster.compose.compose_files import Merged
 from pytest_swarm.cluster.compose.drafts import draft_body, from_draft
 from pytest_swarm.cluster.compose.plan import plan_stack
 from pytest_swarm.cluster.compose.translation import BadStack
-from pytest_swarm.cluster.one_shot import exit_of, temporary_spec, with_command
-from pytest_swarm.cluster.service_spec import replaces_tasks
+from pytest_swarm.cluster.services.one_shot import exit_of, temporary_spec, with_command
+from pytest_swarm.cluster.services.service_spec import replaces_tasks
 from pytest_swarm.release.stack.preparation import with_new_images
 from pytest_swarm.release.stack.release_plan import (
     Member,

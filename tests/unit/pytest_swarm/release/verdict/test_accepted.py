@@ -5,10 +5,10 @@ import tomllib
 import pytest
 from msgspec.structs import replace
 
-from pytest_swarm.analysis.audits.acceptance import KnownProblem, Subject
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.combinations import Combination, Outcome
-from pytest_swarm.analysis.audits.skew import LoggedError, TestFailure, TestResult
+from pytest_swarm.analysis.audits.release.acceptance import KnownProblem, Subject
+from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
+from pytest_swarm.analysis.audits.release.skew import LoggedError, TestFailure, TestResult
 from pytest_swarm.cli.main import _parser
 from pytest_swarm.cli.release.settings import _known_problems
 from pytest_swarm.release.skew.replay.suite import WHOLE

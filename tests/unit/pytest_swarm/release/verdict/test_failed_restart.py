@@ -2,11 +2,11 @@
 
 import pytest
 
-from pytest_swarm.analysis.audits.acceptance import FAILED_RESTART, KnownProblem
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.release import ReleaseAudit
-from pytest_swarm.analysis.audits.services import Restart, ServicesAudit
-from pytest_swarm.analysis.audits.statements import StatementsAudit
+from pytest_swarm.analysis.audits.release.acceptance import FAILED_RESTART, KnownProblem
+from pytest_swarm.analysis.audits.release.release import ReleaseAudit
+from pytest_swarm.analysis.audits.release.services import Restart, ServicesAudit
+from pytest_swarm.analysis.audits.release.statements import StatementsAudit
 from pytest_swarm.release.verdict.known_problems import accept
 from tests.unit.pytest_swarm.verdicts import audited, conclusion_of
 

@@ -6,9 +6,9 @@ import dataclasses
 
 import pytest
 
-from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.schema import LockWait, SchemaAudit, VanishedRows
+from pytest_swarm.analysis.audits.release.schema import LockWait, SchemaAudit, VanishedRows
+from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
 from pytest_swarm.runtime.messages import KEYWORDS

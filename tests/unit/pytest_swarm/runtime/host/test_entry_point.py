@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from pytest_swarm.cli import main
-from pytest_swarm.cluster import cleanup, preflight
+from pytest_swarm.cluster.lifecycle import cleanup, preflight
 from pytest_swarm.runtime.host.entry_point import USAGE, UsageError, run_command
 from pytest_swarm.runtime.messages import Dialect, Message
 from pytest_swarm.runtime.progress import Progress

@@ -9,7 +9,7 @@ from unittest import mock
 import pytest
 
 from pytest_swarm.analysis.load_settings.settings import parse_settings
-from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.release.database.sql.judge import SqlBaseline
 from pytest_swarm.release.skew.compose.backend import ComposeBackend
 from pytest_swarm.release.skew.compose.containers import Task

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_swarm.cluster.conditions import OperationFailed
+from pytest_swarm.cluster.services.conditions import OperationFailed
 from pytest_swarm.release.skew.compose import health
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 

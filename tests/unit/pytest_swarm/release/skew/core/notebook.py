@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.combinations import Outcome
+from pytest_swarm.analysis.audits.release.combinations import Outcome
 from pytest_swarm.release.skew.core.check import StartOver
 from pytest_swarm.release.skew.core.control import Resources, record
 from pytest_swarm.release.skew.core.plan import Choices, Layout

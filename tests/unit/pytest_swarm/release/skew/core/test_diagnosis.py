@@ -2,8 +2,8 @@
 
 import pytest
 
-from pytest_swarm.analysis.audits.combinations import Combination
-from pytest_swarm.analysis.skew_causes import SkewCause
+from pytest_swarm.analysis.audits.release.combinations import Combination
+from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.release.skew.core.diagnosis import diagnose, problems_of
 from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, SymptomKind, VersionAge
 from pytest_swarm.release.skew.core.plan import Layout

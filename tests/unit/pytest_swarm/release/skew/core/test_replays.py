@@ -10,10 +10,10 @@ from typing import Any
 import msgspec
 import pytest
 
-from pytest_swarm.analysis.advice import Cause
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.combinations import OF_A_RELEASE, Combination, Outcome
-from pytest_swarm.analysis.audits.replay import ReplayAudit
+from pytest_swarm.analysis.audits.release.combinations import OF_A_RELEASE, Combination, Outcome
+from pytest_swarm.analysis.audits.release.replay import ReplayAudit
+from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.plugin.markers import COMBINATIONS, CONTROL

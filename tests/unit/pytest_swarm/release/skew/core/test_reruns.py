@@ -11,10 +11,10 @@ from collections.abc import Callable
 import msgspec
 import pytest
 
-from pytest_swarm.analysis.audits.acceptance import FAILED_RESTART
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.combinations import Combination, Outcome
-from pytest_swarm.analysis.audits.skew import Method
+from pytest_swarm.analysis.audits.release.acceptance import FAILED_RESTART
+from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
+from pytest_swarm.analysis.audits.release.skew import Method
 from pytest_swarm.release.skew.core.backend import CopyFailed
 from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, SymptomKind
 from pytest_swarm.release.skew.core.tally import Tally

@@ -7,8 +7,8 @@ from collections.abc import Callable
 import pytest
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.combinations import Combination
-from pytest_swarm.analysis.audits.skew import Method
+from pytest_swarm.analysis.audits.release.combinations import Combination
+from pytest_swarm.analysis.audits.release.skew import Method
 from tests.unit.pytest_swarm.release.skew.core import notebook
 from tests.unit.pytest_swarm.release.skew.core.notebook import (
     home_is_requested,

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from pytest_swarm.analysis.audits.skew import Method
+from pytest_swarm.analysis.audits.release.skew import Method
 from pytest_swarm.release.skew.core.stable_reads import Read, may_have_expired, sample
 from pytest_swarm.release.skew.replay.messages import Request, Response
 from pytest_swarm.verdict.problems import problems_of

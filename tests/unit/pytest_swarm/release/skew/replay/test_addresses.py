@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 import pytest
 
-from pytest_swarm.analysis.audits.replay import Outcome
+from pytest_swarm.analysis.audits.release.replay import Outcome
 from pytest_swarm.release.skew.replay.messages import Request, Response
 from tests.unit.pytest_swarm.release.skew.replay.visits import ORIGIN, Client, Visit, page, reply, to
 

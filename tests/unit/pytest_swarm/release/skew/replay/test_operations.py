@@ -10,8 +10,8 @@ from urllib.parse import quote, unquote
 
 import pytest
 
-from pytest_swarm.analysis.audits.replay import Outcome
-from pytest_swarm.analysis.differences import ResponseBaseline, difference
+from pytest_swarm.analysis.audits.release.replay import Outcome
+from pytest_swarm.analysis.responses.differences import ResponseBaseline, difference
 from pytest_swarm.release.skew.replay.comparison import judge, record_of
 from pytest_swarm.release.skew.replay.messages import Request, Response
 from pytest_swarm.release.skew.replay.steps import steps_of

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 import pytest
 
 from pytest_swarm.analysis.audits.collection import Audits
-from pytest_swarm.analysis.audits.replay import Combination, Outcome, ReplayAudit
+from pytest_swarm.analysis.audits.release.replay import Combination, Outcome, ReplayAudit
 from pytest_swarm.release.skew.replay.control import establish_control
 from pytest_swarm.release.skew.replay.matrix import Matrix
 from pytest_swarm.release.skew.replay.messages import Request, Response

@@ -6,7 +6,7 @@ import secrets
 
 import pytest
 
-from pytest_swarm.analysis.audits.replay import Outcome
+from pytest_swarm.analysis.audits.release.replay import Outcome
 from pytest_swarm.release.skew.replay.messages import Request, Response
 from pytest_swarm.release.skew.replay.replayer import Routing
 from tests.unit.pytest_swarm.release.skew.replay.visits import Client, Visit, page, reply, to

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_swarm.analysis.audits.combinations import Outcome
+from pytest_swarm.analysis.audits.release.combinations import Outcome
 from pytest_swarm.release.skew.replay.junit_results import cases_in
 from pytest_swarm.release.skew.replay.suite import WHOLE, Suite, run_suite
 from tests.unit.pytest_swarm.release.stack.test_git_ref import write

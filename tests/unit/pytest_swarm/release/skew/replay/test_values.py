@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.analysis.audits.replay import Outcome
+from pytest_swarm.analysis.audits.release.replay import Outcome
 from pytest_swarm.release.skew.replay.messages import Request, Response
 from tests.unit.pytest_swarm.release.skew.replay.visits import Client, Visit, reply
 

@@ -1,4 +1,4 @@
-from pytest_swarm.cluster.service_copy import copy_spec
+from pytest_swarm.cluster.services.service_copy import copy_spec
 
 
 def test_a_copy_cannot_be_discovered() -> None:

@@ -1,0 +1,239 @@
+"""The changes of a database schema that can break the old version, and what its migration did. Pure."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Annotated, Literal
+
+from msgspec import Meta, Struct, field, structs
+
+from pytest_swarm.analysis.audits.base import Audit
+from pytest_swarm.analysis.budget import LOCK_KEY
+from pytest_swarm.analysis.causes.stalls import delays_between
+from pytest_swarm.analysis.findings import FindingKind, RunFinding, Severity
+from pytest_swarm.analysis.ledger import Ledger
+
+Kind = Literal[
+    "table-dropped",
+    "table-renamed",
+    "column-dropped",
+    "column-renamed",
+    "required-column-added",
+    "column-made-required",
+    "type-narrowed",
+    "type-changed",
+    "constraint-added",
+    "unique-dropped",
+]
+
+MAX_ROWS = 100_000
+"""Where the count of a table stops."""
+UPSERT_ERROR = "ON CONFLICT"
+"""The error of an upsert that lacks its index names neither that nor the table."""
+_TABLES_SHOWN = 5
+_MIN_BLOCKED_SECONDS = 1.0
+_MESSAGES: Mapping[Kind, str] = {
+    "table-dropped": "table {table} was dropped",
+    "table-renamed": "table {table} was renamed to {detail}",
+    "column-dropped": "column {table}.{column} was dropped",
+    "column-renamed": "column {table}.{column} was renamed to {detail}",
+    "required-column-added": "new column {table}.{column} is required and has no default",
+    "column-made-required": "column {table}.{column} became required",
+    "type-narrowed": "column {table}.{column} was narrowed {detail}",
+    "type-changed": "column {table}.{column} changed its type {detail}",
+    "constraint-added": "table {table} has the new constraint {constraint}: {detail}",
+    "unique-dropped": "the unique index {constraint} of {table} was dropped or replaced: {detail}",
+}
+_USES: Mapping[tuple[bool | None, bool | None], str] = {
+    (True, True): "the old version read it and wrote to it",
+    (True, False): "the old version read it, but did not write to it",
+    (False, True): "the old version wrote to it, but did not read it",
+    (False, False): "not tested: the old version did not use this table",
+    (True, None): "the old version read it; whether it wrote to it is unknown: {}",
+    (None, True): "the old version wrote to it; whether it read it is unknown: {}",
+    (False, None): "the old version did not read it; whether it wrote to it is unknown: {}",
+    (None, False): "the old version did not write to it; whether it read it is unknown: {}",
+    (None, None): "whether the old version used this table is unknown: {}",
+}
+_FAILURES_UNCOUNTED = "the statistics omit statements that fail"
+_MENTIONS_COLUMN = re.compile(r"\b(?:column|field)\b", re.IGNORECASE)
+
+
+class SchemaFinding(FindingKind):
+    SCHEMA_NOT_COMPARED = Severity.NOTE, "the schema of {service} was not compared: {reason}"
+    MIGRATION_NOT_WATCHED = Severity.NOTE, "the migration was not fully checked in {service}: {reason}"
+    ROWS_VANISHED = Severity.CAVEAT, "rows vanished during the migration: {tables}"
+
+
+class TableUse(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
+    """What the old version did with a table after the migration, by the database's statistics or the tests' SQL."""
+
+    read: Annotated[bool | None, Meta(description="Absent if unknown.")] = None
+    written: Annotated[bool | None, Meta(description="Absent if unknown.")] = None
+    reason: Annotated[str, Meta(description="Why `read` or `written` is unknown, or misleading.")] = ""
+    statements: Annotated[
+        int | None,
+        Meta(description="How many distinct statements used the column; if present, all fields are about the column."),
+    ] = None
+
+    def __str__(self) -> str:
+        if self.statements is None:
+            return _USES[self.read, self.written].format(self.reason)
+        verb = "only read" if self.read and not self.written else "used"
+        noun = "statements" if self.statements > 1 else "statement"
+        used = f"{self.statements or 'no'} {noun} of the old tests {verb} it"
+        return f"{used}, but {self.reason}" if self.reason else used
+
+    def despite_failures(self) -> TableUse:
+        """Withdraw the claims that the table was not used."""
+        if False not in (self.read, self.written):
+            return self
+        return TableUse(read=self.read or None, written=self.written or None, reason=_FAILURES_UNCOUNTED)
+
+
+class SchemaChange(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unknown_fields=True):
+    """A change of a schema that can break code that was written for the earlier one."""
+
+    kind: Kind
+    service: Annotated[str, Meta(description="The service that runs the database server, or mounts the SQLite file.")]
+    database: Annotated[str, Meta(description="Its name, or the path of the SQLite file.")]
+    table: Annotated[str, Meta(description="Prefixed with its PostgreSQL schema, unless that is `public`.")]
+    column: str = ""
+    constraint: str = ""
+    detail: Annotated[str, Meta(description="The new name, both types, or the constraint's definition.")] = ""
+    is_in_exception: Annotated[bool, Meta(description="Whether a logged exception names it.")] = False
+    use: Annotated[TableUse | None, Meta(description="Absent unless the old version ran alone after a migration.")] = (
+        None
+    )
+
+    def __str__(self) -> str:
+        fields = {"table": self.table, "column": self.column, "constraint": self.constraint, "detail": self.detail}
+        return _MESSAGES[self.kind].format_map(fields)
+
+    def with_use(self) -> str:
+        """Describe the change and its table's use. An exception that names the change already proves the use."""
+        return f"{self}; {self.use}" if self.use and not self.is_in_exception else str(self)
+
+
+class VanishedRows(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """A table that had fewer rows after the migration than just before it."""
+
+    service: str
+    database: str
+    table: str
+    before: Annotated[int, Meta(description=f"The count stops at {MAX_ROWS}.")]
+    after: int
+
+    def __str__(self) -> str:
+        before = f"{self.before} rows" if self.before > 1 else f"{self.before} row"
+        if self.before >= MAX_ROWS:
+            before = f"at least {before}"
+        return f"{self.table} went from {before} to {self.after}"
+
+
+class LockWait(Struct, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """A period of the migration in which statements waited for its lock, according to the database."""
+
+    service: str
+    started: Annotated[float, Meta(description="In seconds since the epoch.")]
+    finished: float
+    table: Annotated[str, Meta(description="Or the path of the SQLite file; absent if unknown.")] = ""
+    statement: Annotated[str, Meta(description="What the blocking session ran, without its values.")] = ""
+    behind: Annotated[str, Meta(description="The statement for which that session was itself waiting.")] = ""
+
+
+class BlockedRoute(Struct, frozen=True, forbid_unknown_fields=True):
+    """The longest wait of a route's requests that a lock in the database confirms."""
+
+    route: str
+    seconds: float
+    lock: LockWait
+
+    def __str__(self) -> str:
+        return f"{self.route} waited {self.seconds:.1f} s for a lock on {self.lock.table or self.lock.service}"
+
+
+class SchemaAudit(Audit, frozen=True, kw_only=True):
+    """The changes of a database schema that can break the old version, and what its migration did."""
+
+    compared: Annotated[tuple[str, ...], Meta(description="The services whose schemas were compared.")] = ()
+    changes: Annotated[tuple[SchemaChange, ...], Meta(description="Those in an exception come first.")] = ()
+    not_compared: Annotated[dict[str, str], Meta(description="Why a service's schema could not be read.")] = field(
+        default_factory=dict
+    )
+    vanished_rows: tuple[VanishedRows, ...] = ()
+    locks: Annotated[tuple[LockWait, ...] | None, Meta(description="Null if no migration was watched.")] = None
+    blocked: Annotated[tuple[BlockedRoute, ...], Meta(description="The longest wait comes first.")] = ()
+    not_watched: Annotated[dict[str, str], Meta(description="Why a service's rows or locks are unknown.")] = field(
+        default_factory=dict
+    )
+
+    def metrics(self) -> Mapping[str, float]:
+        metrics: dict[str, float] = {"schema_changes": len(self.changes)} if self.compared else {}
+        if self.locks is not None:
+            metrics[LOCK_KEY] = max((route.seconds for route in self.blocked), default=0.0)
+        return metrics
+
+    def findings(self) -> Sequence[RunFinding]:
+        return [
+            *(SchemaFinding.SCHEMA_NOT_COMPARED(service=name, reason=why) for name, why in self.not_compared.items()),
+            *(SchemaFinding.MIGRATION_NOT_WATCHED(service=name, reason=why) for name, why in self.not_watched.items()),
+            *self.row_findings(),
+        ]
+
+    def row_findings(self) -> list[RunFinding]:
+        """Return one warning for all vanished rows, the emptiest table first."""
+        tables = [str(rows) for rows in sorted(self.vanished_rows, key=lambda rows: rows.after / rows.before)]
+        if rest := tables[_TABLES_SHOWN:]:
+            tables[_TABLES_SHOWN:] = [f"and {len(rest)} more"]
+        return [SchemaFinding.ROWS_VANISHED(tables=", ".join(tables))] if tables else []
+
+    def with_requests(self, ledger: Ledger) -> SchemaAudit:
+        """Find the blocked routes. Neither a slow request nor a lock counts without the other."""
+        found = [
+            BlockedRoute(route, round(seconds, 3), lock)
+            for lock in self.locks or ()
+            for route, seconds in delays_between(ledger, lock.started, lock.finished).items()
+            if seconds >= _MIN_BLOCKED_SECONDS
+        ]
+        longest: dict[str, BlockedRoute] = {}
+        for blocked in sorted(found, key=lambda blocked: -blocked.seconds):
+            longest.setdefault(blocked.route, blocked)
+        return structs.replace(self, blocked=tuple(longest.values()))
+
+    def explaining(self, lines: Iterable[str]) -> SchemaAudit:
+        """Mark the changes that these exceptions name, and put them first."""
+        by_line = {line: changes_named_in(self.changes, line) for line in lines}
+        named = {change for changes in by_line.values() for change in changes}
+        is_table_unknown = any(UPSERT_ERROR in line for line in by_line)
+        failing = {(change.service, change.database, change.table) for change in named}
+        changes = []
+        for change in self.changes:
+            has_failed = is_table_unknown or (change.service, change.database, change.table) in failing
+            use = change.use.despite_failures() if change.use and has_failed else change.use
+            changes.append(structs.replace(change, is_in_exception=change.is_in_exception or change in named, use=use))
+        return structs.replace(self, changes=tuple(sorted(changes, key=lambda change: not change.is_in_exception)))
+
+
+def changes_named_in(changes: Iterable[SchemaChange], line: str) -> tuple[SchemaChange, ...]:
+    """Return the changes whose table, column or constraint an exception names. Only the closest matches count."""
+    scored = [(_closeness(change, line), change) for change in changes]
+    best = max((score for score, _ in scored), default=0)
+    return tuple(change for score, change in scored if score == best > 0)
+
+
+def _closeness(change: SchemaChange, line: str) -> int:
+    has_table = _names(line, change.table.rpartition(".")[2])
+    if _names(line, change.constraint) or _names(line, change.column):
+        return 3 if has_table else 2
+    # An error about another column of the same table has another reason.
+    is_about_table = change.kind.startswith("table") or not _MENTIONS_COLUMN.search(line)
+    return 1 if has_table and is_about_table else 0
+
+
+def _names(line: str, name: str) -> bool:
+    """Whether the name occurs as an identifier. Columns such as `value` and `key` are also words of many messages."""
+    word = re.escape(name)
+    marked = rf"""(?:["'`.]|\b(?:column|relation|table):? ){word}(?!\w)|(?<![\w.]){word}\.\w"""
+    return bool(name) and re.search(rf"\b{word}\b" if "_" in name else marked, line, re.IGNORECASE) is not None

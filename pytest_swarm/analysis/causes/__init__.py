@@ -1,0 +1,1 @@
+"""Names the cause of lost or slow requests, and its fix. Pure."""

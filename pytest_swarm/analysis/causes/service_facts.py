@@ -1,0 +1,124 @@
+"""The configuration and environment of a service, as input for diagnosis and advice. Pure."""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from collections.abc import Mapping, Sequence
+
+from pytest_swarm.analysis.causes.fixes import Form
+from pytest_swarm.analysis.causes.healthchecks import Command
+from pytest_swarm.analysis.causes.proxies import Proxy
+
+SHELLS = ("sh", "ash", "dash", "bash", "ksh", "zsh")
+"""A shell does not forward signals to the command that it waits for."""
+INITS = ("tini", "docker-init", "dumb-init")
+"""An init process forwards every signal to its child."""
+
+
+@dataclasses.dataclass(frozen=True)
+class KnownServer:
+    """A server that exits immediately on SIGTERM, and the signal that shuts it down gracefully."""
+
+    title: str
+    signal: str
+    setting: str = ""
+    """The configuration that a graceful shutdown needs; `{seconds}` is the time for in-flight requests."""
+
+
+PHP_FPM = KnownServer(
+    "PHP-FPM", "SIGQUIT", "`process_control_timeout = {seconds}s` under [global] in its configuration"
+)
+_APACHE = KnownServer("Apache", "SIGWINCH")
+_SERVERS = {
+    "nginx": KnownServer("nginx", "SIGQUIT"),
+    "openresty": KnownServer("nginx", "SIGQUIT"),
+    "php-fpm": PHP_FPM,
+    "apache2": _APACHE,
+    "httpd": _APACHE,
+    "haproxy": KnownServer("haproxy", "SIGUSR1"),
+    "unicorn": KnownServer("unicorn", "SIGQUIT"),
+    "lighttpd": KnownServer("lighttpd", "SIGINT"),
+}
+_PROGRAM = re.compile(
+    rf"({'|'.join(_SERVERS)})(-?\d[\d.]*)?([-.](foreground|debug|angel|prefork|worker|event))?", re.ASCII
+)
+"""Matches versions, variants and wrappers that forward signals, but not metrics exporters."""
+
+
+def server_named(program: str) -> KnownServer | None:
+    """Identify a server by its executable, such as `php-fpm8.2` or `apache2-foreground`."""
+    found = _PROGRAM.fullmatch(program)
+    return _SERVERS[found[1]] if found else None
+
+
+@dataclasses.dataclass(frozen=True)
+class StopFacts:
+    """How one task was checked and stopped. Its version may differ in all of this from the one that runs at the end."""
+
+    image: str = ""
+    signal: str = "SIGTERM"
+    grace_seconds: float = 10.0
+    server: KnownServer | None = None
+    is_behind_shell: bool = False
+    """Whether the main process is a shell, which does not forward the signal."""
+    exit_code: int | None = None
+    """None if the task was deleted before its exit was observed."""
+    healthcheck: tuple[str, ...] = ()
+
+
+@dataclasses.dataclass(frozen=True)
+class StaleAddress:
+    """One service kept connecting to a stopped task of another. Times are seconds since the epoch."""
+
+    caller: str
+    callee: str
+    since: float
+    """When the task was withdrawn."""
+    until: float
+    """The last connection attempt that got no response."""
+
+
+@dataclasses.dataclass(frozen=True)
+class ServiceFacts:
+    replicas: int
+    order: str
+    has_healthcheck: bool
+    parallelism: int = 1
+    """How many tasks an update replaces at a time; 0 = all."""
+    target_port: int = 80
+    is_proxied: bool = False
+    proxy: Proxy | None = None
+    proxy_version: tuple[int, ...] = ()
+    proxy_finds_tasks: bool = False
+    """Whether the proxy is known to look up the tasks itself, instead of the service's name."""
+    has_stale_upstreams: bool = False
+    """Whether the proxy still used stale upstreams at the end, so that its responses prove nothing about new tasks."""
+    name: str = "web"
+    """The service's DNS name on its networks."""
+    form: Form = Form.COMPOSE
+    listens: bool = True
+    """Whether all tasks were listening when the load ended, as far as is known."""
+    labels: frozenset[str] = frozenset()
+    """The keys of the service's labels, which proxies read."""
+    is_dnsrr: bool = False
+    """Whether the service uses DNS round robin instead of a virtual IP."""
+    awaits_listening: bool = False
+    """Whether the orchestrator routes to a task only once it is listening."""
+    shares_data: bool = False
+    """Whether two tasks may write to the same volume."""
+    has_host_ports: bool = False
+    """Whether ports are published in host mode, so that two tasks on a node would conflict."""
+    check: Command | None = None
+    """A healthcheck that passed in a running task; empty if none passed, None if none was tried."""
+    speaks_http: bool = True
+    has_session: bool = False
+    """Whether the requests carry a session."""
+    stops: Mapping[str, StopFacts] = dataclasses.field(default_factory=dict)
+    """The tasks that ran during the load, by id."""
+    stale_addresses: Sequence[StaleAddress] = ()
+
+    @property
+    def is_replaced_at_once(self) -> bool:
+        """Whether an update replaces all tasks together. A global service has 0 `replicas`."""
+        return not self.parallelism or 0 < self.replicas <= self.parallelism

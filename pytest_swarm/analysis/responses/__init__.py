@@ -1,0 +1,1 @@
+"""Compares the responses after a change with those before it. Pure."""

@@ -1,0 +1,1 @@
+"""Boots, finds, reuses and removes local clusters."""

@@ -1,0 +1,1 @@
+"""A deployed service: its specification, its changes, and the waits for its tasks."""

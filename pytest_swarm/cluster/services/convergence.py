@@ -1,0 +1,109 @@
+"""Polls a service until it has converged, and gives up as soon as waiting cannot help."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Collection, Sequence
+from typing import Protocol
+
+from pytest_swarm.cluster.access import SwarmAccess
+from pytest_swarm.cluster.confidential import OutputFilter
+from pytest_swarm.cluster.node import Node
+from pytest_swarm.cluster.services import conditions
+from pytest_swarm.cluster.services.conditions import ApiObject, OperationFailed
+from pytest_swarm.cluster.services.submission import api_errors
+from pytest_swarm.cluster.services.task_failures import is_unplaced, permanent_failure, placement_failure
+from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet
+
+__tracebackhide__ = is_expected
+_TASK_POLL_SECONDS = 1.0  # during an update: listing the tasks more often would slow it down
+_UNPLACED_SECONDS = 3.0  # the scheduler takes a moment to use a node that has become free
+
+
+class PolledService(Protocol):
+    """`Service` implements and documents the members."""
+
+    name: str
+    cluster: SwarmAccess
+
+    def inspect(self) -> ApiObject: ...
+
+    def tasks(self) -> Sequence[ApiObject]: ...
+
+
+class Convergence:
+    """The condition of `Service.wait_converged`, which documents the arguments and the errors."""
+
+    def __init__(
+        self,
+        service: PolledService,
+        image: str | None,
+        superseded: Collection[str],
+        *,
+        ends: Collection[str],
+        to_complete: bool,
+    ) -> None:
+        self._service = service
+        self._image = image
+        self._superseded = superseded
+        self._ends = ends
+        self._to_complete = to_complete
+        self._last = NotYet("")
+        self._next_task_poll = -math.inf
+        self._failure = ""
+        self._ended_earlier: set[str] | None = None
+        self._unplaced_since = math.inf
+
+    def __call__(self) -> Done[None] | NotYet:
+        try:
+            return self._poll()
+        except api_errors() as error:
+            return NotYet(one_line(error))
+
+    def _poll(self) -> Done[None] | NotYet:
+        cluster = self._service.cluster
+        state = self._service.inspect()
+        if conditions.is_updating(state) and time.monotonic() < self._next_task_poll:
+            return self._last
+        tasks = self._service.tasks()
+        down = conditions.nodes_down(cluster.api.nodes()) if conditions.stopping_tasks(tasks) else ()
+        result = conditions.service_converged(
+            state, tasks, self._image, superseded=self._superseded, down=down, ends=self._ends
+        )
+        if self._to_complete and not conditions.has_run_once(state, tasks):
+            result = NotYet(f"it has not completed; {conditions.describe_tasks(tasks)}")
+        if isinstance(result, Done):
+            return result
+        self._refuse_failing_tasks(state, tasks)
+        self._refuse_unplaced_tasks(state, tasks)
+        if any(task["Status"].get("Err") for task in tasks):
+            # A long wait prints its reason, and an error may quote the task's command.
+            result = NotYet(OutputFilter(state["Spec"], cluster.confidential).mask_known(result.reason))
+        self._last = result
+        self._next_task_poll = time.monotonic() + _TASK_POLL_SECONDS
+        return result
+
+    def _refuse_failing_tasks(self, state: ApiObject, tasks: Sequence[ApiObject]) -> None:
+        if self._ended_earlier is None:
+            self._ended_earlier = {task["ID"] for task in tasks if not conditions.is_live(task)}
+        failure = permanent_failure(
+            state, tasks, self._superseded, self._ended_earlier, self._service.cluster.api.tasks
+        )
+        # A failure must be seen twice, because the managers may be about to create another task.
+        if failure and failure == self._failure:
+            raise OperationFailed(f"service {self._service.name} does not converge: {failure}")
+        self._failure = failure
+
+    def _refuse_unplaced_tasks(self, state: ApiObject, tasks: Sequence[ApiObject]) -> None:
+        cluster = self._service.cluster
+        failure = ""
+        # An existing swarm may get further nodes at any time.
+        if any(map(is_unplaced, tasks)) and isinstance(cluster.nodes[0], Node):
+            failure = placement_failure(state, cluster.api.tasks(), cluster.api.nodes())
+        self._unplaced_since = min(self._unplaced_since, time.monotonic()) if failure else math.inf
+        if time.monotonic() > self._unplaced_since + _UNPLACED_SECONDS:
+            # Callers expect the error with which this wait would end anyway.
+            raise DeadlineExceeded(f"service {self._service.name} does not converge: {failure}")

@@ -1,0 +1,347 @@
+"""A deployed service: update, roll back, scale and inspect it. Each change waits until the service has converged."""
+
+from __future__ import annotations
+
+import contextlib
+import time
+from collections.abc import Callable, Collection, Iterable, Iterator
+from typing import Any, Unpack
+
+from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
+from pytest_swarm.analysis.load_settings.keywords import RequestOptions
+from pytest_swarm.analysis.log_errors import SEARCHED_LINES, excerpt
+from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.cluster.access import SwarmAccess
+from pytest_swarm.cluster.confidential import OutputFilter
+from pytest_swarm.cluster.image_names import version_names
+from pytest_swarm.cluster.logs.task_logs import LogReader, healthcheck_output, last_lines, plain_log
+from pytest_swarm.cluster.services import conditions, service_spec
+from pytest_swarm.cluster.services.conditions import AT_REST, ROLLED_BACK, UPDATED, OperationFailed, is_running
+from pytest_swarm.cluster.services.convergence import Convergence
+from pytest_swarm.cluster.services.hold import Hold
+from pytest_swarm.cluster.services.observer import TaskObserver, replacements
+from pytest_swarm.cluster.services.service_options import ServiceOptions, read_options
+from pytest_swarm.cluster.services.service_spec import Deployment, Replicas, Spec, pinned_image_of, with_image
+from pytest_swarm.cluster.services.submission import api_errors, send_spec, submit
+from pytest_swarm.cluster.services.update_limits import keep_alive_hint, longest_drain, longest_start, longest_update
+from pytest_swarm.runtime import clock
+from pytest_swarm.runtime.arguments import reads_arguments
+from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.host.engine_client import API_TIMEOUT_SECONDS, SERVICE_LABEL, engine_errors
+from pytest_swarm.runtime.values import BadArgument, Duration
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
+
+__tracebackhide__ = is_expected
+CONVERGE_SECONDS = 120.0
+QUOTED_LINES = 5
+_POLL_SECONDS = 0.2
+
+
+@reads_arguments
+class Service:
+    """A swarm service. Methods that change its tasks wait until it has converged, and return the `Operation`."""
+
+    def __init__(self, cluster: SwarmAccess, service_id: str, deployment: Deployment) -> None:
+        self.cluster = cluster
+        self.id = service_id
+        self.name = deployment.name
+        self.deployment = deployment
+        self.spec_before_hold: Spec | None = None  # set by an update with a hold, until the next change
+        self.has_hold_policy = False  # whether the temporary update policy of a hold may still be in place
+        self.is_declared_one_shot = False  # by its compose file
+        self._is_removed = False
+        self.observer = TaskObserver(self.tasks)
+        self.observer.start()
+
+    @property
+    def transitions(self) -> tuple[Transition, ...]:
+        """Every task state change observed so far."""
+        return self.observer.transitions
+
+    @property
+    def published_ports(self) -> list[int]:
+        return list(self.deployment.publish)
+
+    def inspect(self) -> dict[str, Any]:
+        """Return the service's JSON, as `docker service inspect` shows it."""
+        return dict(self.cluster.api.inspect_service(self.id))
+
+    def tasks(self) -> list[dict[str, Any]]:
+        """Return the JSON of the service's tasks, including stopped tasks that the swarm still lists."""
+        return list(self.cluster.api.tasks(filters={"service": self.id}))
+
+    def nodes(self) -> list[str]:
+        """Return the names of the nodes that currently run a task of the service."""
+        used = {task["NodeID"] for task in self.tasks() if task["Status"]["State"] == "running"}
+        return sorted(name for name, node_id in self.cluster.node_ids().items() if node_id in used)
+
+    def logs(self) -> str:
+        """Return the logs of all tasks, each line prefixed with its task's name. Raises DeadlineExceeded."""
+        log = b"".join(LogReader(self.cluster.api, f"services/{self.id}", {"details": 1}, API_TIMEOUT_SECONDS))
+        return plain_log(log.decode(errors="replace"), self.name, self.tasks())
+
+    def last_words(self, lines: int = 5) -> list[str]:
+        """Return the last log lines of the latest failed task that logged anything, or of all tasks if none failed."""
+        return last_lines(self.cluster.api, self.id, lines)
+
+    def update(
+        self,
+        image: str | None = None,
+        *,
+        force: bool = False,
+        hold: Duration = 0.0,
+        timeout: Duration = CONVERGE_SECONDS,
+        **settings: Unpack[ServiceOptions],
+    ) -> Operation:
+        """Roll out `image` or other settings, or with `force` replace the tasks unchanged, and wait until the service
+        has converged. With `hold`, the update pauses halfway for that many seconds while both versions serve requests.
+
+        Raises DeadlineExceeded after `timeout` seconds, and OperationFailed if the update is paused or rolled back.
+        """
+        options = read_options("update", settings, ("image", "force", "hold", "timeout"))
+        if not (image or options or force):
+            raise BadArgument("update needs an image= or another setting, or force=True to replace the tasks unchanged")
+        configure: Callable[[Spec], Spec] = dict
+        replaces_all = force
+        if options:
+            before = submit(self.inspect, what="a lookup", timeout=CONVERGE_SECONDS)["Spec"]
+            configure = self.cluster._configuring(before, options)
+            # A swarm would move only the tasks that break new constraints, and does not say which.
+            force = force or service_spec.constraints_of(before) != service_spec.constraints_of(configure(before))
+            replaces_all = force or service_spec.replaces_tasks(before, configure(before))
+
+        def change(spec: Spec) -> Spec:
+            changed = with_image(configure(spec), image) if image else configure(spec)
+            return service_spec.with_forced_update(changed) if force else changed
+
+        # The image alone does not tell the old tasks from the new ones.
+        superseded = [task["ID"] for task in self.tasks()] if replaces_all else []
+        if hold and (image or superseded):
+            return self._update_with_hold(change, image, superseded, hold, timeout)
+        return self._apply("update", change, image or None, timeout, superseded=superseded)
+
+    def rollback(self, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
+        """Roll back the service's last change, and wait until the service has converged.
+
+        Raises DeadlineExceeded after `timeout` seconds, OperationFailed if the rollback is paused, and
+        docker.errors.APIError if the service has no previous specification.
+        """
+        current = self.inspect()
+        # An update with a hold sends two specifications, so the swarm's PreviousSpec already has the new settings.
+        held = self.spec_before_hold
+        previous = held or current.get("PreviousSpec")
+        image = pinned_image_of(previous) if previous is not None else None
+        superseded = []
+        if previous is not None and image == pinned_image_of(current["Spec"]):
+            superseded = conditions.tasks_unlike(previous, current["Spec"], self.tasks())
+        if held is not None:
+            return self._apply("rollback", lambda _: held, image, timeout, superseded=superseded)
+        return self._apply("rollback", None, image, timeout, ends=ROLLED_BACK, superseded=superseded)
+
+    def reconfigure(self, change: Callable[[Spec], Spec], *, timeout: Duration = CONVERGE_SECONDS) -> None:
+        """Apply `change` to the specification, and do not wait for the tasks. `update` changes settings and waits."""
+        submit(lambda: self._send(self.inspect(), change), what=f"change of service {self.name}", timeout=timeout)
+
+    def put_back(self, spec: Spec, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
+        """Restore an earlier specification in full, and wait until the service has converged."""
+        return self._apply("restore", lambda _: dict(spec), pinned_image_of(spec), timeout, ends=AT_REST)
+
+    def take_back(self, before: Spec, changed: Spec, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
+        """Revert the change from specification `before` to `changed`, keeping later changes by other clients.
+
+        Raises ChangedSince, and changes nothing, if another client has changed the same field.
+        """
+        image = pinned_image_of(before)
+        return self._apply(
+            "restore", lambda spec: service_spec.reverted(spec, before, changed), image, timeout, AT_REST
+        )
+
+    def scale(self, replicas: Replicas, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
+        """Set the number of replicas, and wait until exactly that many are running."""
+        name = f"scale {conditions.replicas_of(self.inspect())} to {replicas}"
+        return self._apply(name, lambda spec: service_spec.with_replicas(spec, replicas), None, timeout)
+
+    def check_shutdown(self, **request: Unpack[RequestOptions]) -> ShutdownAudit:
+        """Stop a task with its own signal and grace period while it serves this request (default: `GET /`), and return
+        what it abandoned, and why. `port` may be a published port or the container's. Waits until the task is replaced.
+
+        Raises BadLoad for bad settings, and ShutdownNotTested if the task does not serve the request, if no request
+        stays in flight, or if the swarm is an existing one.
+        """
+        return self.cluster._check_shutdown(self, request)
+
+    def remove(self, *, timeout: Duration = CONVERGE_SECONDS) -> None:
+        """Remove the service, and wait until its containers are gone from every node."""
+        self.request_removal(timeout)
+        self.wait_removed(timeout)
+
+    def request_removal(self, timeout: Duration = CONVERGE_SECONDS) -> None:
+        """Remove the service, without waiting for its containers."""
+        from docker.errors import NotFound
+
+        self.observer.stop()
+        with contextlib.suppress(NotFound):
+            submit(lambda: self.cluster.api.remove_service(self.id), what=f"removal of {self.name}", timeout=timeout)
+            self._is_removed = True
+        self.cluster.forget(self)
+
+    def wait_removed(self, timeout: Duration = CONVERGE_SECONDS) -> None:
+        """Wait until the containers are gone from every node, if `request_removal` has removed the service."""
+        if self._is_removed:
+            wait_until(self._containers_gone, what=f"removal of {self.name}", timeout=timeout)
+
+    def stop_watching(self) -> None:
+        """Stop recording `transitions`. The service keeps running."""
+        self.observer.stop()
+
+    def wait_converged(
+        self,
+        image: str | None = None,
+        superseded: Collection[str] = (),
+        timeout: Duration | None = None,
+        *,
+        ends: Collection[str] = UPDATED,
+        to_complete: bool = False,
+    ) -> None:
+        """Wait until all replicas run `image`, the `superseded` tasks are replaced, and the update state is in `ends`.
+        With `to_complete`, also wait until the tasks of a one-shot service have exited. The default `timeout` is
+        120 s plus the time that the service's healthcheck allows.
+
+        Raises DeadlineExceeded, early if no node can run a task, and OperationFailed if the update ends in another
+        state or the tasks keep failing.
+        """
+        if timeout is None:
+            timeout = longest_start(submit(self.inspect, what="a lookup", timeout=CONVERGE_SECONDS)["Spec"])
+        condition = Convergence(self, image, superseded, ends=ends, to_complete=to_complete)
+        try:
+            wait_until(condition, what=f"service {self.name} to converge", timeout=timeout, interval=_POLL_SECONDS)
+        except (DeadlineExceeded, OperationFailed) as error:
+            raise type(error)(self._with_diagnostics(str(error))) from None
+
+    def longest_update(self) -> float:
+        """Return how many seconds an update may take if clients never close their connections."""
+        return longest_update(self.inspect()["Spec"], sum(map(is_running, self.tasks())))
+
+    def kept_connections(self, since: float) -> str:
+        """Return advice if keep-alive connections have delayed a change since this Unix time, or an empty string."""
+        if self.cluster.engine.name == "docker":  # Docker's swarm mode does not wait for connections
+            return ""
+        try:
+            spec = self.inspect()["Spec"]
+        except api_errors():  # the caller's timeout message already reports this error
+            return ""
+        return keep_alive_hint(spec, longest_drain(self.transitions, since, clock.now()))
+
+    def _update_with_hold(
+        self,
+        change: Callable[[Spec], Spec],
+        image: str | None,
+        superseded: Collection[str],
+        seconds: float,
+        timeout: float,
+    ) -> Operation:
+        before: Spec = self.inspect()["Spec"]
+        hold = Hold(self, change, image or pinned_image_of(before), superseded)
+        if not hold.half:
+            raise BadArgument(f"hold needs two tasks or more, and {self.name} has {hold.tasks}: add replicas")
+
+        def hold_then_resume() -> None:
+            hold.wait_halfway(timeout)
+            time.sleep(seconds)
+            hold.resume(timeout)
+
+        begin = hold.begin(seconds + timeout)
+        operation = self._apply("update", begin, image, timeout, superseded=superseded, after_submit=hold_then_resume)
+        self.spec_before_hold = before
+        return operation
+
+    def _apply(
+        self,
+        name: str,
+        change: Callable[[Spec], Spec] | None,
+        image: str | None,
+        timeout: float,
+        ends: Collection[str] = UPDATED,
+        superseded: Collection[str] = (),
+        after_submit: Callable[[], None] = lambda: None,
+    ) -> Operation:
+        """Submit a change (None: the API's rollback), wait for convergence, and record the operation."""
+        self.spec_before_hold = None
+        old_image = ""
+
+        def attempt() -> None:
+            nonlocal old_image
+            current = self.inspect()
+            # An attempt that failed may still have taken effect.
+            old_image = old_image or pinned_image_of(current["Spec"])
+            if change is None:
+                send_spec(self.cluster.api, self.id, current["Spec"], current["Version"]["Index"], rollback="previous")
+            else:
+                self._send(current, change)
+
+        with self.observer.follow():
+            started = clock.now()
+            submit(attempt, what=f"change of service {self.name}", timeout=timeout)
+            has_failed = True
+            try:
+                with explaining_delays(self, started):
+                    after_submit()
+                    self.wait_converged(image, superseded, timeout, ends=ends)
+                has_failed = False
+            finally:
+                # A failed operation is recorded too: it affected clients.
+                finished = clock.now()
+                replaced = replacements(self.transitions, started, finished)
+                images = () if image is None else version_names(old_image, image)
+                name = f"failed {name}" if has_failed else name
+                operation = Operation(name, started, finished, replaced, images, has_failed)
+                self.cluster.operations.append(operation)
+        return operation
+
+    def _send(self, current: Spec, change: Callable[[Spec], Spec]) -> None:
+        """Send the changed specification without registry credentials: the nodes of a local cluster pull nothing."""
+        send_spec(self.cluster.api, self.id, change(current["Spec"]), current["Version"]["Index"])
+
+    def _with_diagnostics(self, reason: str) -> str:
+        """Replace the node IDs in a failure message with names, and append the healthcheck output and the log."""
+        health = ""
+        log = []
+        redact = OutputFilter({}, self.cluster.confidential)
+        with contextlib.suppress(*engine_errors()):  # the reason is useful without diagnostics
+            redact = OutputFilter(self.inspect()["Spec"], self.cluster.confidential)
+            for name, node_id in self.cluster.node_ids().items():
+                reason = reason.replace(node_id, name)
+            health = healthcheck_output(self.cluster.nodes, self.id, redact)
+            log = excerpt(self.last_words(SEARCHED_LINES), QUOTED_LINES, redact)
+        reason = redact.mask_known(reason) + (f"; healthcheck output: {health}" if health else "")
+        return "\n    ".join([f"{reason}\nThe log of {self.name} ends:", *log]) if log else reason
+
+    def _containers_gone(self) -> Done[None] | NotYet:
+        filters = {"label": f"{SERVICE_LABEL}={self.id}"}
+        for node in self.cluster.nodes:
+            if not node.is_down and (left := node.client.api.containers(all=True, filters=filters)):
+                return NotYet(f"{len(left)} containers are left on {node.name}")
+        return Done(None)
+
+
+def removal_steps(services: Iterable[Service]) -> list[Callable[[], None]]:
+    """Return the steps that remove all services, and only then wait for their containers.
+
+    Waiting for each in turn would take a drain timeout whenever a later service holds a request open, as a worker does
+    at its message broker.
+    """
+    services = list(services)
+    return [*(service.request_removal for service in services), *(service.wait_removed for service in services)]
+
+
+@contextlib.contextmanager
+def explaining_delays(service: Service, since: float) -> Iterator[None]:
+    """Add the advice of `kept_connections` to a DeadlineExceeded from the block."""
+    try:
+        yield
+    except DeadlineExceeded as error:
+        if hint := service.kept_connections(since):
+            message, newline, log = str(error).partition("\n")
+            raise DeadlineExceeded(f"{message}; {hint}{newline}{log}") from None
+        raise

@@ -1,0 +1,50 @@
+"""The specification of a private copy of a service. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from pytest_swarm.cluster.services.service_spec import Spec
+
+COPY_LABEL = "pytest-swarm.replay-copy"
+_MAX_NAME_LENGTH = 63
+_GRACE_NANOSECONDS = 2_000_000_000
+
+
+def copy_spec(spec: Spec, suffix: str, node_id: str, labels: Mapping[str, str], ports: Mapping[int, int]) -> Spec:
+    """Return a service with one task of `spec` that nothing discovers: it has no aliases, and no labels for proxies.
+
+    It runs on the node of a real task, to share that task's volumes, and is not restarted. `ports` are published there.
+    """
+    template = spec["TaskTemplate"]
+    container = {
+        **template["ContainerSpec"],
+        "Labels": {},
+        "Healthcheck": {"Test": ["NONE"]},
+        "StopGracePeriod": _GRACE_NANOSECONDS,
+    }
+    networks = template.get("Networks") or spec.get("Networks") or ()
+    return {
+        "Name": f"{spec['Name'][: _MAX_NAME_LENGTH - len(suffix) - 1]}-{suffix}",
+        "Labels": {**labels, COPY_LABEL: spec["Name"]},
+        "TaskTemplate": {
+            "ContainerSpec": container,
+            "Resources": {"Limits": (template.get("Resources") or {}).get("Limits") or {}},
+            "RestartPolicy": {"Condition": "none"},
+            "Placement": {"Constraints": [f"node.id=={node_id}"]},
+            "Networks": [{"Target": network["Target"]} for network in networks],
+        },
+        "Mode": {"Replicated": {"Replicas": 1}},
+        "EndpointSpec": {
+            "Mode": "dnsrr",
+            "Ports": [
+                {"Protocol": "tcp", "PublishedPort": published, "TargetPort": target, "PublishMode": "host"}
+                for published, target in ports.items()
+            ],
+        },
+    }
+
+
+def has_writable_volume(spec: Spec) -> bool:
+    mounts = spec["TaskTemplate"]["ContainerSpec"].get("Mounts") or ()
+    return any(mount.get("Type") != "tmpfs" and not mount.get("ReadOnly") for mount in mounts)

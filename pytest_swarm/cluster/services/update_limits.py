@@ -1,0 +1,78 @@
+"""Computes how long a deploy or an update may take, and explains delays by keep-alive connections. Pure."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+import durationpy
+
+from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.cluster.services.service_spec import stop_grace_seconds, update_policy
+
+BASE_SECONDS = 120.0  # for everything that the specification does not state, such as loading images
+_DEFAULT_DRAIN_SECONDS = 60.0  # how long our orchestrator keeps an old task for its open connections
+_NANOSECONDS = 1e9
+_HEALTHCHECK_DEFAULTS = {"StartPeriod": 0, "Interval": 30 * _NANOSECONDS, "Timeout": 30 * _NANOSECONDS, "Retries": 3}
+
+
+def longest_start(spec: Mapping[str, Any]) -> float:
+    """Return how many seconds the tasks of a new service may take to become healthy."""
+    return BASE_SECONDS + _healthcheck_seconds(spec)
+
+
+def longest_update(spec: Mapping[str, Any], tasks: int) -> float:
+    """Return how many seconds an update of `tasks` tasks may take if clients never close their connections."""
+    policy = update_policy(spec)
+    batches = math.ceil(tasks / (policy.parallelism or max(1, tasks)))
+    per_batch = _drain_timeout(spec) + stop_grace_seconds(spec) + policy.delay_seconds + policy.monitor_seconds
+    return BASE_SECONDS + batches * (per_batch + _healthcheck_seconds(spec))
+
+
+def longest_drain(transitions: Iterable[Transition], since: float, now: float) -> float:
+    """Return the longest time, from `since` on, that a task kept running after it was scheduled to stop."""
+    draining: dict[str, float] = {}
+    longest = 0.0
+    for transition in transitions:
+        if transition.time < since:
+            continue
+        if transition.state == "running" and transition.desired != "running":
+            draining.setdefault(transition.task, transition.time)
+        elif transition.task in draining:
+            longest = max(longest, transition.time - draining.pop(transition.task))
+    return max([longest, *(now - time for time in draining.values())])
+
+
+def keep_alive_hint(spec: Mapping[str, Any], drain_seconds: float) -> str:
+    """Return advice if keep-alive connections delayed an update, or "". The remedy exists only for ingress ports."""
+    ports = (spec.get("EndpointSpec") or {}).get("Ports") or ()
+    labels = spec.get("Labels") or {}
+    has_tcp_ingress = any(
+        # A port's label overrides the service's.
+        labels.get(f"swarm.ingress.{port.get('PublishedPort')}", labels.get("swarm.ingress")) != "http"
+        for port in ports
+        if port.get("PublishMode", "ingress") == "ingress"
+    )
+    if drain_seconds < _drain_timeout(spec) / 2 or not has_tcp_ingress:
+        return ""
+    return (
+        f"old tasks kept running for up to {drain_seconds:.0f} s because of keep-alive connections: if the clients use "
+        f"HTTP, the label swarm.ingress=http on {spec['Name']} ends this wait (docs/orchestrator.md)"
+    )
+
+
+def _healthcheck_seconds(spec: Mapping[str, Any]) -> float:
+    """Return how long the engine waits before it gives up on a new task. Zero stands for Docker's default."""
+    given = ((spec.get("TaskTemplate") or {}).get("ContainerSpec") or {}).get("Healthcheck")
+    if not given or given.get("Test") == ["NONE"]:
+        return 0.0
+    check = {key: given.get(key) or default for key, default in _HEALTHCHECK_DEFAULTS.items()}
+    return float(check["StartPeriod"] + check["Retries"] * (check["Interval"] + check["Timeout"])) / _NANOSECONDS
+
+
+def _drain_timeout(spec: Mapping[str, Any]) -> float:
+    try:
+        return float(durationpy.from_str((spec.get("Labels") or {})["swarm.drain-timeout"]).total_seconds())
+    except (KeyError, durationpy.DurationError):
+        return _DEFAULT_DRAIN_SECONDS

@@ -1,0 +1,107 @@
+"""Each advised healthcheck, run with the real program, passes only while the service responds."""
+
+from __future__ import annotations
+
+import contextlib
+import shutil
+import ssl
+import subprocess
+import threading
+from collections.abc import Iterator, Sequence
+from http.server import BaseHTTPRequestHandler, HTTPServer
+
+import pytest
+import yaml
+
+from orchestrator.model.node import NodeRole
+from pytest_swarm.analysis.causes.healthchecks import candidate_checks, compose_lines, default_check
+from tests.reserved_port import reserved_port
+from tests.unit.manager.port import self_signed
+
+COUNT = len(list(candidate_checks(80, "/")))
+
+
+@pytest.fixture(scope="module")
+def secure(tmp_path_factory: pytest.TempPathFactory) -> ssl.SSLContext:
+    """A TLS context with an untrusted certificate."""
+    own, path = self_signed("shop", NodeRole.WORKER), tmp_path_factory.mktemp("certificate") / "shop.pem"
+    path.write_text(own.key_pem + own.certificate_pem)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(path)
+    return context
+
+
+@contextlib.contextmanager
+def server(status: int, secure: ssl.SSLContext | None, port: int = 0) -> Iterator[int]:
+    """Respond to every request with this status. Yield the port."""
+
+    class Shop(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.send_response(status)
+            self.send_header("Content-Length", "0")
+            self.end_headers()
+
+        def log_message(self, *_: object) -> None:
+            """Keep the access log out of the test's output."""
+
+    with HTTPServer(("127.0.0.1", port), Shop) as shop:
+        if secure:
+            shop.socket = secure.wrap_socket(shop.socket, server_side=True)
+        thread = threading.Thread(target=shop.serve_forever, kwargs={"poll_interval": 0.01})
+        thread.start()
+        try:
+            yield shop.server_port
+        finally:
+            shop.shutdown()
+            thread.join()
+
+
+def passes(check: Sequence[str]) -> bool:
+    return subprocess.run(check, capture_output=True, timeout=30, check=False).returncode == 0
+
+
+@pytest.mark.parametrize("index", range(COUNT))
+def test_a_check_passes_only_while_the_service_responds(index: int, secure: ssl.SSLContext) -> None:
+    words = " ".join(list(candidate_checks(80, "/"))[index])
+    context = secure if "https://" in words else None
+    with reserved_port() as port:  # or another process may listen there as soon as the server has closed
+        check = list(candidate_checks(port, "/"))[index]
+        if shutil.which(check[0]) is None:
+            pytest.skip(f"this machine has no {check[0]}")
+        with server(200, context, port):
+            assert passes(check)
+        assert not passes(check)
+
+    with server(503, context) as port:
+        check = list(candidate_checks(port, "/"))[index]
+        assert passes(check) is ("://" not in words)
+
+
+def test_every_check_uses_the_ipv4_loopback_address() -> None:
+    """For `localhost`, BusyBox's wget tries only `::1`, where a server on 0.0.0.0 does not listen."""
+    for check in [
+        *candidate_checks(80, "/"),
+        default_check(80, speaks_http=True),
+        default_check(9000, speaks_http=False),
+    ]:
+        assert "127.0.0.1" in " ".join(check)
+        assert "localhost" not in " ".join(check)
+
+
+def test_the_path_that_clients_request_comes_first() -> None:
+    first, *_ = candidate_checks(80, "/ready/~1?verbose")
+
+    assert first == ("curl", "-f", "http://127.0.0.1:80/ready/~1")
+
+
+def test_a_path_that_would_need_quotes_is_left_out() -> None:
+    assert not any("it's" in " ".join(check) for check in candidate_checks(80, "/it's"))
+
+
+def test_a_compose_file_has_the_same_command() -> None:
+    """Compose would interpolate a single `$` as a variable."""
+    for check in [*candidate_checks(80, "/ready"), ("sh", "-c", 'test "$HOME"')]:
+        test = yaml.safe_load(compose_lines(check))["healthcheck"]["test"]
+
+        assert [word.replace("$$", "$") for word in test] == ["CMD", *check]
+        assert "$" not in " ".join(test).replace("$$", "")

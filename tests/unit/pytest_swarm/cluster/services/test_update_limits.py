@@ -1,0 +1,104 @@
+"""An update's timeout covers the time that its tasks may take, and a wait for keep-alive connections is reported."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import pytest
+
+from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.cluster.services.update_limits import (
+    BASE_SECONDS,
+    keep_alive_hint,
+    longest_drain,
+    longest_start,
+    longest_update,
+)
+
+PORTS = {"Ports": [{"PublishedPort": 80, "TargetPort": 80}]}
+HOST_PORTS = {"Ports": [{"PublishedPort": 80, "TargetPort": 80, "PublishMode": "host"}]}
+
+
+def spec(parallelism: int = 1, ports: Any = PORTS, **labels: str) -> dict[str, Any]:
+    return {
+        "Name": "web",
+        "Labels": {name.replace("_", "."): value for name, value in labels.items()},
+        "TaskTemplate": {"ContainerSpec": {"Image": "web:1", "StopGracePeriod": 5_000_000_000}},
+        "UpdateConfig": {"Parallelism": parallelism, "Delay": 2_000_000_000},
+        "EndpointSpec": ports,
+    }
+
+
+def seen(time: float, task: str, state: str, desired: str) -> Transition:
+    return Transition(time, task, 1, "n1", state, desired)
+
+
+@pytest.mark.parametrize(("parallelism", "steps"), [(1, 6), (4, 2), (0, 1)])
+def test_an_update_gets_time_for_each_step(parallelism: int, steps: int) -> None:
+    assert longest_update(spec(parallelism), 6) == BASE_SECONDS + steps * (60 + 5 + 2)
+
+
+def test_without_a_policy_one_task_is_updated_after_the_other() -> None:
+    without = {name: value for name, value in spec().items() if name != "UpdateConfig"}
+
+    assert longest_update(without, 3) == BASE_SECONDS + 3 * (60 + 5)
+
+
+def test_a_drain_lasts_while_a_stopping_task_keeps_running() -> None:
+    transitions = [
+        seen(1.0, "a", "running", "running"),
+        seen(10.0, "a", "running", "shutdown"),
+        seen(70.0, "a", "shutdown", "shutdown"),
+        seen(72.0, "b", "running", "shutdown"),
+    ]
+
+    assert longest_drain(transitions, 0.0, 80.0) == 60.0
+    assert longest_drain(transitions, 0.0, 140.0) == 68.0
+    assert longest_drain(transitions, 71.0, 80.0) == 8.0
+    assert longest_drain([], 0.0, 80.0) == 0.0
+
+
+def test_keep_alive_connections_are_reported_with_the_fix() -> None:
+    assert keep_alive_hint(spec(), 59.0) == (
+        "old tasks kept running for up to 59 s because of keep-alive connections: if the clients use HTTP, "
+        "the label swarm.ingress=http on web ends this wait (docs/orchestrator.md)"
+    )
+
+
+@pytest.mark.parametrize(
+    ("service", "held"),
+    [
+        (spec(), 5.0),
+        (spec(ports=HOST_PORTS), 59.0),
+        (spec(ports=None), 59.0),
+        (spec(swarm_ingress="http"), 59.0),
+        (spec(swarm_ingress_80="http"), 59.0),
+    ],
+    ids=["a moment", "host ports", "no ports", "http already", "http on this port"],
+)
+def test_there_is_no_hint_if_the_label_would_not_help(service: dict[str, Any], held: float) -> None:
+    assert keep_alive_hint(service, held) == ""
+
+
+def test_the_drain_timeout_of_the_service_is_used() -> None:
+    labels = {"swarm.drain-timeout": "10s"}
+
+    assert keep_alive_hint({**spec(), "Labels": labels}, 9.0)
+    assert longest_update({**spec(), "Labels": labels}, 1) == BASE_SECONDS + 10 + 5 + 2
+
+
+@pytest.mark.parametrize(
+    ("healthcheck", "seconds"),
+    [
+        (None, 0),
+        ({"Test": ["NONE"], "StartPeriod": 600 * 10**9}, 0),
+        ({"Test": ["CMD", "true"], "Interval": 0}, 3 * (30 + 30)),
+        ({"StartPeriod": 600 * 10**9, "Interval": 5 * 10**9, "Timeout": 2 * 10**9, "Retries": 40}, 600 + 40 * (5 + 2)),
+    ],
+)
+def test_new_tasks_get_the_time_that_their_healthcheck_allows(healthcheck: Any, seconds: float) -> None:
+    checked = spec()
+    checked["TaskTemplate"]["ContainerSpec"]["Healthcheck"] = healthcheck
+
+    assert longest_start(checked) == BASE_SECONDS + seconds
+    assert longest_update(checked, 2) == longest_update(spec(), 2) + 2 * seconds
