@@ -16,7 +16,7 @@ BENCH_REPORT ?= bench-report
 BENCH ?= short
 OPTIONS ?=
 MESH_REPORT ?= mesh-report
-BOTH := $(ON_CLUSTERS) -m benchmark --swarm-nodes=$(NODES) --swarm-engine=orchestrator,docker --swarm-report-dir=$(BENCH_REPORT)
+BOTH := $(ON_CLUSTERS) -m benchmark --swarm-nodes=$(NODES) --swarm-engine=swarmd,docker --swarm-report-dir=$(BENCH_REPORT)
 
 # Writes its rows to the folder $(1), and passes $(2) to pytest. An invalid run only leaves out its own row.
 LATENCY = rm -f $(1)/rows.jsonl; for turn in $$(seq $(TURNS)); do \
@@ -180,7 +180,7 @@ clusters-own: images
 # The host engine is a temporary one, beside the machine's, with the containerd image store. CI runs it once a week.
 # Without IPVS, Docker's swarm mode needs a node for each replica, so three nodes are too few.
 clusters-current: environment
-	@SWARM_DOCKER_VERSION=$(CURRENT_DOCKER) SWARM_ENGINE=orchestrator,docker .ci/with-private-engine $(CURRENT_DOCKER) \
+	@SWARM_DOCKER_VERSION=$(CURRENT_DOCKER) SWARM_ENGINE=swarmd,docker .ci/with-private-engine $(CURRENT_DOCKER) \
 	  make --no-print-directory --keep-going $(CLUSTERS) NODES=4
 
 ## Run `pytest --swarm-nodes=4`: updates, scaling, DNS, leader failover and loss budgets.
@@ -302,7 +302,7 @@ bench-shutdown: images
 	for tests in programs servers; do $(ON_CLUSTERS) -s -m benchmark --swarm-nodes=1 --swarm-engine=docker \
 	  --swarm-report-dir=$(BENCH_REPORT)/shutdown tests/benchmarks/shutdown/test_$$tests.py || [ $$? = 1 ] || exit; done
 	.venv/bin/python -m tests.benchmarks.shutdown.page $(BENCH_REPORT)/shutdown
-	$(ON_CLUSTERS) -s -m benchmark --swarm-nodes=3 --swarm-engine=orchestrator,docker tests/benchmarks/shutdown/test_cost.py
+	$(ON_CLUSTERS) -s -m benchmark --swarm-nodes=3 --swarm-engine=swarmd,docker tests/benchmarks/shutdown/test_cost.py
 
 ## Rewrite docs/benchmarks/mesh.md: both orchestrators on a guest kernel with IPVS. Takes two hours.
 # PART=article measures only that part. An interrupted run keeps its results so far. REMARK adds a note about the

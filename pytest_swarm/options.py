@@ -13,6 +13,9 @@ from pytest_swarm.analysis.budget import Budget
 
 Keep = Literal["never", "on-failure", "always"]
 ENGINES = ("orchestrator", "docker")
+"""The orchestrators, as JSON, baselines, labels and test IDs store them."""
+ENGINE_NAMES = {"orchestrator": "swarmd", "docker": "docker"}
+"""Their names in options and in the terminal."""
 DOCKER_VERSIONS = ("26", "28")
 """The major versions of Docker that the nodes can run."""
 DEFAULT_DOCKER = DOCKER_VERSIONS[0]
@@ -59,10 +62,15 @@ def docker_major(text: str) -> str:
     return text
 
 
+def stored_engine(name: str) -> str:
+    """Return the stored value for an orchestrator's name. Options accept both."""
+    return "orchestrator" if name == "swarmd" else name
+
+
 def _engines(text: str) -> tuple[str, ...]:
-    names = tuple(name.strip() for name in text.split(","))
+    names = tuple(stored_engine(name.strip()) for name in text.split(","))
     if not set(names) <= set(ENGINES) or len(set(names)) < len(names):
-        raise ValueError(f"expected one of {', '.join(ENGINES)}, or several separated by commas")
+        raise ValueError(f"expected one of {', '.join(ENGINE_NAMES.values())}, or several separated by commas")
     return names
 
 
@@ -108,8 +116,8 @@ class Options:
         ENGINES[:1],
         _engines,
         "NAME,...",
-        "orchestrator that runs the cluster: orchestrator (swarmd), docker (Docker's swarm mode), or both",
-        "orchestrator",
+        "orchestrator that runs the cluster: swarmd, docker (Docker's swarm mode), or both",
+        "swarmd",
         name="engine",
     )
     docker_version: str = _option(

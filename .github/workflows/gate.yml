@@ -35,9 +35,9 @@ on:
         type: string
         default: "4"
       engine:
-        description: "Orchestrator that runs the cluster: docker (Docker's swarm mode) or orchestrator (this project's)"
+        description: "Orchestrator that runs the cluster: docker (Docker's swarm mode) or swarmd"
         type: string
-        default: orchestrator
+        default: swarmd
       baseline:
         description: Name of the baseline that the default branch saves; pull requests are compared with it (default none)
         type: string

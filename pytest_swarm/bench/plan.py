@@ -76,4 +76,4 @@ def _host_mode(options: Options) -> str:
     note = "Ports were published in host mode, and the load followed the tasks, so Docker loses less than in its mesh."
     if "orchestrator" not in options.engines:
         return note
-    return f"{note} In this mode, swarmd keeps each old task 1 s longer: --engine orchestrator measures its mesh."
+    return f"{note} In this mode, swarmd keeps each old task 1 s longer: --engine swarmd measures its mesh."

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, TypeAlias, TypeVar
 
 from pytest_swarm.analysis.budget import BadBudget
-from pytest_swarm.options import DECLARATIONS, ENGINES, Options, build_options, positive
+from pytest_swarm.options import DECLARATIONS, ENGINES, Options, build_options, positive, stored_engine
 from pytest_swarm.runtime.host.entry_point import UsageError
 from pytest_swarm.runtime.values import parse_seconds
 
@@ -64,10 +64,16 @@ def add_examples(command: argparse.ArgumentParser, *examples: str) -> None:
     command.formatter_class = _ExampleFormatter
 
 
+def _engine(text: str) -> str:
+    if stored_engine(text) not in ENGINES:
+        raise argparse.ArgumentTypeError(f"expected swarmd or docker, not {text!r}")
+    return stored_engine(text)
+
+
 def add_engine_option(command: argparse._ActionsContainer) -> None:
     """Add --engine for a command that boots one cluster."""
-    text = "orchestrator that runs the cluster: orchestrator (swarmd) or docker (Docker's swarm mode)"
-    command.add_argument("--engine", choices=ENGINES, default=ENGINES[0], help=f"{text} (default: %(default)s)")
+    text = "orchestrator that runs the cluster (default: %(default)s)"
+    command.add_argument("--engine", type=_engine, default="swarmd", metavar="swarmd|docker", help=text)
 
 
 def add_options(command: argparse._ActionsContainer, group: str) -> None:

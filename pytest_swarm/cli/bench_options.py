@@ -7,7 +7,7 @@ import argparse
 from pytest_swarm.bench.scenarios import DEFAULT, SCENARIOS
 from pytest_swarm.cli.arguments import Commands, add_examples, add_option, add_options, argument, options_from
 from pytest_swarm.cli.dialects import FlagDialect
-from pytest_swarm.options import ENGINES
+from pytest_swarm.options import ENGINE_NAMES
 from pytest_swarm.runtime.progress import Progress
 
 _DESCRIPTION = (
@@ -34,7 +34,7 @@ def add_bench_command(commands: Commands) -> None:
     add_option(group, "repeat", text="number of runs of each scenario")
     group.add_argument("--no-drain", action="store_true", help="turn off swarmd's draining, to see what it prevents")
     group = command.add_argument_group("cluster")
-    add_option(group, "engines", ",".join(ENGINES))
+    add_option(group, "engines", ",".join(ENGINE_NAMES.values()))
     for field in ("nodes", "managers", "docker_version"):
         add_option(group, field)
     group = command.add_argument_group("budget and reports")
@@ -44,7 +44,7 @@ def add_bench_command(commands: Commands) -> None:
     add_examples(
         command,
         "swarm-rollout bench",
-        "swarm-rollout bench --engine orchestrator --scenario article,dns --repeat 5 --loss-budget lost=0",
+        "swarm-rollout bench --engine swarmd --scenario article,dns --repeat 5 --loss-budget lost=0",
     )
     command.set_defaults(run=_run, dialect=FlagDialect(command))
 

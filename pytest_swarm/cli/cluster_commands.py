@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from pytest_swarm.cli.arguments import Commands, add_engine_option, add_examples, argument, count
 from pytest_swarm.cluster.lifecycle import cleanup, persistent
-from pytest_swarm.options import DEFAULT_DOCKER, DOCKER_VERSIONS, default_managers, docker_major
+from pytest_swarm.options import DEFAULT_DOCKER, DOCKER_VERSIONS, ENGINE_NAMES, default_managers, docker_major
 from pytest_swarm.runtime.host.entry_point import CommandError, with_engine
 from pytest_swarm.runtime.progress import Progress
 
@@ -134,7 +134,9 @@ def _ls(host: docker.DockerClient, options: argparse.Namespace, progress: Progre
         spec = found.spec
         engine, managers, version = (spec.engine, spec.managers, spec.docker_version) if spec else ("", "", "")
         nodes = f"{found.running}/{len(found.nodes)}"
-        rows.append((found.name, engine, nodes, managers, found.owner.run, version, found.user))
+        rows.append(
+            (found.name, ENGINE_NAMES.get(engine, engine), nodes, managers, found.owner.run, version, found.user)
+        )
     headers = ("NAME", "ENGINE", "NODES", "MANAGERS", "RUN", "DOCKER", "USED BY")
     sys.stdout.write(f"{tabulate(rows, headers, tablefmt='plain', disable_numparse=True)}\n")
     return 0

@@ -1,4 +1,4 @@
-"""The orchestrators that can run a cluster: this project's, and Docker's swarm mode for comparison."""
+"""The orchestrators that can run a cluster: `swarmd`, and Docker's swarm mode for comparison."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _FIND_IPVS = "[ -e /proc/net/ip_vs ] || ip link show ip_vs >/dev/null 2>&1; [ ! 
 
 @dataclasses.dataclass
 class Engine:
-    """An orchestrator with Docker's swarm API. `name` is the value of `--swarm-engine`; verdicts use `title`."""
+    """An orchestrator with Docker's swarm API. `name` is its value in JSON; verdicts use `title`."""
 
     name: str
     title: str
@@ -52,9 +52,7 @@ class Engine:
         return f"{NO_IPVS}, so Docker's routing mesh does not work: ports are published in host mode"
 
 
-Orchestrator = functools.partial(
-    Engine, "orchestrator", "this project's orchestrator", "/var/lib/swarm", "SWARM_API_SOCKET"
-)
+Orchestrator = functools.partial(Engine, "orchestrator", "swarmd", "/var/lib/swarm", "SWARM_API_SOCKET")
 DockerSwarm = functools.partial(
     Engine,
     "docker",

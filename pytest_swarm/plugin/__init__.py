@@ -13,7 +13,7 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.options import Options
+from pytest_swarm.options import ENGINE_NAMES, Options
 from pytest_swarm.plugin import errors, failures, fixtures, locust_plugin, markers, options, workers
 from pytest_swarm.plugin.stash import SESSION_KEY, session_of
 from pytest_swarm.runtime.host.entry_point import UsageError
@@ -101,7 +101,8 @@ def pytest_report_header(config: pytest.Config) -> list[str]:
     chosen = session_of(config).options
     if chosen.is_existing:
         return _existing_swarm(chosen)
-    engines = f"{'engine' if len(chosen.engines) == 1 else 'engines'} {', '.join(chosen.engines)}"
+    names = ", ".join(ENGINE_NAMES[engine] for engine in chosen.engines)
+    engines = f"{'engine' if len(chosen.engines) == 1 else 'engines'} {names}"
     return [f"swarm: {chosen.nodes} nodes, {chosen.managers} managers, {engines}, keep {chosen.keep}"]
 
 

@@ -97,7 +97,7 @@ def swarm_node_image(request: pytest.FixtureRequest, swarm_host: docker.DockerCl
 
 @pytest.fixture(scope="session")
 def swarm_engine(request: pytest.FixtureRequest) -> str:
-    """The orchestrator of this test's cluster: one of those in --swarm-engine."""
+    """The orchestrator of this test's cluster: "orchestrator" (swarmd) or "docker"."""
     return str(getattr(request, "param", session_of(request.config).options.engines[0]))
 
 

@@ -16,6 +16,7 @@ from pytest_swarm.analysis.budget import unit_of
 from pytest_swarm.analysis.ledger import share_bound
 from pytest_swarm.analysis.scenario_names import short_names
 from pytest_swarm.cluster.engines import docker_named, engine_named
+from pytest_swarm.options import ENGINE_NAMES
 from pytest_swarm.report.model import ClusterSummary, FailureSummary, Overview, RunSummary, Summary
 from pytest_swarm.verdict.text import WIDTH, footnotes, problem_lines
 from swarm_loadgen.record import CLASSES, DUPLICATE, LOST_CLASSES, UNSENT
@@ -53,7 +54,8 @@ def overview_lines(overview: Overview) -> list[str]:
 def boot_line(cluster: ClusterSummary) -> str:
     times = cluster.boot_seconds
     steps = f"containers {times.containers:.2f}, API {times.answering:.2f}, join {times.joined:.2f}"
-    return f"{cluster.engine}: {cluster.nodes} nodes Ready in {times.total:.2f} s ({steps}, Ready {times.ready:.2f})"
+    engine = ENGINE_NAMES[cluster.engine]
+    return f"{engine}: {cluster.nodes} nodes Ready in {times.total:.2f} s ({steps}, Ready {times.ready:.2f})"
 
 
 def run_table(summary: Summary) -> str:
@@ -145,7 +147,7 @@ def _is_zero_class(row: Row) -> bool:
 
 def _run_row(run: RunSummary, name: str, classes: Iterable[str]) -> dict[str, object]:
     return {
-        "engine": run.engine or "-",
+        "engine": ENGINE_NAMES.get(run.engine or "", "-"),
         "test": name,
         "sent": run.sent,
         "lost": run.lost,
@@ -168,7 +170,7 @@ def _repetition_row(name: str, runs: Sequence[RunSummary], has_duplicates: bool)
     lost = sum(run.lost for run in runs)
     conclusive = sum(run.valid and not run.is_unproven for run in runs)
     return {
-        "engine": runs[0].engine or "-",
+        "engine": ENGINE_NAMES.get(runs[0].engine or "", "-"),
         "test": name,
         "runs": len(runs),
         "sent": sum(run.sent for run in runs),

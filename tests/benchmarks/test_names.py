@@ -2,7 +2,7 @@
 
 The tasks exit immediately on SIGTERM, so a client's only warning is the earlier removal of their DNS records.
 
-pytest --swarm-nodes=4 --swarm-engine=orchestrator,docker --swarm-repeat=3 -m benchmark tests/benchmarks/test_names.py
+pytest --swarm-nodes=4 --swarm-engine=swarmd,docker --swarm-repeat=3 -m benchmark tests/benchmarks/test_names.py
 """
 
 from __future__ import annotations

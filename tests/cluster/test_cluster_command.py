@@ -88,7 +88,7 @@ def test_a_cluster_stays_until_it_is_removed(
 
     assert output.startswith(f"cluster {name}: 2 nodes, 1 of them managers, with docker-swarm-test:1 and docker-swarm-")
     (row,) = [line.split() for line in run("ls").splitlines() if line.startswith(f"{name} ")]
-    assert row[1:4] == ["orchestrator", "2/2", "1"]
+    assert row[1:4] == ["swarmd", "2/2", "1"]
     first, second = environment_of(name, "n1"), environment_of(name, "n2")
     assert first["SWARM_NODE_ADDR"] != second["SWARM_NODE_ADDR"]
     node = docker.DockerClient(first["DOCKER_HOST"])

@@ -59,8 +59,8 @@ def test_an_explicit_node_count_fails_instead_of_skipping(project: pytest.Pytest
     ("arguments", "message"),
     [
         (["--swarm-nodes=0"], "ERROR: --swarm-nodes is '0': expected a whole number of at least 1"),
-        (["--swarm-engine=k8s"], "ERROR: --swarm-engine is 'k8s': expected one of orchestrator, docker, or several *"),
-        (["--swarm-engine=docker,"], "ERROR: --swarm-engine is 'docker,': expected one of orchestrator, docker, *"),
+        (["--swarm-engine=k8s"], "ERROR: --swarm-engine is 'k8s': expected one of swarmd, docker, or several *"),
+        (["--swarm-engine=docker,"], "ERROR: --swarm-engine is 'docker,': expected one of swarmd, docker, *"),
         (["--swarm-engine=docker,docker"], "ERROR: --swarm-engine is 'docker,docker': expected one of *"),
         (["--swarm-nodes=2", "--swarm-managers=3"], "ERROR: --swarm-managers is 3, but there are only 2 nodes: *"),
     ],
@@ -229,7 +229,7 @@ def test_each_test_runs_on_every_engine_grouped_by_engine(pytester: pytest.Pytes
         """
     )
 
-    result = pytester.runpytest_inprocess("-s", "-q", "--swarm-engine=orchestrator,docker")
+    result = pytester.runpytest_inprocess("-s", "-q", "--swarm-engine=swarmd,docker")
 
     result.assert_outcomes(passed=7)
     printed = [

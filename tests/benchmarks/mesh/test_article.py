@@ -1,6 +1,6 @@
 """The article's experiment with both engines: `test_rolling_update` asserts on it, and this counts its losses.
 
-pytest --swarm-nodes=4 --swarm-engine=orchestrator,docker --swarm-repeat=10 -m benchmark tests/benchmarks/mesh
+pytest --swarm-nodes=4 --swarm-engine=swarmd,docker --swarm-repeat=10 -m benchmark tests/benchmarks/mesh
 """
 
 from __future__ import annotations

@@ -96,7 +96,7 @@ def load_run(
         control=Control(asked=40, failed=0, slowest=0.01),
         verdicts=tuple(limits.judge(ledger)),
         findings=(*(Code.CUT_SHORT(reason=each) for each in violations), *findings),
-        service=ServiceInfo("orchestrator", "shop:1", 3, policy, engine_title="this project's orchestrator"),
+        service=ServiceInfo("orchestrator", "shop:1", 3, policy, engine_title="swarmd"),
     )
 
 

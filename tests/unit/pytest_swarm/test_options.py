@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.cli.main import _parser
 from pytest_swarm.options import Options
 from pytest_swarm.plugin.options import resolve
 
@@ -78,7 +79,7 @@ def test_a_loss_budget_is_resolved_as_a_whole() -> None:
         (
             {},
             {"SWARM_ENGINE": "k8s"},
-            "SWARM_ENGINE (environment) is 'k8s': expected one of orchestrator, docker, or several separated by commas",
+            "SWARM_ENGINE (environment) is 'k8s': expected one of swarmd, docker, or several separated by commas",
         ),
         (
             {},
@@ -109,3 +110,14 @@ def test_bad_input_names_the_option_and_the_fix(
     with pytest.raises(pytest.UsageError) as error:
         settle(command_line, environment)
     assert str(error.value) == message
+
+
+@pytest.mark.parametrize("name", ["swarmd", "orchestrator"])
+def test_both_names_of_swarmd_select_its_stored_value(name: str) -> None:
+    assert settle({"swarm_engine": f"docker,{name}"}).engines == ("docker", "orchestrator")
+    assert _parser().parse_args(["cluster", "create", "--engine", name]).engine == "orchestrator"
+
+
+def test_swarmd_cannot_be_selected_twice() -> None:
+    with pytest.raises(pytest.UsageError, match="expected one of swarmd, docker"):
+        settle({"swarm_engine": "swarmd,orchestrator"})

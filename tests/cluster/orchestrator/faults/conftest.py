@@ -15,7 +15,7 @@ def swarm(fresh_swarm: Cluster) -> Cluster:
 
 @pytest.fixture
 def three_own_managers(swarm: Cluster) -> None:
-    """Skip the test unless the cluster has at least three managers of this project's orchestrator."""
+    """Skip the test unless the cluster has at least three managers of swarmd."""
     if swarm.engine.name == "docker":
         pytest.skip("requires this project's managers")
     if swarm.managers < 3:

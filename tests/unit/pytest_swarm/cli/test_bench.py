@@ -108,7 +108,7 @@ def test_losses_are_reported_and_fail_nothing_without_a_budget(machine: Machine,
     ("has_ipvs", "engine", "mode"),
     [
         (True, "orchestrator,docker", "ingress"),
-        (False, "orchestrator,docker", "host"),
+        (False, "swarmd,docker", "host"),
         (False, "orchestrator", "ingress"),
     ],
 )
@@ -195,7 +195,7 @@ def test_a_baseline_finds_a_slower_failover_and_never_meets_another_port_mode(ma
 
 
 def test_no_drain_labels_the_service_and_says_so(machine: Machine, run) -> None:
-    out = run("--scenario", "article", "--engine", "orchestrator", "--no-drain")
+    out = run("--scenario", "article", "--engine", "swarmd", "--no-drain")
 
     assert machine.actions == [("article", "orchestrator", "ingress", "off")]
     assert "swarmd ran without draining" in out

@@ -23,7 +23,7 @@ from pytest_swarm.runtime.host.engine_client import DockerUnavailable
         ("cluster", "the following arguments are required: COMMAND"),
         ("cluster create --nodes 0", "argument --nodes: expected a whole number of at least 1, not '0'"),
         ("cluster create --name ../x", "argument --name: '../x' is not a name of letters, digits, '_', '-' and '.'"),
-        ("cluster create --engine podman", "argument --engine: invalid choice: 'podman'"),
+        ("cluster create --engine podman", "argument --engine: expected swarmd or docker, not 'podman'"),
         (
             "check --update web=shop:2 --reuse ../x",
             "argument --reuse: expected a name of letters, digits",

@@ -63,7 +63,7 @@ def test_the_first_line_names_what_orchestrated_the_cluster(session: Session) ->
     """A green result is worth nothing to those who run the other one."""
     line, *_ = run_lines(summarize(session).runs[0])
 
-    assert "on this project's orchestrator, sent 3 = " in line
+    assert "on swarmd, sent 3 = " in line
 
 
 def test_the_summary_tells_the_policy_and_what_each_task_did(session: Session) -> None:
@@ -107,6 +107,4 @@ def test_a_limit_is_listed_with_what_was_seen(session: Session) -> None:
 def test_the_boot_is_told_step_by_step(session: Session) -> None:
     (cluster,) = summarize(session).clusters
 
-    assert (
-        boot_line(cluster) == "orchestrator: 4 nodes Ready in 4.50 s (containers 1.00, API 2.00, join 1.00, Ready 0.50)"
-    )
+    assert boot_line(cluster) == "swarmd: 4 nodes Ready in 4.50 s (containers 1.00, API 2.00, join 1.00, Ready 0.50)"

@@ -123,4 +123,4 @@ def test_the_table_names_the_engines_if_they_differ() -> None:
     summary = summary_of("test_shop.py::test_it", "test_shop.py::test_it")
     summary.runs[1].engine = "docker"
 
-    assert [line.split()[0] for line in run_table(summary).splitlines()[2:]] == ["orchestrator", "docker"]
+    assert [line.split()[0] for line in run_table(summary).splitlines()[2:]] == ["swarmd", "docker"]

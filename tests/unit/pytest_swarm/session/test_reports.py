@@ -38,7 +38,7 @@ def report(docker_version: str, options: Options) -> list[str]:
 def test_each_report_names_the_version(tmp_path: Path) -> None:
     lines = report("28.5.2+dfsg4", Options(report_dir=tmp_path))
 
-    assert "on this project's orchestrator (Docker 28.5.2), sent " in "\n".join(lines)
+    assert "on swarmd (Docker 28.5.2), sent " in "\n".join(lines)
     assert "swarmd (Docker 28.5.2)" in (tmp_path / "report.html").read_text()
     assert json.loads((tmp_path / "summary.json").read_text())["runs"][0]["docker_version"] == "28.5.2+dfsg4"
 

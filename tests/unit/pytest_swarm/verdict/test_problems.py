@@ -71,7 +71,7 @@ def test_one_dropped_column_is_one_problem() -> None:
         "   fix      Stop using the column in this release, and drop it in the next.",
         "",
         "120 of 350 lost. Replayed in 12 combinations: 3 routes, 1 write, not logged in.",
-        "on this project's orchestrator: migration 5.0 s, update 5.0 s, rollback 5.0 s",
+        "on swarmd: migration 5.0 s, update 5.0 s, rollback 5.0 s",
         "the release changes web and worker",
         "Report: swarm-report/report.html",
     ]
