@@ -77,7 +77,7 @@ CURRENT_DOCKER := 28
 OWN := $(addprefix tests/cluster/, test_cluster_command.py release/test_example.py release/test_tunnel.py)
 # The test files in the folders $(2) that use the marker $(1). Collecting the others would add seconds to each process.
 MARKED = $(shell grep -rl --include='test_*.py' 'pytest.mark.$(1)' $(2) | sort)
-GATE = $(call MARKED,gate,tests/cluster tests/seed)
+GATE = $(call MARKED,gate,tests/cluster tests/article)
 
 # An update, DNS and a leader failover: three of the tests of `pytest --swarm-nodes=4`.
 DEMO := $(addprefix tests/cluster/,test_rolling_update.py::test_the_article_loses_nothing \
@@ -199,7 +199,7 @@ clusters-core: images
 ## Run swarmd's part of clusters-all.
 clusters-orchestrator: WITHIN_REPORT := /orchestrator
 clusters-orchestrator: images
-	$(CLUSTER) -ra --durations=20 tests/cluster/orchestrator tests/seed
+	$(CLUSTER) -ra --durations=20 tests/cluster/orchestrator tests/article
 
 ## Run the release checks' part of clusters-all.
 clusters-release: WITHIN_REPORT := /release
@@ -214,7 +214,7 @@ clusters-network: environment
 weekly: images
 	SIMULATION_TIMES=10 FUZZ_TIMES=10 $(PYTEST) -p schemathesis tests/simulation tests/fuzz
 	$(PYTEST) -m weekly tests/unit tests/architecture tests/plugin
-	$(CLUSTER) -m weekly $(call MARKED,weekly,tests/cluster tests/seed)
+	$(CLUSTER) -m weekly $(call MARKED,weekly,tests/cluster tests/article)
 
 ## Run the long and the repeated tests. Takes hours.
 # Each part can also run by itself, for example `make soak-faults`.
@@ -241,7 +241,7 @@ soak-faults: images
 	  tests/benchmarks/test_consistency.py
 
 soak-clusters: images
-	CHURN_ROUNDS=50 $(CLUSTER) -m "soak or not soak" tests/cluster tests/seed tests/recorded
+	CHURN_ROUNDS=50 $(CLUSTER) -m "soak or not soak" tests/cluster tests/article tests/recorded
 
 # The gate's cluster tests again, on the guest kernel. The guest has no network, so they first run on the host to
 # download what they need.

@@ -9,7 +9,7 @@ import pytest
 from tests.forked import run_forked
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-BY_HAND = ("tests/benchmarks", "tests/cluster", "tests/seed", "tests/recorded")
+BY_HAND = ("tests/benchmarks", "tests/cluster", "tests/article", "tests/recorded")
 
 
 def test_every_test_on_a_cluster_finds_its_fixtures(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -19,7 +19,7 @@ import pytest
 
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
-from tests.seed.session import (
+from tests.article.session import (
     CURL,
     SETTLE_SECONDS,
     apache_bench,
