@@ -61,6 +61,8 @@ $(PARTS) lint: SHELL := nice -n 5 $(SHELL)
 # Docker Compose runs hundreds of times, for some milliseconds. Go's collector and threads would add a fifth to that.
 $(PARTS): export GOGC := off
 $(PARTS): export GOMAXPROCS := 1
+# macOS has make 3.81, which cannot keep the output of parallel parts apart.
+OUTPUT_SYNC := $(if $(filter output-sync,$(.FEATURES)),--output-sync=target)
 NOT_WEEKLY := -m "not weekly"
 # These tests mostly wait, so they run on several xdist workers.
 COMMANDS := tests/unit/pytest_swarm/cli
@@ -135,7 +137,7 @@ test: environment
 
 ## Run the linters, and the tests that need neither Docker nor a network.
 checks: environment
-	@$(MAKE) --no-print-directory --output-sync=target -j $(CHECK_JOBS) $(PARTS) lint
+	@$(MAKE) --no-print-directory $(OUTPUT_SYNC) -j $(CHECK_JOBS) $(PARTS) lint
 
 # The same without the linters.
 parts: $(PARTS)
@@ -165,7 +167,7 @@ parts-whole: environment
 	$(PYTEST_ALONE) -q $(NOT_WEEKLY) tests/architecture tests/simulation tests/plugin
 
 clusters: images
-	@$(MAKE) --no-print-directory --output-sync=target -j 2 $(CLUSTERS)
+	@$(MAKE) --no-print-directory $(OUTPUT_SYNC) -j 2 $(CLUSTERS)
 
 # Three nodes are the minimum for a leader failover. Worker nodes are covered by `clusters-own`.
 clusters-shared: NODES := 3

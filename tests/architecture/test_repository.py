@@ -1,10 +1,15 @@
 """Rules for all packages, their architecture pages, and the location of their tests."""
 
 import graphlib
+import importlib.metadata
 import re
+import sys
+import tomllib
 from pathlib import Path
 
 import pytest
+from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
 
 from tests.architecture.imports import DAEMON, PACKAGES, ROOT, direct_imports, module_name, sources, violations, within
 
@@ -36,6 +41,19 @@ def test_nothing_in_the_product_imports_tests() -> None:
         return not within(imported, "tests")
 
     assert violations(sources(), is_allowed) == []
+
+
+def test_every_imported_package_is_declared() -> None:
+    """A dependency of a dependency may disappear with any release."""
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text("utf-8"))["project"]
+    optional = [line for extra, lines in project["optional-dependencies"].items() if extra != "dev" for line in lines]
+    declared = {canonicalize_name(Requirement(line).name) for line in (*project["dependencies"], *optional)}
+    available = {*sys.stdlib_module_names, *PACKAGES, "swarm_loadgen"}
+    for package, distributions in importlib.metadata.packages_distributions().items():
+        if not declared.isdisjoint(map(canonicalize_name, distributions)):
+            available.add(package)
+
+    assert violations(sources(), lambda _, imported: imported.partition(".")[0] in available) == []
 
 
 def test_no_catch_all_modules() -> None:
