@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from pytest_swarm.options import ENGINE_NAMES, Options
-from pytest_swarm.plugin import errors, failures, fixtures, locust_plugin, markers, options, workers
+from pytest_swarm.plugin import attempts, errors, failures, fixtures, locust_plugin, markers, options, workers
 from pytest_swarm.plugin.stash import SESSION_KEY, session_of
 from pytest_swarm.runtime.host.entry_point import UsageError
 from pytest_swarm.runtime.progress import Progress
@@ -135,8 +135,14 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
 
 
 @pytest.hookimpl(tryfirst=True)
+def pytest_collection_finish(session: pytest.Session) -> None:
+    markers.restore_release_order(session.items)
+
+
+@pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     session_of(item.config).another_test_follows = False
+    attempts.begin_attempt(item)
     # A bad marker fails the test before a cluster boots.
     markers.marked_budget(item)
 

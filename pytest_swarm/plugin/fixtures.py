@@ -42,6 +42,8 @@ if TYPE_CHECKING:
     from pytest_swarm.plugin.watch import Watch
 
 Measuring = TypeVar("Measuring", "Load", "Watch")
+_NOT_RESET_KEY: pytest.StashKey[tuple[Swarm, set[Service]]] = pytest.StashKey()
+"""The cluster that the last test has left as it was, and the services that were there before that test."""
 
 
 @pytest.fixture(scope="session")
@@ -309,6 +311,7 @@ def _isolate(request: pytest.FixtureRequest) -> Iterator[None]:
     cluster: Cluster | ExistingSwarm = request.getfixturevalue("swarm")
     session = session_of(request.config)
     with as_failure(session):
+        _reset_after_earlier_attempt(request.node, cluster)
         before = set(cluster.services)
         if _is_local(cluster):
             # Wait for daemons that crashed in an earlier test. Ignore a timeout: this test may not need them.
@@ -322,14 +325,21 @@ def _isolate(request: pytest.FixtureRequest) -> Iterator[None]:
         try:
             shutdown.after_teardown()
         finally:
-            _restore(cluster, session.another_test_follows, before)
+            _restore(item, cluster, before)
 
 
-def _restore(cluster: Cluster | ExistingSwarm, another_test_follows: bool, lasting: set[Service]) -> None:
-    if another_test_follows:
+def _restore(item: pytest.Item, cluster: Cluster | ExistingSwarm, lasting: set[Service]) -> None:
+    if session_of(item.config).another_test_follows:
         cluster.reset(keep=lasting)
     else:
+        item.stash[_NOT_RESET_KEY] = (cluster, lasting)
         cluster.heal(wait=False)
+
+
+def _reset_after_earlier_attempt(item: pytest.Item, cluster: Cluster | ExistingSwarm) -> None:
+    used, lasting = item.stash.get(_NOT_RESET_KEY, (None, ()))
+    if used is cluster:
+        cluster.reset(keep=lasting)
 
 
 def _is_local(swarm: Swarm) -> TypeGuard[Cluster]:

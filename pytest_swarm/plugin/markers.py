@@ -44,6 +44,19 @@ def register(config: pytest.Config) -> None:
         config.addinivalue_line("markers", line)
 
 
+def restore_release_order(items: list[pytest.Item]) -> None:
+    """Sort the tests marked `version_skew` among themselves, which `--ff` or pytest-randomly may have reordered."""
+    by_engine: dict[object, dict[int, int]] = {}
+    for position, item in enumerate(items):
+        if item.get_closest_marker(VERSION_SKEW) and hasattr(item, "callspec"):
+            ranks = by_engine.setdefault(item.callspec.params.get("swarm_engine"), {})
+            ranks[position] = COMBINATIONS.index(item.callspec.params["version_combination"])
+    for ranks in by_engine.values():
+        ordered = [items[position] for position in sorted(ranks, key=ranks.__getitem__)]
+        for position, item in zip(ranks, ordered, strict=True):
+            items[position] = item
+
+
 def marked_budget(item: pytest.Item) -> Budget | None:
     """Return the budget of a test's markers, of which the closest wins. A bad marker fails the test."""
     budget = None

@@ -25,6 +25,9 @@ class FigureCollector:
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if report.when == "teardown":
+            if report.nodeid in self._session.tests_with_loads:  # the test ran again
+                earlier = self._session.figures.items()
+                self._session.figures = {key: kept for key, kept in earlier if key.rpartition(" ")[0] != report.nodeid}
             if has_load(report.user_properties):
                 self._session.tests_with_loads.add(report.nodeid)
             for run, figures in figures_in(report.user_properties).items():

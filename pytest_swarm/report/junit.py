@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
@@ -156,6 +157,10 @@ def _add_statements(suite: ElementTree.Element, classname: str, audit: Statement
         tag = "failure" if has_failed and not finding.doubt else "skipped"
         message = finding.doubt or "fails on the new schema"
         ElementTree.SubElement(test, tag, {"message": f"{message}: {finding.error}"}).text = finding.statement
+
+
+def is_own_property(name: object) -> bool:
+    return bool(re.match(rf"({_PREFIX}|shutdown\d+)\.", str(name)))
 
 
 def has_load(properties: Iterable[tuple[str, object]]) -> bool:

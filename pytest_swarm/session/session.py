@@ -55,7 +55,7 @@ class Session:
     another_test_follows: bool = False
     """True only during the teardown of a test that is not the last."""
     kept_clusters: list[Cluster] = dataclasses.field(default_factory=list)
-    notes: list[str] = dataclasses.field(default_factory=list)  # on the clusters' limits, for the end of the output
+    notes: list[str] = dataclasses.field(default_factory=list)  # for the end of the output
     failure_archives: list[FailureArchive] = dataclasses.field(default_factory=list)
     failures_not_archived: list[str] = dataclasses.field(default_factory=list)
     outcomes_of_workers: list[ProcessOutcome] = dataclasses.field(default_factory=list)

@@ -17,8 +17,8 @@ import pytest_swarm.plugin.shutdown
 import pytest_swarm.session.clusters  # noqa: F401
 from tests import forked
 
-# Autoloaded in this environment but needed by no inner run; loading them takes two thirds of a run.
-NOT_NEEDED = ("schemathesis", "hypothesispytest", "anyio")
+# Autoloaded in this environment but needed by few inner runs or none; loading them takes two thirds of a run.
+NOT_NEEDED = ("schemathesis", "hypothesispytest", "anyio", "rerunfailures")
 
 
 def _may_be_loaded(package: metadata.Distribution) -> bool:

@@ -66,6 +66,18 @@ def test_all_tests_run_in_one_combination_before_the_next(
     result.stdout.fnmatch_lines(["*last requests*", "old POST /orders 500"])
 
 
+def test_failed_tests_do_not_run_ahead_of_the_release(
+    pytester: pytest.Pytester, run_apart: Callable[..., pytest.RunResult]
+) -> None:
+    pytester.makepyfile(test_it=PROJECT)
+    run_apart("test_it.py::test_fails_on_old[old]").assert_outcomes(failed=1)
+
+    result = run_apart("--failed-first", "--collect-only", "-q", "-k", "test_fails_on_old")
+
+    listed = [line.partition("[")[2].rstrip("]") for line in result.outlines if line.startswith("test_it.py::")]
+    assert listed == list(COMBINATIONS)
+
+
 def test_a_passing_session_fails_without_evidence(
     pytester: pytest.Pytester, run_apart: Callable[..., pytest.RunResult]
 ) -> None:
