@@ -1,4 +1,4 @@
-"""What `docs/reference.md` lists, chosen by hand: each name is a promise. `tests/reference.py` renders it."""
+"""What `docs/reference.md` lists: each name is a promise. `tests/reference.py` renders it."""
 
 from __future__ import annotations
 

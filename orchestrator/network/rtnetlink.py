@@ -1,6 +1,6 @@
 """Reads and changes interfaces, their IPv4 addresses, neighbours and tunnel peers in the kernel.
 
-Written by hand, because a library for this takes a quarter of a second to import, which each node would spend while it
+It uses no library, because one for this takes a quarter of a second to import, which each node would spend while it
 joins. Blocking: call it in a thread. Everything happens in the network namespace of that thread. All functions raise
 `OSError`. Adding and removing are idempotent.
 

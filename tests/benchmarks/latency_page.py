@@ -11,8 +11,8 @@ import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from pytest_swarm.options import ENGINE_NAMES
 from tests.benchmarks.results import (
-    ENGINES,
     PAGE,
     cost_table,
     docker_of,
@@ -26,14 +26,13 @@ TITLE = "Latency during an update"
 
 _EXPLAINED = """\
 Three replicas that take 2 s to listen are updated stop-first, at 50 requests per second on new connections. Percentiles
-are those of the successful requests. `busy` adds four busy loops to the machine. The engines take turns, each time on a
-new cluster.
+are those of the successful requests. `busy` adds four busy loops to the machine. Each run has a new cluster.
 
 - Docker's swarm mode does not wait for a task without a healthcheck to listen. Its update is shorter by that time, and
   loses the requests that arrive meanwhile.
-- In host mode, the client notices a stopping task up to 0.2 s late, so the orchestrator keeps each old task 1 s longer.
+- In host mode, the client notices a stopping task up to 0.2 s late, so `swarmd` keeps each old task 1 s longer.
 - In the mesh, every node reloads its rules for each replaced task. Here, four `swarmd` processes do that at once on the
-  same CPUs, which delays about one request in a hundred. Docker's mesh [needs IPVS](mesh.md#latency-during-an-update).
+  same CPUs, which delays about one request in a hundred.
 """
 _HEADS = {
     "p50 during an update": "p50 ms",
@@ -48,10 +47,10 @@ def latency_table(costs: Sequence[Mapping[str, str]]) -> list[dict[str, str]]:
     lines: dict[tuple[str, str], dict[str, str]] = {}
     for cost in costs:
         setup, _, measure = cost["measure"].partition(": ")
-        for engine in ENGINES:
-            if cost[engine] != "-":
+        for engine, name in ENGINE_NAMES.items():
+            if cost[name] != "-":
                 line = lines.setdefault((setup, engine), {"setup": setup, "engine": engine})
-                line[_HEADS[measure]] = cost[engine]
+                line[_HEADS[measure]] = cost[name]
     return list(lines.values())
 
 

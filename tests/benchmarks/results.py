@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import argparse
 import html
+import itertools
 import json
 import os
 import platform
@@ -21,6 +22,7 @@ from typing import Any
 from tabulate import tabulate
 
 from pytest_swarm.cluster.engines import docker_named
+from pytest_swarm.options import ENGINE_NAMES
 from tests.benchmarks.result_log import FILE_NAME
 
 SCHEMA_FILE = Path(__file__).with_name("results.schema.json")
@@ -69,9 +71,9 @@ def matrix_table(rows: Sequence[Row]) -> list[dict[str, str]]:
 
 def _cells(engine: str, runs: Sequence[Row]) -> dict[str, str]:
     measured = [run for run in runs if "sent" in run]
-    keys = [f"{engine}: {name}" for name in ("lost", "downtime s", "change s")]
+    keys = [f"{ENGINE_NAMES[engine]}: {name}" for name in ("lost", "downtime s", "change s")]
     if not measured:
-        return dict(zip(keys, ["cannot" if runs else "not run", "", ""], strict=True))
+        return dict(zip(keys, ["impossible" if runs else "not run", "", ""], strict=True))
     classes: Counter[str] = Counter()
     for run in measured:
         classes.update(run["classes"])
@@ -101,7 +103,7 @@ def latency_differences(rows: Sequence[Row]) -> list[str]:
     for scenario, by_engine in by_scenario.items():
         medians = {engine: statistics.median(values) for engine, values in by_engine.items()}
         if max(medians.values()) > 1.1 * min(medians.values()):
-            figures = " and ".join(f"{median:.2f} s on {engine}" for engine, median in medians.items())
+            figures = " and ".join(f"{median:.2f} s on {ENGINE_NAMES[engine]}" for engine, median in medians.items())
             lines.append(f"{scenario}: p99 is {figures}")
     return lines
 
@@ -169,7 +171,20 @@ _NAMES = {
 
 def table_of(lines: Sequence[Mapping[str, str]]) -> str:
     """Format the lines as a Markdown table."""
-    return tabulate(lines, headers="keys", tablefmt="github", disable_numparse=True)
+    if lines and "engine" in lines[0]:
+        lines = _paired(lines)
+    return tabulate(lines, headers={"engine": "orchestrator"}, tablefmt="github", disable_numparse=True)
+
+
+def _paired(lines: Sequence[Mapping[str, str]]) -> list[dict[str, str]]:
+    """Put the lines of each case together, and name it once. The columns before `engine` are its name."""
+    heads = list(itertools.takewhile(lambda head: head != "engine", lines[0]))
+    cases: dict[tuple[str, ...], list[dict[str, str]]] = defaultdict(list)
+    for line in lines:
+        case = cases[tuple(line[head] for head in heads)]
+        repeated = dict.fromkeys(heads, "") if case else {}
+        case.append({**line, **repeated, "engine": ENGINE_NAMES[line["engine"]]})
+    return [line for case in cases.values() for line in case]
 
 
 def narrow_table_of(lines: Sequence[Mapping[str, str]]) -> str:
@@ -177,10 +192,15 @@ def narrow_table_of(lines: Sequence[Mapping[str, str]]) -> str:
     if len(lines) < 2:
         return table_of(lines)
     constant = {head: cell for head, cell in lines[0].items() if all(line[head] == cell for line in lines)}
+    constant.pop("engine", None)
     table = table_of([{head: cell for head, cell in line.items() if head not in constant} for line in lines])
     if not constant:
         return table
-    return f"{table}\n\nIn every row, " + ", ".join(f"`{head}` is {cell}" for head, cell in constant.items()) + "."
+    return (
+        f"{table}\n\nConstant columns are omitted: "
+        + ", ".join(f"`{head}` {cell}" for head, cell in constant.items())
+        + "."
+    )
 
 
 def spread(values: Sequence[float], form: str) -> str:
@@ -199,7 +219,8 @@ def reasons(rows: Sequence[Row]) -> list[str]:
         if row["table"] == "matrix" and (row.get("unable") or row.get("note")):
             # The remaining lines are the details of each lost request.
             reason = (row.get("unable") or row["note"]).splitlines()[0]
-            lines.append(f"{row['engine']}, {row['scenario']}: {reason.removeprefix(row['engine'] + ': ')}")
+            name = ENGINE_NAMES[row["engine"]]
+            lines.append(f"{name}, {row['scenario']}: {reason.removeprefix(row['engine'] + ': ')}")
     return list(dict.fromkeys(lines))
 
 
@@ -215,7 +236,7 @@ def cost_table(rows: Sequence[Row]) -> list[dict[str, str]]:
         ratio = "-"
         if ours and theirs and statistics.median(theirs):
             ratio = f"{statistics.median(ours) / statistics.median(theirs):.2f}"
-        cells = {engine: spread(by_engine.get(engine, []), "{:.2f}") for engine in ENGINES}
+        cells = {name: spread(by_engine.get(engine, []), "{:.2f}") for engine, name in ENGINE_NAMES.items()}
         lines.append({"measure": measure, "unit": unit, **cells, "ratio": ratio})
     return lines
 
@@ -265,7 +286,7 @@ def markdown(results: Mapping[str, Any]) -> str:
         "# What an update loses, and what it costs",
         "",
         f"Measured on {day} with {', '.join(filter(None, setup))}.",
-        f"Command: `{results['command']}`. Both engines ran on the same nodes, one after the other.",
+        f"Command: `{results['command']}`. Both orchestrators ran on the same nodes, in turn.",
         "",
         "- A cell with several runs shows min/median/max. No row with losses is omitted.",
         "- Without IPVS, Docker's ports are in [host mode](../engines.md#without-ipvs), which loses less than",
@@ -308,7 +329,9 @@ def _section(title: str, explained: str, lines: Sequence[Mapping[str, str]]) -> 
     return [f"## {title}", "", explained, "", narrow_table_of(lines), ""]
 
 
-_MATRIX_EXPLAINED = "The engines' p99 latencies are within a tenth of each other, unless noted below."
+_MATRIX_EXPLAINED = """\
+Downtime is the longest time between two successful responses, so slow responses raise it without a loss. The p99
+latencies are within a tenth of each other, unless noted below."""
 
 _FAULTS_EXPLAINED = """\
 `detected`: the managers mark the node as down, or elect a new leader. `excluded`: no other node routes requests to it.
@@ -325,10 +348,8 @@ once when they are stopped.
 - `settled`: the time until every node resolves exactly the running tasks. `unsettled` counts runs that never did."""
 
 _COST_EXPLAINED = """\
-`ratio` is the orchestrator's median divided by Docker's. Higher is better for rates, lower for everything else.
-
-The orchestrator's nodes run `swarmd` as well as `dockerd`, and its three managers exchange four heartbeats per second
-for a fast failover. Unlike Docker's, its leader confirms its leadership before each list, so reads are never stale."""
+`ratio` is the median of `swarmd` divided by Docker's. `swarmd` runs beside `dockerd`, and its managers exchange four
+heartbeats per second. Unlike Docker's, its leader confirms its leadership before each list, so no read is stale."""
 
 _PORTS_EXPLAINED = """\
 One client sends requests over 16 keep-alive connections for 4 s to one task that responds immediately. Each route runs
@@ -348,7 +369,7 @@ def heat_map(rows: Sequence[Row]) -> str:
         if key not in worst or row["lost"] > worst[key]["lost"]:
             worst[key] = row
     engines = [engine for engine in ENGINES if any(row["engine"] == engine for row in cells)]
-    head = "".join(f"<th>{html.escape(engine)}</th>" for engine in engines)
+    head = "".join(f"<th>{ENGINE_NAMES[engine]}</th>" for engine in engines)
     lines = []
     for scenario in dict.fromkeys(row["scenario"] for row in cells):
         line = "".join(_cell(worst.get((scenario, engine))) for engine in engines)

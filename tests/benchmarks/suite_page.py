@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import json
 import sys
-import textwrap
 import time
 from pathlib import Path
 
@@ -26,9 +25,7 @@ def main(folder: Path) -> None:
     day = time.strftime("%Y-%m-%d", time.gmtime(results["created"]))
     content = [
         f"Measured on {day} with {results['setup']}.",
-        f"Command: `swarm-rollout bench --repeat {len(rows[0].runs)}`. See [its scenarios](../bench.md).",
-        "",
-        *(textwrap.fill(f"- {note}", 120, subsequent_indent="  ") for note in results["notes"]),
+        f"Command: `swarm-rollout bench --repeat {len(rows[0].runs)}`. [The manual](../bench.md) explains the table.",
         "",
         table_of(list(map(cells, rows))),
         "",

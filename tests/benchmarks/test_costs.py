@@ -130,7 +130,7 @@ def test_a_node_is_lost(swarm: Cluster, record_cost: Callable[..., None]) -> Non
         finally:
             swarm.api.remove_service(service_id)
             wait_gone(swarm, service_id)
-    record_cost("a killed node held for down", "s", down)
+    record_cost("a killed node is marked down", "s", down)
     record_cost("its tasks run elsewhere", "s", replaced)
 
 

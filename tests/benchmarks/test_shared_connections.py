@@ -20,7 +20,7 @@ SECONDS = 5.0
 TIMEOUT_SECONDS = 60.0
 
 SERVERS: Mapping[str, Mapping[str, str]] = {
-    "closes after each answer without a word": {"CLOSES": "1"},
+    "closes without `Connection: close`": {"CLOSES": "1"},
     "4 connections at a time": {"SLOTS": "4"},
     "one connection at a time": {"SLOTS": "1"},
 }

@@ -1,4 +1,4 @@
-"""Confirms a case without the product: runs its tests against plain containers, with each request routed by hand."""
+"""Confirms a case without the product: runs its tests against plain containers, and routes each request itself."""
 
 from __future__ import annotations
 

@@ -12,11 +12,11 @@ from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
+from pytest_swarm.options import ENGINE_NAMES
 from tests.benchmarks.latency_page import latency_table
 from tests.benchmarks.mesh.guest import KERNEL
 from tests.benchmarks.result_log import FILE_NAME
 from tests.benchmarks.results import (
-    ENGINES,
     PAGES,
     Row,
     cost_table,
@@ -39,7 +39,7 @@ PAGE = PAGES / "mesh.md"
 def article(rows: Sequence[Row]) -> str:
     """Render each run's losses, their causes, and the reasons for invalid runs."""
     lines, notes = [], []
-    for engine in ENGINES:
+    for engine, name in ENGINE_NAMES.items():
         whole = [row for row in rows if row["engine"] == engine]
         if not whole:
             continue
@@ -49,7 +49,7 @@ def article(rows: Sequence[Row]) -> str:
         if early:
             counts = ", ".join(map(str, early))
             notes.append(
-                f"- {engine}, {len(early)} of {len(runs)} runs: more were lost between the first deploy and the update "
+                f"- {name}, {len(early)} of {len(runs)} runs: more were lost between the first deploy and the update "
                 f"({counts}), and are not in the table"
             )
         valid = [run for run in runs if run["valid"]]
@@ -57,7 +57,7 @@ def article(rows: Sequence[Row]) -> str:
         for run in runs:
             causes.update(run["causes"])
         reasons = Counter(run["note"] for run in runs if not run["valid"])
-        notes += [f"- {engine}, {count} of {len(runs)} runs: {reason}" for reason, count in reasons.items()]
+        notes += [f"- {name}, {count} of {len(runs)} runs: {reason}" for reason, count in reasons.items()]
         lines.append(
             {
                 "engine": engine,
@@ -75,7 +75,7 @@ def article(rows: Sequence[Row]) -> str:
 
 def changes(rows: Sequence[Row]) -> str:
     """Render the matrix of planned changes without timings, which the slow kernel distorts."""
-    cells = ("scenario", *(f"{engine}: lost" for engine in ENGINES))
+    cells = ("scenario", *(f"{name}: lost" for name in ENGINE_NAMES.values()))
     lines = [{cell: line[cell] for cell in cells} for line in matrix_table(rows)]
     return "\n".join([table_of(lines), "", *(f"- {line}" for line in reasons(rows))]).rstrip()
 
@@ -89,7 +89,7 @@ PARTS: Mapping[str, tuple[str, str, Callable[[Sequence[Row]], str]]] = {
     "article": (
         "The article's run",
         """\
-The article "I tried the Docker swarm" lost 8 of 500 requests. As there, three replicas are updated while ten clients
+[The article](../README.md#glossary) lost 8 of 500 requests. As there, three replicas are updated while ten clients
 send one-second requests to one node. The load runs for at least 50 s, and until the update completes.
 Cells with three values show min/median/max.""",
         article,
@@ -108,7 +108,7 @@ The scenarios come from [the matrix](results.md#the-correctness-matrix). Each lo
     "latency": (
         "Latency during an update",
         """\
-The setup is the same as [without IPVS](results.md#latency-during-an-update). Compare only the engines here.""",
+The setup is the same as [without IPVS](results.md#latency-during-an-update).""",
         lambda rows: table_of(latency_table(cost_table(rows))),
     ),
 }
@@ -118,7 +118,7 @@ PROXIES = "proxies"
 INTRODUCTION = """\
 # Both orchestrators, with Docker's routing mesh
 
-Docker's mesh and virtual IPs need IPVS, which [the benchmark machine](results.md) lacks, so both engines ran on a
+Docker's mesh and virtual IPs need IPVS, which [the benchmark machine](results.md) lacks, so both ran on a
 User-Mode Linux kernel. Command: `make bench-mesh`; `PART=article` selects one part.
 
 - System calls and task startup are ten times slower there. That widens the interval in which Docker routes to a task

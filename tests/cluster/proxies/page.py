@@ -111,13 +111,12 @@ Losses while a three-replica service changes behind common proxies, at 100 reque
 Measured {dates} with {docker} on {machines}
 Command: `make bench-proxies`; `PROXY=nginx` selects one proxy.
 
-- The client is [`swarm-rollout watch`](../watch.md). Each change is one sample, whatever its request count.
+- The client is [`swarm-rollout watch`](../watch.md).
 - The service responds after 50 ms. On SIGTERM it exits immediately, dropping in-flight requests.
 - Traefik uses its default settings; nginx, haproxy and Caddy use the configuration that the report suggests.
-- Traefik notices an update up to 15 s late, the others within a second or two. The orchestrator
+- Traefik notices an update up to 15 s late, the others within a second or two. `swarmd`
   [waits for that](../orchestrator.md#behind-a-proxy), so its stop-first update takes longer.
-- Without IPVS, Docker has no virtual IPs, so nginx gets the tasks' addresses. [With IPVS](mesh.md#behind-a-real-proxy),
-  it loses requests.
+- On Docker, nginx gets the tasks' addresses here. [With a virtual IP](mesh.md#behind-a-real-proxy), it loses requests.
 
 {table}
 """

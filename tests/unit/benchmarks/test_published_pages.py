@@ -34,8 +34,8 @@ def test_no_link_is_broken(page: Path) -> None:
 
 def test_the_latency_table_leaves_out_an_engine_that_did_not_run() -> None:
     costs = [
-        {"measure": "mesh, quiet: p99 during an update", "orchestrator": "14.54", "docker": "-"},
-        {"measure": "mesh, quiet: its losses", "orchestrator": "0.00", "docker": "-"},
+        {"measure": "mesh, quiet: p99 during an update", "swarmd": "14.54", "docker": "-"},
+        {"measure": "mesh, quiet: its losses", "swarmd": "0.00", "docker": "-"},
     ]
 
     assert latency_table(costs) == [

@@ -26,6 +26,7 @@ from tests.benchmarks.results import (
     reasons,
     shared_table,
     spread,
+    table_of,
 )
 
 CELL: dict[str, Any] = {
@@ -125,34 +126,42 @@ ROWS = [
 def test_a_scenario_is_a_line_with_both_engines() -> None:
     update, scale_up = matrix_table(ROWS)
 
-    assert update["orchestrator: lost"] == "0 of 500"
+    assert update["swarmd: lost"] == "0 of 500"
     assert update["docker: lost"] == "8/9/12 of 500: 26 refused, 3 reset"
-    assert (scale_up["orchestrator: lost"], scale_up["docker: lost"]) == ("not run", "cannot")
+    assert (scale_up["swarmd: lost"], scale_up["docker: lost"]) == ("not run", "impossible")
 
 
 def test_only_a_latency_that_differs_is_noted() -> None:
     slower = [{**CELL, "scenario": "drain", "p99": 2.0}, {**CELL, "scenario": "drain", "engine": "docker"}]
 
-    assert latency_differences([*ROWS, *slower]) == ["drain: p99 is 2.00 s on orchestrator and 1.01 s on docker"]
+    assert latency_differences([*ROWS, *slower]) == ["drain: p99 is 2.00 s on swarmd and 1.01 s on docker"]
 
 
 def test_a_constant_column_is_stated_once() -> None:
     head, *_, note = narrow_table_of([{"change": "up", "wrong": "0"}, {"change": "down", "wrong": "0"}]).splitlines()
 
-    assert (head.strip("| "), note) == ("change", "In every row, `wrong` is 0.")
+    assert (head.strip("| "), note) == ("change", "Constant columns are omitted: `wrong` 0.")
+
+
+def test_the_orchestrators_of_a_case_stand_together() -> None:
+    lines = [{"change": change, "engine": engine} for engine in ("orchestrator", "docker") for change in ("up", "down")]
+
+    head, _, *rows = table_of(lines).replace(" ", "").splitlines()
+
+    assert [head, *rows] == ["|change|orchestrator|", "|up|swarmd|", "||docker|", "|down|swarmd|", "||docker|"]
 
 
 def test_an_invalid_run_is_marked_with_its_reason() -> None:
     rows = [{**CELL, "valid": False, "note": "no request was sent\nthe story"}]
 
-    assert matrix_table(rows)[0]["orchestrator: lost"] == "0 of 500 (invalid)"
-    assert reasons(rows) == ["orchestrator, update: no request was sent"]
+    assert matrix_table(rows)[0]["swarmd: lost"] == "0 of 500 (invalid)"
+    assert reasons(rows) == ["swarmd, update: no request was sent"]
 
 
 def test_a_cost_is_a_line_with_the_ratio_of_the_medians() -> None:
     boot, mesh = cost_table(ROWS)
 
-    assert boot == {"measure": "boot", "unit": "s", "orchestrator": "4.00/5.00/6.00", "docker": "2.50", "ratio": "2.00"}
+    assert boot == {"measure": "boot", "unit": "s", "swarmd": "4.00/5.00/6.00", "docker": "2.50", "ratio": "2.00"}
     assert (mesh["docker"], mesh["ratio"]) == ("-", "-")
 
 
@@ -185,8 +194,8 @@ def test_the_results_match_their_schema_and_the_text_omits_no_row() -> None:
     assert "2023-11-14" in text
     assert "8/9/12 of 500" in text
     assert "- docker, scale up: no port is free" in text
-    assert "| worker killed | orchestrator | 1 " in text
-    assert "| scale 6 to 3 | docker   | 1 " in text
+    assert "| worker killed | swarmd         | 1 " in text
+    assert "| scale 6 to 3 | docker         | 1 " in text
     assert "| mesh    | 900/950/1000 " in text
     assert "| closes   | 2096, 0 lost " in text
 

@@ -39,7 +39,7 @@ def test_a_part_that_is_measured_again_replaces_only_itself(tmp_path: Path, monk
 
     text = (tmp_path / "mesh.md").read_text()
     ours, theirs = [[cell.strip() for cell in line.split("|")[1:-1]] for line in text.splitlines() if "|" in line][2:]
-    assert ours == ["orchestrator", "0", "500", "0", "-", "39", "4", "-"]
+    assert ours == ["swarmd", "0", "500", "0", "-", "39", "4", "-"]
     assert theirs == ["docker", "6, 2", "500", "4", "1", "39", "4", f"9 because {LATE}"]
     assert "\n- docker, 1 of 3 runs: the load was too short\n" in text
     assert "\n- docker, 1 of 3 runs: more were lost between the first deploy and the update (10), and" in text

@@ -1,4 +1,4 @@
-"""Fisher's exact test, checked against p-values that were computed by hand."""
+"""Fisher's exact test, checked against p-values that were computed independently."""
 
 from __future__ import annotations
 
