@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import atexit
+import functools
+import shutil
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
@@ -14,25 +17,32 @@ SUITES = ("bookworm", "trixie")
 
 def unpack(packages: Sequence[str], root: Path, dependencies: bool) -> None:
     """Unpack packages, named as for apt-get, without running their scripts."""
+    download = ("install", "--download-only", "--no-install-recommends") if dependencies else ("download",)
     with tempfile.TemporaryDirectory() as name:
-        state = Path(name)
-        for folder in ("lists/partial", "partial"):
-            (state / folder).mkdir(parents=True)
-        (state / "sources.list").write_text(_sources())
-        settings = {
-            "Dir::State::lists": state / "lists",
-            "Dir::State::status": "/dev/null",
-            "Dir::Cache": state,
-            "Dir::Cache::archives": state,
-            "Dir::Etc::sourcelist": state / "sources.list",
-            "Dir::Etc::sourceparts": "-",
-            "APT::Default-Release": f"/^{SUITES[0]}/",
-        }
-        apt = ("apt-get", "-qq", *(f"--option={key}={value}" for key, value in settings.items()))
-        run(*apt, "update", "--error-on=any")
-        download = ("install", "--download-only", "--no-install-recommends") if dependencies else ("download",)
-        run(*apt, *download, *packages, folder=state)
-        extract(state, root)
+        downloads = Path(name)
+        (downloads / "partial").mkdir()
+        run(*_apt(), f"--option=Dir::Cache::archives={downloads}", *download, *packages, folder=downloads)
+        extract(downloads, root)
+
+
+@functools.cache
+def _apt() -> tuple[str, ...]:
+    """Return an apt-get command with package lists of its own, which last until this process exits."""
+    state = Path(tempfile.mkdtemp())
+    atexit.register(shutil.rmtree, state)
+    (state / "lists/partial").mkdir(parents=True)
+    (state / "sources.list").write_text(_sources())
+    settings = {
+        "Dir::State::lists": state / "lists",
+        "Dir::State::status": "/dev/null",
+        "Dir::Cache": state,
+        "Dir::Etc::sourcelist": state / "sources.list",
+        "Dir::Etc::sourceparts": "-",
+        "APT::Default-Release": f"/^{SUITES[0]}/",
+    }
+    apt = ("apt-get", "-qq", *(f"--option={key}={value}" for key, value in settings.items()))
+    run(*apt, "update", "--error-on=any")
+    return apt
 
 
 def extract(downloads: Path, root: Path) -> None:
