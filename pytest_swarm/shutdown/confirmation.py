@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable, Sequence
 
-from pytest_swarm.shutdown.observation import SLOW_SECONDS, WAITED_SECONDS, ObservedStop
+from pytest_swarm.shutdown.observation import INSTANT_SECONDS, SLOW_SECONDS, WAITED_SECONDS, ObservedStop
 
 _MAX_STOPS = 3
 _LEAD_SECONDS = 2.0
@@ -21,6 +21,8 @@ class Attempt:
     """Whether to try further holds."""
     lead_seconds: float = 0.0
     """How much earlier the holds begin."""
+    asks_for_rejection: bool = False
+    """Whether idle clients send a request as soon as the listener closes."""
 
 
 FIRST_ATTEMPT = Attempt()
@@ -73,13 +75,19 @@ def _has_only_cut_holds(stop: ObservedStop) -> bool:
 
 def _repetition_of(first: ObservedStop) -> Attempt:
     may_be_other_timeout = _has_only_cut_holds(first) and not first.was_killed and first.first_loss > _LEAD_SECONDS
-    return Attempt(is_second_opinion=True, lead_seconds=_LEAD_SECONDS if may_be_other_timeout else 0.0)
+    return Attempt(
+        is_second_opinion=True,
+        lead_seconds=_LEAD_SECONDS if may_be_other_timeout else 0.0,
+        asks_for_rejection=_has_only_cut_holds(first) and first.latency >= INSTANT_SECONDS,
+    )
 
 
 def _overrules(later: ObservedStop, first: ObservedStop) -> bool:
-    """Whether the server has finished a kind of hold that the first stop did not have."""
+    """Whether the server was seen to wait in a way that the first stop could not show."""
     tried = {hold.kind for hold in first.holds}
-    return _has_only_cut_holds(first) and any(hold.kind not in tried for hold in later.finished_holds)
+    has_finished_new_kind = any(hold.kind not in tried for hold in later.finished_holds)
+    has_waited_for_handlers = later.route_shows_waiting and later.rejected > 0
+    return _has_only_cut_holds(first) and (has_finished_new_kind or has_waited_for_handlers)
 
 
 def _limit_for_slow_clients(first: ObservedStop, later: ObservedStop) -> Untested | None:

@@ -15,7 +15,7 @@ SLOW_SECONDS = 0.1
 """A route of this latency keeps its own requests in flight, and overrules the holds."""
 WAITED_SECONDS = 0.9
 """A server that cuts its requests later than this has waited for them."""
-_INSTANT_SECONDS = 0.01
+INSTANT_SECONDS = 0.01
 _LATE_CLIENT = "late client"
 """The probe's client that connects before the signal, and sends its request after it."""
 _LAST_SECONDS = 1.0
@@ -148,7 +148,7 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
 
         Those of a fast route may end by luck before the exit, unless the server is already rejecting new ones.
         """
-        is_slow = self.latency >= (_INSTANT_SECONDS if self.rejected else SLOW_SECONDS)
+        is_slow = self.latency >= (INSTANT_SECONDS if self.rejected else SLOW_SECONDS)
         has_cut_holds_later = any(hold.ended > self.latency + WAITED_SECONDS for hold in self.cut_holds)
         return is_slow and self.completed > 0 and not (self.is_close_delimited or self.dropped or has_cut_holds_later)
 
@@ -258,4 +258,4 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
 
     def _may_be_health_signal(self, status: int) -> bool:
         """A health route should return 503 during a shutdown. Once the listener is closed, no other path can tell."""
-        return self.latency < _INSTANT_SECONDS and status == http.HTTPStatus.SERVICE_UNAVAILABLE
+        return self.latency < INSTANT_SECONDS and status == http.HTTPStatus.SERVICE_UNAVAILABLE

@@ -117,6 +117,7 @@ def _plan(task: RunningTask, traffic: CandidateRequests, attempt: Attempt) -> di
         "signals_server": bool(attempt.server_signal),
         "is_second_opinion": attempt.is_second_opinion,
         "lead_seconds": attempt.lead_seconds,
+        "asks_for_rejection": attempt.asks_for_rejection,
         "hold_seconds": traffic.longest_request or min(HOLD_SECONDS, grace / 2),
         "longest_request": traffic.longest_request,
         "slow_seconds": _WITHOUT_HOLDS_SECONDS,

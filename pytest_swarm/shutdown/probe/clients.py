@@ -8,12 +8,14 @@ import http
 import math
 import threading
 import time
+from collections.abc import Callable
 
 from pytest_swarm.shutdown.probe.exchange import Client, ProbeExchange, ProbeRoute
 from pytest_swarm.shutdown.probe.sockets import SocketLookup
 
 _TRAPPED_SECONDS = 0.5
 _RETRY_SECONDS = 0.02
+_POLL_SECONDS = 0.002
 _IDLE_SECONDS = 0.25
 _LATE_SECONDS = 0.3
 _CONNECT_SECONDS = 0.2
@@ -122,12 +124,14 @@ class BusyClients:
 
     def add_late_client(self) -> None:
         """Connect now, and send the first request only once the server is stopping. It must respond, or close."""
-        client = BusyClient(self._route, "late client", keeps_alive=False)
-        with contextlib.suppress(OSError):
-            client.connect(_CONNECT_SECONDS)
-            self.clients.append(client)
-            self._threads.append(threading.Thread(target=self._run_late, args=(client,), daemon=True))
-            self._threads[-1].start()
+        self._add_connected("late client", self._run_late)
+
+    def add_idle_client(self, delay: float) -> None:
+        """Connect now, and send a request this long after the listener closes, to see whether the server rejects it.
+
+        The busy clients may not show that, because a stopping server closes their connections after each response.
+        """
+        self._add_connected("idle client", lambda client: self._run_idle(client, delay))
 
     def finish(self, seconds: float) -> None:
         """Send no further request, and wait this long for the outcomes of those in flight."""
@@ -135,6 +139,14 @@ class BusyClients:
         deadline = time.monotonic() + seconds
         for thread in self._threads:
             thread.join(max(0.0, deadline - time.monotonic()))
+
+    def _add_connected(self, name: str, run: Callable[[BusyClient], None]) -> None:
+        client = BusyClient(self._route, name, keeps_alive=False)
+        with contextlib.suppress(OSError):
+            client.connect(_CONNECT_SECONDS)
+            self.clients.append(client)
+            self._threads.append(threading.Thread(target=run, args=(client,), daemon=True))
+            self._threads[-1].start()
 
     def _run(self, client: BusyClient, delay: float) -> None:
         self._has_ended.wait(delay)
@@ -155,6 +167,16 @@ class BusyClients:
                 with self._lock:
                     if not exchange.is_complete:
                         self.failures.append((client.name, exchange))
+                break
+        client.close()
+
+    def _run_idle(self, client: BusyClient, delay: float) -> None:
+        while not self._has_ended.wait(_POLL_SECONDS):
+            if time.monotonic() > self.first_closed + delay:
+                exchange = client.send()
+                with self._lock:
+                    if exchange.is_complete:
+                        self._record(client, exchange)
                 break
         client.close()
 

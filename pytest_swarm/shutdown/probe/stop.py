@@ -134,9 +134,13 @@ class Stop:
             began = time.monotonic()
             if self._placement.holds:
                 clients.add_late_client()
+            if self._placement.holds and self._plan["asks_for_rejection"]:
+                clients.add_idle_client(delay=0.0)
+                clients.add_idle_client(delay=self._latency / 2)
+            relies_on_holds = self._placement.holds and not self._plan["asks_for_rejection"]
             while time.monotonic() < began + 3 * _WARM_UP_SECONDS:
                 time.sleep(_SAMPLE_SECONDS)
-                if (clients.sample() or self._placement.holds) and time.monotonic() > began + _WARM_UP_SECONDS:
+                if (clients.sample() or relies_on_holds) and time.monotonic() > began + _WARM_UP_SECONDS:
                     break
             failures = [exchange for _, exchange in clients.failures if exchange.was_read]
             # A rate limiter responds at once, so the signal would meet no real request.

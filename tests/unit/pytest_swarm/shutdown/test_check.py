@@ -143,6 +143,14 @@ def test_a_further_kind_of_hold_overrules_the_first_stop(checked: Check) -> None
     assert (audit.metrics(), audit.caveats(), len(used)) == ({"abandoned": 0}, [], 2)
 
 
+def test_a_server_that_rejects_requests_while_its_handlers_finish_overrules_the_first_stop(checked: Check) -> None:
+    audit, used = checked(
+        cutting_holds(latency=0.02, completed=9), cutting_holds(latency=0.02, completed=9, rejected=2)
+    )
+
+    assert (audit.metrics(), audit.caveats(), len(used)) == ({"abandoned": 0}, [], 2)
+
+
 def test_a_hold_that_was_cut_once_is_not_overruled_by_the_same_kind(checked: Check) -> None:
     assert checked(cutting_holds(), clean(), cutting_holds())[0].fault.code == "exits-at-once"
 

@@ -16,7 +16,7 @@ import pytest
 
 from pytest_swarm import ShutdownNotTested
 from pytest_swarm.shutdown import task_stop
-from pytest_swarm.shutdown.confirmation import Attempt
+from pytest_swarm.shutdown.confirmation import FIRST_ATTEMPT, Attempt
 from pytest_swarm.shutdown.diagnosis import ShutdownCause, diagnose
 from pytest_swarm.shutdown.observation import ObservedStop
 from pytest_swarm.shutdown.task_stop import RunningTask, stop
@@ -44,7 +44,7 @@ def stopped(monkeypatch: pytest.MonkeyPatch) -> Iterator[Stop]:
             latency: float = 0.1,
             grace: float = 30.0,
             shell: str = "",
-            server_signal: str = "",
+            attempt: Attempt = FIRST_ATTEMPT,
             response: str = "plain",
             certificate: str = "",
             **request: object,
@@ -59,7 +59,7 @@ def stopped(monkeypatch: pytest.MonkeyPatch) -> Iterator[Stop]:
             port = int(process.stdout.readline())
             node = SimpleNamespace(name="n1", container=SimpleNamespace(exec_run=run_here), client=mock.MagicMock())
             task = RunningTask(node, {"Id": "c", "Config": {}, "State": {"Pid": process.pid}}, grace, 0.0)
-            return stop(task, traffic_of_keywords({"port": port, **request}, {}, "shop"), Attempt(server_signal))
+            return stop(task, traffic_of_keywords({"port": port, **request}, {}, "shop"), attempt)
 
         yield start_and_stop
 
@@ -81,6 +81,12 @@ def test_a_server_may_reject_requests_that_arrive_after_the_signal(stopped: Stop
     stops = (stopped("rejects") for _ in range(5))
 
     assert any(seen.rejected and not seen.abandoned for seen in stops)
+
+
+def test_idle_clients_see_whether_a_stopping_server_rejects_requests(stopped: Stop) -> None:
+    seen = stopped("rejects", 0.02, attempt=Attempt(asks_for_rejection=True))
+
+    assert [run.is_rejected for run in seen.runs if run.client == "idle client"] == [True, True]
 
 
 def test_closing_a_keep_alive_connection_as_a_request_arrives_is_not_abandoning_it(stopped: Stop) -> None:
@@ -113,7 +119,7 @@ def test_each_fault_is_found_and_named(
 
 
 def test_the_server_below_a_shell_can_be_signalled_itself(stopped: Stop) -> None:
-    seen = stopped("graceful", shell='"$@"; true', server_signal="SIGTERM")
+    seen = stopped("graceful", shell='"$@"; true', attempt=Attempt(server_signal="SIGTERM"))
 
     assert (seen.launcher.program, seen.launcher.listens) == ("sh", False)
     assert seen.server.handles_signal
