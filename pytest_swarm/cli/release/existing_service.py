@@ -57,7 +57,7 @@ def on_existing_swarm(config: DeploymentConfig, reporter: Reporter) -> Iterator[
             with contextlib.closing(series):
                 yield deployment
         finally:
-            changed = [cast(ExistingService, each.service) for each in release.changes.values()]
+            changed = [cast(ExistingService, change.service) for change in release.changes.values()]
             deployment.is_restored = _restore_all(changed, (IMAGE, *POLICY) if config.restore else POLICY, console)
 
 
@@ -65,20 +65,20 @@ def _services_in_scope(swarm: ExistingSwarm, config: DeploymentConfig) -> dict[s
     """Return the services that the user named, and those of their stack that run one of the repositories."""
     request = config.release
     named = {name: swarm.service(name) for name in filter(None, [*request.updates, request.service])}
-    specs = {each["Spec"]["Name"]: each["Spec"] for each in swarm.api.services()}
+    specs = {service["Spec"]["Name"]: service["Spec"] for service in swarm.api.services()}
     stacks = {name: str((spec.get("Labels") or {}).get(NAMESPACE_LABEL, "")) for name, spec in specs.items()}
     for name, service in named.items():
         if config.stack and stacks[service.name] != config.stack:
             raise BadStack(f"{name} is not in the stack {config.stack}: name one of its services, or omit --stack")
-    images = [*request.images, *(pinned_image_of(specs[each.name]) for each in named.values())]
+    images = [*request.images, *(pinned_image_of(specs[service.name]) for service in named.values())]
     repositories = set(map(repository_of, images))
     related = [name for name in sorted(specs) if repository_of(pinned_image_of(specs[name])) in repositories]
     related = [name for name in related if not is_temporary(specs[name])]
-    chosen = {config.stack} if config.stack else {stacks[each.name] for each in named.values()}
+    chosen = {config.stack} if config.stack else {stacks[service.name] for service in named.values()}
     scope = chosen or {stacks[name] for name in related}
     if request.images and len(scope) > 1:
         # One of them may be production.
-        found = ", ".join(sorted(each or "no stack" for each in scope))
+        found = ", ".join(sorted(stack or "no stack" for stack in scope))
         raise BadStack(f"--image matches services of several stacks ({found}): choose one with --stack NAME")
     wanted = set(map(repository_of, request.images))
     loose = [name for name in related if not stacks[name] and repository_of(pinned_image_of(specs[name])) in wanted]
@@ -86,7 +86,7 @@ def _services_in_scope(swarm: ExistingSwarm, config: DeploymentConfig) -> dict[s
         # Nothing says that they belong together.
         found = ", ".join(loose)
         raise BadStack(f"--image matches several services without a stack ({found}): name each with --update")
-    known = {each.name for each in named.values()}
+    known = {service.name for service in named.values()}
     services = named | {name: swarm.service(name) for name in related if stacks[name] in scope and name not in known}
     if not services:
         where = f"the stack {config.stack}" if config.stack else swarm.name
@@ -117,7 +117,7 @@ def _restorable(service: ExistingService, settings: Collection[str], console: Co
                 f"{service.name} has exited, so it keeps the new image: restoring the old one would run it again; "
                 f"if that is safe, run docker service update --image OLD_IMAGE {service.name}"
             )
-            return [each for each in settings if each != IMAGE]
+            return [setting for setting in settings if setting != IMAGE]
     return settings
 
 
@@ -138,7 +138,7 @@ def _restore_all(services: Sequence[ExistingService], settings: Collection[str],
                 is_restored = False
                 continue
             image = pinned_image_of(restoration.spec)
-            console.notes(*(f"{service.name} is not fully restored: {each}" for each in restoration.conflicts))
+            console.notes(*(f"{service.name} is not fully restored: {conflict}" for conflict in restoration.conflicts))
             is_restored = is_restored and not restoration.conflicts
             if image != pinned_image_of(replaced):
                 replacing.append((service, image))

@@ -26,8 +26,8 @@ class FirstProblem:
             return False
         if not self.is_printed:
             first = skew.problems[0]
-            routes = (each for each in replay.failures if f"{each.method} {each.route}" in first.routes)
-            tests = (f"{each.name}: {each.message}" for each in first.tests)
+            routes = (failure for failure in replay.failures if f"{failure.method} {failure.route}" in first.routes)
+            tests = (f"{test.name}: {test.message}" for test in first.tests)
             what = [*routes, *tests, *first.errors, first.message][0]
             self.console.alert(f"failure {first.combinations[0].describe('old', 'new')}: {what}")
             self.is_printed = True

@@ -68,10 +68,10 @@ def choices_from(args: argparse.Namespace, *, is_disposable: bool) -> Choices:
         raise UsageError("tests are rerun only in a disposable stack: name a Compose file, or remove --skew-method")
     chosen = OF_A_RELEASE
     if args.combinations is not None:
-        names = [each.strip().lower() for each in args.combinations.split(",")]
+        names = [name.strip().lower() for name in args.combinations.split(",")]
         if not (args.tests or args.explore or args.visit):
             raise UsageError("--combinations applies to a recording: add --run or --explore")
-        if unknown := [each for each in names if each not in OF_A_RELEASE]:
+        if unknown := [name for name in names if name not in OF_A_RELEASE]:
             raise UsageError(f"--combinations has {unknown[0]!r}: choose from {', '.join(OF_A_RELEASE)}")
         if Combination.ROLLED_BACK in names and not args.rollback:
             raise UsageError("the combination rolled-back needs --rollback: add it")
@@ -114,7 +114,7 @@ def sources_from(args: argparse.Namespace, workload: LoadSettings, *, is_disposa
             require_browser()
         except ExpectedError as error:
             raise UsageError(str(error)) from None
-    paths = [_path(each, workload) for each in args.visit]
+    paths = [_path(address, workload) for address in args.visit]
     scope = Scope(is_disposable or args.allow_writes, tuple(args.include), tuple(args.exclude))
     if any(map(scope.excludes, [workload.path, *paths])):
         raise UsageError("--exclude matches the start page or a path of --visit: narrow the pattern")

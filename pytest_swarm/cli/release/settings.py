@@ -40,9 +40,9 @@ def apply_settings(args: argparse.Namespace, skew: argparse.ArgumentParser, argu
 
 def _overridden(parser: argparse.ArgumentParser, words: Sequence[str]) -> set[str]:
     """Parse again without defaults: an option also wins if it is given with its default value."""
-    blank = argparse.Namespace(**{each.dest: None for each in parser._actions})
+    blank = argparse.Namespace(**{action.dest: None for action in parser._actions})
     given = {dest for dest, value in vars(parser.parse_args(words, blank)).items() if value not in (None, [])}
-    return given.union(*(each for each in _ALTERNATIVES if each & given))
+    return given.union(*(group for group in _ALTERNATIVES if group & given))
 
 
 def _values(parser: argparse.ArgumentParser, table: Mapping[str, object]) -> dict[str, Any]:
@@ -73,9 +73,9 @@ def _occurrences(key: str, action: argparse.Action, value: object) -> list[Any]:
     takes_several = action.nargs in ("*", "+")
     placeholder = str(action.metavar or next(iter(action.choices or [key.upper()]))).strip("'")
     if takes_several or isinstance(action, argparse._AppendAction):
-        parsed = [_parse(key, action, each, f'a list of strings: write {key} = ["{placeholder}"]') for each in items]
+        parsed = [_parse(key, action, item, f'a list of strings: write {key} = ["{placeholder}"]') for item in items]
         return [parsed] if takes_several else parsed
-    if placeholder.endswith(",...") and all(isinstance(each, str) for each in items):
+    if placeholder.endswith(",...") and all(isinstance(item, str) for item in items):
         value = ",".join(map(str, items))
     return [_parse(key, action, value, f'a string: write {key} = "{placeholder}"')]
 
@@ -92,7 +92,7 @@ def _parse(key: str, action: argparse.Action, value: object, expected: str) -> o
     except (argparse.ArgumentTypeError, ValueError, RuntimeError) as error:
         raise UsageError(f"{key}: {error}") from None
     if action.choices is not None:
-        _require_one_of(key, str(parsed), [str(each) for each in action.choices])
+        _require_one_of(key, str(parsed), [str(choice) for choice in action.choices])
     return parsed
 
 
@@ -100,7 +100,7 @@ def _known_problems(table: object) -> Iterator[KnownProblem]:
     for code, subjects in _entries(table):
         _require_one_of(_ACCEPT, code, get_args(CauseCode))
         for subject, names in _entries(subjects):
-            _require_one_of(f"{_ACCEPT}.{code}", subject, [each.value for each in Subject])
+            _require_one_of(f"{_ACCEPT}.{code}", subject, [subject.value for subject in Subject])
             for name, reason in _entries(names):
                 words = reason.split() if isinstance(reason, str) else []
                 entry = KnownProblem(code, Subject(subject), name, " ".join(words))
@@ -125,4 +125,4 @@ def _require_one_of(key: str, word: str, known: Collection[str]) -> None:
 
 
 def _closest(word: str, known: Collection[str]) -> str:
-    return next((f"did you mean {each!r}?" for each in difflib.get_close_matches(word.lower(), known, 1)), "")
+    return next((f"did you mean {match!r}?" for match in difflib.get_close_matches(word.lower(), known, 1)), "")

@@ -48,16 +48,16 @@ def plan_versions(config: DeploymentConfig, publish_mode: PublishMode, progress:
     final = new or old
     after = final.configuration["services"]
     changed = [*new_images(request, members | planned_members(final))]
-    changed += [each for each in after if after[each] != before.get(each)]
+    changed += [name for name in after if after[name] != before.get(name)]
     main = main_service(request, members, changed, config.through.partition(":")[0])
     config.require_replicas(main, members[main].replicas)
     if new and new.configuration == old.configuration and not (changed or request.migrate):
         raise NoChange(f"--to {request.to[-1]} describes the same stack: change an image or a setting in it")
     old, new = plan({*changed, main})
     needs, request = with_new_images(_both(old, new), dataclasses.replace(request, service=main), old)
-    removed = [each for each in before if each not in after]
+    removed = [name for name in before if name not in after]
     notes = note("the new file lacks {}, which docker stack deploy leaves running", removed)
-    late = [each for each in sorted(final.one_shots) if each in changed and main in final.depends_on[each]]
+    late = [name for name in sorted(final.one_shots) if name in changed and main in final.depends_on[name]]
     notes += note(f"{{}} depends on {main}, but one-shot services run before its update", late, " and ")
     return Plans(old, new, needs, request, tuple(dict.fromkeys([*old.notes, *(new.notes if new else ()), *notes])))
 

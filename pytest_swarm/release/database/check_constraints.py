@@ -23,7 +23,7 @@ def is_implied(new: str, old: str) -> bool:
     new = _plain(new)
     old = _plain(old)
     if (after := _LIST.fullmatch(new)) and (before := _LIST.fullmatch(old)):
-        values = [set(re.findall(_VALUE, each["values"])) for each in (before, after)]
+        values = [set(re.findall(_VALUE, match["values"])) for match in (before, after)]
         return before["operand"] == after["operand"] and values[0] <= values[1]
     if (after := _BOUND.fullmatch(new)) and (before := _BOUND.fullmatch(old)):
         is_comparable = before.group("operand", "side") == after.group("operand", "side")

@@ -53,7 +53,7 @@ def _range_of(declared: str) -> _Range:
     arguments = found[1] if (found := _ARGUMENTS.search(declared)) else ""
     words = _ARGUMENTS.sub("", declared).lower().split()
     name = " ".join(word for word in words if word not in ("unsigned", "zerofill"))
-    numbers = [int(each) for each in re.findall(r"-?\d+", arguments)]
+    numbers = [int(number) for number in re.findall(r"-?\d+", arguments)]
     is_signed = "unsigned" not in words
     if name in ("enum", "set"):
         return _Range(name, labels=frozenset(_LABEL.findall(arguments)))

@@ -87,7 +87,7 @@ def _table_changes(old: Table, new: Table, change: _Change) -> Iterator[SchemaCh
             is_stricter = column.is_nullable > now.is_nullable or column.is_required < now.is_required
             if is_stricter and not (old.is_view or new.is_view):
                 yield change(kind="column-made-required", column=name)
-        elif successor := next((key for key, each in added.items() if each == column), ""):
+        elif successor := next((key for key, candidate in added.items() if candidate == column), ""):
             renamed.add(successor)
             yield change(kind="column-renamed", column=name, detail=successor)
         else:
@@ -125,8 +125,8 @@ def _serves_same_upserts(new: Constraint, old: Constraint, added: Mapping[str, C
 def _restricts_old_writes(constraint: Constraint, earlier: Collection[Constraint], added: Mapping[str, Column]) -> bool:
     if constraint in earlier:
         return False
-    checks = [each.definition for each in earlier if each.kind == CHECK == constraint.kind]
-    if any(is_implied(constraint.definition, each) for each in checks):
+    checks = [other.definition for other in earlier if other.kind == CHECK == constraint.kind]
+    if any(is_implied(constraint.definition, check) for check in checks):
         return False
     new_columns = [added[name] for name in constraint.columns if name in added]
     # The old version leaves such a column NULL, which satisfies most keys; a required one is reported by itself.
@@ -134,7 +134,7 @@ def _restricts_old_writes(constraint: Constraint, earlier: Collection[Constraint
     if constraint.kind != CHECK and not rejects_null and any(not column.has_default for column in new_columns):
         return False
     if constraint.kind == UNIQUE:
-        return not any(each.kind == UNIQUE and each.columns <= constraint.columns for each in earlier)
+        return not any(other.kind == UNIQUE and other.columns <= constraint.columns for other in earlier)
     if rejects_null and any(not column.has_default for column in new_columns):
         return True
     # The existing rows satisfy it with the same defaults that the old version's rows will get.

@@ -61,7 +61,7 @@ class Container:
 
     @property
     def variables(self) -> dict[str, str]:
-        return dict(each.partition("=")[::2] for each in self.details["Config"].get("Env") or ())
+        return dict(variable.partition("=")[::2] for variable in self.details["Config"].get("Env") or ())
 
     def processes(self) -> list[tuple[str, str]]:
         """Return the name and the command line of each process."""
@@ -150,7 +150,7 @@ class Container:
                 return
             response.raise_for_status()
             with tarfile.open(fileobj=response.raw, mode="r|", bufsize=1 << 16) as entries:
-                yield ((each, entries.extractfile(each) if each.isfile() else None) for each in entries)
+                yield ((entry, entries.extractfile(entry) if entry.isfile() else None) for entry in entries)
 
     def read_text(self, path: str) -> str:
         """Return the beginning of a file, or "" if it cannot be read."""

@@ -85,8 +85,8 @@ def without_values(statement: str, dialect: str) -> str:
 
 def running_queries(sessions: Sequence[ServerSession]) -> list[ServerSession]:
     """Return the sessions that are working on a table, the oldest statement first."""
-    running = [each for each in sessions if each.seconds and not each.is_waiting and _tables(each)]
-    return sorted(running, key=lambda each: -each.seconds)
+    running = [session for session in sessions if session.seconds and not session.is_waiting and _tables(session)]
+    return sorted(running, key=lambda session: -session.seconds)
 
 
 def waits_for_migration(sessions: Sequence[ServerSession], elapsed: float) -> Iterator[BlockedQuery]:
@@ -101,7 +101,7 @@ def waits_for_migration(sessions: Sequence[ServerSession], elapsed: float) -> It
             yield BlockedQuery(session.seconds, "".join(tables[:1]))
         elif holder.transaction_seconds <= limit:
             table = "".join([*_named_in(holder, tables), *tables][:1])
-            older = [one for one in running_queries(sessions) if _named_in(one, tables)]
+            older = [query for query in running_queries(sessions) if _named_in(query, tables)]
             ahead = (_blockers(holder, sessions) or older) if holder.is_waiting else []
             yield BlockedQuery(session.seconds, table, holder.statement, ahead[0].statement if ahead else "")
 
@@ -110,24 +110,27 @@ def _holder(waiter: ServerSession, sessions: Sequence[ServerSession]) -> ServerS
     """Follow the queue to a schema change, or else to its head."""
     queue = [waiter]
     while not _DDL.search(queue[-1].statement):
-        if not (ahead := [each for each in _blockers(queue[-1], sessions) if each not in queue]):
+        if not (ahead := [blocker for blocker in _blockers(queue[-1], sessions) if blocker not in queue]):
             break
         queue.append(ahead[0])
     if queue[1:]:
         return queue[-1]
     # MySQL does not say who holds a metadata lock.
-    return next((each for each in sessions if _DDL.search(each.statement) and _named_in(each, _tables(waiter))), None)
+    return next(
+        (session for session in sessions if _DDL.search(session.statement) and _named_in(session, _tables(waiter))),
+        None,
+    )
 
 
 def _blockers(waiter: ServerSession, sessions: Sequence[ServerSession]) -> list[ServerSession]:
-    found = [each for each in sessions if each.id in (waiter.blockers or ())]
-    return sorted(found, key=lambda each: -each.transaction_seconds)
+    found = [session for session in sessions if session.id in (waiter.blockers or ())]
+    return sorted(found, key=lambda session: -session.transaction_seconds)
 
 
 def _tables(session: ServerSession) -> list[str]:
-    return [re.sub('["`]', "", each) for each in _TABLE.findall(session.statement)]
+    return [re.sub('["`]', "", name) for name in _TABLE.findall(session.statement)]
 
 
 def _named_in(session: ServerSession, tables: Sequence[str]) -> list[str]:
     words = re.findall(r"\w+", session.statement.lower())
-    return [each for each in tables if each.rpartition(".")[2].lower() in words]
+    return [table for table in tables if table.rpartition(".")[2].lower() in words]

@@ -63,7 +63,7 @@ def _in_urls(dialect: str, environment: Environment) -> Iterator[DatabaseLogin]:
     url = re.compile(rf"\b(?:{_SCHEMES[dialect]})(?:\+\w+)?://([^\s:/@]+)(?::(\S*))?@[^\s/@]*(?:/([^\s?]*))?")
     for value in environment.values():
         if found := url.search(value):
-            yield DatabaseLogin(*(unquote(each or "") for each in found.groups()))
+            yield DatabaseLogin(*(unquote(part or "") for part in found.groups()))
 
 
 def _in_variables(environment: Environment) -> Iterator[DatabaseLogin]:

@@ -43,7 +43,7 @@ class MigrationWatch:
         A query of the check's own would fail every ALTER TABLE without a lock timeout, even where nothing is slow.
         """
         deadline = time.monotonic() + QUERY_SECONDS
-        long = next((each for each in self._probe.queries() if each.seconds < QUERY_SECONDS), None)
+        long = next((query for query in self._probe.queries() if query.seconds < QUERY_SECONDS), None)
         if long is None or long.seconds < _LONG_QUERY_SECONDS:
             return
         ages = [longest := long.seconds]

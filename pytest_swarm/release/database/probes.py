@@ -62,11 +62,13 @@ class ServerProbe:
         return row_counts.counts_of(table + count for table, count in zip(tables, counts, strict=True))
 
     def queries(self) -> list[locks.ServerSession]:
-        return [each._replace(statement=self._mask(each.statement)) for each in locks.running_queries(self._sessions())]
+        return [
+            query._replace(statement=self._mask(query.statement)) for query in locks.running_queries(self._sessions())
+        ]
 
     def waits(self, elapsed: float) -> list[locks.BlockedQuery]:
         found = locks.waits_for_migration(self._sessions(), elapsed)
-        return [each._replace(statement=self._mask(each.statement), behind=self._mask(each.behind)) for each in found]
+        return [wait._replace(statement=self._mask(wait.statement), behind=self._mask(wait.behind)) for wait in found]
 
     def _sessions(self) -> list[locks.ServerSession]:
         for query in self._queries[:-1]:

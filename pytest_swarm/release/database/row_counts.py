@@ -45,7 +45,7 @@ Counts = Mapping[tuple[str, str], Count]
 def mysql_counts(tables: Sequence[Sequence[str]]) -> Iterator[str]:
     """Yield queries that together return one count for each row of `MYSQL_TABLES`, in order."""
     names = [".".join(f"`{part.replace('`', '``')}`" for part in table[:2]) for table in tables]
-    counts = [f"SELECT JSON_ARRAY(COUNT(*)) FROM (SELECT 1 FROM {each} LIMIT {MAX_ROWS}) t" for each in names]
+    counts = [f"SELECT JSON_ARRAY(COUNT(*)) FROM (SELECT 1 FROM {name} LIMIT {MAX_ROWS}) t" for name in names]
     for start in range(0, len(counts), _TABLES_PER_QUERY):
         yield "; ".join(["SET lock_wait_timeout = 2", *counts[start : start + _TABLES_PER_QUERY]])
 
@@ -71,7 +71,7 @@ def vanished_rows(service: str, before: Sequence[Counts], after: Sequence[Counts
 
 
 def _rows_like(table: Count, others: Iterable[Count]) -> int:
-    return sum(each.rows or 0 for each in others if each.columns == table.columns)
+    return sum(other.rows or 0 for other in others if other.columns == table.columns)
 
 
 def _shrunk(old: Counts, new: Counts) -> dict[tuple[str, str], tuple[int, int]]:

@@ -67,7 +67,9 @@ class Schemas:
         except read_errors() as error:
             self._problems = dict.fromkeys(self._problems, one_line(error))
             return
-        processes, problems = _gather({name: functools.partial(_processes, each) for name, each in containers.items()})
+        processes, problems = _gather(
+            {name: functools.partial(_processes, container) for name, container in containers.items()}
+        )
         jobs: dict[str, Callable[[], tuple[DatabaseServer | None, Snapshot]]] = {
             name: functools.partial(log_in, containers[name], found, containers.values(), set(self._confidential))
             for name, found in processes.items()
@@ -109,9 +111,9 @@ class Schemas:
     def watching_migration(self) -> Iterator[None]:
         """Count the rows around the block, and sample the locks during it. A later use replaces the result."""
         probes, problems = self._probes(self._before)
-        watches = self._watches = {name: MigrationWatch(name, each) for name, each in probes.items()}
-        _gather({name: each.await_long_query for name, each in watches.items()}, QUERY_SECONDS + _COUNT_SECONDS)
-        counted, uncounted = _gather({name: each.count_before for name, each in watches.items()})
+        watches = self._watches = {name: MigrationWatch(name, probe) for name, probe in probes.items()}
+        _gather({name: watch.await_long_query for name, watch in watches.items()}, QUERY_SECONDS + _COUNT_SECONDS)
+        counted, uncounted = _gather({name: watch.count_before for name, watch in watches.items()})
         self._vanished = []
         self._unwatched = problems | uncounted
         try:
@@ -130,18 +132,18 @@ class Schemas:
         migrated, problems = self._read_again(self._servers, is_quick=True)
         period = self._period = _Period(problems)
         for name, (server, now) in migrated.items():
-            changes = {each: _uncounted(each, now) for each in breaking_changes(name, self._before[name], now)}
+            changes = {change: _uncounted(change, now) for change in breaking_changes(name, self._before[name], now)}
             period.changes |= changes
-            counted = [each for each, reason in changes.items() if not reason]
-            for database in {each.database for each in counted}:
+            counted = [change for change, reason in changes.items() if not reason]
+            for database in {change.database for change in counted}:
                 assert server is not None
-                tables = {each.table for each in counted if each.database == database}
+                tables = {change.table for change in counted if change.database == database}
                 period.counters[name, database] = UseCounter(server, database, tables, set(self._confidential))
-        _gather({key: each.start for key, each in period.counters.items()}, _COUNT_SECONDS)
+        _gather({key: counter.start for key, counter in period.counters.items()}, _COUNT_SECONDS)
         try:
             yield
         finally:
-            _gather({key: each.stop for key, each in period.counters.items()}, _COUNT_SECONDS)
+            _gather({key: counter.stop for key, counter in period.counters.items()}, _COUNT_SECONDS)
 
     def compare(self) -> SchemaAudit | None:
         """Read the schemas again, and return what has changed since `read_before`; None without a database."""
@@ -152,9 +154,9 @@ class Schemas:
             change for name in sorted(after) for change in breaking_changes(name, self._before[name], after[name][1])
         ]
         if period := self._period:
-            _gather({key: each.settle for key, each in period.counters.items()}, _COUNT_SECONDS)
-            changes = [structs.replace(each, use=self._use_of(each, period)) for each in changes]
-        gaps = {name: list(each.gaps) for name, each in self._watches.items() if each.gaps}
+            _gather({key: counter.settle for key, counter in period.counters.items()}, _COUNT_SECONDS)
+            changes = [structs.replace(change, use=self._use_of(change, period)) for change in changes]
+        gaps = {name: list(watch.gaps) for name, watch in self._watches.items() if watch.gaps}
         for name, why in self._unwatched.items():
             gaps.setdefault(name, []).append(f"its rows were not counted: {why}")
         return SchemaAudit(
@@ -163,7 +165,7 @@ class Schemas:
             not_compared=self._problems | problems,
             vanished_rows=tuple(self._vanished),
             locks=tuple(lock for watch in self._watches.values() for lock in watch.locks) if self._watches else None,
-            not_watched={name: "; ".join(each) for name, each in gaps.items() if name in after},
+            not_watched={name: "; ".join(reasons) for name, reasons in gaps.items() if name in after},
         )
 
     def _probes(self, services: Collection[str]) -> tuple[dict[str, DatabaseProbe], dict[str, str]]:
@@ -183,7 +185,7 @@ class Schemas:
 
     def _count_after(self, services: Collection[str]) -> None:
         probes, problems = self._probes(services)
-        jobs = {name: functools.partial(self._watches[name].count_after, each) for name, each in probes.items()}
+        jobs = {name: functools.partial(self._watches[name].count_after, probe) for name, probe in probes.items()}
         found, uncounted = _gather(jobs)
         self._vanished = [rows for name in sorted(found) for rows in found[name]]
         self._unwatched |= problems | uncounted
@@ -193,7 +195,7 @@ class Schemas:
         return {}
 
     def _containers(self) -> dict[str, Container]:
-        return {each.service: each for each in self._find_containers()}
+        return {container.service: container for container in self._find_containers()}
 
     def _read_again(
         self, services: Collection[str], *, is_quick: bool = False
@@ -250,14 +252,16 @@ class StackSchemas(Schemas):
     def _expected(self) -> dict[str, str]:
         why = _NO_SERVER if has_local_network(self._swarm) else _NOT_ENTERED
         services = stack_services(self._swarm, self._namespace)
-        return {short_name(each): why for each in services if _DATABASE_IMAGE.fullmatch(image_of(each["Spec"]))}
+        return {
+            short_name(service): why for service in services if _DATABASE_IMAGE.fullmatch(image_of(service["Spec"]))
+        }
 
 
 def stack_containers(swarm: Swarm, namespace: str) -> list[Container]:
     """Return one container of each service that has a running task on a reachable node; none on an existing swarm."""
     if not has_local_network(swarm):
         return []
-    names = {each["ID"]: short_name(each) for each in stack_services(swarm, namespace)}
+    names = {service["ID"]: short_name(service) for service in stack_services(swarm, namespace)}
     nodes = {node_id: swarm.node(name) for name, node_id in swarm.node_ids().items()}
     found = {}
     for task in swarm.api.tasks(filters={"service": list(names)}) if names else ():

@@ -93,7 +93,7 @@ def log_in(
     healthcheck = (container.details["Config"].get("Healthcheck") or {}).get("Test") or ()
     hints = "\n".join([*titles, " ".join(healthcheck)])
     own = _environment(container)
-    others = [_environment(each) for each in neighbours if each is not container]
+    others = [_environment(neighbour) for neighbour in neighbours if neighbour is not container]
     logins = logins_for(dialect, own, others, hints)
     ports: list[int] = []
 
@@ -110,7 +110,7 @@ def log_in(
             try:
                 return server, server.read_schema()
             except Unreadable as error:
-                message = server.explain(error, [*confidential, *(each.password for each in logins)])
+                message = server.explain(error, [*confidential, *(login.password for login in logins)])
                 errors.append((login is logins[0], port is not None, message))
     raise Unreadable(f"{max(errors)[2]}; give the service its user and password in the official image's variables")
 
@@ -139,7 +139,7 @@ def _find_client(container: Container, dialect: str, titles: Iterable[str]) -> s
     beside = [title.split()[0].rpartition("/")[0] for title in titles if title.startswith("/")]
     folders = [*beside, *container.variables.get("PATH", "").split(":"), "/usr/local/bin", "/usr/bin"]
     # Clients are rarely in sbin, and each look takes a request.
-    ordered = sorted(dict.fromkeys(filter(None, folders)), key=lambda each: each.endswith("sbin"))
+    ordered = sorted(dict.fromkeys(filter(None, folders)), key=lambda folder: folder.endswith("sbin"))
     files = (f"{folder}/{name}" for folder in ordered for name in _CLIENTS[dialect])
     if client := next(filter(container.stat, files), ""):
         return client

@@ -46,7 +46,7 @@ def rows_in(connection: sqlite3.Connection) -> list[tuple[str, str, int | None]]
     internal = {name + suffix for name in virtual for suffix in ("", *_SHADOW_SUFFIXES)}
     rows = []
     for name in sorted(tables.keys() - internal):
-        columns = sorted(each for (each,) in connection.execute("SELECT name FROM pragma_table_info(?)", [name]))
+        columns = sorted(column for (column,) in connection.execute("SELECT name FROM pragma_table_info(?)", [name]))
         quoted = name.replace('"', '""')
         count = None
         with contextlib.suppress(sqlite3.OperationalError):  # it may need a collation that only the application has
@@ -65,12 +65,14 @@ def _fill(connection: sqlite3.Connection, name: str, words: Sequence[str], table
     for position, column, declared, is_not_null, default, is_key, is_generated in rows:
         is_row_id = bool(is_key) and not has_key_index
         has_default = is_row_id or bool(is_generated) or str(default or "NULL").upper() != "NULL"
-        affinity = next((each for pattern, each in _AFFINITIES if re.search(pattern, declared.upper())), "numeric")
+        affinity = next(
+            (affinity for pattern, affinity in _AFFINITIES if re.search(pattern, declared.upper())), "numeric"
+        )
         table.columns[name_of(column)] = Column(affinity, is_row_id or not is_not_null, has_default, position)
         if is_row_id:
             table.constraints.append(_unique("PRIMARY KEY", [name_of(column)]))
     for index, _, is_partial in indexes:
-        columns = [each for (each,) in connection.execute("SELECT name FROM pragma_index_info(?)", [index])]
+        columns = [column for (column,) in connection.execute("SELECT name FROM pragma_index_info(?)", [index])]
         if is_partial or None in columns:
             (sql,) = connection.execute("SELECT sql FROM sqlite_master WHERE name = ?", [index]).fetchone()
             rest = _words(sql, name)
@@ -105,7 +107,7 @@ def _checks(table: str, words: Sequence[str], columns: Collection[str]) -> Itera
 def _written(name: str, kind: str, keyword: str, words: Sequence[str], columns: Collection[str]) -> Constraint:
     """Return a constraint that the catalog has only as SQL."""
     text = re.sub(r"(?<=[(-]) | (?=[),])", "", " ".join(words))
-    own = frozenset(each for each in columns if each.lower() in words)
+    own = frozenset(column for column in columns if column.lower() in words)
     return Constraint(name_of(name), kind, own, name_of(f"{keyword} {text}"))
 
 

@@ -36,14 +36,14 @@ _Value = TypeVar("_Value")
 def data_mounts(container: Container) -> dict[str, str]:
     """Return the source of each mount by its path. A read-only bind mount is configuration, or the host's files."""
     mounts = container.details.get("Mounts") or ()
-    wanted = [each for each in mounts if each["Type"] == "volume" or (each["Type"] == "bind" and each["RW"])]
-    return {each["Destination"]: each.get("Source") or each["Name"] for each in wanted}
+    wanted = [mount for mount in mounts if mount["Type"] == "volume" or (mount["Type"] == "bind" and mount["RW"])]
+    return {mount["Destination"]: mount.get("Source") or mount["Name"] for mount in wanted}
 
 
 def source_of(container: Container, path: str) -> str:
     """Return a name for a file that is the same in all containers that share it."""
     mounts = data_mounts(container)
-    mount = max((each for each in mounts if PurePosixPath(path).is_relative_to(each)), key=len)
+    mount = max((mount for mount in mounts if PurePosixPath(path).is_relative_to(mount)), key=len)
     return str(mounts[mount] / PurePosixPath(path).relative_to(mount))
 
 
@@ -74,7 +74,7 @@ def _search_archives(container: Container, mounts: Sequence[str]) -> set[str]:
     settings = " ".join([*container.variables.values(), *(container.details.get("Args") or ())])
     named = [path for path in _PATH.findall(settings) if any(path.startswith(f"{mount}/") for mount in mounts)]
     files = [
-        each for each in named[:_MAX_NAMED] if (stat := container.stat(each)) and not stat["mode"] & _SPECIAL_MODES
+        path for path in named[:_MAX_NAMED] if (stat := container.stat(path)) and not stat["mode"] & _SPECIAL_MODES
     ]
     found: set[str] = set()
     unfinished = [path for path in (*files, *mounts) if not _scan(container, path, found)]

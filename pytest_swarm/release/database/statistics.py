@@ -82,7 +82,7 @@ class UseSample:
 
     def behind(self, moment: float) -> set[int]:
         """Return the connections that may have unpublished counts from before `moment`."""
-        return {pid for pid, each in self.connections.items() if self._published_until(each) < moment}
+        return {pid for pid, connection in self.connections.items() if self._published_until(connection) < moment}
 
     def _published_until(self, connection: Connection) -> float:
         started, is_idle, since = connection
@@ -111,9 +111,9 @@ def use_of(table: str, during: Sequence[UseSample], ended: float, later: Sequenc
 
     `later` samples may include other clients, so they can only prove that nothing was counted late.
     """
-    if not all(each.is_counting for each in during):
+    if not all(sample.is_counting for sample in during):
         return TableUse(reason="the server's statistics are off; turn on track_counts or performance_schema")
-    counts = [each.tables.get(table, TableCounts()) for each in (*during, *later)]
+    counts = [sample.tables.get(table, TableCounts()) for sample in (*during, *later)]
     if any(new.reads < old.reads or new.writes < old.writes for old, new in itertools.pairwise(counts)):
         return TableUse(reason="the server's statistics were reset")
     first = counts[0]
@@ -148,7 +148,7 @@ def first_complete(samples: Sequence[UseSample], ended: float) -> int | None:
 
 def stale_connections(during: Sequence[UseSample]) -> set[int]:
     """Return the connections that may still have unpublished counts from before the period."""
-    return set.intersection(*(each.behind(during[0].time) for each in during))
+    return set.intersection(*(sample.behind(during[0].time) for sample in during))
 
 
 def _clean_intervals(during: Sequence[UseSample]) -> list[int]:

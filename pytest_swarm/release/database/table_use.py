@@ -70,8 +70,8 @@ class UseCounter:
 
     def _is_waiting(self) -> bool:
         """Whether counts that are still unpublished can change the result."""
-        uses = [statistics.use_of(each, self._during, self._ended) for each in self._tables]
-        is_open = not all(each.read and each.written for each in uses)
+        uses = [statistics.use_of(table, self._during, self._ended) for table in self._tables]
+        is_open = not all(use.read and use.written for use in uses)
         return is_open and statistics.first_complete([*self._during, *self._later], self._ended) is None
 
     def _poll_during(self) -> None:

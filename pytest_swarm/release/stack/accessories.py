@@ -18,7 +18,7 @@ STORE_PORTS = frozenset([1433, 1521, 3306, 5432, 5672, 6379, 6432, 9042, 11211, 
 
 def is_store(body: Body) -> bool:
     """Whether its image or its ports are those of a database, a cache or a queue."""
-    ports = {each["target"] for each in body.get("ports") or ()}
+    ports = {port["target"] for port in body.get("ports") or ()}
     return bool(_STORE.fullmatch(repository_of(body.get("image") or "")) or (ports and ports <= STORE_PORTS))
 
 

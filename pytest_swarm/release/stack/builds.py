@@ -45,7 +45,7 @@ def built_images(
     services = merged.configuration["services"]
     images = dict[str, str]()
     built: list[tuple[Body, str]] = []
-    for name in sorted(each for each in names if services[each].get("build")):
+    for name in sorted(name for name in names if services[name].get("build")):
         recipe = {key: value for key, value in merged.model["services"][name].items() if key in ("build", "platform")}
         if not (tag := next((tag for other, tag in built if other == recipe), "")):
             context = services[name]["build"]["context"]

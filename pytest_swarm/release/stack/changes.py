@@ -87,11 +87,13 @@ class BuiltVersion:
     def state_of(self, name: str) -> _State:
         """Return the image, settings and files of a service, wherever its export is."""
         body = dict(self.services.get(name, {}))
-        twins = (other for other, each in self.active.items() if "build" in body and each.get("build") == body["build"])
+        twins = (
+            other for other, service in self.active.items() if "build" in body and service.get("build") == body["build"]
+        )
         if image := self.images.get(name) or self.images.get(next(twins, "")):
             body |= {"image": image, "build": None}
         payloads = [self._payload(kind, entry) for kind in ("configs", "secrets") for entry in body.get(kind) or ()]
-        paths = [*_sources(body), *(each.get("file", "") for each in payloads)]
+        paths = [*_sources(body), *(payload.get("file", "") for payload in payloads)]
         settings = json.dumps([body, payloads], sort_keys=True)
         return _State(settings.replace(json.dumps(str(self.root.parent))[1:-1], ""), self.contents(paths))
 
@@ -102,8 +104,8 @@ class BuiltVersion:
         return (self.merged.configuration.get(kind) or {}).get(entry["source"]) or {}
 
     def _mounts_code(self, body: Body) -> bool:
-        paths = [each["source"] for each in binds_of(body) if not each["target"].startswith(_DATABASE_SETUP)]
-        paths += [self._payload("configs", each).get("file", "") for each in body.get("configs") or ()]
+        paths = [bind["source"] for bind in binds_of(body) if not bind["target"].startswith(_DATABASE_SETUP)]
+        paths += [self._payload("configs", config).get("file", "") for config in body.get("configs") or ()]
         files = (file for file in self._files(paths) if not file.is_symlink())
         return any(is_application_code(file.relative_to(self.root), _head(file)) for file in files)
 
@@ -120,7 +122,7 @@ class BuiltVersion:
 
     def _files(self, paths: Sequence[str]) -> Iterator[Path]:
         for path in filter(None, map(self._own, paths)):
-            yield from (each for each in (path, *path.rglob("*")) if each.is_symlink() or each.is_file())
+            yield from (entry for entry in (path, *path.rglob("*")) if entry.is_symlink() or entry.is_file())
 
 
 def changed_services(old: BuiltVersion, new: BuiltVersion) -> list[str]:
@@ -137,7 +139,7 @@ def with_changed_files(old: BuiltVersion, new: BuiltVersion) -> list[str]:
 
 
 def binds_of(body: Body) -> list[Body]:
-    return [each for each in body.get("volumes") or () if each["type"] == "bind"]
+    return [volume for volume in body.get("volumes") or () if volume["type"] == "bind"]
 
 
 def _contexts(body: Body) -> list[str]:
@@ -146,7 +148,7 @@ def _contexts(body: Body) -> list[str]:
 
 
 def _sources(body: Body) -> list[str]:
-    return [*(each["source"] for each in binds_of(body)), *_contexts(body)]
+    return [*(bind["source"] for bind in binds_of(body)), *_contexts(body)]
 
 
 def _head(path: Path) -> bytes:

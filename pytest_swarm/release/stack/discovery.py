@@ -19,7 +19,7 @@ def default_files(folder: Path, progress: Callable[[str], None]) -> list[Path]:
     named, separator = compose_variables(folder, ["COMPOSE_FILE", "COMPOSE_PATH_SEPARATOR"], progress)
     if named:
         try:
-            return [find_file(folder / each) for each in named.split(separator or os.pathsep)]
+            return [find_file(folder / name) for name in named.split(separator or os.pathsep)]
         except BadStack as error:
             raise BadStack(f"correct COMPOSE_FILE: {error}") from None
     for candidate in (folder, *folder.parents):

@@ -52,7 +52,7 @@ def with_dormant_migration(
 
 
 def _read(paths: Sequence[Path], progress: Callable[[str], None]) -> _Declared:
-    merged = resolve(files := [find_file(each) for each in paths], progress)
+    merged = resolve(files := [find_file(path) for path in paths], progress)
     active = merged.model.get("services") or {}
     services = dict(merged.all_services)
     if files[1:] and (inactive := services.keys() - active.keys()):

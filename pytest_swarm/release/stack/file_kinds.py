@@ -64,14 +64,14 @@ def changes_program(changed: Iterable[PurePath], code: Collection[PurePath]) -> 
 
     `code` is the mount's server code. A folder of data or settings may have a shell script, which makes it no program.
     """
-    own = {each for each in code if not _is_setting(each)}
-    folders = {each.parent for each in own if each.suffix not in ("", ".sh")}
+    own = {path for path in code if not _is_setting(path)}
+    folders = {path.parent for path in own if path.suffix not in ("", ".sh")}
 
     def is_resource(path: PurePath) -> bool:
         is_incidental = path.name.startswith(".") or path.suffix in _BY_PRODUCTS
         return not is_incidental and (path in code or path.parent in folders or "templates" in path.parts)
 
-    return any(each in own or (folders and is_resource(each)) for each in changed)
+    return any(path in own or (folders and is_resource(path)) for path in changed)
 
 
 def is_build_output(path: PurePath, head: bytes) -> bool:

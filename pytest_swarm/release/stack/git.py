@@ -37,7 +37,7 @@ def base_of(ref: str, repository: Path) -> BaseCommit:
         raise BadStack(_missing_ref_message(ref, is_shallow=is_shallow))
     name = commit[:_SHORT_ID] if ref == commit else ref
     # During a merge, the working tree has both histories.
-    heads = [found for each in ("HEAD", "MERGE_HEAD") if (found := commit_of(each, repository))]
+    heads = [found for head in ("HEAD", "MERGE_HEAD") if (found := commit_of(head, repository))]
     base = _answer(repository, "merge-base", commit, *heads)
     if base == commit or (is_shallow and commit in _parents_of_roots(repository)):
         return BaseCommit(commit, name)
@@ -58,7 +58,7 @@ def commit_of(ref: str, repository: Path) -> str:
 def _parents_of_roots(repository: Path) -> list[str]:
     """The commits at which a shallow history ends still name their parents, such as the base of a pull request."""
     roots = _answer(repository, "rev-list", "--max-parents=0", "HEAD", "--").split()
-    headers = (git(repository, "cat-file", "commit", each).partition("\n\n")[0] for each in roots)
+    headers = (git(repository, "cat-file", "commit", root).partition("\n\n")[0] for root in roots)
     return [parent for header in headers for parent in re.findall(r"^parent (\w+)$", header, re.MULTILINE)]
 
 

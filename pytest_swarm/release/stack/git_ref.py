@@ -67,9 +67,9 @@ class Checkout:
         found = files_in(files[0].parent)
         own = files_in(self.path_of(files[0]).parent)
         if are_default and own and list(files[: len(found)]) == found:
-            untracked = [each for each in found[1:] if not (own[1:] or git(each.parent, "ls-files", "--", each.name))]
+            untracked = [file for file in found[1:] if not (own[1:] or git(file.parent, "ls-files", "--", file.name))]
             return [*own, *untracked, *files[len(found) :]]
-        return [path if (path := self.path_of(each)).is_file() else each for each in files]
+        return [path if (path := self.path_of(file)).is_file() else file for file in files]
 
     def view(self) -> Path:
         """Return the Compose file of this export's `ExportView`."""
@@ -86,7 +86,7 @@ class Checkout:
         changes: dict[str, dict[str, object]] = {}
         for name, body in merged.model["services"].items():
             binds = binds_of(body)
-            moved = [each | {"source": self._own(each["source"])} for each in binds]
+            moved = [bind | {"source": self._own(bind["source"])} for bind in binds]
             if owner_of(name) == name and moved != binds:
                 changes.setdefault(name, {})["volumes"] = moved
             build = body.get("build") or {}
@@ -135,7 +135,7 @@ def checked_out(ref: str, folder: Path) -> Iterator[tuple[Checkout, Checkout]]:
         left_out = ignored_files.copy_settings(top, ignored, old, new)
         for root in (old, new):
             with contextlib.suppress(OSError):  # for paths such as ../shared
-                for sibling in (each for each in top.parent.iterdir() if each != top):
+                for sibling in (sibling for sibling in top.parent.iterdir() if sibling != top):
                     (root.parent / sibling.name).symlink_to(sibling)
         yield Checkout(old, top, base, ignored, left_out), Checkout(new, top, base, ignored, left_out)
 
@@ -180,7 +180,7 @@ def versions_from(
     files = list(map(find_file, paths))
     with checked_out(ref, files[0].parent) as (old, new):
         of_ref = old.compose_files(files, are_default=are_default)
-        borrowed = [each for each in of_ref if old.path_of(each) != each]
+        borrowed = [file for file in of_ref if old.path_of(file) != file]
         if of_ref[0] in borrowed:
             raise BadStack(f"{old.base.name} has no {files[0].name}: commit it there, or use --to instead of --from")
         if old.base.note:
@@ -206,7 +206,7 @@ def versions_from(
 
 def _names(base: BaseCommit, before: BuiltVersion, after: BuiltVersion, request: ReleaseRequest) -> VersionNames:
     given = ", ".join(dict.fromkeys([*request.images, *request.updates.values()]))
-    old, new = (tuple(sorted(set(each.images.values()))) for each in (before, after))
+    old, new = (tuple(sorted(set(version.images.values()))) for version in (before, after))
     name = f"the working tree with {given}" if given else "the working tree"
     return VersionNames(base.name, name, old, new, base.note)
 
@@ -292,4 +292,4 @@ def _copy_working_tree(repository: Path, root: Path) -> None:
 
 def _files(repository: Path, *options: str) -> list[str]:
     names = git(repository, "ls-files", "-z", "--exclude-standard", *options).split("\0")
-    return list(dict.fromkeys(each.rstrip("/") for each in names if each))
+    return list(dict.fromkeys(name.rstrip("/") for name in names if name))

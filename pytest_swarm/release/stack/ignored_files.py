@@ -43,7 +43,7 @@ def copy_settings(working_tree: Path, names: Iterable[str], old: Path, new: Path
             continue
         with contextlib.suppress(OSError):
             files = list(itertools.islice(source.rglob("*"), _MAX_SETTINGS_FILES + 1)) if source.is_dir() else [source]
-            if not os.path.lexists(old / name) and any(_is_code(each, working_tree) for each in files):
+            if not os.path.lexists(old / name) and any(_is_code(file, working_tree) for file in files):
                 left_out.append(name)
             elif _are_settings(files):
                 for target in (root / name for root in (old, new) if not os.path.lexists(root / name)):
@@ -92,5 +92,5 @@ def _is_code(path: Path, working_tree: Path) -> bool:
 
 def _are_settings(files: Sequence[Path]) -> bool:
     """A database is no setting: it may already have the new schema."""
-    is_small = len(files) <= _MAX_SETTINGS_FILES and sum(each.stat().st_size for each in files) <= _MAX_SETTINGS_BYTES
-    return bool(files) and is_small and not any(each.suffix.lower() in DATA_SUFFIXES for each in files)
+    is_small = len(files) <= _MAX_SETTINGS_FILES and sum(file.stat().st_size for file in files) <= _MAX_SETTINGS_BYTES
+    return bool(files) and is_small and not any(file.suffix.lower() in DATA_SUFFIXES for file in files)

@@ -56,7 +56,9 @@ def appears_to_migrate(name: str, body: Body) -> bool:
 
 def may_migrate(name: str, body: Body) -> bool:
     """Whether its name or any of its commands says so, whatever else it does."""
-    has_command = any(_COMMAND.search(re.sub(r" -\S+", "", each)) for each in _commands(body) if "test" not in each)
+    has_command = any(
+        _COMMAND.search(re.sub(r" -\S+", "", command)) for command in _commands(body) if "test" not in command
+    )
     return bool(_NAME.fullmatch(name.lower()) or has_command) and not _OTHER_PURPOSE.search(name)
 
 
@@ -106,7 +108,7 @@ def plan_dormant(
         or (request.to and body.get("build"))
         or body.get("image") != old.get(name, body).get("image")
     ]
-    repositories = {repository_of(each) for each in (*request.images, *replaced) if each}
+    repositories = {repository_of(image) for image in (*request.images, *replaced) if image}
 
     def is_updated(body: Body) -> bool:
         return repository_of(body.get("image") or "") in repositories or bool(request.to and body.get("build"))

@@ -32,7 +32,7 @@ def find_entrance(
     if through:
         name, _, port = through.partition(":")
         if not name:
-            owners = [each for each, ports in published.items() if port in map(str, ports)]
+            owners = [service for service, ports in published.items() if port in map(str, ports)]
             name = updated if updated in owners else next(iter(owners), "")
         ports = published.get(name) or []
         if not ports or (port and port not in map(str, ports)):
@@ -77,7 +77,7 @@ def discover_port(
     seconds, retry_on = (DISCOVERY_SECONDS, NO_ROUTE) if needs_route else (_STARTUP_SECONDS, NOT_STARTED)
     results = probe_ports(swarm, candidates, settings, seconds, retry_on)
     chosen, scheme = choose(results, settings.scheme if settings.url or scheme_is_given else None)
-    others = " and ".join(str(each) for each in candidates if each != chosen)
+    others = " and ".join(str(candidate) for candidate in candidates if candidate != chosen)
     note = f"requests go to port {chosen} of {entrance.name}, not to {others}: change that with --port"
     return dataclasses.replace(settings, port=chosen, scheme=cast(Scheme, scheme)), note if others else ""
 

@@ -61,13 +61,15 @@ def prepare(
     _let_one_shots_exit(services, request, declared)
     found = {name: service.inspect() for name, service in services.items()}
     running = {name: running_member(found[name], services[name].tasks(), declared.get(name)) for name in found}
-    old = {name: each["Spec"] for name, each in found.items()}
+    old = {name: details["Spec"] for name, details in found.items()}
     members = dict(running)
     new = {}
     if plan and next_plan:
         specs = _next_specs(swarm, services, old, plan, next_plan)
         new = {name: spec for name, spec in specs.items() if spec != old.get(name)}
-        members |= {name: _next_member(each, running.get(name)) for name, each in planned_members(next_plan).items()}
+        members |= {
+            name: _next_member(member, running.get(name)) for name, member in planned_members(next_plan).items()
+        }
     new |= {name: with_image(new.get(name) or old[name], image) for name, image in new_images(request, members).items()}
     if not new and not request.migrate:
         raise BadStack("the release changes no service: the new compose file describes what is already running")
@@ -86,7 +88,7 @@ def prepare(
     changes = {name: ServiceChange(services[name], old[name], new[name]) for name in steps.lasting if name in old}
     if request.migrate or any(spec != old.get(name) for name, spec in new.items()):
         # A service that already runs its new image would make the whole release look like no change.
-        changes = {name: each for name, each in changes.items() if each.old_spec != each.new_spec}
+        changes = {name: change for name, change in changes.items() if change.old_spec != change.new_spec}
     same = _same_code(swarm, old, new) if plan and swarm.nodes else ()
     skipped: tuple[SkippedMigration, ...] = ()
     if plan:
@@ -101,7 +103,7 @@ def _same_code(swarm: Swarm, old: Mapping[str, Spec], new: Mapping[str, Spec]) -
 
     def version(spec: Spec) -> ServiceVersion:
         mounts = {
-            each["Target"]: each.get("Source") for each in lookup(spec, "TaskTemplate.ContainerSpec.Mounts") or ()
+            mount["Target"]: mount.get("Source") for mount in lookup(spec, "TaskTemplate.ContainerSpec.Mounts") or ()
         }
         return ServiceVersion(pinned_image_of(spec), with_image(spec, "image"), mounts)
 
@@ -118,7 +120,7 @@ def _let_one_shots_exit(
     updated = [declared[name] for name in request.updates if name in declared]
     for name, service in services.items():
         spec = service.inspect()["Spec"]
-        shares_build = name in declared and any(have_one_build(declared[name], each) for each in updated)
+        shares_build = name in declared and any(have_one_build(declared[name], member) for member in updated)
         is_affected = bool(request.to) or shares_build or repository_of(pinned_image_of(spec)) in repositories
         if not is_affected or service.published_ports or not _node_of(service):
             continue
@@ -157,7 +159,7 @@ def _next_specs(
     cluster = cast(StackCluster, swarm)  # only a local cluster has a plan
     bodies: Mapping[str, Any] = next_plan.configuration["services"]
     # Copying a mount again would overwrite what the services have written there.
-    mounts = tuple(each for each in next_plan.mounts if each not in plan.mounts)
+    mounts = tuple(mount for mount in next_plan.mounts if mount not in plan.mounts)
     provide(cluster, dataclasses.replace(next_plan, mounts=mounts), _homes(swarm, services, next_plan))
     drafts = {name: f"draft-{secrets.token_hex(3)}-{number}" for number, name in enumerate(bodies)}
     with contextlib.ExitStack() as cleanup:

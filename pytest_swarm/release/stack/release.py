@@ -120,7 +120,7 @@ class Release:
         self._find_exited()
         changes = [(self.changes[name], tasks) for name, tasks in self._old_tasks.items() if name not in self._exited]
         # After a failed update, some old tasks may still run.
-        steps = [_step(each, each.old_spec, _live_tasks(each.service) - tasks) for each, tasks in changes]
+        steps = [_step(change, change.old_spec, _live_tasks(change.service) - tasks) for change, tasks in changes]
         timeout = timeout or self._longest_update()
         with recorded(self.swarm, "rollback", steps, self.services[self.main]) as operations:
             roll_out(steps, 0.0, timeout)
@@ -134,7 +134,8 @@ class Release:
     def summary(self) -> str:
         """Return one line that lists what the release will do."""
         first = [
-            f"{each} runs once with {pinned_image_of(each.spec)}, in a temporary service" for each in self.migrations
+            f"{migration} runs once with {pinned_image_of(migration.spec)}, in a temporary service"
+            for migration in self.migrations
         ]
         return "; ".join([*first, *map(str, self.audit().services)])
 
@@ -150,7 +151,10 @@ class Release:
 
         changed = [released(name, change.old_spec, change.new_spec) for name, change in self.changes.items()]
         added = [released(name, None, spec) for name, spec in self.added.items()]
-        kept = [KeptService(each.name, each.image, each.is_one_shot or each.name in self._exited) for each in self.kept]
+        kept = [
+            KeptService(member.name, member.image, member.is_one_shot or member.name in self._exited)
+            for member in self.kept
+        ]
         return ReleaseAudit(
             services=(*changed, *added),
             migrations=tuple(self._runs),
@@ -169,8 +173,8 @@ class Release:
         added = [name for name in names if name in self.added]
         if not changes and not added:
             return None
-        self._old_tasks = {name: _live_tasks(each.service) for name, each in changes.items()} | self._old_tasks
-        steps = [_step(each, each.new_spec, self._old_tasks[name]) for name, each in changes.items()]
+        self._old_tasks = {name: _live_tasks(change.service) for name, change in changes.items()} | self._old_tasks
+        steps = [_step(change, change.new_spec, self._old_tasks[name]) for name, change in changes.items()]
         timeout = timeout or self._longest_update()
         with recorded(self.swarm, "update", steps, self.services[self.main]) as operations:
             # The changed services may call the new ones, and the new ones may not start without the changed ones.
@@ -200,7 +204,7 @@ class Release:
 
     def _find_exited(self) -> None:
         """Note the one-shot services that were new or still running when the release was prepared."""
-        for name in [*self.changes, *self._created, *(each.name for each in self.kept)]:
+        for name in [*self.changes, *self._created, *(member.name for member in self.kept)]:
             with contextlib.suppress(*api_errors()):
                 if has_run_once(self.services[name].inspect(), self.services[name].tasks()):
                     self._exited.add(name)

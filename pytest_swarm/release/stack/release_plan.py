@@ -185,7 +185,7 @@ def dependencies_of(names: Collection[str], members: Mapping[str, Member]) -> se
     found: set[str] = set()
     pending = list(names)
     while pending:
-        new = {each for each in members[pending.pop()].depends_on if each in members} - found
+        new = {dependency for dependency in members[pending.pop()].depends_on if dependency in members} - found
         found |= new
         pending += new
     return found
@@ -196,7 +196,7 @@ def prerequisites(name: str, members: Mapping[str, Member], main: str) -> set[st
 
     The application, which is whatever shares the repository or build of `main`, needs the migration first.
     """
-    return {each for each in dependencies_of([name], members) if not are_related(members[each], members[main])}
+    return {other for other in dependencies_of([name], members) if not are_related(members[other], members[main])}
 
 
 def needed_early(

@@ -63,7 +63,7 @@ def roll_out(steps: Sequence[ServiceStep], hold: float, timeout: float) -> None:
     """
     started = clock.now()
     holds = [Hold(step.service, step.change, step.image, step.superseded) for step in steps] if hold else []
-    held = {step.service: each for step, each in zip(steps, holds, strict=False) if each.half}
+    held = {step.service: held for step, held in zip(steps, holds, strict=False) if held.half}
     before = {service: service.inspect()["Spec"] for service in held}
     for step in steps:
         step.service.spec_before_hold = None

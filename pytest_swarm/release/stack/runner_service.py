@@ -23,7 +23,7 @@ def is_runner(name: str, services: Mapping[str, Body], active: Collection[str]) 
         return False
     if why_dormant(name, body, active):
         return True
-    is_needed = body.get("ports") or any(name in (services[each].get("depends_on") or ()) for each in active)
+    is_needed = body.get("ports") or any(name in (services[other].get("depends_on") or ()) for other in active)
     return not is_needed and names_tests(name, body)
 
 
@@ -37,7 +37,7 @@ def names_tests(name: str, body: Body) -> bool:
 def stands_alone(name: str, services: Mapping[str, Body], active: Collection[str]) -> bool:
     """Whether a runner has only databases and tools beside it. It then holds the application, and its migrations."""
     others = {*active, *_inactive_dependencies(name, services, active)} - {name}
-    return all(is_accessory(each, services[each]) for each in others)
+    return all(is_accessory(other, services[other]) for other in others)
 
 
 def overrides(name: str, services: Mapping[str, Body], active: Collection[str]) -> dict[str, str]:
@@ -56,4 +56,4 @@ def _inactive_dependencies(name: str, services: Mapping[str, Body], active: Coll
     for dependent in found:
         needs = (services[dependent].get("depends_on") or {}).items()
         found += [other for other, how in needs if how.get("required", True) and other not in found]
-    return [each for each in found if each not in active]
+    return [service for service in found if service not in active]

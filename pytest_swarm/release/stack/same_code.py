@@ -45,15 +45,17 @@ def same_code(
     """Return the services whose versions are equal, and the shared mounts that hide changed code."""
     found = []
     for name, (old, new) in changes.items():
-        images = [api.inspect_image(each.image) for each in (old, new)]
+        images = [api.inspect_image(version.image) for version in (old, new)]
         if fingerprint(images[0]) == fingerprint(images[1]):
             found += [SameCode(name)] if old.settings == new.settings else []
             continue
         before = _mounts(old, images[0])
         after = _mounts(new, images[1])
         if shared := [target for target, source in after.items() if source and source == before.get(target)]:
-            old_files, new_files = (_files_in(api, labels, each, shared) for each in (old, new))
-            found += [SameCode(name, str(each)) for each in sorted(shared) if _hides(each, after, old_files, new_files)]
+            old_files, new_files = (_files_in(api, labels, version, shared) for version in (old, new))
+            found += [
+                SameCode(name, str(target)) for target in sorted(shared) if _hides(target, after, old_files, new_files)
+            ]
     return tuple(found)
 
 
@@ -63,10 +65,10 @@ def _mounts(version: ServiceVersion, image: Mapping[str, Any]) -> dict[PurePosix
 
 
 def _hides(target: PurePosixPath, mounts: Iterable[PurePosixPath], old: set[_File], new: set[_File]) -> bool:
-    inner = [each for each in mounts if target in each.parents]
-    below = (each for each in old | new if each.path.is_relative_to(target))
-    own = {each for each in below if not any(map(each.path.is_relative_to, inner))}
-    return changes_program((each.path for each in own & (old ^ new)), {each.path for each in own if each.is_code})
+    inner = [mount for mount in mounts if target in mount.parents]
+    below = (file for file in old | new if file.path.is_relative_to(target))
+    own = {file for file in below if not any(map(file.path.is_relative_to, inner))}
+    return changes_program((file.path for file in own & (old ^ new)), {file.path for file in own if file.is_code})
 
 
 def _files_in(

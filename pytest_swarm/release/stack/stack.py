@@ -88,7 +88,7 @@ class Stack(Mapping[str, Service]):
         which is the one under load (default: the changed service that publishes a port).
         """
         images = (image,) if isinstance(image, str) else tuple(image)
-        files = tuple(find_file(Path(each)) for each in ([to] if isinstance(to, str | Path) else to))
+        files = tuple(find_file(Path(path)) for path in ([to] if isinstance(to, str | Path) else to))
         request = ReleaseRequest(images, dict(update or {}), files, parse_command(migrate), service)
         if not (images or update or files or request.migrate):
             raise BadStack("a release needs image=, update=, to= or migrate=")
@@ -152,10 +152,10 @@ class Stack(Mapping[str, Service]):
 def find_stack(swarm: Swarm, name: str, plan: StackPlan | None = None) -> Stack:
     """Return the deployed stack with this name. Raises BadStack if it has no services."""
     found = swarm.api.services(filters={"label": f"{NAMESPACE_LABEL}={name}"})
-    names = sorted(str(each["Spec"]["Name"]) for each in found)
+    names = sorted(str(service["Spec"]["Name"]) for service in found)
     if not names:
         raise BadStack(f"there is no stack {name!r}: docker stack ls lists the stacks")
-    return Stack(name, {each.removeprefix(f"{name}_"): swarm.service(each) for each in names}, plan)
+    return Stack(name, {service.removeprefix(f"{name}_"): swarm.service(service) for service in names}, plan)
 
 
 def deploy_files(cluster: Swarm, files: Sequence[str | Path], name: str, timeout: float | None) -> Stack:
@@ -219,7 +219,7 @@ def caveats_of(stack: Stack) -> list[str]:
     caveats = []
     for name, service in stack.items():
         tasks = service.tasks()
-        errors = [each["Status"].get("Err") for each in tasks if state_of(each) == "running"]
+        errors = [task["Status"].get("Err") for task in tasks if state_of(task) == "running"]
         caveats += [f"{name}: {error}" for error in errors if error]
         # An undeclared one-shot service counts as started while it runs, and may fail afterwards.
         if {*map(state_of, tasks)} & {"failed", "complete"} == {"failed"} and may_exit(service.inspect()):

@@ -29,7 +29,7 @@ def start_order(depends_on: Mapping[str, Dependencies], services: Collection[str
     waits = {StartWait(until_ready, name) for name in services for until_ready in (False, True)}
     while pending:
         needed = waits & set().union(*pending.values())
-        possible = [each for each in needed if each.service not in pending]
+        possible = [wait for wait in needed if wait.service not in pending]
         ready = [name for name, own in pending.items() if own.isdisjoint(waits)]
         if possible and not ready:
             wait = min(possible)  # the short waits first
@@ -39,7 +39,7 @@ def start_order(depends_on: Mapping[str, Dependencies], services: Collection[str
             ready = ready or list(pending)  # a cycle, which a swarm accepts
             pending = {name: own for name, own in pending.items() if name not in ready}
             yield ready
-    yield from sorted(each for each in waits if each.until_ready)
+    yield from sorted(wait for wait in waits if wait.until_ready)
 
 
 def awaited_until_healthy(depends_on: Mapping[str, Dependencies]) -> set[str]:
@@ -54,4 +54,4 @@ def awaited_until_healthy(depends_on: Mapping[str, Dependencies]) -> set[str]:
 
 def is_optional(service: str, depends_on: Mapping[str, Dependencies]) -> bool:
     """Whether other services depend on this one, and all of them with `required: false`."""
-    return {each[service].get("required", True) for each in depends_on.values() if service in each} == {False}
+    return {needs[service].get("required", True) for needs in depends_on.values() if service in needs} == {False}

@@ -52,6 +52,6 @@ def acceptance_lines(audits: Audits) -> Iterator[str]:
 
 def has_accepted(step: Step, audits: Audits) -> bool:
     return any(
-        step in map(step_of, each.combinations) or (step is Step.ROLLBACK and each.outlasts_rollback)
-        for each in (audits.acceptance.accepted if audits.acceptance else ())
+        step in map(step_of, entry.combinations) or (step is Step.ROLLBACK and entry.outlasts_rollback)
+        for entry in (audits.acceptance.accepted if audits.acceptance else ())
     )

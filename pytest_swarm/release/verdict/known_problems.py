@@ -56,9 +56,9 @@ def accept(audits: Audits, entries: Sequence[KnownProblem]) -> Audits:
         return audits
     failures = _failures(audits.skew, audits.replay)
     covered: dict[_Failure, KnownProblem] = {}
-    for failure in (each for each in failures if each.name != WHOLE_COMMAND):
+    for failure in (failure for failure in failures if failure.name != WHOLE_COMMAND):
         if entry := next(
-            (one for one in entries if one.names(failure.problem.cause, failure.subject, failure.name)), None
+            (entry for entry in entries if entry.names(failure.problem.cause, failure.subject, failure.name)), None
         ):
             covered[failure] = entry
         elif failure.through and all(route in covered for route in failure.through):
@@ -69,13 +69,15 @@ def accept(audits: Audits, entries: Sequence[KnownProblem]) -> Audits:
         unused=tuple(entry for entry, own in by_entry.items() if not own),
         tests_not_run=_tests_not_run(audits.skew, list(covered)),
     )
-    skew, replay = _without(audits.skew, audits.replay, list(covered), [one for one in failures if one not in covered])
+    skew, replay = _without(
+        audits.skew, audits.replay, list(covered), [failure for failure in failures if failure not in covered]
+    )
     return structs.replace(audits, skew=skew, replay=replay, acceptance=record)
 
 
 def _accept_statements(audits: Audits, sql: StatementsAudit, entries: Sequence[KnownProblem]) -> Audits:
     """The other entries are not reported as unused, because no request was sent."""
-    own = {each.key: each for each in entries if each.subject is Subject.SQL}
+    own = {entry.key: entry for entry in entries if entry.subject is Subject.SQL}
     failed = sql.failures
     errors = {key: tuple(dict.fromkeys(failure.error for failure in failed if failure.entry.key == key)) for key in own}
     accepted = (
@@ -84,12 +86,12 @@ def _accept_statements(audits: Audits, sql: StatementsAudit, entries: Sequence[K
         if found
     )
     record = AcceptanceAudit(accepted=tuple(accepted), unused=tuple(own[key] for key in own if not errors[key]))
-    remaining = structs.replace(sql, failures=tuple(each for each in failed if each.entry.key not in own))
+    remaining = structs.replace(sql, failures=tuple(failure for failure in failed if failure.entry.key not in own))
     return structs.replace(audits, statements=remaining, acceptance=record)
 
 
 def _accept_restart(audits: Audits, entries: Sequence[KnownProblem]) -> Audits:
-    entry = next((each for each in entries if each.key == FAILED_RESTART.key), None)
+    entry = next((entry for entry in entries if entry.key == FAILED_RESTART.key), None)
     services = audits.services
     record = audits.acceptance
     if not (entry and record and services and services.restart and services.restart.failure):
@@ -101,8 +103,8 @@ def _accept_restart(audits: Audits, entries: Sequence[KnownProblem]) -> Audits:
 
 def entries_for(problem: SkewProblem, skew: SkewAudit, replay: ReplayAudit) -> list[KnownProblem]:
     """Return the entries, without reasons, that accept a problem; none if it cannot be named narrowly."""
-    own = [each for each in _failures(skew, replay) if each.problem is problem]
-    if any(each.name == WHOLE_COMMAND for each in own):
+    own = [failure for failure in _failures(skew, replay) if failure.problem is problem]
+    if any(failure.name == WHOLE_COMMAND for failure in own):
         return []
     return list(dict.fromkeys(_entry_for(root) for failure in own for root in failure.through or [failure]))
 
@@ -125,24 +127,24 @@ def _failures(skew: SkewAudit, replay: ReplayAudit) -> list[_Failure]:
         if _route(route) in problem.routes and route.combination in problem.combinations
     }
     found = list(routes)
-    known = {f"{each.method} {each.route}" for each in replay.routes}
+    known = {f"{row.method} {row.route}" for row in replay.routes}
     errors = [error for problem in skew.problems for error in problem.errors]
     for problem in skew.problems:
-        names = {each.name for each in problem.tests}
+        names = {test.name for test in problem.tests}
         for test in dict.fromkeys([*problem.tests, *skew.test_failures]):
             if test.name in names and test.combination in problem.combinations:
-                through = [each for each, route in routes.items() if _fails_through(test, route, known)]
+                through = [failure for failure, route in routes.items() if _fails_through(test, route, known)]
                 found.append(_Failure(problem, Subject.TEST, test.name, (test.combination,), test, through))
         for error in problem.errors:
-            through = [each for each, route in routes.items() if _is_logged_for(error, route, errors)]
+            through = [failure for failure, route in routes.items() if _is_logged_for(error, route, errors)]
             name = f"{error.service}: {_stable(error.line)}"
             found.append(_Failure(problem, Subject.ERROR, name, error.combinations, error, through))
         if problem.cause == FAILED_RESTART.code:
             found.append(_Failure(problem, Subject.VERSION, "old", problem.combinations, FAILED_RESTART))
         if problem.cause == "address" and not (problem.routes or problem.tests or problem.errors):
             found += [
-                _Failure(problem, Subject.ASSETS, each.path, problem.combinations, each)
-                for each in replay.missing_assets
+                _Failure(problem, Subject.ASSETS, asset.path, problem.combinations, asset)
+                for asset in replay.missing_assets
             ]
     return found
 
@@ -165,8 +167,8 @@ def _is_logged_for(error: LoggedError, route: RouteFailure, errors: Sequence[Log
     if route.combination not in error.combinations or not _is_same_error(error.line, route.exception):
         return False
     # If a second service other than the database logs it, then a job may fail, too.
-    same = (each for each in errors if _is_same_error(each.line, route.exception))
-    return _is_of_database(error) or len({each.service for each in same if not _is_of_database(each)}) == 1
+    same = (other for other in errors if _is_same_error(other.line, route.exception))
+    return _is_of_database(error) or len({other.service for other in same if not _is_of_database(other)}) == 1
 
 
 def _is_of_database(error: LoggedError) -> bool:
@@ -199,18 +201,18 @@ def _combinations(failures: Sequence[_Failure]) -> tuple[Combination, ...]:
 def _accepted(entry: KnownProblem, own: Sequence[_Failure]) -> Accepted:
     return Accepted(
         entry=entry,
-        covers=tuple(dict.fromkeys(each.name for each in own)),
+        covers=tuple(dict.fromkeys(failure.name for failure in own)),
         combinations=_combinations(own),
-        outlasts_rollback=any(each.problem.outlasts_rollback for each in own),
-        requests=tuple(each.source for each in own if isinstance(each.source, RouteFailure)),
+        outlasts_rollback=any(failure.problem.outlasts_rollback for failure in own),
+        requests=tuple(failure.source for failure in own if isinstance(failure.source, RouteFailure)),
     )
 
 
 def _tests_not_run(skew: SkewAudit, covered: Sequence[_Failure]) -> tuple[str, ...]:
     """A runner that stops at its first failure, as `pytest -x` does, would hide the later tests."""
-    failed = _combinations([each for each in covered if each.subject is Subject.TEST])
+    failed = _combinations([failure for failure in covered if failure.subject is Subject.TEST])
     whole = {Combination.OLD, Combination.NEW}.intersection(failed)
-    judged = (each for each in skew.tests if not each.not_judged)
+    judged = (test for test in skew.tests if not test.not_judged)
     return tuple(
         test.name for test in judged if any(test.cells.get(combination) is Outcome.SKIPPED for combination in whole)
     )
@@ -220,23 +222,26 @@ def _without(
     skew: SkewAudit, replay: ReplayAudit, covered: Sequence[_Failure], left: Sequence[_Failure]
 ) -> tuple[SkewAudit, ReplayAudit]:
     # A failure may belong to two problems, of which only one is accepted.
-    gone = {each.source for each in covered} - {each.source for each in left}
-    cells = {(_route(each), each.combination) for each in replay.failures if each in gone}
-    cells |= {(each.name, each.combination) for each in skew.test_failures if each in gone}
+    gone = {failure.source for failure in covered} - {failure.source for failure in left}
+    cells = {(_route(failure), failure.combination) for failure in replay.failures if failure in gone}
+    cells |= {(failure.name, failure.combination) for failure in skew.test_failures if failure in gone}
 
     def marked(name: str, row: dict[Combination, Outcome]) -> dict[Combination, Outcome]:
-        return {each: Outcome.ACCEPTED if (name, each) in cells else outcome for each, outcome in row.items()}
+        return {
+            combination: Outcome.ACCEPTED if (name, combination) in cells else outcome
+            for combination, outcome in row.items()
+        }
 
     return structs.replace(
         skew,
         problems=tuple(_problems_left(skew.problems, covered, left)),
-        tests=tuple(structs.replace(each, cells=marked(each.name, each.cells)) for each in skew.tests),
-        test_failures=tuple(each for each in skew.test_failures if each not in gone),
+        tests=tuple(structs.replace(test, cells=marked(test.name, test.cells)) for test in skew.tests),
+        test_failures=tuple(failure for failure in skew.test_failures if failure not in gone),
     ), structs.replace(
         replay,
         routes=[structs.replace(row, cells=marked(f"{row.method} {row.route}", row.cells)) for row in replay.routes],
-        failures=[each for each in replay.failures if each not in gone],
-        missing_assets=[each for each in replay.missing_assets if each not in gone],
+        failures=[failure for failure in replay.failures if failure not in gone],
+        missing_assets=[asset for asset in replay.missing_assets if asset not in gone],
         restart_failure="" if FAILED_RESTART in gone else replay.restart_failure,
     )
 
@@ -245,17 +250,17 @@ def _problems_left(
     problems: Sequence[SkewProblem], covered: Sequence[_Failure], left: Sequence[_Failure]
 ) -> Iterator[SkewProblem]:
     for problem in problems:
-        if not any(each.problem is problem for each in covered):
+        if not any(failure.problem is problem for failure in covered):
             yield problem
-        elif own := [each for each in left if each.problem is problem]:
-            sources = [each.source for each in own]
+        elif own := [failure for failure in left if failure.problem is problem]:
+            sources = [failure.source for failure in own]
             tests: dict[str, TestFailure] = {}
-            for test in (each for each in sources if isinstance(each, TestFailure)):
+            for test in (source for source in sources if isinstance(source, TestFailure)):
                 tests.setdefault(test.name, test)
             yield structs.replace(
                 problem,
                 combinations=_combinations(own),
-                routes=tuple(dict.fromkeys(_route(each) for each in sources if isinstance(each, RouteFailure))),
+                routes=tuple(dict.fromkeys(_route(source) for source in sources if isinstance(source, RouteFailure))),
                 tests=tuple(tests.values()),
-                errors=tuple(each for each in problem.errors if each in sources),
+                errors=tuple(error for error in problem.errors if error in sources),
             )

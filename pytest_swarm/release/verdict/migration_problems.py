@@ -24,22 +24,22 @@ _HOLD_FIX = (
 def with_lock(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
     """Add the problem of a lock that lasted too long. It explains the requests that failed during the migration."""
     blocked = run.audits.schema.blocked if run.audits.schema else None
-    limit = next((each.allowed for each in run.verdicts if each.key == LOCK_KEY), LOCK_SECONDS)
-    if not (routes := [each for each in blocked or () if each.seconds > min(limit, LOCK_SECONDS)]):
+    limit = next((verdict.allowed for verdict in run.verdicts if verdict.key == LOCK_KEY), LOCK_SECONDS)
+    if not (routes := [wait for wait in blocked or () if wait.seconds > min(limit, LOCK_SECONDS)]):
         return list(drafts)
     lock = routes[0].lock
     title = f"The migration blocks requests for {routes[0].seconds:.1f} s"
     draft = Draft(Rank.RELEASE, "migration-lock", title, _QUEUE_FIX if lock.behind else _HOLD_FIX)
     draft.steps = {Step.ROLLOUT}
     draft.keys = {LOCK_KEY}
-    draft.add("waits", *(f"{each} while the migration ran" for each in routes))
+    draft.add("waits", *(f"{route} while the migration ran" for route in routes))
     draft.add("lock", lock.statement and f"{lock.service}: {lock.statement}")
     draft.add("behind", lock.behind)
     draft.add("limit", f"the budget key {LOCK_KEY} allows {limit:g} s")
-    effects = [each for each in drafts if each.code == Cause.DURING_MIGRATION.code]
+    effects = [draft for draft in drafts if draft.code == Cause.DURING_MIGRATION.code]
     for effect in effects:
         draft.absorb(effect)
-    return [*(each for each in drafts if each not in effects), draft]
+    return [*(draft for draft in drafts if draft not in effects), draft]
 
 
 def explain_by_rows(draft: Draft, run: Measured) -> None:

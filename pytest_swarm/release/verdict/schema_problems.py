@@ -102,9 +102,9 @@ def explain_by_schema(draft: Draft, changes: Sequence[SchemaChange], *, has_migr
     named = draft.schema_changes(changes)
     if not named:
         suspects = list(changes) if draft.code in _OF_A_MIGRATION else []
-        if any(UPSERT_ERROR in each.line for each in draft.logged):
-            suspects = [each for each in suspects if each.kind == "unique-dropped"] or suspects
-        draft.add("suspect", *(each.with_use() for each in suspects))
+        if any(UPSERT_ERROR in logged.line for logged in draft.logged):
+            suspects = [change for change in suspects if change.kind == "unique-dropped"] or suspects
+        draft.add("suspect", *(change.with_use() for change in suspects))
         return suspects
     first, *others = named
     if draft.age != "old":

@@ -32,7 +32,7 @@ def skew_drafts(audits: Audits, versions: Versions) -> Iterator[Draft]:
     for problem in audits.skew.problems:
         draft = Draft(Rank.RELEASE, problem.cause, capitalized(problem.message), sentence(problem.fix))
         draft.age = problem.version
-        draft.accept = [each.key for each in entries_for(problem, audits.skew, replay)]
+        draft.accept = [entry.key for entry in entries_for(problem, audits.skew, replay)]
         draft.steps = set(map(step_of, problem.combinations))
         if problem.outlasts_rollback:  # although a fresh session after the rollback may not meet it
             draft.steps.add(Step.ROLLBACK)
@@ -53,7 +53,9 @@ def _of_a_single_replay(replay: ReplayAudit) -> Iterator[Draft]:
     causes = replay.causes()
     for cause in dict.fromkeys(causes.values()):
         draft = draft_of_cause(cause)
-        failures = [each for each in replay.failures if causes[each.method, each.route, each.status] is cause]
+        failures = [
+            failure for failure in replay.failures if causes[failure.method, failure.route, failure.status] is cause
+        ]
         _add_routes(draft, failures, Versions((replay.old,), (replay.new,)))
         yield draft
     if replay.missing_assets:
@@ -62,20 +64,20 @@ def _of_a_single_replay(replay: ReplayAudit) -> Iterator[Draft]:
 
 
 def _add_symptoms(draft: Draft, problem: SkewProblem, replay: ReplayAudit, versions: Versions) -> None:
-    failures = (each for each in replay.failures if each.combination in problem.combinations)
-    own = [each for each in failures if f"{each.method} {each.route}" in problem.routes]
+    failures = (failure for failure in replay.failures if failure.combination in problem.combinations)
+    own = [failure for failure in failures if f"{failure.method} {failure.route}" in problem.routes]
     # The logs name the service, so their lines come first.
-    draft.logged += [LoggedLine(f"{each.version} {each.service}".strip(), each.line) for each in problem.errors]
+    draft.logged += [LoggedLine(f"{error.version} {error.service}".strip(), error.line) for error in problem.errors]
     _add_routes(draft, own, versions)
     draft.add("when", _when(problem))
     draft.add("service", listed(problem.services))
     if problem.cause in ("new-data", "old-data"):
         writer = "new" if problem.cause == "new-data" else "old"
-        writes = listed(each.after for each in own if each.after)
+        writes = listed(failure.after for failure in own if failure.after)
         draft.add("after", writes and f"{writes} on {writer}")
     for test in problem.tests:
         draft.add("test", f"{test.name}: {test.message}")
-        draft.add("requests", "; ".join(each for each, _ in itertools.groupby(test.requests)))
+        draft.add("requests", "; ".join(request for request, _ in itertools.groupby(test.requests)))
     draft.keys |= {"errors_logged", "tests_failed"}
 
 
@@ -85,12 +87,12 @@ def _add_routes(draft: Draft, failures: Sequence[RouteFailure], versions: Versio
         first.setdefault(f"{failure.method} {failure.route}", failure)
         draft.routes.add((failure.method, failure.route, failure.status))
         draft.keys.add("routes_failed")
-    for detail in dict.fromkeys(each.detail for each in first.values()):
+    for detail in dict.fromkeys(failure.detail for failure in first.values()):
         route, *others = (name for name, failure in first.items() if failure.detail == detail)
         verb = "does" if len(others) == 1 else "do"
         draft.add("fails", f"{route} {detail}, as {verb} {listed(others)}" if others else f"{route} {detail}")
     draft.logged += [
-        LoggedLine(versions.age(each.version), each.exception) for each in first.values() if each.exception
+        LoggedLine(versions.age(failure.version), failure.exception) for failure in first.values() if failure.exception
     ]
 
 
@@ -98,7 +100,7 @@ def _add_assets(draft: Draft, replay: ReplayAudit) -> None:
     first, *others = replay.missing_assets
     draft.add("fails", f"{first}" + (f", and {counted(len(others), 'more asset')}" if others else ""))
     draft.add("when", "on new, for pages of old that are loading or still open")
-    draft.add("assets", listed((each.path for each in others), most=5))
+    draft.add("assets", listed((asset.path for asset in others), most=5))
     draft.keys.add("assets_missing")
 
 

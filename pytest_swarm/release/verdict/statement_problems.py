@@ -50,9 +50,9 @@ def statement_drafts(audit: StatementsAudit | None) -> Iterator[Draft]:
     for failure in audit.failures if audit else ():
         groups.setdefault(failure.change or failure.error, []).append(failure)
     for failures in sorted(groups.values(), key=len, reverse=True):
-        failures.sort(key=lambda each: len(each.statement))
+        failures.sort(key=lambda failure: len(failure.statement))
         first = failures[0]
-        statements = list(dict.fromkeys(each.statement for each in failures))
+        statements = list(dict.fromkeys(failure.statement for failure in failures))
         title = f"The migration breaks the old version's SQL: {first.change or first.error}"
         draft = Draft(Rank.RELEASE, "migration", title, _FIX, age="old", steps=set(Step), keys={KEY})
         draft.known_changes = [first.change] if first.change else []
@@ -65,7 +65,9 @@ def statement_drafts(audit: StatementsAudit | None) -> Iterator[Draft]:
             continue
         draft.add("fails", f"{counted(len(statements), 'statement')} of the old tests, on the new schema only")
         column = first.change.column if first.change else ""
-        draft.add("sql", *dict.fromkeys(_abridged(each, f"{column} {first.error}") for each in statements[:_QUOTED]))
+        draft.add(
+            "sql", *dict.fromkeys(_abridged(statement, f"{column} {first.error}") for statement in statements[:_QUOTED])
+        )
         are_inserts = all(statement.upper().startswith("INSERT") for statement in statements)
         if are_inserts and first.change and first.change.kind == "column-dropped":
             draft.add("note", _FIXTURES)
@@ -95,7 +97,7 @@ def _abridged(statement: str, error: str) -> str:
 
     def shorten(found: re.Match[str]) -> str:
         items = re.split(", ?", found[0])
-        kept = (each if re.split("[ =]", each)[0].rpartition(".")[2].strip('"`') in named else "..." for each in items)
+        kept = (item if re.split("[ =]", item)[0].rpartition(".")[2].strip('"`') in named else "..." for item in items)
         return re.sub(r"\.\.\.(?:, \.\.\.)+", "...", ", ".join(kept))
 
     return statement if len(statement) <= _SHORT else _LIST.sub(shorten, statement)

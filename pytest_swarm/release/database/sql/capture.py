@@ -114,7 +114,7 @@ def start_logging(server: DatabaseServer, reader: Reader) -> PostgresLog | Mysql
 
 
 def _remote(entries: Iterable[LoggedQuery]) -> Iterable[LoggedQuery]:
-    return (each for each in entries if each.host not in _LOCAL)
+    return (entry for entry in entries if entry.host not in _LOCAL)
 
 
 def _administer(server: DatabaseServer, *statements: str) -> str:

@@ -72,7 +72,11 @@ class SqlBaseline:
             tables = self.tables_in(shape)
             own = [change for change in changes if bare(change.table) in tables or not tables]
             # PostgreSQL does not say which column a value is too long for.
-            retyped = [one for one in own if one.kind.startswith("type") and self._names(shape, one, {one.column})]
+            retyped = [
+                change
+                for change in own
+                if change.kind.startswith("type") and self._names(shape, change, {change.column})
+            ]
             causes = changes_named_in(own, text) or (retyped if len(retyped) == 1 else ())
             found[shape, text] = FailedStatement(
                 service=self.service,
@@ -104,7 +108,9 @@ class SqlBaseline:
             reason = "foreign keys are not tested"
         elif using & writes & self.without_rows:
             reason = "an update or a delete met no row in the replay"
-        elif change.kind in ("column-dropped", "column-renamed") and any(self._has_star(one, change) for one in shapes):
+        elif change.kind in ("column-dropped", "column-renamed") and any(
+            self._has_star(shape, change) for shape in shapes
+        ):
             reason = "SELECT * returned it, so check that the old version does not read it from the result"
         return TableUse(read=bool(using - writes), written=bool(using & writes), statements=len(using), reason=reason)
 

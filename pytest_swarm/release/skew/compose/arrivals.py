@@ -29,6 +29,6 @@ class RequestArrivals:
         return not self._changed or len(self._waiting) < len(self._changed)
 
     def _was_called(self, task: Task, callers: Collection[Task]) -> bool:
-        passing = (each for each in callers if each.template.is_new is None or each in self._changed)
+        passing = (caller for caller in callers if caller.template.is_new is None or caller in self._changed)
         addresses = {address for caller in passing if caller not in self._waiting for address in caller.addresses}
         return was_called(self._waiting[task], self._stack.sockets_of(task), addresses)

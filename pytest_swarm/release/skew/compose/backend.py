@@ -66,7 +66,7 @@ class ComposeBackend:
         self._offset = stack.engine.clock_offset()
         self._copies: list[ComposeCopy] = []
         self._overlapping: list[Task] = []
-        self._arrivals = RequestArrivals(stack, [stack.live[each] for each in release.path])
+        self._arrivals = RequestArrivals(stack, [stack.live[name] for name in release.path])
         self._completed: set[str] = set()
         self._due: Mapping[str, Template | None] = {}
         self._failures: dict[Task, ServiceFailure] = {}
@@ -93,7 +93,7 @@ class ComposeBackend:
             return self._site.version(name, stack.live[path[0]])
         try:
             self._replace()
-            tasks = [stack.live[each] for each in path]
+            tasks = [stack.live[service] for service in path]
             version = self._site.ready(name, tasks, Probe.of_origin(self.origin), stack.timeout)
         except (CopyFailed, OperationFailed, DeadlineExceeded) as error:
             raise OperationFailed(f"{name} does not start {self._when}: {error}") from None
@@ -128,7 +128,7 @@ class ComposeBackend:
         project = self._stack.project
         if not self._release.path:
             raise CopyFailed("no service that the release changes accepts connections")
-        names = [each for each in self._release.path if with_back_ends or each not in self.layout.back_ends]
+        names = [name for name in self._release.path if with_back_ends or name not in self.layout.back_ends]
         templates = [project.newest(service) if is_new else project.old[service] for service in names]
         name = self.layout.new if is_new else self.layout.old
         copy = ComposeCopy(self._site, name, templates, self._threads)
@@ -176,9 +176,9 @@ class ComposeBackend:
         current = {name for name in live if live[name].template.is_new}
         self._due = {name: self._stack.project.new[name] for name in self._release.lasting if name not in current}
         self._when = "after the update"
-        started = [each for each in self._due.values() if each and not self._stack.is_idle(each)]
+        started = [template for template in self._due.values() if template and not self._stack.is_idle(template)]
         # No later combination may start these.
-        if any(self._stack.health.of(each) is False or each.service not in live for each in started):
+        if any(self._stack.health.of(task) is False or task.service not in live for task in started):
             self.live(self.layout.new)
 
     def rollback(self) -> None:
@@ -258,10 +258,10 @@ class ComposeBackend:
         stack = self._stack
         self._note_failures()
         # A proxy may have resolved its upstreams only once.
-        proxies = {each: stack.project.old[each] for each in self._release.path if each not in stack.project.new}
-        stack.stop([each for each in self._release.path if each in due or each in proxies], gracefully=False)
+        proxies = {name: stack.project.old[name] for name in self._release.path if name not in stack.project.new}
+        stack.stop([name for name in self._release.path if name in due or name in proxies], gracefully=False)
         stack.stop(due)
-        stack.start({each: one for each, one in due.items() if one}, stack.project.after.depends_on)
+        stack.start({name: template for name, template in due.items() if template}, stack.project.after.depends_on)
         stack.start(proxies, {})
 
     def _start_new(self, names: Sequence[str]) -> None:
@@ -269,7 +269,7 @@ class ComposeBackend:
         waiting = [name for name in names if not (name in stack.live and stack.live[name].template.is_new)]
         stack.start({name: stack.project.new[name] for name in waiting}, stack.project.after.depends_on)
         if not set(waiting).isdisjoint(self._release.path):
-            self._arrivals = RequestArrivals(stack, [stack.live[each] for each in self._release.path])
+            self._arrivals = RequestArrivals(stack, [stack.live[name] for name in self._release.path])
 
     def _migrate(self, migration: PlannedMigration, mask: Callable[[str], str]) -> None:
         template = self._stack.project.newest(migration.service)

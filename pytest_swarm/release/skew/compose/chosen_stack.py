@@ -88,9 +88,9 @@ def _unknown_names(selection: Selection, services: Mapping[str, Body]) -> Iterat
     profiles = {profile for body in services.values() for profile in body.get("profiles") or ()}
     for option, names, known in (
         ("--services", selection.services, set(services)),
-        ("--profile", [each for each in selection.profiles if each != "*"], profiles),
+        ("--profile", [profile for profile in selection.profiles if profile != "*"], profiles),
     ):
-        if unknown := [each for each in names if each not in known]:
+        if unknown := [name for name in names if name not in known]:
             yield f"{option} names {', '.join(unknown)}, but the Compose file has {', '.join(sorted(known)) or 'none'}"
 
 

@@ -135,7 +135,7 @@ class Template:
         return task
 
     def mounts(self, volumes: Mapping[str, str]) -> list[dict[str, Any]]:
-        mounts = {each["Target"].rstrip("/"): each for each in self.details["HostConfig"].get("Mounts") or ()}
+        mounts = {mount["Target"].rstrip("/"): mount for mount in self.details["HostConfig"].get("Mounts") or ()}
         for path, name in volumes.items():
             mount = mounts.get(path, {"Type": "volume", "Target": path})
             options = {**(mount.get("VolumeOptions") or {}), "Labels": self.engine.labels}
@@ -186,7 +186,7 @@ class Task:
 
     @property
     def addresses(self) -> list[str]:
-        return [each["IPAddress"] for each in self.container.details["NetworkSettings"]["Networks"].values()]
+        return [network["IPAddress"] for network in self.container.details["NetworkSettings"]["Networks"].values()]
 
     def exit_code(self) -> int | None:
         """Return None while the container runs, or is being restarted."""
@@ -237,7 +237,7 @@ class Task:
 
     def explain_exit(self, confidential: Collection[str], mask: Callable[[str], str] = str) -> str:
         log = self.log(0.0, confidential)
-        line = relevant_line([each.text for each in log], log[0].redact) if log else ""
+        line = relevant_line([line.text for line in log], log[0].redact) if log else ""
         line = mask(line) if line else f"exit code {self.exit_code()}"
         if repeats_program(self.command, self.template.details["Config"]["Entrypoint"] or ()):
             return f"{line}; the image's entrypoint already runs that program: pass only its arguments"

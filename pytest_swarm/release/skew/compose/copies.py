@@ -93,8 +93,8 @@ class ComposeCopy:
 
 def _launch(stack: ComposeStack, templates: Sequence[Template]) -> list[Task]:
     """Start the containers of a request path, the entrance last: a proxy may resolve its upstreams as it starts."""
-    named = [(each, each.new_name()) for each in templates]
+    named = [(template, template.new_name()) for template in templates]
     links = {alias: name for template, name in named for alias in template.aliases}
     # The copy of an unchanged service is only another replica, which has anonymous volumes of its own.
-    volumes = {each: {} if each.is_new is None else stack.volumes[each] for each in templates}
-    return [each.launch(name, volumes=volumes[each], links=links) for each, name in reversed(named)][::-1]
+    volumes = {template: {} if template.is_new is None else stack.volumes[template] for template in templates}
+    return [template.launch(name, volumes=volumes[template], links=links) for template, name in reversed(named)][::-1]

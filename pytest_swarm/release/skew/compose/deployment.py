@@ -67,7 +67,7 @@ def deployed(
     shown: set[str] = set()
 
     def once(*lines: str) -> None:
-        notes(*(each for each in lines if each not in shown))
+        notes(*(line for line in lines if line not in shown))
         shown.update(lines)
 
     with contextlib.ExitStack() as resources:
@@ -111,7 +111,7 @@ def _deployed(
             no_entrance = error
         stack = ComposeStack(project, config.start_timeout or START_SECONDS)
         resources.callback(stack.tunnel.close)
-        front = {main, *(each.service for each in entrances)}
+        front = {main, *(entrance.service for entrance in entrances)}
         stack.dispensable = _helpers(project) - front
         if may_not_serve := bool(config.run_in) and not config.needs_entrance:
             stack.dispensable |= {*front, config.run_in}
@@ -138,7 +138,7 @@ def _deployed(
             tasks = [*stack.failed_commands, *stack.live.values()]
             reasons = dict.fromkeys(reason for task in tasks for reason in explanations(project, task))
             raise NotStarted("; ".join([str(error), *reasons])) from None
-        notes(*stack.notes, *(f"before the release, waited for {each}" for each in stack.health.excused.values()))
+        notes(*stack.notes, *(f"before the release, waited for {reason}" for reason in stack.health.excused.values()))
         others = [] if config.through else [name for name in web_ports(project.before) if name not in front]
         if entrance and (others or entrances[1:] or not (entrance.service in project.new or config.through)):
             not_to = f", not to {' or '.join(others)}" if others else ""
@@ -195,8 +195,8 @@ def _first_to_respond(stack: ComposeStack, entrances: Sequence[Entrance], worklo
             upstream = upstream_at("127.0.0.1", stack.tunnel.forward(task.address, entrance.port), workload)
             request = Probe.of_origin(public_origin(workload, entrance.published), workload.path).request
             statuses[entrance] = Version("", upstream).send(request).status
-        serving = [each for each, status in statuses.items() if status == 404 or status not in (0, *NO_ROUTE)]
-        best = min(serving, key=lambda each: statuses[each] >= 400, default=None)
+        serving = [entrance for entrance, status in statuses.items() if status == 404 or status not in (0, *NO_ROUTE)]
+        best = min(serving, key=lambda entrance: statuses[entrance] >= 400, default=None)
         return Done(best) if best else NotYet(f"its statuses are {sorted(statuses.values())}, where 0 is no response")
 
     what = f"{entrances[0].service} to respond on port {' or '.join(str(entrance.port) for entrance in entrances)}"

@@ -62,11 +62,11 @@ class ComposeEngine:
         if not files:
             return
         mounts = self.client.api.inspect_container(container)["Mounts"]
-        places = {each: place_in_volume(each, mounts) for each in files}
+        places = {file: place_in_volume(file, mounts) for file in files}
         with self._copying:
-            if missing := [each for each, place in places.items() if not place or self._in_volumes.get(place) != each]:
+            if missing := [file for file, place in places.items() if not place or self._in_volumes.get(place) != file]:
                 self.client.api.put_archive(container, "/", archive_of(missing))
-            self._in_volumes.update({place: each for each, place in places.items() if place})
+            self._in_volumes.update({place: file for file, place in places.items() if place})
 
     def clock_offset(self) -> float:
         """Return how far the engine's clock is ahead, if that is more than the request can explain."""
@@ -99,7 +99,7 @@ class ComposeEngine:
         if result.returncode:
             raise BadStack(f"docker compose create: {failure_line(result.stderr)}")
         found = self.client.api.containers(all=True, filters={"label": f"{LABEL}={self.owner.label}"})
-        return {each["Labels"]["com.docker.compose.service"]: each["Id"] for each in found}
+        return {container["Labels"]["com.docker.compose.service"]: container["Id"] for container in found}
 
 
 @contextlib.contextmanager
@@ -126,7 +126,9 @@ def connected() -> Iterator[ComposeEngine]:
 @contextlib.contextmanager
 def owning(engine: ComposeEngine, progress: Progress) -> Iterator[None]:
     """Remove the projects of killed runs now, and this run's at the end."""
-    labels = (each["Labels"].get(LABEL, "") for each in engine.client.api.networks(filters={"label": PROJECT_LABEL}))
+    labels = (
+        network["Labels"].get(LABEL, "") for network in engine.client.api.networks(filters={"label": PROJECT_LABEL})
+    )
     for owner in filter(None, set(map(Owner.parse, labels))):
         if owner_state(owner) is OwnerState.DEAD:
             progress(f"removing what the killed run {owner.run} has left")

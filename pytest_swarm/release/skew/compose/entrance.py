@@ -38,7 +38,7 @@ def main_of(
     """As `main_service`, but a database or a developer's tool only if the stack has nothing else. Raises BadStack."""
     bodies = {name: body for name, body in merged.configuration["services"].items() if name in members}
     own = {name: members[name] for name, body in bodies.items() if name == preferred or not is_accessory(name, body)}
-    if request.service or all(each.is_one_shot for each in own.values()):
+    if request.service or all(member.is_one_shot for member in own.values()):
         own = {name: members[name] for name in bodies}
     servers_first = sorted(changed, key=lambda name: appears_to_migrate(name, bodies.get(name, {})))
     return main_service(request, own, servers_first, preferred)
@@ -50,9 +50,9 @@ def entrances_of(merged: Merged, main: str, through: str, destination: Destinati
     ports = {name: _ports(body) for name, body in bodies.items()} if through else web_ports(merged)
     name, _, number = through.partition(":")
     if name in ports and not ports[name]:
-        exposed = [str(each).partition("/")[0] for each in merged.model["services"][name].get("expose") or ()]
-        ports[name] = [{"target": int(each), "published": int(each)} for each in exposed if each.isdecimal()]
-    if name in ports and number.isdecimal() and int(number) not in [each["published"] for each in ports[name]]:
+        exposed = [str(entry).partition("/")[0] for entry in merged.model["services"][name].get("expose") or ()]
+        ports[name] = [{"target": int(number), "published": int(number)} for number in exposed if number.isdecimal()]
+    if name in ports and number.isdecimal() and int(number) not in [entry["published"] for entry in ports[name]]:
         return [Entrance(name, int(number), int(number))]  # nothing is published anyway
     if not ports and is_accessory(main, bodies[main]):
         raise NoEntrance(
@@ -61,10 +61,16 @@ def entrances_of(merged: Merged, main: str, through: str, destination: Destinati
     if not ports:
         raise NoEntrance(f"no service publishes a web port: name the application's with --through {main}:PORT")
     try:
-        name, port = find_entrance({each: {"ports": own} for each, own in ports.items()}, main, through, destination)
+        name, port = find_entrance(
+            {service: {"ports": own} for service, own in ports.items()}, main, through, destination
+        )
     except BadStack as error:
         raise (error if through else NoEntrance(*error.args)) from None
-    return [Entrance(name, one["target"], one["published"]) for one in ports[name] if port in (None, one["published"])]
+    return [
+        Entrance(name, entry["target"], entry["published"])
+        for entry in ports[name]
+        if port in (None, entry["published"])
+    ]
 
 
 def web_ports(merged: Merged) -> dict[str, list[dict[str, int]]]:
@@ -83,9 +89,9 @@ def web_ports(merged: Merged) -> dict[str, list[dict[str, int]]]:
 def _labelled_ports(body: Body) -> list[dict[str, int]]:
     labels = {**(body.get("labels") or {}), **(lookup(body, "deploy.labels") or {})}
     ports = {int(value) for key, value in labels.items() if _TRAEFIK_PORT.fullmatch(key) and str(value).isdecimal()}
-    return [{"target": each, "published": each} for each in sorted(ports)]
+    return [{"target": port, "published": port} for port in sorted(ports)]
 
 
 def _ports(body: Body) -> list[dict[str, int]]:
-    tcp = (each for each in body.get("ports") or () if each.get("protocol", "tcp") == "tcp")
-    return [{"target": each["target"], "published": each.get("published") or each["target"]} for each in tcp]
+    tcp = (port for port in body.get("ports") or () if port.get("protocol", "tcp") == "tcp")
+    return [{"target": port["target"], "published": port.get("published") or port["target"]} for port in tcp]

@@ -65,7 +65,7 @@ class Files:
         """Return a service's volumes and files. Raises BadStack."""
         volumes = []
         files = [*_payloads("secrets", body, merged), *_payloads("configs", body, merged)]
-        targets = [*(each.path for each in files), *(each["target"] for each in body.get("volumes") or ())]
+        targets = [*(file.path for file in files), *(volume["target"] for volume in body.get("volumes") or ())]
         for entry in body.get("volumes") or ():
             if entry["type"] != "bind":
                 volumes.append(entry)
@@ -81,7 +81,7 @@ class Files:
                     files.append(File(target, link=f"{SHARED_FOLDER}/{volume}/{mount.path.name}"))
                 target = f"{SHARED_FOLDER}/{volume}" if mount.is_file else target
                 # The engine can create neither a file nor a mount point in a read-only volume.
-                is_parent = any(each.startswith(f"{target.rstrip('/')}/") for each in targets if each != target)
+                is_parent = any(other.startswith(f"{target.rstrip('/')}/") for other in targets if other != target)
                 volumes.append(_volume(volume, target) | ({} if is_writable or is_parent else {"read_only": True}))
         return volumes, files
 
@@ -161,8 +161,8 @@ def _is_socket(path: Path) -> bool:
 def place_in_volume(file: File, mounts: Iterable[Body]) -> tuple[str, str] | None:
     """Return the volume among a container's `mounts` that holds the file, and its path there."""
     path = PurePosixPath(file.path)
-    above = (each for each in mounts if path.is_relative_to(each["Destination"]))
-    mount = max(above, key=lambda each: len(each["Destination"]), default={})
+    above = (mount for mount in mounts if path.is_relative_to(mount["Destination"]))
+    mount = max(above, key=lambda mount: len(mount["Destination"]), default={})
     return (mount["Name"], str(path.relative_to(mount["Destination"]))) if mount.get("Name") else None
 
 

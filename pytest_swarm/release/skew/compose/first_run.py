@@ -66,7 +66,11 @@ class StatementLogs:
         for name in self._logs.keys() - self.unreadable.keys():
             with self._noting(name):
                 self._logs[name].read()
-        return {name: each for name, each in self.recordings.items() if each.sent and name not in self.unreadable}
+        return {
+            name: recording
+            for name, recording in self.recordings.items()
+            if recording.sent and name not in self.unreadable
+        }
 
     def _stop(self) -> None:
         for name, log in self._logs.items():
@@ -129,7 +133,7 @@ def _why_no_sql(backend: ComposeBackend, logs: StatementLogs) -> str:
         return f"In-process tests are judged by their SQL, but {name} cannot log that: {why}"
     if not logs.recordings:
         return "In-process tests need PostgreSQL, MySQL or MariaDB in the stack: their SQL cannot be read from SQLite"
-    pooler = ", and through no pooler" if any(each.of_services for each in logs.recordings.values()) else ""
+    pooler = ", and through no pooler" if any(recording.of_services for recording in logs.recordings.values()) else ""
     return (
         f"It sent no SQL to {' or '.join(logs.recordings)} either: let in-process tests connect to that server, not to "
         f"SQLite or another one{pooler}"

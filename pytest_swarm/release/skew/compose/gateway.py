@@ -18,7 +18,7 @@ def start_gateway(template: Template, relay: str, local_names: Sequence[str]) ->
     name = template.new_name()
     first, *others = template.details["NetworkSettings"]["Networks"]
     host = {key: template.details["HostConfig"].get(key) for key in NETWORK_HOST_CONFIG}
-    host["ExtraHosts"] = [*(f"{each}:127.0.0.1" for each in local_names), *(host["ExtraHosts"] or ())]
+    host["ExtraHosts"] = [*(f"{name}:127.0.0.1" for name in local_names), *(host["ExtraHosts"] or ())]
     config = {
         "Image": api.inspect_container(relay)["Image"],
         "Cmd": ["sh", "-c", "sleep 86400; exit"],  # the shell reaps orphans

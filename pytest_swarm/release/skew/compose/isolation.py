@@ -41,7 +41,7 @@ def aliases_of(name: str, services: Mapping[str, Body]) -> tuple[str, ...]:
     linked = (alias for service, _, alias in links if service == name)
     own = name, f"tasks.{name}", body.get("container_name"), body.get("hostname")
     # A swarm expands templates in a host name.
-    return tuple(dict.fromkeys(each for each in (*own, *declared, *linked) if each and "{{" not in each))
+    return tuple(dict.fromkeys(alias for alias in (*own, *declared, *linked) if alias and "{{" not in alias))
 
 
 def isolated(
@@ -59,7 +59,7 @@ def isolated(
     return {
         **kept,
         **({"deploy": {"resources": {"limits": limits}}} if limits else {}),
-        "extra_hosts": [each for each in body.get("extra_hosts") or () if "host-gateway" not in each],
+        "extra_hosts": [host for host in body.get("extra_hosts") or () if "host-gateway" not in host],
         "labels": dict(labels),
         "logging": {"driver": "json-file"},
         "networks": networks_of(body),
@@ -72,7 +72,7 @@ def project(services: Mapping[str, Body], labels: Mapping[str, str]) -> Body:
     """Return a model whose networks and volumes are new, whatever the file declares. No network has a route out."""
     networks = {network for body in services.values() for network in body["networks"]}
     mounts = (volume for body in services.values() for volume in body["volumes"])
-    volumes = {each["source"] for each in mounts if each["type"] == "volume" and each.get("source")}
+    volumes = {mount["source"] for mount in mounts if mount["type"] == "volume" and mount.get("source")}
     return {
         "services": dict(services),
         "networks": {name: {**_CLOSED_NETWORK, "labels": dict(labels)} for name in sorted(networks)},

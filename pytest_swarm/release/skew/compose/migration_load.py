@@ -43,9 +43,9 @@ class MigrationLoad:
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
         """Send each route once, and then those that succeeded again and again until the block ends."""
-        self._records = [each for each in map(self._send, self._routes) if each.request_class == ANSWERED]
-        usable = {(each.method, each.path) for each in self._records}
-        routes = [each for each in self._routes if (each.method, each.name) in usable]
+        self._records = [record for record in map(self._send, self._routes) if record.request_class == ANSWERED]
+        usable = {(record.method, record.path) for record in self._records}
+        routes = [route for route in self._routes if (route.method, route.name) in usable]
         has_ended = threading.Event()
 
         def repeat(position: int) -> None:
@@ -66,7 +66,9 @@ class MigrationLoad:
     def ledger(self, operations: Sequence[Operation], acceptance: AcceptanceAudit | None = None) -> Ledger:
         """Return the requests that count if they are lost. Without a migration step, the combinations judge errors."""
         accepted = acceptance.after_migration() if acceptance else set()
-        records = [each for each in self._records if (each.method, each.path, each.status or 0) not in accepted]
+        records = [
+            record for record in self._records if (record.method, record.path, record.status or 0) not in accepted
+        ]
         return _ledger(records if operations else (), operations)
 
     def latencies(self) -> Ledger:
@@ -101,7 +103,7 @@ class MigrationLoad:
 
 def _ledger(records: Sequence[ClientRecord], operations: Sequence[Operation]) -> Ledger:
     now = clock.now()
-    started = min((each.scheduled for each in records), default=now)
+    started = min((record.scheduled for record in records), default=now)
     phases = split_into_phases(started, now, operations if records else ())
     return balance(records, (), phases, len(records), strict_versions=False)
 

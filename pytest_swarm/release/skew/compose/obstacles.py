@@ -18,7 +18,7 @@ def require_no_obstacles(versions: Sequence[Merged], others: Sequence[str] = ())
     """Raise BadStack with the obstacles of all versions, and the `others`."""
     obstacles = (obstacle for merged in versions for obstacle in _obstacles(merged, versions[0].folder))
     if found := list(dict.fromkeys([*obstacles, *others])):
-        numbered = "; ".join(f"({number}) {each}" for number, each in enumerate(found, 1))
+        numbered = "; ".join(f"({number}) {obstacle}" for number, obstacle in enumerate(found, 1))
         raise BadStack(f"the stack has {len(found)} obstacles: {numbered}" if found[1:] else found[0])
 
 

@@ -60,8 +60,8 @@ def create_project(
     engine: ComposeEngine, paths: Sequence[Path], request: ReleaseRequest, progress: Progress, runner: str = ""
 ) -> Project:
     """Raises BadStack before anything is created, unless Docker Compose itself fails."""
-    before = resolve([find_file(each) for each in paths], progress, needs_dotenv=True)
-    after = resolve([find_file(each) for each in request.to], progress, needs_dotenv=True) if request.to else before
+    before = resolve([find_file(path) for path in paths], progress, needs_dotenv=True)
+    after = resolve([find_file(path) for path in request.to], progress, needs_dotenv=True) if request.to else before
     require_no_obstacles([before, after])
     source = Images(engine, progress)
     old_images = source.of_version(before, after, request)
@@ -71,18 +71,20 @@ def create_project(
     source.require(before, old_images)
     source.require(after, images)
     files = Files(before.folder)
-    old, new = (dict(_services(*each, files, engine)) for each in ((before, old_images), (after, images)))
+    old, new = (dict(_services(*version, files, engine)) for version in ((before, old_images), (after, images)))
     members.pop(runner, None)
-    runners = {runner + end: each.pop(runner) for end, each in (("", old), (_NEW, new)) if runner in each}
+    runners = {runner + end: services.pop(runner) for end, services in (("", old), (_NEW, new)) if runner in services}
     removed = note(
         "the new file lacks {}, which keeps running, as after `docker compose up`", [*old.keys() - new.keys()]
     )
-    new = {name: each for name, each in new.items() if each != old.get(name)}
-    changes = {name: (_version(old[name]), _version(each)) for name, each in new.items() if name in old}
+    new = {name: service for name, service in new.items() if service != old.get(name)}
+    changes = {name: (_version(old[name]), _version(service)) for name, service in new.items() if name in old}
     if not new and not request.migrate:
         raise NoChange("the release changes no service: name another image, Compose file or git ref")
-    bodies = {name: each.body for name, each in old.items()} | {name + _NEW: each.body for name, each in new.items()}
-    bodies |= {name: each.body for name, each in runners.items()}
+    bodies = {name: service.body for name, service in old.items()} | {
+        name + _NEW: service.body for name, service in new.items()
+    }
+    bodies |= {name: service.body for name, service in runners.items()}
     networks = sorted({network for body in bodies.values() for network in body["networks"]})
     relay = {"image": relay_image(engine.client, progress), "command": ["sleep", "86400"], "networks": networks}
     bodies[RELAY] = isolation.isolated(relay, files.volumes(), engine.labels)
@@ -98,9 +100,9 @@ def create_project(
     notes = [*isolation.differences(before.model), *isolation.differences(after.model), *files.notes, *removed]
     notes += [*source.notes, *filter(None, [before.hint, after.hint])]
     return Project(
-        old={name: template(name, each, False if name in new else None) for name, each in old.items()},
-        new={name: template(name, each, True) for name, each in new.items()},
-        runner=[template(runner, each, name != runner) for name, each in runners.items()],
+        old={name: template(name, service, False if name in new else None) for name, service in old.items()},
+        new={name: template(name, service, True) for name, service in new.items()},
+        runner=[template(runner, service, name != runner) for name, service in runners.items()],
         members=members,
         before=_without(runner, before),
         after=_without(runner, after),
@@ -127,15 +129,15 @@ def _services(
     for name, body in declared.items():
         volumes, own = files.of_service(name, body, merged)
         isolated = isolation.isolated(
-            {**body, "image": images[name]}, volumes, engine.labels, [each.path for each in own]
+            {**body, "image": images[name]}, volumes, engine.labels, [file.path for file in own]
         )
         yield name, _Service(isolated, own, isolation.aliases_of(name, declared))
 
 
 def _version(service: _Service) -> ServiceVersion:
-    mounts = {each["target"]: each.get("source") for each in service.body["volumes"]}
+    mounts = {volume["target"]: volume.get("source") for volume in service.body["volumes"]}
     settings = dataclasses.replace(service, body={**service.body, "image": ""})
-    return ServiceVersion(service.body["image"], settings, mounts | {each.path: each for each in service.files})
+    return ServiceVersion(service.body["image"], settings, mounts | {file.path: file for file in service.files})
 
 
 def _confidential(merged: Merged) -> Iterator[str]:

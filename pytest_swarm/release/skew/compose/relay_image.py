@@ -30,11 +30,11 @@ _DOWNLOAD_SECONDS = 60
 
 def relay_image(client: docker.DockerClient, progress: Callable[[str], None]) -> str:
     """Return the image's name. Raises BadStack."""
-    if found := next((each for each in (OWN, OFFICIAL) if has_image(client, each)), None):
+    if found := next((image for image in (OWN, OFFICIAL) if has_image(client, image)), None):
         return found
     progress("downloading BusyBox, which relays requests to the stack")
     if WHEEL_MACHINES.get(client.version()["Arch"]) == platform.machine() and (program := _from_debian()):
-        links = [File(f"bin/{each}", link="busybox") for each in _PROGRAMS]
+        links = [File(f"bin/{program}", link="busybox") for program in _PROGRAMS]
         archive = archive_of([File("bin/busybox", program, 0o755), *links])
         repository, _, tag = OWN.partition(":")
         client.api.import_image_from_data(archive, repository=repository, tag=tag, changes=[f"LABEL {LABEL}=relay"])

@@ -154,7 +154,7 @@ def _members(stack: ComposeStack, sockets: Mapping[str, ContainerSockets]) -> di
 
 
 def _keeps_data(project: Project, name: str) -> bool:
-    mounted = [each["Destination"] for each in project.old[name].details["Mounts"] if each["Type"] == "volume"]
+    mounted = [mount["Destination"] for mount in project.old[name].details["Mounts"] if mount["Type"] == "volume"]
     return keeps_data(project.before.model["services"][name], mounted)
 
 

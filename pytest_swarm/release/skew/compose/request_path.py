@@ -12,8 +12,8 @@ _NO_DATA = re.compile(r"/etc/.*|/var/cache/.*|.*/logs?(?:/.*)?")
 
 def keeps_data(body: Body, mounted: Collection[str]) -> bool:
     """Whether a service can write more than settings, caches and logs to the `mounted` paths."""
-    read_only = {each["target"].rstrip("/") for each in body.get("volumes") or () if each.get("read_only")}
-    return any(each not in read_only and not _NO_DATA.fullmatch(each) for each in mounted)
+    read_only = {volume["target"].rstrip("/") for volume in body.get("volumes") or () if volume.get("read_only")}
+    return any(target not in read_only and not _NO_DATA.fullmatch(target) for target in mounted)
 
 
 def called_from(name: str, calls: Mapping[str, Collection[str]]) -> list[str]:

@@ -8,7 +8,7 @@ from collections.abc import Collection
 
 from pytest_swarm.cluster.services.listening_ports import listening_ports
 
-TABLES = tuple(f"/proc/net/{each}" for each in ("snmp", "arp", "tcp", "tcp6"))
+TABLES = tuple(f"/proc/net/{table}" for table in ("snmp", "arp", "tcp", "tcp6"))
 _SOCKET = re.compile(r"^\s*\d+: \w+:(\w{4}) (?:0{16}FFFF0000)?(\w{8}):\w{4} (?!0A)(\w\w) ", re.MULTILINE)
 _NEIGHBOUR = re.compile(r"^(\d+(?:\.\d+){3}) +0x", re.MULTILINE)
 _ESTABLISHED = "01"

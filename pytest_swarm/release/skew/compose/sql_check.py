@@ -75,7 +75,7 @@ class SqlCheck:
             for name in self._sql.recordings:
                 with self._noting(name):
                     self._replay_on_old(name)
-        if not any(each.judged for each in self._baselines):
+        if not any(baseline.judged for baseline in self._baselines):
             return
         with self._step("migrating"):
             self._count_rows(self._backend)
@@ -107,7 +107,7 @@ class SqlCheck:
         audits = structs.replace(self._backend.audits(), statements=self._audit())
         if audits.schema is None:
             return audits
-        changes = tuple(structs.replace(each, use=self._uses.get(each)) for each in audits.schema.changes)
+        changes = tuple(structs.replace(change, use=self._uses.get(change)) for change in audits.schema.changes)
         # No request waits for a lock here, so none is measured.
         return structs.replace(audits, schema=structs.replace(audits.schema, changes=changes, locks=None))
 
@@ -161,13 +161,13 @@ class SqlCheck:
     def _replay_on_new(self, name: str) -> None:
         server, new = self._backend.schemas.server_now(name)
         old = self._servers[name][1]
-        self._changed |= {(name, each) for each in {*old, *new} if old.get(each) != new.get(each)}
+        self._changed |= {(name, database) for database in {*old, *new} if old.get(database) != new.get(database)}
         changes = list(breaking_changes(name, old, new))
-        for baseline in (each for each in self._baselines if each.service == name and each.judged):
+        for baseline in (old for old in self._baselines if old.service == name and old.judged):
             tables = new.get(baseline.database, {})
             own = [change for change in changes if change.database == baseline.database]
             self._failures += replay.on_new_schema(server, baseline, self._sql.recordings[name], tables, own)
-            self._uses |= {each: baseline.use_of(each, tables) for each in own}
+            self._uses |= {change: baseline.use_of(change, tables) for change in own}
             self._touched |= {bare(table) for table, before in baseline.tables.items() if tables.get(table) != before}
             self._touched.update(*map(baseline.tables_in, self._migration))
             self._is_replayed = True
@@ -175,7 +175,7 @@ class SqlCheck:
     def _audit(self) -> StatementsAudit:
         recordings = self._sql.recordings.values()
         run = self._sql.run
-        used = [each for each in self._baselines if each.judged]
+        used = [baseline for baseline in self._baselines if baseline.judged]
         judged = {shape: tables for baseline in used for shape, tables in baseline.judged.items()}
         rejections = {
             shape: FailedStatement(
@@ -185,12 +185,12 @@ class SqlCheck:
             for shape, error in baseline.rejected().items()
             if shape not in judged
         }
-        is_elsewhere = self._changed.isdisjoint((each.service, each.database) for each in used)
-        cases = [each for each in run.cases if each.name != WHOLE]
+        is_elsewhere = self._changed.isdisjoint((baseline.service, baseline.database) for baseline in used)
+        cases = [case for case in run.cases if case.name != WHOLE]
         return StatementsAudit(
-            sent=sum(each.sent for each in recordings),
-            of_setup=sum(each.of_setup for each in recordings),
-            omitted=dict(sum((each.omitted for each in recordings), Counter[str]())),
+            sent=sum(recording.sent for recording in recordings),
+            of_setup=sum(recording.of_setup for recording in recordings),
+            omitted=dict(sum((recording.omitted for recording in recordings), Counter[str]())),
             judged=len(judged),
             rejected=len(rejections),
             rejections=tuple(rejections.values())[:_REJECTIONS_SHOWN],
@@ -200,15 +200,15 @@ class SqlCheck:
             without_rows=len(judged.keys() - {shape for old in used for shape in old.judged.keys() - old.without_rows}),
             migrated_rows={table: self._rows[table] for table in sorted(self._touched & self._rows.keys())},
             tests=len(cases),
-            tests_passed=sum(each.outcome is Outcome.PASSED for each in cases),
+            tests_passed=sum(case.outcome is Outcome.PASSED for case in cases),
             tests_failure="" if run.status == 0 else f"the test command {ending_of(run)}",
             is_replayed=self._is_replayed,
             is_migrated=self._is_migrated or bool(self._changed),
             has_new_schema=bool(self._changed),
             unused_databases=tuple(sorted(map("/".join, self._changed))) if is_elsewhere else (),
             unreadable=self._unreadable,
-            failures=tuple(each for each in self._failures if not each.doubt),
-            inconclusive=tuple(each for each in self._failures if each.doubt),
+            failures=tuple(failure for failure in self._failures if not failure.doubt),
+            inconclusive=tuple(failure for failure in self._failures if failure.doubt),
         )
 
     def _step(self, name: str) -> contextlib.AbstractContextManager[object]:

@@ -56,13 +56,13 @@ class ComposeStack:
         """Start what the old version lacks, dependencies first. Raises OperationFailed and DeadlineExceeded."""
         with ThreadPoolExecutor(1, "relay") as thread:
             relay = thread.submit(self.engine.client.api.start, self.project.relay)
-            templates = {name: each for name, each in self.project.old.items() if name not in without}
+            templates = {name: template for name, template in self.project.old.items() if name not in without}
             self._complete(templates, self.project.before.depends_on, unawaited)
             relay.result()
 
     def start(self, templates: Mapping[str, Template], depends_on: Mapping[str, Dependencies]) -> None:
         """Start these services for the release, after stopping the containers that they have. Raises as `up` does."""
-        self._initialised.update(name for name, each in self.project.old.items() if not self.is_idle(each))
+        self._initialised.update(name for name, template in self.project.old.items() if not self.is_idle(template))
         self.stop(templates)
         self._complete(templates, depends_on, self.failing)
         self._initialised.update(templates)

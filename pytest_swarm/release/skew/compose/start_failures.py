@@ -46,7 +46,7 @@ def is_installing(task: Task) -> bool:
 def explanations(project: Project, task: Task) -> list[str]:
     lines = [" ".join(task.template.details["Config"]["Cmd"] or ())]
     with contextlib.suppress(*read_errors()):
-        lines += [each.text for each in task.log(0.0, ())]
+        lines += [line.text for line in task.log(0.0, ())]
     body = project.before.model["services"].get(task.template.service, {})
     return list(explain(task.template.service, body, "\n".join(lines), still_installs=is_installing(task)))
 
@@ -57,8 +57,10 @@ def explain(service: str, body: Body, log: str, *, still_installs: bool = False)
             f"{service} installs packages as it starts, but the stack has no route out: install them in the "
             "Dockerfile, and remove that step in a second Compose file"
         )
-    mounts = {each["target"].rstrip("/"): each for each in body.get("volumes") or ()}
-    for target, source in ((target, Path(each["source"])) for target, each in mounts.items() if each["type"] == "bind"):
+    mounts = {volume["target"].rstrip("/"): volume for volume in body.get("volumes") or ()}
+    for target, source in (
+        (target, Path(mount["source"])) for target, mount in mounts.items() if mount["type"] == "bind"
+    ):
         for manifest, folder, symptom in _PACKAGES:
             path = posixpath.join(target, folder)
             if re.search(symptom, log) and path not in mounts and _lacks_packages(source, manifest, folder):
@@ -71,5 +73,5 @@ def explain(service: str, body: Body, log: str, *, still_installs: bool = False)
 def _lacks_packages(source: Path, manifest: str, folder: str) -> bool:
     """An export has at most links to the working tree's packages, which lead nowhere in a container."""
     with contextlib.suppress(OSError):
-        return (source / manifest).is_file() and all(each.is_symlink() for each in (source / folder).glob("[!@]*"))
+        return (source / manifest).is_file() and all(path.is_symlink() for path in (source / folder).glob("[!@]*"))
     return False

@@ -77,7 +77,7 @@ def _activity(task: Task, seen: set[str]) -> tuple[set[str], bool]:
     """Return its commands, CPU seconds and log lines, and whether it is busy. A polling loop adds nothing to them."""
     try:
         rows = task.template.engine.client.api.top(task.name, "-o pid,stat,time,args")["Processes"] or ()
-        signs = {re.sub(r"\d+", "", each.text) for each in task.log(0.0, ())}
+        signs = {re.sub(r"\d+", "", line.text) for line in task.log(0.0, ())}
     except read_errors():  # it is restarting
         return set(), True
     is_busy = False

@@ -93,7 +93,7 @@ class SuiteContainer:
         api.start(task.name)
 
     def _environment(self, suite: Suite, base_url: str) -> dict[str, str]:
-        pairs = (each.partition("=") for each in self.template.details["Config"]["Env"] or ())
+        pairs = (variable.partition("=") for variable in self.template.details["Config"]["Env"] or ())
         own = {name: value for name, is_set, value in pairs if is_set}
         # A base URL that already names the entrance may have a path.
         kept = {name: url for name, url in own.items() if url.removeprefix("http://").partition("/")[0] in self.routed}

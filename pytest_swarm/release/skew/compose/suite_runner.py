@@ -128,4 +128,4 @@ class SuiteRunner:
 
 def _hosts(names: Iterable[str], ports: Collection[int]) -> list[str]:
     hosts = [f"{name.lower()}:{port}" for name in names for port in ports]
-    return [*hosts, *(each.removesuffix(":80") for each in hosts if each.endswith(":80"))]
+    return [*hosts, *(host.removesuffix(":80") for host in hosts if host.endswith(":80"))]

@@ -43,8 +43,8 @@ def kept_volumes(project: Project) -> tuple[dict[Template, dict[str, str]], list
 def _anonymous_paths(template: Template) -> list[str]:
     mounts = template.details["Mounts"]
     in_memory = template.details["HostConfig"].get("Tmpfs") or ()
-    paths = (each["Destination"] for each in mounts if _ANONYMOUS.fullmatch(each.get("Name", "")))
-    return [each for each in paths if each not in in_memory]
+    paths = (mount["Destination"] for mount in mounts if _ANONYMOUS.fullmatch(mount.get("Name", "")))
+    return [path for path in paths if path not in in_memory]
 
 
 def _have_same_content(old: Template, new: Template, path: str) -> bool:

@@ -111,7 +111,7 @@ class Check:
 
     def _is_due(self, combination: Combination) -> bool:
         is_limited = combination is Combination.UPDATED and any(
-            each.is_limited_on_copies for each in self._control.methods
+            method.is_limited_on_copies for method in self._control.methods
         )
         return (combination in self._control.combinations or is_limited) and combination in self._choices.combinations
 
@@ -193,9 +193,12 @@ class Check:
         if writer and stored:
             found = stored.hidden_by_deletion(writer)
         if control.reruns and not control.replays:
-            found = {each._replace(name=control.reruns.baseline.current_name(each.name)): found[each] for each in found}
+            found = {
+                symptom._replace(name=control.reruns.baseline.current_name(symptom.name)): found[symptom]
+                for symptom in found
+            }
         excused = control.tally.excused | (control.replays.corrected_routes if control.replays else set())
-        control.tally.add(name, {each: found[each] for each in found if each not in excused})
+        control.tally.add(name, {symptom: found[symptom] for symptom in found if symptom not in excused})
 
     def _before_deletion(self, writer: VersionAge, pair: Pair) -> BeforeDeletion:
         control = self._control
@@ -204,9 +207,9 @@ class Check:
             return control.reruns.baseline.name_of(served) if control.reruns else served.name(control.mask)
 
         def read(deletion: Request, recent: Sequence[ServedExchange]) -> None:
-            own = (each for each in recent if each.age is writer)
-            included = (each for each in own if not control.visit.sources.scope.excludes(each.request.target))
-            reads = [Read.of(name_of(each), each.request, each.response) for each in included]
+            own = (served for served in recent if served.age is writer)
+            included = (served for served in own if not control.visit.sources.scope.excludes(served.request.target))
+            reads = [Read.of(name_of(served), served.request, served.response) for served in included]
             if control.stored:
                 control.stored.before_deletion(deletion, reads, writer, pair)
 

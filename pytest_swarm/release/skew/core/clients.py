@@ -36,7 +36,9 @@ class Clients:
         baseline = self._reference.baseline
         (old, new) = self._pair
         recorded = reference.recorded
-        own = [each for each in recorded.served if not recorded.senders_of(each).isdisjoint(self._intent.outdated)]
+        own = [
+            served for served in recorded.served if not recorded.senders_of(served).isdisjoint(self._intent.outdated)
+        ]
         unsent = {
             served.request: served
             for name in self._intent.outdated
@@ -47,11 +49,11 @@ class Clients:
         if not unsent:
             return
         mask = reference.trials.mask()
-        steps = steps_of([(each.request, each.response) for each in own])[0]
+        steps = steps_of([(served.request, served.response) for served in own])[0]
         replayer = Replayer(steps, mask, reference.trials.backend.origin, reference.trials.scope)
         replayer.status_only = True
         control = establish_control(replayer, steps, old.send, can_log_in=True)
-        self.unjudged |= {baseline.name_of(unsent[each.request]) for each in control.excluded if each.request in unsent}
+        self.unjudged |= {baseline.name_of(unsent[step.request]) for step in control.excluded if step.request in unsent}
         for attempt in replayer.replay(control.steps, Routing(new.send, new.send, {new.send: old.send})):
             if attempt.judgement.outcome is Outcome.FAILED and (served := unsent.get(attempt.step.request)):
                 evidence = Occurrence(
@@ -65,7 +67,7 @@ class Clients:
 
     def _failed_on_fresh_data(self, route: str) -> set[Combination]:
         occurrences = self._tally.failures.get(Symptom.route(route), {})
-        return {each for each in occurrences if not occurrences[each].is_of_old_data}
+        return {combination for combination in occurrences if not occurrences[combination].is_of_old_data}
 
     def run_new_tests(self) -> None:
         """Run the new and changed tests on the old version. Only their requests and jobs count there."""
@@ -97,7 +99,11 @@ class Clients:
 
         def errors(trial: Trial) -> Symptoms:
             found = intent.examine(trial, intent.on_new).symptoms(())
-            return {each: one for each, one in found.items() if one.service in workers and one.age is VersionAge.OLD}
+            return {
+                symptom: occurrence
+                for symptom, occurrence in found.items()
+                if occurrence.service in workers and occurrence.age is VersionAge.OLD
+            }
 
         def again(_: Symptoms) -> Symptoms:
             return errors(intent.trials.run(Combination.NEW, self._pair, names, with_logs=True))
@@ -112,8 +118,10 @@ class Clients:
         found = self._setbacks(trial, control, names)
         unjudged = self._reference.unjudged(routing)
         if routing is Combination.OLD or (routing is Combination.OLD_WRITES and not unjudged):
-            self.rejected |= {each.name: one.message for each, one in found.items() if one.is_rejection}
-        errors = {each: one for each, one in found.items() if not one.is_rejection}
+            self.rejected |= {
+                symptom.name: occurrence.message for symptom, occurrence in found.items() if occurrence.is_rejection
+            }
+        errors = {symptom: occurrence for symptom, occurrence in found.items() if not occurrence.is_rejection}
         combination = routing if routing is Combination.NEW_WRITES else Combination.NEW_TESTS
         self._tally.add(combination, self._tally.recurring(combination, errors, again, unjudged, TOGETHER_TIMES))
 

@@ -99,7 +99,7 @@ class SkewControl:
 
     @property
     def methods(self) -> list[Reruns | Replays]:
-        return [each for each in (self.reruns, self.replays) if each is not None]
+        return [method for method in (self.reruns, self.replays) if method is not None]
 
     @property
     def is_logged_in(self) -> bool:
@@ -127,8 +127,8 @@ def record(stages: Stages, sources: Sources, workload: LoadSettings, progress: P
         run = stages.backend.run_tests(suite, base_url)
         end = clock.now()
         cases = [
-            dataclasses.replace(each, started=max(each.started, begin), finished=min(each.finished, end))
-            for each in run.cases
+            dataclasses.replace(case, started=max(case.started, begin), finished=min(case.finished, end))
+            for case in run.cases
         ]
         return dataclasses.replace(run, cases=cases)
 
@@ -158,7 +158,7 @@ def establish(
     reads = (step for step in steps if not step.is_write and not is_destructive(step.request))
     if read := next((step for step in reads if 0 < step.response.status < 400), None):
         stages.probe = Probe(read.request, read.response.status)
-    combinations = plan(backend.layout, choices, has_writes=any(each.is_write for each in steps))
+    combinations = plan(backend.layout, choices, has_writes=any(step.is_write for step in steps))
     reference = _reference(stages, visited, workload, tally, replayer.mask, resources or Resources())
     intent = Intent(reference, tally) if reference and visited.sources.old_folder else None
     reruns = None
@@ -182,11 +182,11 @@ def establish(
     send: Send = old.send
     if reference and reference.fresh and not replays:  # no run of the tests follows before the release
         untidy = set(_untidy_writes(reference))
-        attempts = [each for each in attempts if each.request not in untidy]
+        attempts = [attempt for attempt in attempts if attempt.request not in untidy]
         send = reference.trials.leftovers.undoing(send)
     captured = as_load.capture(replayer, attempts, old.send)
     assets = _served_assets(list(visited.recorder.assets.values()), old.send, replayer.mask, notices)
-    methods = [each for each in (reruns, replays) if each]
+    methods = [method for method in (reruns, replays) if method]
     stored = StoredData(backend, tally, status_only=workload.status_only) if backend.layout.is_disposable else None
     try:
         if stored and not stages.alone:
@@ -200,7 +200,7 @@ def establish(
         tally.excused |= logged_errors(backend.logs(started - visited.seconds)).keys()
     if not stages.alone and not stages.remove_twin():
         stages.alone = "no request reached a copy of a service that the release changes"
-    if stages.alone and replays and any(each.is_login for each in steps):
+    if stages.alone and replays and any(step.is_login for step in steps):
         replayer.replay(around_writes(replays.control.steps), Routing(old.send, old.send))
     # Verified after other logins, which may end the session of the load.
     routes = as_load.verified(replayer, captured, send)
@@ -227,7 +227,7 @@ def establish(
 def _served_assets(recorded: Sequence[Request], old: Send, mask: Mask, notices: list[Notice]) -> list[Request]:
     """Return the assets that the old version serves again, and add a notice of the others."""
     served = asset_check.served(recorded, old)
-    if failing := [each for each in recorded if each not in served]:
+    if failing := [asset for asset in recorded if asset not in served]:
         example = asset_check.shown(failing[0].path, mask)
         notices.append(notice(ReplayCode.ASSETS_FAIL_ON_OLD, count=len(failing), total=len(recorded), example=example))
     return served
@@ -237,7 +237,7 @@ def _replayer(recorder: Recorder, stages: Stages) -> tuple[Replayer, list[Notice
     """Return a replayer of the recording's steps, and notes on what they leave out."""
     recorded = recorder.exchanges
     limits = list(recorder.limits)
-    exchanges = [each for each in recorded if recorder.scope.allow_writes or not each[0].is_write]
+    exchanges = [exchange for exchange in recorded if recorder.scope.allow_writes or not exchange[0].is_write]
     if not recorded:
         raise NothingRecorded("no request was recorded: send requests to the recording's base URL")
     secrets = secrets_of(*(request for request, _ in recorded))
@@ -247,7 +247,7 @@ def _replayer(recorder: Recorder, stages: Stages) -> tuple[Replayer, list[Notice
         limits.append(f"{beyond} routes beyond the first {MAX_ROUTES} were not replayed")
     writes = len(recorded) - len(exchanges)
     notices = [notice(ReplayCode.WRITES_NOT_REPLAYED, count=writes)] if writes else []
-    notices += [notice(ReplayCode.RECORDING_LIMITED, limit=each) for each in limits]
+    notices += [notice(ReplayCode.RECORDING_LIMITED, limit=limit) for limit in limits]
     return Replayer(steps, Mask.of(secrets), stages.backend.origin, recorder.scope), notices
 
 
@@ -266,7 +266,7 @@ def _reference(
     ]
     trials = Trials(suite, stages.backend, headers, sources.scope, resources.effort, Leftovers(served), run)
     trials.effort.add(run)
-    reference = Reference(trials, Trial({each.name: each for each in run.cases}, served), tally, mask, resources.fresh)
+    reference = Reference(trials, Trial({case.name: case for case in run.cases}, served), tally, mask, resources.fresh)
     reference.note_not_repeating(resources.not_repeating)
     return reference
 
@@ -274,7 +274,7 @@ def _reference(
 def _as_recorded(steps: Sequence[ReplayStep], reruns: Reruns | None) -> list[Attempt]:
     """Return the recorded requests that a load may send beside the tests: not those to what the tests delete."""
     served = reruns.reference.on_own_stack[-1].served if reruns else ()
-    deleted = {deleted_path(each.request) for each in served if is_destructive(each.request)}
+    deleted = {deleted_path(exchange.request) for exchange in served if is_destructive(exchange.request)}
     return [
         Attempt(step, step.request, step.response, Judgement(Outcome.PASSED))
         for step in steps
@@ -286,9 +286,11 @@ def _as_recorded(steps: Sequence[ReplayStep], reruns: Reruns | None) -> list[Att
 def _untidy_writes(reference: Reference) -> Iterator[Request]:
     """Yield the writes that their test may undo in a way that a load cannot."""
     for own in reference.recorded.requests.values():
-        deletions = (at for at, each in enumerate(own) if is_destructive(each.request) and deleted_path(each.request))
-        writes = (each for each in own[: max(deletions, default=0)] if each.request.is_write)
-        yield from (each.request for each in writes if not reference.trials.leftovers.deletion_of(each))
+        deletions = (
+            at for at, served in enumerate(own) if is_destructive(served.request) and deleted_path(served.request)
+        )
+        writes = (served for served in own[: max(deletions, default=0)] if served.request.is_write)
+        yield from (write.request for write in writes if not reference.trials.leftovers.deletion_of(write))
 
 
 def _compare_tasks(stages: Stages, reruns: Reruns | None, replays: Replays | None, tally: Tally) -> Version:

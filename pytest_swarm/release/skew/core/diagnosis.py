@@ -70,7 +70,7 @@ def diagnose(
                 return _new_version_cause(first)
         case Combination.UPDATED:
             return SkewCause.NEW_VERSION if Combination.NEW in passing else _new_version_cause(first)
-    if any(each.is_unknown_address for each in failing.values()):
+    if any(occurrence.is_unknown_address for occurrence in failing.values()):
         return SkewCause.ADDRESS
     reader = VersionAge.NEW if combination is Combination.OLD_WRITES else VersionAge.OLD
     return _data_cause(first, first.age or reader)
@@ -120,11 +120,13 @@ def problems_of(
     error therefore belongs to the cause of a test or route that fails wherever it occurs.
     """
     causes: dict[Symptom, SkewCause] = {}
-    has_failed = any(_is_of_old_service(each, layout) for each in failures.values())
-    for symptom in sorted(failures, key=lambda each: each.kind.value):
+    has_failed = any(_is_of_old_service(occurrences, layout) for occurrences in failures.values())
+    for symptom in sorted(failures, key=lambda symptom: symptom.kind.value):
         own = failures[symptom]
-        wider = (each for each in causes if each.kind is not symptom.kind and _explains(failures[each], symptom, own))
-        causes[symptom] = next((causes[each] for each in wider), None) or diagnose(
+        wider = (
+            other for other in causes if other.kind is not symptom.kind and _explains(failures[other], symptom, own)
+        )
+        causes[symptom] = next((causes[other] for other in wider), None) or diagnose(
             own, passed(symptom), layout, has_old_service_failed=has_failed
         )
     groups: dict[SkewCause, dict[Symptom, dict[Combination, Occurrence]]] = {}
@@ -138,7 +140,7 @@ def problems_of(
             group = groups.setdefault(cause if _CODES[other] == _CODES[cause] else other, {})
             group.setdefault(symptom, {})[combination] = evidence
     problems = [problem_of(cause, group, workers=layout.overlapping_workers) for cause, group in groups.items()]
-    return sorted(problems, key=lambda each: list(Combination).index(each.combinations[0]))
+    return sorted(problems, key=lambda problem: list(Combination).index(problem.combinations[0]))
 
 
 def _is_of_old_service(occurrences: Occurrences, layout: Layout) -> bool:
@@ -155,22 +157,24 @@ def _outlasts_rollback(cause: SkewCause, occurrences: Occurrences) -> bool:
         return True
     if next(iter(occurrences)) in (Combination.SECOND_TASK, Combination.OLD):
         return False  # it needs no output of the new version, so the rollback's own combinations decide
-    mixed = (each for where, each in occurrences.items() if where.is_split or where is Combination.NEW)
-    return any(each.age is VersionAge.OLD and (each.is_unknown_address or not each.is_rejection) for each in mixed)
+    mixed = (failure for where, failure in occurrences.items() if where.is_split or where is Combination.NEW)
+    return any(
+        failure.age is VersionAge.OLD and (failure.is_unknown_address or not failure.is_rejection) for failure in mixed
+    )
 
 
 def _explains(wider: Occurrences, symptom: Symptom, own: Occurrences) -> bool:
     if symptom.kind is SymptomKind.LOG:
         return not wider.keys().isdisjoint(own)
     # No test reads old data, so those failures matter only if the route has no others.
-    return ({each for each in own if not own[each].is_of_old_data} or own.keys()) <= wider.keys()
+    return ({combination for combination in own if not own[combination].is_of_old_data} or own.keys()) <= wider.keys()
 
 
 def problem_of(
     cause: SkewCause, failures: Failures, *combinations: Combination, workers: tuple[str, ...] = ()
 ) -> SkewProblem:
     def of_kind(kind: SymptomKind) -> list[tuple[str, Occurrences]]:
-        return [(each.name, occurrences) for each, occurrences in failures.items() if each.kind is kind]
+        return [(symptom.name, occurrences) for symptom, occurrences in failures.items() if symptom.kind is kind]
 
     failing = {*combinations, *(combination for occurrences in failures.values() for combination in occurrences)}
     evidence = [occurrence for occurrences in failures.values() for occurrence in occurrences.values()]
@@ -179,20 +183,20 @@ def problem_of(
         message=cause.message,
         fix=cause.fix,
         version=cause.version,
-        combinations=tuple(each for each in Combination if each in failing),
+        combinations=tuple(combination for combination in Combination if combination in failing),
         tests=tuple(failures_of_test(name, occurrences)[0] for name, occurrences in of_kind(SymptomKind.TEST)),
         routes=tuple(name for name, _ in of_kind(SymptomKind.ROUTE)),
         errors=tuple(logged_error(occurrences) for _, occurrences in of_kind(SymptomKind.LOG)),
         services=workers if cause is SkewCause.WORKERS else (),
-        is_of_old_data=bool(evidence) and all(each.is_of_old_data for each in evidence),
-        outlasts_rollback=any(_outlasts_rollback(cause, each) for each in failures.values()),
+        is_of_old_data=bool(evidence) and all(occurrence.is_of_old_data for occurrence in evidence),
+        outlasts_rollback=any(_outlasts_rollback(cause, occurrences) for occurrences in failures.values()),
     )
 
 
 def failures_of_test(name: str, occurrences: Occurrences) -> list[TestFailure]:
     return [
-        TestFailure(name=name, combination=combination, message=each.message, requests=each.requests)
-        for combination, each in occurrences.items()
+        TestFailure(name=name, combination=combination, message=failure.message, requests=failure.requests)
+        for combination, failure in occurrences.items()
     ]
 
 

@@ -83,5 +83,7 @@ Failures = Mapping[Symptom, Mapping[Combination, Occurrence]]
 
 def tests_of(symptoms: Symptoms) -> set[str] | None:
     """Return the tests that reproduce the symptoms; None if any may. Logged errors accompany the other kinds."""
-    own = [symptoms[each] for each in symptoms if each.kind is not SymptomKind.LOG] or [*symptoms.values()]
-    return {name for evidence in own for name in evidence.tests} if all(each.tests for each in own) else None
+    own = [symptoms[symptom] for symptom in symptoms if symptom.kind is not SymptomKind.LOG] or [*symptoms.values()]
+    return (
+        {name for evidence in own for name in evidence.tests} if all(occurrence.tests for occurrence in own) else None
+    )

@@ -73,7 +73,7 @@ class Intent:
             return kept
         self._find_outdated(combination, pair, failing)
         examination = reference.examine(trial)
-        outdated = [each for each in {**trial.cases, **self.outdated} if each in failing and each in self.outdated]
+        outdated = [test for test in {**trial.cases, **self.outdated} if test in failing and test in self.outdated]
         for name in outdated:
             del kept[Symptom.test(name)]
             self.waived |= {(combination, name), (self._tally.all_new, name)}
@@ -85,8 +85,12 @@ class Intent:
             # The rows that an outdated test left behind may have failed them.
             others = set(trial.cases) - self.outdated.keys()
             passed = reference.trials.run(combination, pair, others).having(Outcome.PASSED)
-            kept = {each: one for each, one in kept.items() if not (one.tests and one.tests <= later & passed)}
-        remaining = [each for each in outdated if each in self.on_new.cases and not examination.setbacks(each)]
+            kept = {
+                symptom: failure
+                for symptom, failure in kept.items()
+                if not (failure.tests and failure.tests <= later & passed)
+            }
+        remaining = [test for test in outdated if test in self.on_new.cases and not examination.setbacks(test)]
         if remaining and combination is not Combination.NEW:
             kept |= self._other_failures(combination, pair, trial, found, remaining)
         return kept
@@ -103,7 +107,7 @@ class Intent:
     def _after_outdated(self, trial: Trial) -> set[str]:
         """Return the tests that ran after the first failure of an outdated one."""
         failed = trial.having(Outcome.FAILED) & self.outdated.keys()
-        return set([*itertools.dropwhile(lambda each: each not in failed, trial.cases)][1:])
+        return set([*itertools.dropwhile(lambda test: test not in failed, trial.cases)][1:])
 
     def _without_consequences(self, found: Symptoms, trial: Trial) -> dict[Symptom, Occurrence]:
         """After an outdated test has stopped, others may lack its ids and tokens. A replay judges their requests."""
@@ -116,10 +120,10 @@ class Intent:
         return kept
 
     def _find_outdated(self, combination: Combination, pair: Pair, failing: set[str]) -> None:
-        names = {each for each in failing - self.outdated.keys() if (combination, each) not in self._reviewed}
-        self._reviewed |= {(combination, each) for each in names}
+        names = {test for test in failing - self.outdated.keys() if (combination, test) not in self._reviewed}
+        self._reviewed |= {(combination, name) for name in names}
         if combination not in (Combination.NEW, Combination.UPDATED):
-            names = {each for each in names if Symptom.test(each) not in self._tally.failures}
+            names = {name for name in names if Symptom.test(name) not in self._tally.failures}
         if not names or (pair.old is pair.new and combination.choose(*VersionAge)[1] is VersionAge.OLD):
             return
         if self._pair is None:  # --combinations has left out `new`
@@ -142,7 +146,7 @@ class Intent:
             old.is_ordered = self.trials.is_ordered
             alone = old.run(Combination.NEW, pair, names)
             names -= alone.having(Outcome.PASSED)
-        self.outdated |= {each: alone.cases.get(each) for each in names}
+        self.outdated |= {name: alone.cases.get(name) for name in names}
 
     def _removed(self) -> set[str]:
         """A test is also missing if its file no longer loads, if it fails under another name, or if the run ended."""
@@ -177,7 +181,7 @@ class Intent:
             alone = self.outdated
         else:
             # The old version may have ignored a part of a new request.
-            to_old = dataclasses.replace(new, served=[each for each in new.served if each.age is VersionAge.OLD])
+            to_old = dataclasses.replace(new, served=[served for served in new.served if served.age is VersionAge.OLD])
             own = new
             symptoms = of_new
             failing = failing - self._beyond(to_old, self._reference.recorded)
@@ -189,7 +193,7 @@ class Intent:
             if name in own.having(Outcome.FAILED) and not _fail_alike(own.cases[name], alone.get(name))
             if not combination.is_split or _ends_with_read(own, name)
         )
-        return self._without_consequences(routes, new) | {each: symptoms[each] for each in real}
+        return self._without_consequences(routes, new) | {symptom: symptoms[symptom] for symptom in real}
 
 
 def _old_names(old: Trial, new: Trial, baseline: RouteBaseline) -> dict[str, str]:
@@ -200,8 +204,8 @@ def _old_names(old: Trial, new: Trial, baseline: RouteBaseline) -> dict[str, str
         lambda trial, name: tuple(map(baseline.name_of, trial.requests[name])),
     ]
     for key in keys:
-        missing = {key(old, each): each for each in old.cases if each not in new.cases and each not in names.values()}
-        for name in (each for each in new.cases if each not in old.cases and each not in names and each != WHOLE):
+        missing = {key(old, test): test for test in old.cases if test not in new.cases and test not in names.values()}
+        for name in (test for test in new.cases if test not in old.cases and test not in names and test != WHOLE):
             if (own := key(new, name)) and own in missing:
                 names[name] = missing.pop(own)
     return names
@@ -213,5 +217,5 @@ def _fail_alike(case: Case, other: Case | None) -> bool:
 
 def _ends_with_read(trial: Trial, test: str) -> bool:
     """A test may clean up after its failure."""
-    own = [each.request for each in trial.requests[test] if not is_destructive(each.request)]
+    own = [served.request for served in trial.requests[test] if not is_destructive(served.request)]
     return bool(own) and not own[-1].is_write and trial.is_exact

@@ -47,8 +47,10 @@ def with_effects(found: Symptoms, layout: Layout) -> Symptoms:
         symptom for symptom in found if symptom.kind is SymptomKind.LOG and _STALE_STATEMENT in found[symptom].exception
     }
     has_failed = any(
-        one.service in layout.workers if each in stale else one.status is not None and not one.is_rejection
-        for each, one in found.items()
+        failure.service in layout.workers
+        if symptom in stale
+        else failure.status is not None and not failure.is_rejection
+        for symptom, failure in found.items()
     )
     certain = {symptom: dataclasses.replace(found[symptom], is_certain=True, may_be_handled=False) for symptom in stale}
     return {**found, **certain} if has_failed else found
@@ -62,7 +64,7 @@ def logged_errors(lines: Iterable[ServiceLine], redact: Redact = str) -> Symptom
         logs.setdefault((line.service, line.is_new), []).append(line)
     for log in logs.values():
         source = log[0]
-        for text in errors_in([each.text for each in log]):
+        for text in errors_in([line.text for line in log]):
             symptom = Symptom(SymptomKind.LOG, f"{source.service}: {without_ids(_VARYING.sub(' ', text)).split()}")
             # If both versions log it, the old one's counts: the new one's may be excused.
             is_known = symptom in found and (found[symptom].age is VersionAge.OLD or source.is_new is not False)
@@ -81,17 +83,17 @@ def logged_errors(lines: Iterable[ServiceLine], redact: Redact = str) -> Symptom
 
 def logged_during(lines: Sequence[ServiceLine], response: Response, age: VersionAge, redact: Redact) -> str:
     """Return the line that best explains a response of one version, or ""."""
-    near = [each for each in lines if response.started <= each.time <= response.finished + LOG_DELAY_SECONDS]
-    own = [each for each in near if _age_of(each) is age]
+    near = [line for line in lines if response.started <= line.time <= response.finished + LOG_DELAY_SECONDS]
+    own = [line for line in near if _age_of(line) is age]
     # What was logged before the response ended comes first: later lines may belong to the next request.
-    early = [each for each in own if each.time <= response.finished]
+    early = [line for line in own if line.time <= response.finished]
     masked = _redacting(near, redact)
     return next(filter(None, (relevant_line([line.text for line in log], masked) for log in (early, own, near))), "")
 
 
 def _redacting(lines: Iterable[ServiceLine], redact: Redact) -> Redact:
     """Add the filters of the services that logged these lines."""
-    filters = [redact, *{each.redact for each in lines}]
+    filters = [redact, *{line.redact for line in lines}]
     return lambda text: functools.reduce(lambda masked, apply: apply(masked), filters, text)
 
 

@@ -26,15 +26,18 @@ def why_not_rerun(
     trials = reference.trials
     recorded = reference.recorded
     assert trials.first is not None
-    runs = max(1, sum(each in choices.combinations and each not in _MOSTLY_COVERED for each in combinations))
+    runs = max(
+        1,
+        sum(combination in choices.combinations and combination not in _MOSTLY_COVERED for combination in combinations),
+    )
     runs += 0 if reference.fresh else _RUNS_IN_ADVANCE
     seconds = runs * trials.first.seconds
     if choices.method is not None or seconds <= choices.rerun_seconds:
         progress(f"the tests took {trials.first.seconds:.0f} s: the other runs will take about {seconds:.0f} s")
         return ""
     reason = f"{runs} more runs would take {seconds:.0f} s, and --rerun-time allows {choices.rerun_seconds:g} s"
-    subset = selection.for_routes({each: recorded.requests[each] for each in reference.counted}, reference.baseline)
-    durations = (recorded.cases[each].finished - recorded.cases[each].started for each in subset)
+    subset = selection.for_routes({test: recorded.requests[test] for test in reference.counted}, reference.baseline)
+    durations = (recorded.cases[test].finished - recorded.cases[test].started for test in subset)
     if not (trials.can_select and subset and reference.is_complete) or runs * sum(durations) > choices.rerun_seconds:
         return reason
     progress(f"{reason}: trying {len(subset)} of the {len(recorded.cases)} tests, which cover their routes")

@@ -82,4 +82,4 @@ def plan(layout: Layout, choices: Choices, *, has_writes: bool = True) -> list[C
     """Return the combinations that the release passes through, whether or not the user has chosen them."""
     unused = set() if has_writes else {Combination.NEW_WRITES, Combination.OLD_WRITES}
     unused |= set() if choices.rollback else {Combination.ROLLED_BACK}
-    return [each for each in OF_A_RELEASE if occurs(each, layout) and each not in unused]
+    return [combination for combination in OF_A_RELEASE if occurs(combination, layout) and combination not in unused]

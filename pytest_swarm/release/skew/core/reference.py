@@ -45,8 +45,8 @@ class Reference:
     @property
     def counted(self) -> list[str]:
         """The tests that have passed in every run without the release."""
-        names = (each for each in self.recorded.cases if self.trials.subset is None or each in self.trials.subset)
-        return [each for each in names if Symptom.test(each) not in self._tally.excused]
+        names = (test for test in self.recorded.cases if self.trials.subset is None or test in self.trials.subset)
+        return [name for name in names if Symptom.test(name) not in self._tally.excused]
 
     @property
     def is_complete(self) -> bool:
@@ -56,11 +56,11 @@ class Reference:
     @property
     def not_repeating(self) -> set[str]:
         """The tests that have passed only in their first run on a stack."""
-        return {each for each in self.recorded.having(Outcome.PASSED) if not self._repeats.get(each, True)}
+        return {test for test in self.recorded.having(Outcome.PASSED) if not self._repeats.get(test, True)}
 
     def note_not_repeating(self, tests: Collection[str]) -> None:
         self._repeats |= dict.fromkeys(tests, False)
-        self._tally.excused |= {Symptom.test(each) for each in tests}
+        self._tally.excused |= {Symptom.test(test) for test in tests}
 
     def examine(self, trial: Trial) -> Examination:
         return Examination(trial, self.recorded, self.baseline, self.trials.mask)
@@ -114,7 +114,7 @@ class Reference:
 
     def _symptoms(self, trial: Trial) -> Symptoms:
         found = self.examine(trial).symptoms(self.counted)
-        return {each: found[each] for each in found if each.kind is not SymptomKind.LOG}
+        return {symptom: found[symptom] for symptom in found if symptom.kind is not SymptomKind.LOG}
 
     def _add(self, trial: Trial, suspects: Symptoms, *, is_first: bool = False) -> set[Symptom]:
         """Take a run as usual, and return the suspects that it shares."""
@@ -126,7 +126,11 @@ class Reference:
         self._excuse(trial)
         for name in () if is_first else self._selected(trial):
             self._repeats[name] = self._repeats.get(name, False) or name in passed
-        return {each for each in found.keys() & suspects if found[each].is_rejection == suspects[each].is_rejection}
+        return {
+            symptom
+            for symptom in found.keys() & suspects
+            if found[symptom].is_rejection == suspects[symptom].is_rejection
+        }
 
     def _selected(self, trial: Trial) -> Collection[str]:
         return trial.only or self.trials.subset or self.recorded.cases
@@ -134,7 +138,7 @@ class Reference:
     def _excuse(self, trial: Trial) -> None:
         self.remember(trial)
         repeated = trial.having(Outcome.PASSED).intersection(self.recorded.cases)
-        self._tally.excused |= {Symptom.test(each) for each in {*self._selected(trial), *trial.cases} - repeated}
+        self._tally.excused |= {Symptom.test(test) for test in {*self._selected(trial), *trial.cases} - repeated}
 
     def _compare_tasks(self, trials: Trials, pair: Pair, routings: Iterable[Combination], only: Selection) -> None:
         tally = Tally(self._tally.excused)
@@ -152,7 +156,7 @@ class Reference:
         alone = recurring(Combination.NEW, set(), ALONE_TIMES) if between else {}
         if alone:  # what now fails on the first task, too, has only stopped repeating
             self._tally.excused |= alone.keys() & recurring(Combination.OLD, set(), 1).keys()
-        alone = {each: alone[each] for each in alone if each not in self._tally.excused}
+        alone = {symptom: alone[symptom] for symptom in alone if symptom not in self._tally.excused}
         self.between_tasks |= between
         self.on_second_task |= alone.keys()
         self._tally.excused |= tally.ignored.keys()

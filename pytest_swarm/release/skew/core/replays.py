@@ -58,8 +58,8 @@ class Replays:
 
     def reads(self) -> list[Read]:
         """Return the exchanges of the recording and of the control."""
-        exchanges = [(each, each.request, each.response) for each in self.control.steps]
-        exchanges += [(each.step, each.request, each.response) for each in self.control.attempts]
+        exchanges = [(step, step.request, step.response) for step in self.control.steps]
+        exchanges += [(attempt.step, attempt.request, attempt.response) for attempt in self.control.attempts]
         return [Read.of(" ".join(step.name), request, response) for step, request, response in exchanges]
 
     def compare_tasks(self, pair: Pair) -> Symptoms:
@@ -71,45 +71,54 @@ class Replays:
             *replay(steps, Routing(old.send, twin.send)),
             *replay(around_writes(steps), Routing(twin.send, old.send)),
         ]
-        if not (local := {each.step for each in attempts if not each.is_good}):
+        if not (local := {attempt.step for attempt in attempts if not attempt.is_good}):
             return {}
-        self._split = [each for each in steps if each not in local]
+        self._split = [step for step in steps if step not in local]
         started = clock.now()
         alone = replay(steps, Routing(twin.send, twin.send, {twin.send: old.send}))
-        self._on_copies = [each.step for each in alone if each.is_good]
-        lost = {each.step for each in alone if not each.is_good}
+        self._on_copies = [attempt.step for attempt in alone if attempt.is_good]
+        lost = {attempt.step for attempt in alone if not attempt.is_good}
         for code, own in ((ReplayCode.LOCAL_STATE, local - lost), (ReplayCode.NOT_ON_COPIES, lost)):
-            if names := sorted({" ".join(each.name) for each in own}):
+            if names := sorted({" ".join(step.name) for step in own}):
                 self.notices.append(notice(code, count=len(names), routes=", ".join(names[:_NAMES_SHOWN])))
         # A step that now fails on the first task, too, has only stopped repeating.
-        works = {each.step for each in replay(steps, Routing(old.send, old.send)) if each.is_good} if lost else set()
+        works = (
+            {attempt.step for attempt in replay(steps, Routing(old.send, old.send)) if attempt.is_good}
+            if lost
+            else set()
+        )
         self.matrix.remember(alone)
         found = self._symptoms(
-            [each for each in alone if each.step in works], Combination.OLD, Pair(twin, twin), started
+            [attempt for attempt in alone if attempt.step in works], Combination.OLD, Pair(twin, twin), started
         )
-        return {each: found[each] for each in found if each.kind is SymptomKind.ROUTE}
+        return {symptom: found[symptom] for symptom in found if symptom.kind is SymptomKind.ROUTE}
 
     def run(self, combination: Combination, pair: Pair, limit: int) -> None:
         """Judge one combination. It is replayed up to `limit` times only if nothing but a log shows a failure."""
         started = clock.now()
         attempts = self._replay(combination, pair)
-        rejected = {each.step for each in attempts if not each.is_good and 0 < each.response.status < 500}
+        rejected = {attempt.step for attempt in attempts if not attempt.is_good and 0 < attempt.response.status < 500}
         if combination is Combination.OLD and rejected and pair.old is pair.new:
             # Only the new version can confirm a rejection, so it has to start now.
             with contextlib.suppress(CopyFailed):
                 pair = Pair(pair.old, self._stages.select(Combination.NEW).new)
-                confirmed = {each.step: each for each in self._replay(combination, pair)}
-                attempts = [confirmed[each.step] if each.step in rejected else each for each in attempts]
+                confirmed = {attempt.step: attempt for attempt in self._replay(combination, pair)}
+                attempts = [confirmed[attempt.step] if attempt.step in rejected else attempt for attempt in attempts]
         if combination in (Combination.OLD_RESTARTED, Combination.ROLLED_BACK):
             attempts += self._read_new_data(pair.old)
         if combination is Combination.NEW:
             self._on_new = attempts
-            fixed = (each for each in attempts if each.step in rejected and each.step.request in self.of_fixed_tests)
-            self._corrected = {(each.step, each.response.status) for each in fixed}
+            fixed = (
+                attempt
+                for attempt in attempts
+                if attempt.step in rejected and attempt.step.request in self.of_fixed_tests
+            )
+            self._corrected = {(attempt.step, attempt.response.status) for attempt in fixed}
         attempts = [
-            _as_change(each) if (each.step, each.response.status) in self._corrected else each for each in attempts
+            _as_change(attempt) if (attempt.step, attempt.response.status) in self._corrected else attempt
+            for attempt in attempts
         ]
-        self.matrix.add(combination, attempts, {each.send: each.name for each in pair})
+        self.matrix.add(combination, attempts, {version.send: version.name for version in pair})
 
         def again(_: Symptoms) -> Symptoms:
             since = clock.now()
@@ -143,7 +152,7 @@ class Replays:
         is_judged = self._stages.backend.layout.is_disposable
         redact = self.matrix.redact
         logs: Sequence[ServiceLine] = ()
-        if is_judged or any(each.judgement.outcome is Outcome.FAILED for each in attempts):
+        if is_judged or any(attempt.judgement.outcome is Outcome.FAILED for attempt in attempts):
             time.sleep(log_delay(combination, self._stages.backend.layout))
             logs = self._stages.backend.logs(started)
         receivers = combination.choose(pair.old.send, pair.new.send)

@@ -56,7 +56,7 @@ class Reruns:
         failing = self.reference.recorded.having(Outcome.FAILED)
         trials = self.reference.on_own_stack
         exchanges = (served for trial in trials for served in trial.served if not trial.senders_of(served) & failing)
-        return [Read.of(self.baseline.name_of(each), each.request, each.response) for each in exchanges]
+        return [Read.of(self.baseline.name_of(served), served.request, served.response) for served in exchanges]
 
     def run(self, combination: Combination, pair: Pair, limit: int = ALONE_TIMES) -> None:
         """Judge one combination. A failure is observed at most `limit` times, apart from the references."""
@@ -72,7 +72,9 @@ class Reruns:
         if only is None or only:
             trial = self._judge(combination, pair, only, limit)
             passed |= self._seen_in(trial)
-            self._alternated += (each for each in trial.served if combination.alternates and each.age is VersionAge.OLD)
+            self._alternated += (
+                served for served in trial.served if combination.alternates and served.age is VersionAge.OLD
+            )
         passed -= self._unjudged(combination)
 
     def repeats_restart(self, combination: Combination) -> bool:
@@ -82,9 +84,16 @@ class Reruns:
         return combination is Combination.ROLLED_BACK and is_plain and is_tested
 
     def cells(self, symptom: Symptom, ran: list[Combination]) -> dict[Combination, Outcome]:
-        cells = {each: Outcome.PASSED if symptom in self._passed.get(each, ()) else Outcome.SKIPPED for each in ran}
+        cells = {
+            combination: Outcome.PASSED if symptom in self._passed.get(combination, ()) else Outcome.SKIPPED
+            for combination in ran
+        }
         if self._intent and symptom.kind is SymptomKind.TEST:
-            cells |= {each: Outcome.CHANGED for each in ran if (each, symptom.name) in self._intent.waived}
+            cells |= {
+                combination: Outcome.CHANGED
+                for combination in ran
+                if (combination, symptom.name) in self._intent.waived
+            }
         return cells | dict.fromkeys(self._tally.failures.get(symptom, ()), Outcome.FAILED)
 
     def why_not_judged(self, symptom: Symptom) -> str:
@@ -104,8 +113,10 @@ class Reruns:
     def tests(self, ran: list[Combination]) -> Iterator[TestResult]:
         tally = self._tally
         subset = self.trials.subset
-        known = [each for each in self.reference.recorded.cases if subset is None or each in subset]
-        for name in dict.fromkeys([*known, *(each.name for each in tally.failures if each.kind is SymptomKind.TEST)]):
+        known = [test for test in self.reference.recorded.cases if subset is None or test in subset]
+        for name in dict.fromkeys(
+            [*known, *(symptom.name for symptom in tally.failures if symptom.kind is SymptomKind.TEST)]
+        ):
             symptom = Symptom.test(name)
             history = self.reference.history[name]
             cells = self.cells(symptom, ran)
@@ -113,7 +124,9 @@ class Reruns:
             is_erratic = symptom in tally.ignored or (
                 symptom in tally.excused and Outcome.PASSED in history[:2] and name not in self.reference.not_repeating
             )
-            is_judged_on_new = any(cells.get(each) in _JUDGED for each in (Combination.NEW, Combination.UPDATED))
+            is_judged_on_new = any(
+                cells.get(combination) in _JUDGED for combination in (Combination.NEW, Combination.UPDATED)
+            )
             yield TestResult(
                 name=self.shown(name),
                 cells=cells,
@@ -130,7 +143,7 @@ class Reruns:
     def _selection(self, combination: Combination) -> Selection:
         reference = self.reference
         failures = self._tally.failures
-        requests = {each: reference.recorded.requests[each] for each in reference.counted}
+        requests = {test: reference.recorded.requests[test] for test in reference.counted}
         chosen: Selection = None
         if not (reference.is_complete or self.repeats_restart(combination)):
             return None
@@ -142,11 +155,11 @@ class Reruns:
             chosen = selection.for_alternation(requests, self.baseline)
         elif combination is Combination.OLD_RESTARTED and self._ran >= _BY_METHOD:
             # Each request of the others has met the old version on the new one's data. Only the task is new.
-            unsplit = (each.name for each in reference.between_tasks if each.kind is SymptomKind.TEST)
+            unsplit = (symptom.name for symptom in reference.between_tasks if symptom.kind is SymptomKind.TEST)
             chosen = {*selection.for_routes(requests, self.baseline, self._alternated), *unsplit, *self._outdated}
         # The cause of a failure follows from all combinations in which it occurs.
-        first = {each: next(iter(failures[each].values())) for each in failures}
-        failed = tests_of({each: one for each, one in first.items() if not one.is_of_old_data})
+        first = {symptom: next(iter(failures[symptom].values())) for symptom in failures}
+        failed = tests_of({symptom: failure for symptom, failure in first.items() if not failure.is_of_old_data})
         return None if chosen is None or failed is None else {*chosen, *failed}
 
     def _judge(self, combination: Combination, pair: Pair, only: Selection, limit: int) -> Trial:
@@ -156,12 +169,14 @@ class Reruns:
         fresh = self._doubtful(combination, first) if trial.only is not None else {}
         if fresh and combination.alternates:  # other tests would also change which version gets which request
             alone = self._alone(Combination.OLD, pair, only)
-            fresh = {each: fresh[each] for each in fresh if each in alone}
+            fresh = {symptom: fresh[symptom] for symptom in fresh if symptom in alone}
         if fresh:  # the tests may only need the others
             trial, first = self._observe(combination, pair, None)
             if vanished := fresh.keys() - first.keys():
                 self.trials.is_ordered = not vanished.isdisjoint(self._observe(combination, pair, only)[1])
-                tally.ignore(combination, {} if self.trials.is_ordered else {each: fresh[each] for each in vanished})
+                tally.ignore(
+                    combination, {} if self.trials.is_ordered else {symptom: fresh[symptom] for symptom in vanished}
+                )
 
         def again(doubtful: Symptoms) -> Symptoms:
             own, found = self._observe(combination, pair, self._concerned(doubtful) or trial.only)
@@ -179,8 +194,8 @@ class Reruns:
         stopped = self._stopped_repeating(combination, pair, trial, found)
         self._stopped |= stopped
         # Only a rejection shows a quota. Otherwise, mixed versions may have damaged data that both then read.
-        self._unexplained |= {each for each in stopped if found[each].status is None}
-        found = {each: found[each] for each in found if each not in stopped}
+        self._unexplained |= {symptom for symptom in stopped if found[symptom].status is None}
+        found = {symptom: found[symptom] for symptom in found if symptom not in stopped}
         tally.add(combination, tally.without_recovered(combination, found))
         return trial
 
@@ -193,11 +208,11 @@ class Reruns:
 
     def _doubtful(self, combination: Combination, found: Symptoms) -> dict[Symptom, Occurrence]:
         unjudged = self._unjudged(combination)
-        return self._tally.doubtful({each: found[each] for each in found if each not in unjudged})
+        return self._tally.doubtful({symptom: found[symptom] for symptom in found if symptom not in unjudged})
 
     def _seen_in(self, trial: Trial) -> set[Symptom]:
-        tests = {Symptom.test(each) for each in trial.cases.keys() - trial.having(Outcome.SKIPPED)}
-        return tests | {Symptom.route(self.baseline.name_of(each)) for each in trial.served}
+        tests = {Symptom.test(test) for test in trial.cases.keys() - trial.having(Outcome.SKIPPED)}
+        return tests | {Symptom.route(self.baseline.name_of(served)) for served in trial.served}
 
     def _observe(self, combination: Combination, pair: Pair, only: Selection) -> tuple[Trial, Symptoms]:
         trial = self.trials.run(combination, pair, only, with_logs=True)
@@ -215,16 +230,26 @@ class Reruns:
 
     def _stopped_repeating(self, combination: Combination, pair: Pair, trial: Trial, found: Symptoms) -> set[Symptom]:
         """Return the new failures that earlier runs explain: each version alone now has them, without an error."""
-        fresh = {each for each in found if each not in self._tally.failures and each.kind is not SymptomKind.LOG}
-        has_error = any(each.result.is_server_error and self.baseline.is_unusual(each) for each in trial.served)
-        if has_error or any(each.kind is SymptomKind.LOG and not found[each].may_be_handled for each in found):
+        fresh = {
+            symptom for symptom in found if symptom not in self._tally.failures and symptom.kind is not SymptomKind.LOG
+        }
+        has_error = any(served.result.is_server_error and self.baseline.is_unusual(served) for served in trial.served)
+        if has_error or any(symptom.kind is SymptomKind.LOG and not found[symptom].may_be_handled for symptom in found):
             return set()
-        limited = {each for each in fresh if found[each].status == HTTPStatus.TOO_MANY_REQUESTS}
+        limited = {symptom for symptom in fresh if found[symptom].status == HTTPStatus.TOO_MANY_REQUESTS}
         # Both workers keep running, and an outdated test fails on the new version anyway.
-        unclear = (each for each in fresh if combination is Combination.BOTH_WORKERS or each.name in self._outdated)
-        fresh -= limited | {each for each in unclear if found[each].status is None}
-        alone = [each for each in (Combination.NEW, Combination.OLD) if each.choose(*pair) != combination.choose(*pair)]
+        unclear = (
+            symptom for symptom in fresh if combination is Combination.BOTH_WORKERS or symptom.name in self._outdated
+        )
+        fresh -= limited | {symptom for symptom in unclear if found[symptom].status is None}
+        alone = [
+            routing
+            for routing in (Combination.NEW, Combination.OLD)
+            if routing.choose(*pair) != combination.choose(*pair)
+        ]
         for routing in alone:
             if fresh:
-                fresh &= self._alone(routing, pair, self._concerned({each: found[each] for each in fresh})).keys()
+                fresh &= self._alone(
+                    routing, pair, self._concerned({symptom: found[symptom] for symptom in fresh})
+                ).keys()
         return limited | (fresh if alone else set())

@@ -65,8 +65,10 @@ def audits_of(control: SkewControl, coverage: Coverage, layout: Layout) -> Audit
     tally = control.tally
     # The name of a test may hold a secret.
     failures = {
-        each._replace(name=reruns.shown(each.name)) if reruns and each.kind is SymptomKind.TEST else each: occurrences
-        for each, occurrences in tally.failures.items()
+        symptom._replace(name=reruns.shown(symptom.name))
+        if reruns and symptom.kind is SymptomKind.TEST
+        else symptom: occurrences
+        for symptom, occurrences in tally.failures.items()
     }
     combinations = [
         combination
@@ -77,13 +79,17 @@ def audits_of(control: SkewControl, coverage: Coverage, layout: Layout) -> Audit
     clients = coverage.clients
     rows, excluded = _rows(control, coverage.ran)
     results = tuple(reruns.tests(coverage.ran)) if reruns else ()
-    cells = {Symptom.route(f"{each.method} {each.route}"): each.cells for each in rows}
-    cells |= {Symptom.test(each.name): each.cells for each in results}
+    cells = {Symptom.route(f"{row.method} {row.route}"): row.cells for row in rows}
+    cells |= {Symptom.test(result.name): result.cells for result in results}
 
     def passed(symptom: Symptom) -> list[Combination]:
         """A route that was skipped, as after a failed login, has not passed."""
-        skipped = [each for each, outcome in cells.get(symptom, {}).items() if outcome is Outcome.SKIPPED]
-        return [each for each in coverage.ran if each not in failures[symptom] and each not in skipped]
+        skipped = [combination for combination, outcome in cells.get(symptom, {}).items() if outcome is Outcome.SKIPPED]
+        return [
+            combination
+            for combination in coverage.ran
+            if combination not in failures[symptom] and combination not in skipped
+        ]
 
     problems = problems_of(failures, passed, layout)
     if coverage.restart_failure:
@@ -96,7 +102,7 @@ def audits_of(control: SkewControl, coverage: Coverage, layout: Layout) -> Audit
         if symptom.kind is SymptomKind.TEST
         for failure in failures_of_test(symptom.name, failures[symptom])
     ]
-    ignored = [each for each in tally.ignored if each.kind is SymptomKind.LOG and each not in failures]
+    ignored = [symptom for symptom in tally.ignored if symptom.kind is SymptomKind.LOG and symptom not in failures]
     recovered = [symptom for symptom in tally.recovered if symptom not in failures and symptom not in tally.excused]
     skew = SkewAudit(
         old=layout.old,
@@ -104,11 +110,11 @@ def audits_of(control: SkewControl, coverage: Coverage, layout: Layout) -> Audit
         methods=tuple(name for name, used in zip(Method, (reruns, control.replays), strict=True) if used),
         replay_reason=control.replay_reason,
         combinations=tuple(combinations),
-        untested={each: control.mask(reason) for each, reason in coverage.untested.items()},
+        untested={combination: control.mask(reason) for combination, reason in coverage.untested.items()},
         problems=tuple(problems),
         tests=results,
-        test_failures=tuple(sorted(tests, key=lambda each: combinations.index(each.combination))),
-        other_errors=tuple(logged_error(tally.ignored[each]) for each in ignored),
+        test_failures=tuple(sorted(tests, key=lambda failure: combinations.index(failure.combination))),
+        other_errors=tuple(logged_error(tally.ignored[symptom]) for symptom in ignored),
         exercised=_exercised(control, coverage, results),
         old_reads=control.stored.audit() if control.stored else None,
         recovered_errors=tuple(logged_error(tally.recovered[symptom]) for symptom in recovered),
@@ -120,12 +126,12 @@ def audits_of(control: SkewControl, coverage: Coverage, layout: Layout) -> Audit
         test_seconds=round(effort.seconds, 3),
         seconds=round(control.visit.seconds + control.seconds + coverage.seconds, 3),
     )
-    routes = sorted(_route_failures(failures, layout), key=lambda each: combinations.index(each.combination))
+    routes = sorted(_route_failures(failures, layout), key=lambda failure: combinations.index(failure.combination))
     replay = ReplayAudit(
         old=layout.old,
         new=layout.new,
         combinations=combinations,
-        routes=_with_failures([_with_ignored(each, tally.ignored) for each in rows], routes),
+        routes=_with_failures([_with_ignored(row, tally.ignored) for row in rows], routes),
         failures=routes,
         excluded=excluded,
         restart_failure=control.mask(coverage.restart_failure),
@@ -143,21 +149,21 @@ def _exercised(control: SkewControl, coverage: Coverage, results: Sequence[TestR
     """A replay judges the tests that passed in the recording: the others may not have sent their requests."""
     subset = control.reruns.trials.subset if control.reruns else None
     cases = control.visit.tests.cases if control.visit.tests else []
-    left_out = sum(each.outcome is Outcome.PASSED and each.name not in subset for each in cases) if subset else 0
+    left_out = sum(case.outcome is Outcome.PASSED and case.name not in subset for case in cases) if subset else 0
     # A test that stops repeating after `old` has not met the new version.
-    later = [each for each in coverage.ran if each is not Combination.OLD] or coverage.ran
+    later = [combination for combination in coverage.ran if combination is not Combination.OLD] or coverage.ran
     rerun = sum(
         result.has_failed or any(result.cells[combination] is not Outcome.SKIPPED for combination in later)
         for result in results
     )
-    replayed = sum(each.outcome is Outcome.PASSED for each in cases) + coverage.fixed_tests if control.replays else 0
+    replayed = sum(case.outcome is Outcome.PASSED for case in cases) + coverage.fixed_tests if control.replays else 0
     # A subset stands for the other tests that passed, as far as it is judged itself.
     rerun += left_out * rerun // max(1, len(results))
     return Exercised(reached=coverage.reached, tests=len(cases), tests_judged=min(max(rerun, replayed), len(cases)))
 
 
 def _route_failures(failures: Failures, layout: Layout) -> Iterator[RouteFailure]:
-    for symptom in (each for each in failures if each.kind is SymptomKind.ROUTE):
+    for symptom in (symptom for symptom in failures if symptom.kind is SymptomKind.ROUTE):
         method, _, route = symptom.name.partition(" ")
         for combination, evidence in failures[symptom].items():
             is_new = evidence.age is VersionAge.NEW and combination is not Combination.SECOND_TASK
@@ -206,7 +212,7 @@ def _with_ignored(row: RouteResult, ignored: Failures) -> RouteResult:
 
 def _with_failures(rows: list[RouteResult], failures: list[RouteFailure]) -> list[RouteResult]:
     """A route may have failed only under the tests, or be one that the control never requested."""
-    by_name = {(each.method, each.route): each for each in rows}
+    by_name = {(row.method, row.route): row for row in rows}
     for failure in failures:
         row = by_name.get((failure.method, failure.route)) or RouteResult(
             method=failure.method, route=failure.route, cells={}

@@ -40,7 +40,9 @@ def for_alternation(requests: Requests, baseline: RouteBaseline) -> Collection[s
     def handovers(test: str) -> set[Hashable]:
         pairs = itertools.pairwise(requests[test])
         return {
-            (kind(test, one), kind(test, two)) for one, two in pairs if one.request.is_write == two.request.is_write
+            (kind(test, first), kind(test, two))
+            for first, two in pairs
+            if first.request.is_write == two.request.is_write
         }
 
     return covering({name: handovers(name) for name in requests})

@@ -56,9 +56,9 @@ class Read:
 def sample(reads: Iterable[Read]) -> list[Read]:
     """Return the newest read of each route, then the oldest, and then one more."""
     routes: dict[str, dict[Request, Read]] = {}
-    for read in sorted((each for each in reads if each.is_repeatable), key=lambda each: each.first_sent):
+    for read in sorted((read for read in reads if read.is_repeatable), key=lambda read: read.first_sent):
         routes.setdefault(read.name, {}).setdefault(read.request, read)
-    ranked = ([(own := [*each.values()]).pop(), *own][:_PER_ROUTE] for each in routes.values())
+    ranked = ([(own := [*of_route.values()]).pop(), *own][:_PER_ROUTE] for of_route in routes.values())
     return [read for rank in itertools.zip_longest(*ranked) for read in rank if read]
 
 
@@ -67,5 +67,5 @@ def may_have_expired(read: Read, rejected: float, stable: Sequence[Read], *, is_
 
     A route `is_short_lived` if one of its reads had already stopped working before the release.
     """
-    lifetimes = (each.response.started - each.first_sent for each in stable if each.name == read.name)
+    lifetimes = (other.response.started - other.first_sent for other in stable if other.name == read.name)
     return rejected - read.first_sent > max([0.0 if is_short_lived else _USUAL_LIFETIME_SECONDS, *lifetimes])

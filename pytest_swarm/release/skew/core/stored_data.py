@@ -66,11 +66,11 @@ class StoredData:
         self._expired: set[str] = set()
         self._transient: list[_FailedRead] = []
         self._sent: list[Request] = []
-        self._hidden: dict[VersionAge, dict[str, _FailedRead]] = {each: {} for each in VersionAge}
+        self._hidden: dict[VersionAge, dict[str, _FailedRead]] = {age: {} for age in VersionAge}
         """The failures on data that was then deleted, by its writer."""
 
     def audit(self) -> OldReads:
-        routes = {each.name for each in self._stable}
+        routes = {read.name for read in self._stable}
         return OldReads(
             count=len(self._stable), expired=tuple(sorted(self._expired)), local=tuple(sorted(routes - self._shared))
         )
@@ -78,12 +78,12 @@ class StoredData:
     def compare_tasks(self, reads: Iterable[Read], first: Version, second: Version) -> None:
         """State in a task's memory is lost in any update, so it is not expected of another task."""
         stable, _ = _stable_on(first, reads)
-        self._local = {each.name for each in in_time(stable) if not each.repeated(second.send)}
-        self._shared = {each.name for each in stable} - self._local
+        self._local = {read.name for read in in_time(stable) if not read.repeated(second.send)}
+        self._shared = {read.name for read in stable} - self._local
 
     def remember(self, reads: Sequence[Read], old: Version) -> None:
         """Call this just before the migration."""
-        self._sent += [each.request for each in reads]
+        self._sent += [read.request for read in reads]
         self._stable, self._short_lived = _stable_on(old, reads)
 
     def read_old(self, combination: Combination, pair: Pair) -> Symptoms:
@@ -93,7 +93,7 @@ class StoredData:
         failures: dict[str, _FailedRead] = {}
         started = clock.now()
         self._transient = []
-        for read in in_time(each for each in self._stable if each.name not in failures):
+        for read in in_time(read for read in self._stable if read.name not in failures):
             if combination is Combination.OLD:
                 failure = self._since_migration(read, pair)
             elif read in self._broken:
@@ -112,16 +112,20 @@ class StoredData:
         found = self._symptoms(failures.values(), logs, is_of_old_data=True)
         logged = logged_errors(logs, self._redaction()) if combination is Combination.OLD else {}
         errors = with_effects({**transient, **found, **logged}, self._backend.layout)
-        handled = {each: one for each, one in errors.items() if one.may_be_handled and each not in self._tally.excused}
+        handled = {
+            symptom: error
+            for symptom, error in errors.items()
+            if error.may_be_handled and symptom not in self._tally.excused
+        }
         self._tally.without_recovered(combination, handled)
-        return {**found, **{each: one for each, one in errors.items() if one.is_certain}}
+        return {**found, **{symptom: error for symptom, error in errors.items() if error.is_certain}}
 
     def before_deletion(self, deletion: Request, recent: Sequence[Read], writer: VersionAge, pair: Pair) -> None:
         """Let the other version read what `writer` has stored. It may lack a route, so a rejection is no failure."""
-        self._sent += [each.request for each in recent]
+        self._sent += [read.request for read in recent]
         found = self._hidden[writer]
-        parents = [each for each in self._stable if each.is_parent_of(deletion)]
-        reads = {each.name: each for each in [*reversed(parents), *recent] if each.is_repeatable}
+        parents = [read for read in self._stable if read.is_parent_of(deletion)]
+        reads = {read.name: read for read in [*reversed(parents), *recent] if read.is_repeatable}
         for read in in_time(reversed(reads.values()), _DELETION_SECONDS):
             if read.name not in found and read.name not in self._local:
                 failure = self._only_on(writer.other, read, pair, counts_rejections=False)
@@ -130,7 +134,7 @@ class StoredData:
     def hidden_by_deletion(self, writer: VersionAge) -> Symptoms:
         if not (failures := self._hidden[writer].values()):
             return {}
-        return self._symptoms(failures, self._backend.logs(min(each.response.started for each in failures)))
+        return self._symptoms(failures, self._backend.logs(min(failure.response.started for failure in failures)))
 
     def _since_migration(self, read: Read, pair: Pair) -> _FailedRead | None:
         if (failure := self._failure(read, VersionAge.OLD, pair)) is None:
@@ -196,7 +200,7 @@ def _stable_on(version: Version, reads: Iterable[Read]) -> tuple[list[Read], set
     """
     reads = list(reads)
     ended = set[str]()
-    deleted = {deleted_path(each.request) for each in reads if is_destructive(each.request)}
+    deleted = {deleted_path(read.request) for read in reads if is_destructive(read.request)}
 
     def repeat(candidates: Iterable[Read]) -> Iterator[Read]:
         for read in candidates:

@@ -64,7 +64,7 @@ class Switch:
         """Return the last requests since the selection, each with the version that served it."""
         last = self._router.served[-_SHOWN_REQUESTS:]
         mask = Mask.of(secrets_of(*(served.request for served in last)))
-        return [each.describe(mask) for each in last]
+        return [served.describe(mask) for served in last]
 
     def select(self, combination: Combination | None) -> None:
         """Route the next requests; None selects the stack's own tasks. Raises CopyFailed and OperationFailed."""
@@ -91,7 +91,7 @@ class Switch:
         if (
             self._stages.stage < ReleaseStage.UPDATED
         ):  # the user has deselected the combinations that start all services
-            services = tuple(structs.replace(each, is_healthy=None) for each in release.services)
+            services = tuple(structs.replace(service, is_healthy=None) for service in release.services)
             release = structs.replace(release, services=services)
         exercised = Exercised(reached=self._reached, tests=len(self._judged), tests_judged=sum(self._judged.values()))
         return missing_evidence(release, exercised)

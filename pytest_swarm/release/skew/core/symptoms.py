@@ -32,11 +32,11 @@ class Examination:
     def symptoms(self, expected: Collection[str]) -> dict[Symptom, Occurrence]:
         """The `expected` tests must pass if they were selected: a suite may skip them if the site is down."""
         trial = self._trial
-        failed = [each for each in trial.cases.values() if each.outcome is Outcome.FAILED]
-        if not any(each.name in expected or each.name == WHOLE for each in failed):  # a failure may end the run
+        failed = [case for case in trial.cases.values() if case.outcome is Outcome.FAILED]
+        if not any(case.name in expected or case.name == WHOLE for case in failed):  # a failure may end the run
             missing = set(expected).intersection(trial.only or expected) - trial.having(Outcome.PASSED)
-            failed += [Case(each, Outcome.FAILED, "it was skipped or did not run") for each in sorted(missing)]
-        tests = {Symptom.test(each.name): self._of_test(each) for each in failed}
+            failed += [Case(name, Outcome.FAILED, "it was skipped or did not run") for name in sorted(missing)]
+        tests = {Symptom.test(case.name): self._of_test(case) for case in failed}
         return {**tests, **self._routes(), **logged_errors(trial.logs, self._redact)}
 
     def setbacks(self, test: str) -> list[ServedExchange]:
@@ -63,7 +63,7 @@ class Examination:
     def _of_test(self, case: Case) -> Occurrence:
         own = self._trial.requests.get(case.name, [])
         setbacks = self.setbacks(case.name)
-        error = next((each for each in own if self._baseline.is_unusual(each) or each in setbacks), None)
+        error = next((served for served in own if self._baseline.is_unusual(served) or served in setbacks), None)
         if not self._trial.is_exact and error is None:
             own = []  # ordinary requests of another test would mislead
         line = printable(case.message).strip().partition("\n")[0]

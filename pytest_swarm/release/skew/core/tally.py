@@ -54,36 +54,42 @@ class Tally:
         """Return the symptoms of a run that count. `again` tries to reproduce some, in up to `limit` runs in all."""
         if combination is self.all_new:
             self._excuse_errors_of_new(combination, first)
-        found = {each: first[each] for each in first if each not in self.excused and each not in unjudged}
+        found = {
+            symptom: first[symptom] for symptom in first if symptom not in self.excused and symptom not in unjudged
+        }
         doubtful = self.doubtful(found)
-        counted = {each: found[each] for each in found if each not in doubtful}
-        has_failed = any(each.kind is not SymptomKind.LOG or found[each].is_certain for each in counted)
+        counted = {symptom: found[symptom] for symptom in found if symptom not in doubtful}
+        has_failed = any(symptom.kind is not SymptomKind.LOG or found[symptom].is_certain for symptom in counted)
         for _ in range(min(self.times_for(doubtful, has_failed=has_failed), limit) - 1):
             if not doubtful:
                 break
             later = again(doubtful)
-            self.ignore(combination, {each: doubtful.pop(each) for each in doubtful.keys() - later.keys()})
-            self.ignore(combination, {each: later[each] for each in later.keys() - first.keys() - self.excused})
+            self.ignore(combination, {symptom: doubtful.pop(symptom) for symptom in doubtful.keys() - later.keys()})
+            self.ignore(
+                combination, {symptom: later[symptom] for symptom in later.keys() - first.keys() - self.excused}
+            )
         return self.without_recovered(combination, counted | doubtful)
 
     def doubtful(self, found: Symptoms) -> dict[Symptom, Occurrence]:
         """Return the symptoms that count only if they are confirmed. The errors beside a failure are its evidence."""
-        settled = {each for each in found if each in self.failures or found[each].is_certain}
-        has_failure = any(each.kind is not SymptomKind.LOG for each in settled)
+        settled = {symptom for symptom in found if symptom in self.failures or found[symptom].is_certain}
+        has_failure = any(symptom.kind is not SymptomKind.LOG for symptom in settled)
         errors = {
-            each for each in found if each.kind is SymptomKind.LOG and (has_failure or found[each].may_be_handled)
+            symptom
+            for symptom in found
+            if symptom.kind is SymptomKind.LOG and (has_failure or found[symptom].may_be_handled)
         }
-        return {each: found[each] for each in found if each not in settled and each not in errors}
+        return {symptom: found[symptom] for symptom in found if symptom not in settled and symptom not in errors}
 
     def times_for(self, doubtful: Symptoms, *, has_failed: bool = False) -> int:
         if (has_failed or self.has_failed) and not self.has_accepted:
             return AFTER_FAILURE_TIMES
-        is_together = sum(each.kind is SymptomKind.TEST for each in doubtful) >= TOGETHER_TIMES
+        is_together = sum(symptom.kind is SymptomKind.TEST for symptom in doubtful) >= TOGETHER_TIMES
         return TOGETHER_TIMES if is_together else ALONE_TIMES
 
     def without_recovered(self, combination: Combination, found: Symptoms) -> dict[Symptom, Occurrence]:
         """Set the errors in a database's log aside if nothing has failed with them."""
-        if not all(each.may_be_handled for each in found.values()):
+        if not all(occurrence.may_be_handled for occurrence in found.values()):
             return dict(found)
         for symptom, evidence in found.items():
             self.recovered.setdefault(symptom, {})[combination] = evidence
@@ -95,7 +101,11 @@ class Tally:
 
     def add_second_task(self, found: Symptoms, *, has_overlap: bool) -> None:
         """A rejection may only show that the sessions are in memory, which a sticky proxy handles."""
-        errors = {each: one for each, one in found.items() if one.status is not None and not one.is_rejection}
+        errors = {
+            symptom: failure
+            for symptom, failure in found.items()
+            if failure.status is not None and not failure.is_rejection
+        }
         self.add(Combination.SECOND_TASK, errors if has_overlap else {})
 
     def add(self, combination: Combination, symptoms: Symptoms) -> None:

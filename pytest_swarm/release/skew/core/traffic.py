@@ -72,7 +72,7 @@ class RouteBaseline:
         self._varying: dict[str, set[tuple[_Form, str]]] = {}
         """The fields whose values each test makes up."""
         self._start()
-        self._by_first_name = {self.name_of(each): each for each in control}
+        self._by_first_name = {self.name_of(served): served for served in control}
 
     def _start(self) -> None:
         self._names: dict[tuple[str, str], str] = {}
@@ -102,13 +102,13 @@ class RouteBaseline:
             return  # failures already have their names
         run = [served for own in tests.values() for served in own]
         shared = self._words & _words_in(run)
-        templates = {_template(each, shared) for each in run}
-        kept = (each for each in self._recorded if _template(each, shared) not in templates)
+        templates = {_template(served, shared) for served in run}
+        kept = (served for served in self._recorded if _template(served, shared) not in templates)
         self._words &= shared | _words_in(kept)
         self._start()
         recorded = self.parts_of(self._recorded)
         for name, own in tests.items():
-            self._varying.setdefault(name, set()).update(each[:2] for each in self.parts_of(own) - recorded)
+            self._varying.setdefault(name, set()).update(part[:2] for part in self.parts_of(own) - recorded)
 
     def note_served(self, run: Iterable[ServedExchange]) -> None:
         """Remember what each version has accepted and returned."""
@@ -134,7 +134,7 @@ class RouteBaseline:
         """Leave out the values that a test makes up, or all values if it has run only once."""
         varying = self._varying.get(test)
         parts = self.parts_of(run)
-        return {each for each in parts if not all(each[1:]) or (varying is not None and each[:2] not in varying)}
+        return {part for part in parts if not all(part[1:]) or (varying is not None and part[:2] not in varying)}
 
     def has_accepted(self, age: VersionAge, test: str, served: ServedExchange) -> bool:
         return self.constants_of(test, [served]) <= self._accepted_parts[age]
@@ -147,10 +147,10 @@ class RouteBaseline:
 
     def lost_fields(self, name: str) -> list[str]:
         lost = gone(self._returned[VersionAge.OLD, name], self._returned[VersionAge.NEW, name])
-        return [printable(self._mask(each))[:_MAX_ROUTE_LENGTH] for each in lost]
+        return [printable(self._mask(field))[:_MAX_ROUTE_LENGTH] for field in lost]
 
     def has_errors(self, name: str) -> bool:
-        return any(each.is_server_error for each in self.results.get(name, ()))
+        return any(result.is_server_error for result in self.results.get(name, ()))
 
     def name_of(self, served: ServedExchange) -> str:
         """Return the method and the route, as they are in every run."""
@@ -187,7 +187,7 @@ class RouteBaseline:
             good = [sum(served.result.is_good and served not in refused for served in own) for own in (now, before)]
             if good[0] < good[1]:
                 found += refused
-        return sorted(found, key=lambda each: each.response.started)
+        return sorted(found, key=lambda served: served.response.started)
 
     def _is_setback(self, now: ServedExchange, before: ServedExchange) -> bool:
         """A version may no longer redirect after a write on purpose, so it must have done that once."""
@@ -201,11 +201,11 @@ class RouteBaseline:
     ) -> Callable[[ServedExchange], bool]:
         """Return a test for the errors that a run has more often than its control, on routes that succeeded there."""
         surplus = self._errors_in(run) - self._errors_in(control)
-        working = {self.name_of(each) for each in control if each.result.is_good}
+        working = {self.name_of(served) for served in control if served.result.is_good}
         return lambda served: self.name_of(served) in working and (self.name_of(served), served.result) in surplus
 
     def _errors_in(self, run: Sequence[ServedExchange]) -> Counter[tuple[str, ResponseStatus]]:
-        return Counter((self.name_of(each), each.result) for each in run if not each.result.is_good)
+        return Counter((self.name_of(served), served.result) for served in run if not served.result.is_good)
 
     def has_failed(self, served: ServedExchange) -> bool:
         """Whether a response is a failure even if no test asserts on it.

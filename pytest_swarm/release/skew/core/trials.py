@@ -58,14 +58,14 @@ class Trial:
     def is_exact(self) -> bool:
         """Whether each request is known to belong to one test. Parallel tests overlap."""
         cases = sorted(
-            (each for each in self.cases.values() if self.requests[each.name]), key=lambda each: each.started
+            (case for case in self.cases.values() if self.requests[case.name]), key=lambda case: case.started
         )
         overlaps = any(first.finished > second.started for first, second in itertools.pairwise(cases))
-        return not (overlaps or any(each.is_estimated for each in cases))
+        return not (overlaps or any(case.is_estimated for case in cases))
 
     def renamed(self, names: Mapping[str, str]) -> Trial:
-        cases = (dataclasses.replace(each, name=names.get(each.name, each.name)) for each in self.cases.values())
-        return dataclasses.replace(self, cases={each.name: each for each in cases})
+        cases = (dataclasses.replace(case, name=names.get(case.name, case.name)) for case in self.cases.values())
+        return dataclasses.replace(self, cases={case.name: case for case in cases})
 
     def senders_of(self, served: ServedExchange) -> frozenset[str]:
         sent = served.response.started
@@ -120,18 +120,18 @@ class Trials:
             run = self.backend.run_tests(self._suite(only or self.subset), base_url)
         self.first = self.first or run
         self.effort.add(run)
-        included = (each for each in router.served if not self.scope.excludes(each.request.target))
-        served = sorted(included, key=lambda each: each.response.started)
-        self.sent += (each.request for each in served)
+        included = (served for served in router.served if not self.scope.excludes(served.request.target))
+        served = sorted(included, key=lambda served: served.response.started)
+        self.sent += (exchange.request for exchange in served)
         # The proxy's port differs in every run, and means nothing to the user.
-        cases = [dataclasses.replace(each, message=each.message.replace(f"{base_url}/", "/")) for each in run.cases]
+        cases = [dataclasses.replace(case, message=case.message.replace(f"{base_url}/", "/")) for case in run.cases]
         if not router.requests and only is None:  # a build tool may have returned a cached result
             cases = [Case(WHOLE, Outcome.FAILED, f"it sent no request, and exited with {run.status}")]
         if with_logs:
-            last = max((each.response.finished for each in served), default=0.0)
+            last = max((exchange.response.finished for exchange in served), default=0.0)
             time.sleep(max(0.0, last + log_delay(combination, self.backend.layout) - clock.now()))
         logs = self.backend.logs(started) if with_logs else ()
-        trial = Trial({each.name: each for each in cases}, served, logs, only).renamed(self.old_names)
+        trial = Trial({case.name: case for case in cases}, served, logs, only).renamed(self.old_names)
         failed = trial.having(Outcome.FAILED)
         for write, deletion in in_time(self.leftovers.of(served) if failed else ()):
             if trial.senders_of(write) & failed:

@@ -62,7 +62,7 @@ def _addresses(response: Response) -> Iterator[tuple[Label, str]]:
     if location := response.redirect or response.header("location"):
         yield LOCATION, location
     for path, values in members_of(response).items():
-        yield from ((("json", *path), each) for each in values if str(each).startswith(("/", "http://", "https://")))
+        yield from ((("json", *path), value) for value in values if str(value).startswith(("/", "http://", "https://")))
     link = None
     text = ""
     for tag in tags_of(response.html):

@@ -32,8 +32,8 @@ _CANDIDATES = 2
 
 def capture(replayer: Replayer, control: Sequence[Attempt], old: Send) -> list[Attempt]:
     """Return the first requests of each route that a load may send, from a replay that destroys nothing."""
-    steps = [each.step for each in control]
-    harmless = [each for each in steps if not is_destructive(each.request)]
+    steps = [attempt.step for attempt in control]
+    harmless = [step for step in steps if not is_destructive(step.request)]
     by_route: dict[tuple[str, str], list[Attempt]] = {}
     for attempt in control if harmless == steps else replayer.replay(harmless, Routing(old, old)):
         if attempt.request.graphql()[0]:
@@ -56,15 +56,15 @@ def capture(replayer: Replayer, control: Sequence[Attempt], old: Send) -> list[A
 
 def verified(replayer: Replayer, captured: Sequence[Attempt], old: Send) -> list[Attempt]:
     """Return one request for each route that still succeeds when it is sent unchanged, after the writes."""
-    writes = [each for each in captured if each.step.is_write]
-    reads = [each for each in captured if not each.step.is_write]
+    writes = [attempt for attempt in captured if attempt.step.is_write]
+    reads = [attempt for attempt in captured if not attempt.step.is_write]
     by_route: dict[tuple[str, str], Attempt] = {}
     for attempt in in_time([*writes, *reads]):
         if attempt.step.name not in by_route:
             # A second write shows a unique constraint, or a token that is valid once.
             tries = range(1 + attempt.step.is_write)
             again = [replayer.judged(attempt.step, _with_markers(attempt, new_marker()), old) for _ in tries]
-            if all(one.is_good and one.response.status == attempt.response.status for one in again):
+            if all(repeat.is_good and repeat.response.status == attempt.response.status for repeat in again):
                 by_route[attempt.step.name] = dataclasses.replace(attempt, response=again[-1].response)
     return list(by_route.values())
 
@@ -74,12 +74,12 @@ def with_routes(
 ) -> LoadSettings:
     """Return the workload with these routes, masking `secrets`. Without a `rate`, slow routes lower its own."""
     workload = dataclasses.replace(workload, masked=tuple(secrets), on_overload="stop" if rate else "lower")
-    reads = [each for each in attempts if not each.step.is_write]
+    reads = [attempt for attempt in attempts if not attempt.step.is_write]
     if not reads or workload.rate is None:
         return workload
-    latency = sum(each.response.finished - each.response.started for each in reads) / len(reads)
+    latency = sum(read.response.finished - read.response.started for read in reads) / len(reads)
     rate = rate or min(workload.rate, max(_MIN_RATE, round(_MAX_UTILISATION / max(latency, 0.001))))
-    writes = [_route(each) for each in attempts if each.step.is_write]
+    writes = [_route(attempt) for attempt in attempts if attempt.step.is_write]
     length = max(len(reads), _READS_PER_WRITE * len(writes), round(rate * _WRITE_INTERVAL_SECONDS))
     routes = list(itertools.islice(itertools.cycle(map(_route, reads)), min(length, MAX_ENTRIES - len(writes))))
     for index, write in enumerate(writes):
@@ -91,7 +91,7 @@ def _with_markers(attempt: Attempt, marker: str) -> Request:
     """Replace the markers that the step itself introduced. Others refer to what earlier steps created."""
     request = attempt.request
     recorded = attempt.step.request.body.decode("latin-1")
-    is_own = iter([each in attempt.step.markers for each in MARKER.findall(recorded)])
+    is_own = iter([found in attempt.step.markers for found in MARKER.findall(recorded)])
     body = MARKER.sub(lambda found: marker if next(is_own, False) else found[0], request.body.decode("latin-1"))
     return dataclasses.replace(request, body=body.encode("latin-1"))
 

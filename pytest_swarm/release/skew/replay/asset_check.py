@@ -17,7 +17,7 @@ from swarm_loadgen.server_text import safe_path
 
 def served(assets: Iterable[Request], old: Send) -> list[Request]:
     """The control: return the assets that a task of the old version serves again."""
-    return [each for each in in_time(assets) if _serves(old(each))]
+    return [asset for asset in in_time(assets) if _serves(old(asset))]
 
 
 def missing(assets: Iterable[Request], new: Send, old: Send | None, mask: Mask) -> Iterator[MissingAsset]:

@@ -94,8 +94,8 @@ class Bindings:
         now = _session_cookies(replayed)
         if added := "; ".join(cookie for name, cookie in now.items() if name not in before):
             self._renamed |= {cookie: added for name, cookie in before.items() if name not in now}
-        tokens = [each for each in recorded if any(each.form)]
-        targets = "\n".join(each.form[1] for each in tokens)
+        tokens = [token for token in recorded if any(token.form)]
+        targets = "\n".join(token.form[1] for token in tokens)
         substitute = _substitution(self._encoded.values() if tokens else (), targets)
         for token in tokens:
             form = self._with_fields(Request(*token.form))
@@ -113,7 +113,7 @@ class Bindings:
 
     def with_kept_cookies(self, request: Request) -> Request:
         """Return a rendered request with the kept values in its headers, which may mirror a CSRF cookie."""
-        substitute = _substitution([dict(_encodings(*each)) for each in self._kept.items()], _text_of(request))
+        substitute = _substitution([dict(_encodings(*pair)) for pair in self._kept.items()], _text_of(request))
         return dataclasses.replace(request, headers=tuple((name, substitute(value)) for name, value in request.headers))
 
     def lose(self, keys: Iterable[Key]) -> None:
@@ -140,7 +140,7 @@ class Bindings:
 
     def _header(self, name: str, value: str) -> str:
         if name.lower() == "cookie" and self._renamed:
-            cookies = (self._renamed.get(each.strip().replace('"', ""), each.strip()) for each in value.split(";"))
+            cookies = (self._renamed.get(part.strip().replace('"', ""), part.strip()) for part in value.split(";"))
             return "; ".join(dict.fromkeys(cookies))
         return self._values.get((IDEMPOTENCY, value), value) if IDEMPOTENCY_NAME.search(name) else value
 
@@ -155,7 +155,7 @@ class Bindings:
 
 
 def _session_cookies(issued: Iterable[Issued]) -> dict[str, str]:
-    cookies = ((each.place[1], each.value) for each in issued if each.place[:1] == ("cookie",))
+    cookies = ((cookie.place[1], cookie.value) for cookie in issued if cookie.place[:1] == ("cookie",))
     return {name: f"{name}={value}" for name, value in cookies if is_session_cookie(name)}
 
 

@@ -36,7 +36,7 @@ S = TypeVar("S", bound=_Exchange)
 
 def names_in(step: _Exchange) -> Iterator[str]:
     """Yield the values that may have to be unique."""
-    return (each.value for each in fields_of(step.request) if _is_text(each) and _UNIQUE_FIELD.search(each.name))
+    return (field.value for field in fields_of(step.request) if _is_text(field) and _UNIQUE_FIELD.search(field.name))
 
 
 def made_up(steps: Sequence[S]) -> dict[S, list[Field]]:
@@ -50,10 +50,10 @@ def made_up(steps: Sequence[S]) -> dict[S, list[Field]]:
             continue
         if request.is_write:
             creates = _creates(step)
-            fields = [each for each in fields_of(request) if _may_be_made_up(each, creates=creates)]
+            fields = [field for field in fields_of(request) if _may_be_made_up(field, creates=creates)]
             if new := [field for field in fields if not any(field.value in text for text in earlier)]:
                 found[step] = new
-        earlier += [each.value for each in fields_of(request)]
+        earlier += [field.value for field in fields_of(request)]
         earlier.append(f"{response.headers}{response.body.decode(errors='replace')}")
     return found
 

@@ -113,7 +113,7 @@ def without_reference(step: ReplayStep, response: Response, failed: Judgement, *
     is_json = "json" in response.media_type
     # A form shows its message anywhere in the page.
     lines = () if is_json else text_of(body.decode(errors="replace")).splitlines()
-    if reports_quota(record) or any(patterns.QUOTA in patterns.classify_message(each) for each in lines):
+    if reports_quota(record) or any(patterns.QUOTA in patterns.classify_message(line) for line in lines):
         return failed.adding(Outcome.SKIPPED, ": it reports a quota, which earlier requests may have used up")
     says_expired = is_json and patterns.CREDENTIALS in (record.shape or Shape()).masked_signs
     is_sent_away = redirect_of(response) and not failed.is_error_page
@@ -135,7 +135,7 @@ def redirect_of(response: Response) -> str:
 
 def redirects_elsewhere(response: Response, expected: Sequence[ClientRecord], mask: Mask) -> bool:
     """Whether the response redirects to another place than the one where all the expected responses lead."""
-    places = {each.shape.location for each in expected if each.shape and each.request_class == ANSWERED}
+    places = {record.shape.location for record in expected if record.shape and record.request_class == ANSWERED}
     shape = record_of(response, mask).shape if redirect_of(response) else None
     return shape is not None and len(places) == 1 and shape.location not in places
 

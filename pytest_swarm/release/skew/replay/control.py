@@ -28,18 +28,18 @@ class ReplayControl:
 
     @property
     def steps(self) -> list[ReplayStep]:
-        return [each.step for each in self.attempts]
+        return [attempt.step for attempt in self.attempts]
 
 
 def establish_control(replayer: Replayer, steps: Sequence[ReplayStep], old: Send, *, can_log_in: bool) -> ReplayControl:
     """Choose the replayer's strategy, and drop steps until all that remain repeat."""
-    seconds = {each: each.response.finished - each.response.started for each in steps}
+    seconds = {step: step.response.finished - step.response.started for step in steps}
     excluded = {
-        step: Judgement(Outcome.SKIPPED, f"takes {each:.0f} s, as when it waits for a host outside the stack")
-        for step, each in seconds.items()
-        if each > MAX_STEP_SECONDS
+        step: Judgement(Outcome.SKIPPED, f"takes {duration:.0f} s, as when it waits for a host outside the stack")
+        for step, duration in seconds.items()
+        if duration > MAX_STEP_SECONDS
     }
-    steps = [each for each in steps if each not in excluded]
+    steps = [step for step in steps if step not in excluded]
     routing = Routing(old, old)
     replayer.strategy = Strategy(keeps_session=not can_log_in)
     attempts = replayer.replay(steps, routing)
@@ -52,25 +52,25 @@ def establish_control(replayer: Replayer, steps: Sequence[ReplayStep], old: Send
         else:
             replayer.strategy = previous
     attempts = _renew(replayer, attempts, routing)
-    stable = {each: values_of(each.response, Ownership()) for each in steps}
+    stable = {step: values_of(step.response, Ownership()) for step in steps}
     for rounds in range(_MAX_ROUNDS + 1):
-        excluded |= {each.step: _why_excluded(each) for each in attempts if not _repeats(each)}
+        excluded |= {attempt.step: _why_excluded(attempt) for attempt in attempts if not _repeats(attempt)}
         good = list(filter(_repeats, attempts))
         for attempt in good:
             replayer.expected[attempt.step].append(record_of(attempt.response, replayer.mask))
             stable[attempt.step] = stable[attempt.step].shared_with(attempt.values)
         if rounds == _MAX_ROUNDS or (rounds and len(good) == len(attempts)):
             break
-        attempts = replayer.replay([each.step for each in good], routing)
-    replayer.stable = {each.step: stable[each.step] for each in good}
+        attempts = replayer.replay([attempt.step for attempt in good], routing)
+    replayer.stable = {attempt.step: stable[attempt.step] for attempt in good}
     return ReplayControl(good, excluded)
 
 
 def _renew(replayer: Replayer, attempts: list[Attempt], routing: Routing) -> list[Attempt]:
     """Renew what the client made up, so that each pass creates its own rows, unless a step then stops repeating."""
-    steps = [each.step for each in attempts]
+    steps = [attempt.step for attempt in attempts]
     previous = replayer.strategy
-    repeating = {each.step for each in attempts if _repeats(each)}
+    repeating = {attempt.step for attempt in attempts if _repeats(attempt)}
     candidates = {step: fields for step, fields in made_up(steps).items() if step not in previous.unique}
     for _ in range(_MAX_ROUNDS):
         if not candidates:
@@ -78,7 +78,7 @@ def _renew(replayer: Replayer, attempts: list[Attempt], routing: Routing) -> lis
         renewed = {step: [*{field.value for field in fields}] for step, fields in candidates.items()}
         replayer.strategy = dataclasses.replace(previous, unique={**previous.unique, **renewed})
         trial = replayer.replay(steps, routing)
-        broken = [each for each in trial if each.step in repeating and not _repeats(each)]
+        broken = [attempt for attempt in trial if attempt.step in repeating and not _repeats(attempt)]
         if not broken:
             return trial
         fewer = _without_culprits(candidates, broken)
@@ -93,9 +93,9 @@ def _without_culprits(
     """Drop the values that name rows which exist: those in the steps that were sent and no longer repeat."""
     keys = {key_of_name(field.value) for fields in candidates.values() for field in fields}
     culprits: set[str] = set()
-    for step in (each.step for each in broken if each.response.status):
+    for step in (attempt.step for attempt in broken if attempt.response.status):
         if own := candidates.get(step):
-            culprits.update(each.value for each in [*filter(is_reference, own)] or own)
+            culprits.update(field.value for field in [*filter(is_reference, own)] or own)
         else:
             culprits.update(value for _, value in keys_in(step.request, keys))
         if step.is_login:
@@ -137,7 +137,7 @@ def _with_unique_values(strategy: Strategy, attempts: Sequence[Attempt]) -> Stra
 
 def _with_recorded_session(strategy: Strategy, attempts: Sequence[Attempt]) -> Strategy:
     """A login may not repeat, or a token may reach the client in a way that is not recognised."""
-    failed = [each for each in attempts if not _repeats(each)]
-    is_refused = any(each.is_refused for each in failed)
-    needing = frozenset(each.step for each in failed)
+    failed = [attempt for attempt in attempts if not _repeats(attempt)]
+    is_refused = any(attempt.is_refused for attempt in failed)
+    needing = frozenset(attempt.step for attempt in failed)
     return dataclasses.replace(strategy, keeps_session=True, needs_session=needing) if is_refused else strategy

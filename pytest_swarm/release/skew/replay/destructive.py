@@ -37,7 +37,7 @@ def words(*texts: str) -> str:
 
 def operation_of(request: Request) -> str:
     """Return the words that say what a request does: its method, its whole target, and the operation in its body."""
-    named = ("".join(each) for each in _OPERATION.findall(request.body.decode("latin-1")))
+    named = ("".join(groups) for groups in _OPERATION.findall(request.body.decode("latin-1")))
     return words(request.method, request.header("x-http-method-override"), request.target, *named)
 
 

@@ -60,11 +60,11 @@ def _lost_sign(step: ReplayStep, request: Request, response: Response, mask: Mas
     for path, values in members_of(step.response).items():
         if len(path) <= 2 and _RESULT.fullmatch(path[-1]) and all(values) and members.get(path) == [False]:
             return f'reports nothing in "{safe_name(path[-1], mask)}"'
-    names = {each.place[-1] for each in step.created if each.place[0] == "json"}
-    names = {each for each in names if ID_NAME.search(each) and not _TRACING.search(each)}
+    names = {created.place[-1] for created in step.created if created.place[0] == "json"}
+    names = {name for name in names if ID_NAME.search(name) and not _TRACING.search(name)}
     if names:
         present = {path[-1] for path, values in members.items() if any(values)}
         return "" if names & present else f'no longer returns "{safe_name(min(names), mask)}"'
-    if any(each.place[0] == "location" for each in step.created):
-        return "" if any(each.resource for each in issued_by(request, response)) else "no longer leads to a new id"
+    if any(created.place[0] == "location" for created in step.created):
+        return "" if any(issued.resource for issued in issued_by(request, response)) else "no longer leads to a new id"
     return ""

@@ -100,9 +100,9 @@ def _string(name: str, value: str, rewrite: Rewrite) -> str:
 def _json(value: Any, name: str, rewrite: Rewrite, depth: int) -> Any:
     if isinstance(value, dict) and depth:
         call = {"id": value["id"]} if "jsonrpc" in value and "id" in value else {}  # numbers the call, not a resource
-        return {key: each if key in call else _json(each, key, rewrite, depth - 1) for key, each in value.items()}
+        return {key: member if key in call else _json(member, key, rewrite, depth - 1) for key, member in value.items()}
     if isinstance(value, list) and depth:
-        return [_json(each, name, rewrite, depth - 1) for each in value]
+        return [_json(item, name, rewrite, depth - 1) for item in value]
     if isinstance(value, str) and value:
         return _string(name, value, rewrite)
     if type(value) is int:

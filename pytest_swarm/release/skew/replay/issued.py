@@ -51,8 +51,8 @@ def issued_by(request: Request, response: Response) -> list[Issued]:
         found += _in_json(document, (), resource if request.is_write else "", is_call=bool(procedure))
     elif page := response.html:
         found += _in_page(page, request.target)
-    usable = (each for each in found if len(each.value) >= (1 if each.resource else MIN_DISTINCT_LENGTH))
-    return list({(each.place, each.value): each for each in usable}.values())[:_MAX_VALUES]
+    usable = (issued for issued in found if len(issued.value) >= (1 if issued.resource else MIN_DISTINCT_LENGTH))
+    return list({(issued.place, issued.value): issued for issued in usable}.values())[:_MAX_VALUES]
 
 
 def resource_name(name: str) -> str:
@@ -68,12 +68,14 @@ def procedure_of(request: Request) -> str:
 
 def _noun(procedure: str) -> str:
     """Reduce `placeOrder`, `insert_orders_one` and `order.place` to `order`."""
-    names = [each for each in words(procedure.rpartition(".")[0] or procedure).split() if each not in _NOT_NOUNS]
+    names = [word for word in words(procedure.rpartition(".")[0] or procedure).split() if word not in _NOT_NOUNS]
     return (resource_name(names[-1]) if names else "") or "/"
 
 
 def _resource_of(path: str) -> str:
-    names = [each for each in path.split("/") if each and each.lower() not in _VERBS and not each.isdecimal()]
+    names = [
+        segment for segment in path.split("/") if segment and segment.lower() not in _VERBS and not segment.isdecimal()
+    ]
     return (resource_name(names[-1]) if names else "") or "/"
 
 
@@ -95,8 +97,10 @@ def _in_location(location: str, request: Request) -> Iterator[Issued]:
     except ValueError:
         return
     yield from (Issued(("query", name), value) for name, value in parse_qsl(parts.query) if "/" not in value)
-    segments = [unquote(each) for each in parts.path.split("/")] if request.is_write else []
-    slugs = {words(each.value) for each in fields_of(request) if not each.is_in_path and _SLUG_SOURCE.search(each.name)}
+    segments = [unquote(segment) for segment in parts.path.split("/")] if request.is_write else []
+    slugs = {
+        words(field.value) for field in fields_of(request) if not field.is_in_path and _SLUG_SOURCE.search(field.name)
+    }
     slugs -= {"", *map(words, request.path.split("/"))}
     kind = ""  # unlike its position, the name before an id survives a new prefix
     for index, segment in enumerate(segments):
@@ -123,7 +127,7 @@ def _in_json(value: Any, place: tuple[str, ...], resource: str, *, is_call: bool
         yield Issued(("json", *place), value)
     elif resource and type(value) in (str, int) and _ID_NAME.search(name):
         # `order_id` names its resource; a plain `id` belongs to the object around it, or else to the request's path.
-        owners = [(_noun if is_call else resource_name)(each) for each in place[-2:-1] if each not in _ENVELOPES]
+        owners = [(_noun if is_call else resource_name)(parent) for parent in place[-2:-1] if parent not in _ENVELOPES]
         named = resource_name(name) if _ID_SUFFIX.search(name.lower()) else ""
         yield Issued(("json", *place), str(value), named or (owners and owners[0]) or resource)
 
@@ -139,7 +143,7 @@ def _flat(batch: list[Any], depth: int) -> Iterator[dict[str, Any]]:
 
 def _in_page(page: str, address: str) -> Iterator[Issued]:
     tags = [*tags_of(page)]
-    forms = {each.attributes.get("id"): each for each in tags if each.name == "form"}
+    forms = {tag.attributes.get("id"): tag for tag in tags if tag.name == "form"}
     form = None
     fields = []
     overrides = {}

@@ -34,11 +34,11 @@ def fields_in(document: object) -> Fields:
 
 def gone(old: Collection[Fields], new: Collection[Fields]) -> list[str]:
     """Return the fields that an object had in every old response, and has in no new one."""
-    if any(len(each) == _MAX_FIELDS for each in new):
+    if any(len(fields) == _MAX_FIELDS for fields in new):
         return []
     kept = frozenset().union(*new)
-    parents = {each[:-1] for each in kept}
-    lost = (each for each in frozenset().union(*old) - kept if each[:-1] in parents)
+    parents = {path[:-1] for path in kept}
+    lost = (path for path in frozenset().union(*old) - kept if path[:-1] in parents)
     constant = (
         path
         for path in lost

@@ -56,10 +56,10 @@ def reported(records: Iterable[bytes], documents: Iterable[tuple[float, bytes]])
         # Some runners write all files at the end. A file's tests may then have run before those of the next.
         delay = max(0.0, written - next_started)
         others[:0] = cases = [
-            dataclasses.replace(each, started=each.started - delay) if each.is_estimated else each
-            for each in cases_in(document, written, known)
+            dataclasses.replace(case, started=case.started - delay) if case.is_estimated else case
+            for case in cases_in(document, written, known)
         ]
-        next_started = min((each.started + _SLACK_SECONDS for each in cases), default=next_started)
+        next_started = min((case.started + _SLACK_SECONDS for case in cases), default=next_started)
     return recorded + others
 
 
@@ -76,7 +76,7 @@ def cases_in(document: bytes, written: float, known: Container[str] = ()) -> lis
         if name in known or not (name or len(element)):  # pytest leaves an empty element for an interrupted test
             continue
         seen[name] += 1  # Playwright repeats a name for each browser
-        failure = next((each for each in element if each.tag in ("failure", "error")), None)
+        failure = next((child for child in element if child.tag in ("failure", "error")), None)
         message = "" if failure is None else failure.get("message") or failure.text or ""
         outcome = Outcome.PASSED if element.find("skipped") is None else Outcome.SKIPPED
         name += f" ({seen[name]})" if seen[name] > 1 else ""
@@ -100,7 +100,7 @@ def combined(cases: Iterable[Case], base_url: str) -> list[Case]:
 
 def _times(elements: list[ElementTree.Element], written: float) -> Iterator[tuple[float, float, bool]]:
     """Most runners report only durations, so the times are estimated from the end."""
-    durations = [_number(each.get("time")) for each in elements]
+    durations = [_number(element.get("time")) for element in elements]
     started = written - sum(durations)
     for element, seconds in zip(elements, durations, strict=True):
         exact = _timestamp(element.get("timestamp", ""))

@@ -26,4 +26,4 @@ def fresh(value: str) -> str:
 
 
 def _of_same_class(character: str) -> str:
-    return next((secrets.choice(each) for each in _CLASSES if character in each), character)
+    return next((secrets.choice(alphabet) for alphabet in _CLASSES if character in alphabet), character)

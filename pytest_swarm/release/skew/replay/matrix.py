@@ -26,7 +26,7 @@ class Matrix:
         self._is_disposable = is_disposable
         self._control = control
         self._mask = mask
-        self._cells: dict[Name, dict[Combination, Outcome]] = {each.name: {} for each in control.steps}
+        self._cells: dict[Name, dict[Combination, Outcome]] = {step.name: {} for step in control.steps}
         self._changes: dict[Name, str] = {}
         self._skips: dict[Name, str] = {}
         self._sent: set[str] = set()
@@ -53,7 +53,7 @@ class Matrix:
                 self._unproven |= {step.name} if judgement.is_unproven else set()
 
     def routes(self) -> list[RouteResult]:
-        queries = {each.name for each in self._control.steps if each.request.graphql()[0] == "query"}
+        queries = {step.name for step in self._control.steps if step.request.graphql()[0] == "query"}
         return [
             RouteResult(
                 method=name[0],
@@ -94,7 +94,7 @@ class Matrix:
             self._sent |= secrets_of(request)
             if not self._is_disposable:
                 self._sent.update(request_values({}, request.body, request.target))
-        self.masked = Mask.of(self._sent.difference(*{each.step.public for each in attempts}))
+        self.masked = Mask.of(self._sent.difference(*{attempt.step.public for attempt in attempts}))
 
     def redact(self, text: str) -> str:
         """Mask what is remembered of the requests, and the recording's secrets."""
@@ -105,14 +105,16 @@ def control_problem(control: ReplayControl, mask: Mask) -> Notice | None:
     """Return why the steps that repeat cannot test a release."""
 
     def names(steps: Sequence[ReplayStep]) -> set[Name]:
-        return {each.name for each in steps}
+        return {step.name for step in steps}
 
-    records = {each: record_of(each.response, mask) for each in control.steps}
+    records = {step: record_of(step.response, mask) for step in control.steps}
     # The login itself says nothing about what is behind it.
-    others = {each: record for each, record in records.items() if not is_login(each.route)} or records
-    working = names([each for each, one in others.items() if (one.status or 0) < 400 and not asks_for_login(one)])
-    refused = names([each for each, record in others.items() if asks_for_login(record)]) - working
-    excluded = {each.name: why for each, why in control.excluded.items() if each.name not in names(control.steps)}
+    others = {step: record for step, record in records.items() if not is_login(step.route)} or records
+    working = names(
+        [step for step, record in others.items() if (record.status or 0) < 400 and not asks_for_login(record)]
+    )
+    refused = names([step for step, record in others.items() if asks_for_login(record)]) - working
+    excluded = {step.name: why for step, why in control.excluded.items() if step.name not in names(control.steps)}
     total = len(names(control.steps)) + len(excluded)
     if (expired := sum(why.is_signed_out for why in excluded.values())) > len(working):
         return notice(ReplayCode.SESSION_EXPIRED, count=expired)

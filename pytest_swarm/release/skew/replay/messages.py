@@ -103,7 +103,7 @@ class Response(_Message):
             return None
         if (whole := self.json()) is not None:
             return whole
-        lines = [parse_json(each) for each in self.body.splitlines() if each.strip()]
+        lines = [parse_json(line) for line in self.body.splitlines() if line.strip()]
         return lines if lines and None not in lines else None
 
 

@@ -25,7 +25,7 @@ class Forms:
     def __init__(self, steps: Sequence[ReplayStep]) -> None:
         self._pages: dict[ReplayStep, tuple[ReplayStep, Fields]] = {}
         latest: dict[str, tuple[ReplayStep, Fields]] = {}
-        for step in steps if any(each.is_write for each in steps) else ():
+        for step in steps if any(step.is_write for step in steps) else ():
             if step.is_write and (page := latest.get(path_without_ids(step.request.path))):
                 self._pages[step] = page
             latest |= {action: (step, fields) for action, fields in _forms(step.request, step.response).items()}

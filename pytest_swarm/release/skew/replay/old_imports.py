@@ -49,7 +49,7 @@ class _CopyFinder:
 
 
 def _redirect() -> None:
-    sys.path[:] = [_exported(each) for each in sys.path if each != os.path.dirname(__file__)]
+    sys.path[:] = [_exported(folder) for folder in sys.path if folder != os.path.dirname(__file__)]
     for name, module in list(sys.modules.items()):
         if name.startswith("__editable__"):  # the finder that setuptools installs for a flat layout
             mapping = getattr(module, "MAPPING", {})

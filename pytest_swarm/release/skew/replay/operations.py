@@ -20,8 +20,11 @@ def graphql_operation(call: Any) -> tuple[str, str]:
     """Return the type and the name of the operation in a GraphQL request; empty strings for anything else."""
     if not isinstance(call, dict) or not _GRAPHQL_KEYS.issuperset(call) or not isinstance(call.get("query"), str):
         return "", ""
-    found = [each for each in _definitions(_IGNORED.sub(" ", call["query"])) if each[0] != "fragment"]
-    kind, name = next((each for each in found if each[1] == call.get("operationName")), found[0] if found else ("", ""))
+    found = [definition for definition in _definitions(_IGNORED.sub(" ", call["query"])) if definition[0] != "fragment"]
+    kind, name = next(
+        (definition for definition in found if definition[1] == call.get("operationName")),
+        found[0] if found else ("", ""),
+    )
     # A mistake would send a write to a real site, so a query must not even mention a mutation.
     return ("", "") if kind == "query" and re.search(r"\bmutation\b", call["query"]) else (kind, name)
 
@@ -35,7 +38,7 @@ def operation_name(call: Any) -> str:
         persisted = persisted.get(key) if isinstance(persisted, dict) else None
     method = call.get("method") if "jsonrpc" in call or "params" in call else None
     names = (graphql_operation(call)[1], call.get("operationName"), method, persisted, call.get("documentId"))
-    return next((each for each in names if isinstance(each, str) and _NAME.fullmatch(each.removeprefix("sha256:"))), "")
+    return next((name for name in names if isinstance(name, str) and _NAME.fullmatch(name.removeprefix("sha256:"))), "")
 
 
 def failed_calls(batch: Any, depth: int = _MAX_DEPTH) -> Iterator[Any]:

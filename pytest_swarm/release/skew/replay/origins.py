@@ -40,7 +40,7 @@ class Origins:
         aliases = [self.proxy.replace("127.0.0.1", "localhost"), *(f"http://{host}" for host in self.hosts)]
         own = (self.proxy, self.public, *aliases)
         return (
-            request.header("host") not in [each.partition("://")[2] for each in own]
+            request.header("host") not in [origin.partition("://")[2] for origin in own]
             or request.header("origin") not in ("", "null", *own)
             or request.header("sec-fetch-site") == "cross-site"
         )
@@ -90,7 +90,7 @@ def is_unmodified(request: Request, response: Response) -> bool:
 
 def _replace(text: str, old: str, new: str) -> str:
     """Replace an origin as text, URLs and JSON spell it, but not a longer host name or port that begins with it."""
-    for spell in (str, lambda each: quote(each, safe=""), lambda each: each.replace("/", "\\/")):
+    for spell in (str, lambda url: quote(url, safe=""), lambda url: url.replace("/", "\\/")):
         if spell(old) in text:
             text = spell(new).join(re.split(rf"{re.escape(spell(old))}(?![\w-]|[.:]\w)", text))
     return text
@@ -114,8 +114,8 @@ def _merged_cookies(given: Headers, sent: Headers) -> str:
         re.findall(r"[^;\s][^;]*", ";".join(value for name, value in headers if name.lower() == "cookie"))
         for headers in (sent, given)
     )
-    cookies = [each for each in own if not each.startswith(_ALIAS)]
-    for cookie in (*(one.removeprefix(_ALIAS) for one in own), *others):
-        if cookie.partition("=")[0] not in (one.partition("=")[0] for one in cookies):
+    cookies = [cookie for cookie in own if not cookie.startswith(_ALIAS)]
+    for cookie in (*(cookie.removeprefix(_ALIAS) for cookie in own), *others):
+        if cookie.partition("=")[0] not in (cookie.partition("=")[0] for cookie in cookies):
             cookies.append(cookie)
     return "; ".join(cookies)

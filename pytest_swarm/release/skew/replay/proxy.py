@@ -188,6 +188,6 @@ def _is_other_user(connection: socket.socket) -> bool:
         ports = [f"{port:04X}" for _, port in (connection.getpeername(), connection.getsockname())]
         for table in ("tcp", "tcp6"):  # Java connects through an IPv6 socket
             for row in map(str.split, Path("/proc/net", table).read_text().splitlines()):
-                if [each[-4:] for each in row[1:3]] == ports:
+                if [address[-4:] for address in row[1:3]] == ports:
                     return int(row[7]) not in (0, os.geteuid())
     return False

@@ -64,9 +64,9 @@ class _Results:
         wanted |= {selector.partition("[")[0] for selector in wanted - {item.nodeid for item in items}}
 
         def is_wanted(item: Any) -> bool:
-            return item.nodeid.partition("[")[0] in wanted or any(each.nodeid in wanted for each in item.listchain())
+            return item.nodeid.partition("[")[0] in wanted or any(node.nodeid in wanted for node in item.listchain())
 
-        self._config.hook.pytest_deselected(items=[each for each in items if not is_wanted(each)])
+        self._config.hook.pytest_deselected(items=[item for item in items if not is_wanted(item)])
         items[:] = filter(is_wanted, items)
 
     @_hook(hookwrapper=True)
@@ -94,14 +94,14 @@ class _Results:
         if hasattr(self._config, "workerinput"):
             return
         # A subtest may be skipped in a test that passes.
-        has_passed = any(each.passed and each.when == "call" for each in reports)
+        has_passed = any(report.passed and report.when == "call" for report in reports)
         record = {
             "name": self._junit_name(reports[0].nodeid),
             "selectors": [reports[0].nodeid],
             "outcome": "passed" if has_passed else "skipped",
             "times": [time for report in reports for time in getattr(report, "swarm_times", [])],
         }
-        failed = next((each for each in reports if each.failed), None)
+        failed = next((report for report in reports if report.failed), None)
         if failed is not None:
             crash = getattr(failed.longrepr, "reprcrash", None)
             text = str(failed.longrepr)

@@ -198,7 +198,7 @@ def _explore(sources: Sources, base_url: str, recorder: Recorder, progress: Call
     if not found.is_complete and time.monotonic() - began >= seconds:
         recorder.limits[f"the exploration reached its limit of {seconds:g} s: --explore-time raises it"] = None
     if skipped := Counter(found.skipped) + Counter([*gate.skipped.values()]):
-        counts = ", ".join(f"{each} ({skipped[each]})" for each in Skip if each in skipped)
+        counts = ", ".join(f"{reason} ({skipped[reason]})" for reason in Skip if reason in skipped)
         advice = "; --include follows such links" if Skip.NOT_PLAIN in skipped else ""
         pages = "1 page" if found.pages == 1 else f"{found.pages} pages"
         recorder.limits[f"the explorer opened {pages}, and skipped {counts}{advice}"] = None

@@ -52,7 +52,7 @@ class Pages:
             new = _place(request.target)
             is_permanent = is_permanent and response.status in _PERMANENT and new not in self._words
             # Only a trailing slash, a prefix such as a language, or the origin differs. Every path ends like the root.
-            is_same = any(new.endswith(each) if each else not new for each in old)
+            is_same = any(new.endswith(ending) if ending else not new for ending in old)
             if not request.target.startswith("/") or is_destructive(request) or not self._scope.allows(request.target):
                 is_open = is_same or is_alias or status_only
                 return (Outcome.SKIPPED, ", which is not followed") if is_open else (Outcome.FAILED, "")
@@ -82,8 +82,8 @@ class Pages:
 
     def before(self, step: ReplayStep) -> list[str]:
         """Return the places of the pages that the recording read before a step, in their order."""
-        earlier = itertools.takewhile(lambda each: each is not step, self._steps)
-        return [place_of(each.request.target) for each in earlier if _is_page(each)]
+        earlier = itertools.takewhile(lambda other: other is not step, self._steps)
+        return [place_of(page.request.target) for page in earlier if _is_page(page)]
 
     @functools.cached_property
     def _sources(self) -> dict[ReplayStep, Source]:
@@ -97,13 +97,13 @@ class Pages:
     def _shows(self, place: str, response: Response) -> bool:
         """Whether the response has most of the words that told this page from the others. The root need not differ."""
         words = self._words.get(place, set())
-        own = words.difference(*(each for other, each in self._words.items() if other != place))
+        own = words.difference(*(words for other, words in self._words.items() if other != place))
         own = own if own or place else words
         return bool(own) and 2 * len(own & _words_of(response)) >= len(own)
 
     @functools.cached_property
     def _words(self) -> dict[str, set[str]]:
-        return {_place(each.request.target): _words_of(each.response) for each in self._steps if _is_page(each)}
+        return {_place(step.request.target): _words_of(step.response) for step in self._steps if _is_page(step)}
 
 
 def _is_page(step: ReplayStep) -> bool:

@@ -104,7 +104,7 @@ class Replayer:
         self._forms = Forms(steps)
         self.strategy = Strategy()
         self.status_only = False
-        self.expected: dict[ReplayStep, list[ClientRecord]] = {each: [record_of(each.response, mask)] for each in steps}
+        self.expected: dict[ReplayStep, list[ClientRecord]] = {step: [record_of(step.response, mask)] for step in steps}
         self.stable: Mapping[ReplayStep, Values] = {}
         """The values that never changed in the control; empty until that has ended."""
 
@@ -115,31 +115,34 @@ class Replayer:
         wrong = self._wrong_values(attempts)
         for _ in range(_VALUE_CONFIRMATIONS):
             wrong = wrong and wrong & self._wrong_values(self._in_live_session(steps, routing))
-        return [_failed(each) if each.step in wrong else each for each in attempts]
+        return [_failed(attempt) if attempt.step in wrong else attempt for attempt in attempts]
 
     def _wrong_values(self, attempts: Sequence[Attempt]) -> set[ReplayStep]:
         """Return the steps with a wrong value, up to the first missing write, which may explain any later one."""
-        good = {each.step: each.judgement for each in attempts if each.is_good}
-        complete = itertools.takewhile(lambda each: each in good or not each.is_write, self.stable)
-        return {each for each in complete if each in good and good[each].is_wrong_value}
+        good = {attempt.step: attempt.judgement for attempt in attempts if attempt.is_good}
+        complete = itertools.takewhile(lambda step: step in good or not step.is_write, self.stable)
+        return {step for step in complete if step in good and good[step].is_wrong_value}
 
     def _in_live_session(self, steps: Sequence[ReplayStep], routing: Routing) -> list[Attempt]:
         attempts = self._pass(steps, routing, keeps_session=self.strategy.keeps_session)
         if not (self.stable and self.strategy.keeps_session):
             return attempts
         # A login, such as the replay's own, may have ended the recorded session. That is no fault of a version.
-        after_login = itertools.dropwhile(lambda each: not (each.step.is_login and each.is_good), attempts)
-        if not any(each.is_refused and not each.is_good for each in after_login):
+        after_login = itertools.dropwhile(lambda attempt: not (attempt.step.is_login and attempt.is_good), attempts)
+        if not any(attempt.is_refused and not attempt.is_good for attempt in after_login):
             return attempts
-        own = self._pass([each for each in steps if each not in self.strategy.needs_session], routing)
-        before = {each.step: each for each in attempts}
-        again = {each.step: each for each in own}
-        if not any(each.is_good and before[each.step].is_refused and not before[each.step].is_good for each in own):
+        own = self._pass([step for step in steps if step not in self.strategy.needs_session], routing)
+        before = {attempt.step: attempt for attempt in attempts}
+        again = {attempt.step: attempt for attempt in own}
+        if not any(
+            attempt.is_good and before[attempt.step].is_refused and not before[attempt.step].is_good for attempt in own
+        ):
             return attempts
         ended = "needs the recorded session, which has ended"
         return [
-            again.get(each.step) or (_skipped(each.step, ended) if each.is_refused and not each.is_good else each)
-            for each in attempts
+            again.get(attempt.step)
+            or (_skipped(attempt.step, ended) if attempt.is_refused and not attempt.is_good else attempt)
+            for attempt in attempts
         ]
 
     def _pass(self, steps: Sequence[ReplayStep], routing: Routing, *, keeps_session: bool = False) -> list[Attempt]:
@@ -173,7 +176,7 @@ class Replayer:
             elif is_logged_in and not attempt.is_good:
                 bindings.keep_cookies(step.request, step.issued)
             if is_logged_in:
-                tokens.update(key_of(each) for each in step.issued if not each.resource)
+                tokens.update(key_of(issued) for issued in step.issued if not issued.resource)
         return list(attempts.values())
 
     def judged(self, step: ReplayStep, request: Request, send: Send) -> Attempt:
@@ -266,8 +269,8 @@ class Replayer:
         judgement = attempt.judgement
         ids = bindings.own_ids(self._created.intersection(bindings.used_by(step.request)))
         if step.created:
-            ids |= {each.value for each in issued_by(request, attempt.response) if each.resource}
-            ids -= {each.value for each in step.issued}
+            ids |= {issued.value for issued in issued_by(request, attempt.response) if issued.resource}
+            ids -= {issued.value for issued in step.issued}
         last = unquote(request.path.rstrip("/").rpartition("/")[2])
         is_addressed = last in ids or bindings.restore(last) != last
         values = values_of(attempt.response, Ownership(ids, bindings.restore, is_addressed))
@@ -279,7 +282,7 @@ class Replayer:
     def _learn(self, attempt: Attempt, bindings: Bindings, *, keeps_session: bool) -> None:
         step = attempt.step
         judgement = attempt.judgement
-        followed = [each for each in step.issued if each.resource or not keeps_session]
+        followed = [issued for issued in step.issued if issued.resource or not keeps_session]
         if followed and (attempt.is_good or judgement.has_no_effect):
             bindings.learn(followed, issued_by(attempt.request, attempt.response))
         # In the control, later steps can use the row that the recording created, as they will without this step.
@@ -290,7 +293,7 @@ class Replayer:
 
     def _names_of(self, step: ReplayStep) -> list[Key]:
         """Return what a step makes up anew whenever it is sent."""
-        return [*((ANYWHERE, each) for each in step.markers), *map(key_of_name, self.strategy.unique.get(step, ()))]
+        return [*((ANYWHERE, marker) for marker in step.markers), *map(key_of_name, self.strategy.unique.get(step, ()))]
 
     @functools.cached_property
     def _created(self) -> set[Key]:
@@ -299,7 +302,7 @@ class Replayer:
     @functools.cached_property
     def _written(self) -> set[str]:
         fields = (field for step in self.expected if step.is_write for field in fields_of(step.request))
-        return {each.value for each in fields if not each.is_in_path}
+        return {field.value for field in fields if not field.is_in_path}
 
 
 def _lacks(response: Response) -> bool:

@@ -27,7 +27,7 @@ def install(folder: Path, only: Sequence[Case] | None) -> None:
     shutil.copyfile(pytest_hook.__file__, folder / f"{_MODULE}.py")
     shutil.copyfile(Path(__file__).with_name(_REPORTER), folder / _REPORTER)
     selectors = None
-    if only is not None and all(each.selectors for each in only):
+    if only is not None and all(case.selectors for case in only):
         selectors = [selector for case in only for selector in case.selectors]
     (folder / "only.json").write_text(json.dumps(selectors))
 
@@ -43,5 +43,5 @@ def variables(folder: PurePath, base_url: str, inherited: Mapping[str, str]) -> 
 
 
 def records(folder: Path) -> list[bytes]:
-    files = sorted(folder.glob("*.jsonl"), key=lambda each: each.stat().st_mtime)
+    files = sorted(folder.glob("*.jsonl"), key=lambda path: path.stat().st_mtime)
     return [line for file in files for line in file.read_bytes().splitlines()]

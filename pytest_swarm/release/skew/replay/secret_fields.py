@@ -25,7 +25,7 @@ _UNNAMED = frozenset(["value", "first", "second", "old", "new", "current", "conf
 def secret_fields(request: Request) -> Iterator[str]:
     """A body is read in every format, because clients mislabel it and servers accept that."""
     text = request.body[:_MAX_BODY_BYTES].decode(errors="replace")
-    named = [(each.name, each.value) for each in fields_of(request) if not each.is_in_path]
+    named = [(field.name, field.value) for field in fields_of(request) if not field.is_in_path]
     named += [(unquote_plus(name), unquote_plus(value)) for name, value in _PARAMETER.findall(text)]
     named += [*_PART.findall(text), *_ELEMENT.findall(text), *_members("", parse_json(text), _MAX_DEPTH)]
     for name, value in named:

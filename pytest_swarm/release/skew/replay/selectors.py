@@ -31,7 +31,7 @@ def route_operation(request: Request) -> str:
     if request.operation:
         return request.operation
     fields = fields_of(Request(request.method, "", headers=request.headers, body=request.body))
-    return _selectors({each.name: each.value for each in reversed(fields)}, _BODY_NAME)
+    return _selectors({field.name: field.value for field in reversed(fields)}, _BODY_NAME)
 
 
 def _selectors(pairs: dict[str, str], names: re.Pattern[str]) -> str:

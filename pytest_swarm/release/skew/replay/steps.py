@@ -78,9 +78,9 @@ class ReplayStep:
     @functools.cached_property
     def created(self) -> list[Issued]:
         """The issued ids. A write that only echoes an id, such as an update, has not created it."""
-        ids = [each for each in self.issued if each.resource]
+        ids = [value for value in self.issued if value.resource]
         echoed = set(keys_in(self.request, map(key_of, ids)))
-        return [each for each in ids if key_of(each) not in echoed]
+        return [value for value in ids if key_of(value) not in echoed]
 
 
 def is_asset(request: Request, response: Response) -> bool:
@@ -92,22 +92,22 @@ def is_asset(request: Request, response: Response) -> bool:
 
 def is_code(response: Response) -> bool:
     """Whether the response is a script or a stylesheet."""
-    return response.status == 200 and any(each in response.media_type for each in ("javascript", "css"))
+    return response.status == 200 and any(kind in response.media_type for kind in ("javascript", "css"))
 
 
 def has_password(request: Request) -> bool:
-    return any(_PASSWORD_FIELD.search(each.name) and not each.is_in_path for each in fields_of(request))
+    return any(_PASSWORD_FIELD.search(field.name) and not field.is_in_path for field in fields_of(request))
 
 
 def has_credentials(request: Request) -> bool:
-    fields = (each for each in fields_of(request) if not each.is_in_path and len(each.value) >= _MIN_SECRET_LENGTH)
-    return any(map(is_secret_name, [*dict(request.headers), *(each.name for each in fields)]))
+    fields = (field for field in fields_of(request) if not field.is_in_path and len(field.value) >= _MIN_SECRET_LENGTH)
+    return any(map(is_secret_name, [*dict(request.headers), *(field.name for field in fields)]))
 
 
 def is_logged_in(exchanges: Iterable[Exchange]) -> bool:
     """Whether a request with credentials was accepted."""
-    good = ((one, reply.body.decode("latin-1")) for one, reply in exchanges if 0 < reply.status < 400)
-    accepted = [one for one, page in good if not has_password_field(page)]
+    good = ((request, reply.body.decode("latin-1")) for request, reply in exchanges if 0 < reply.status < 400)
+    accepted = [request for request, page in good if not has_password_field(page)]
     headers = (name for request in accepted for name, _ in request.headers if not _ANONYMOUS_HEADER.search(name))
     return any(map(is_secret_name, headers)) or any(map(has_password, accepted))
 
@@ -129,10 +129,10 @@ def mask_of(known: Iterable[str], requests: Iterable[Request]) -> Mask:
 def steps_of(exchanges: Sequence[Exchange]) -> tuple[list[ReplayStep], int]:
     """Return the steps to replay, and the number of routes beyond MAX_ROUTES."""
     steps = list(_all_steps(exchanges))
-    routes = list(dict.fromkeys(each.name for each in steps))
+    routes = list(dict.fromkeys(step.name for step in steps))
     allowed = set(routes[:MAX_ROUTES])
     # A step that depends on a route beyond the limit sends the recorded value.
-    steps = [each for each in steps if each.name in allowed]
+    steps = [step for step in steps if step.name in allowed]
     return _with_dependencies(steps, _first_of_each(steps, len(allowed))), len(routes) - len(allowed)
 
 
@@ -150,7 +150,7 @@ def around_writes(steps: Sequence[ReplayStep]) -> list[ReplayStep]:
             named.learn(step.issued, step.issued)
         if step.is_write or (previous and previous.is_write) or created.used_by(step.request):
             kept.add(step)
-        ids = [*(each for each in step.issued if each.resource), *(Issued((), each) for each in step.markers)]
+        ids = [*(issued for issued in step.issued if issued.resource), *(Issued((), marker) for marker in step.markers)]
         created.learn(ids, ids)
     return _with_dependencies(steps, kept)
 
@@ -167,7 +167,7 @@ def _all_steps(exchanges: Sequence[Exchange]) -> Iterator[ReplayStep]:
         markers = set(MARKER.findall(request.target + request.body.decode("latin-1"))) - seen
         # A search for a marker creates nothing.
         new = tuple(sorted(markers)) if request.is_write else ()
-        named = (*request.headers, *(each[:2] for each in fields_of(request))) if request.is_write else ()
+        named = (*request.headers, *(field[:2] for field in fields_of(request))) if request.is_write else ()
         keys = {value for name, value in named if value and IDEMPOTENCY_NAME.search(name)} - seen
         seen.update(new, keys)
         # Different routes that look the same once they are masked and shortened get a number.
@@ -178,7 +178,7 @@ def _all_steps(exchanges: Sequence[Exchange]) -> Iterator[ReplayStep]:
 
 
 def route_of(request: Request, mask: Mask) -> str:
-    segments = ("*" if MARKER.search(each) else each for each in mask(request.path).split("/"))
+    segments = ("*" if MARKER.search(segment) else segment for segment in mask(request.path).split("/"))
     route = "?".join(filter(None, [location_without_secrets("/".join(segments)), mask(route_query(request.target))]))
     return f"{route} {_HASH.sub('*', mask(route_operation(request)))}".strip()
 
@@ -193,7 +193,7 @@ def _first_of_each(steps: Sequence[ReplayStep], routes: int) -> set[ReplayStep]:
     ranks = {}
     for step in steps:
         seen[key := (*step.name, step.response.status)] += 1
-        names = frozenset(each.name for each in fields_of(step.request) if not each.is_in_path)
+        names = frozenset(field.name for field in fields_of(step.request) if not field.is_in_path)
         ranks[step] = ((key, names) in variants, seen[key], not step.is_write)
         variants.add((key, names))
     limit = max(_MIN_STEPS, round(_STEPS_PER_ROUTE * routes), len(seen))
@@ -211,7 +211,7 @@ def _with_dependencies(steps: Sequence[ReplayStep], kept: set[ReplayStep]) -> li
     needed = set(kept)
     for index in reversed(range(len(steps))):
         for key in everything.used_by(steps[index].request) if steps[index] in needed else ():
-            earlier = [steps[each] for each in issuers[key] if each < index]
+            earlier = [steps[issuer] for issuer in issuers[key] if issuer < index]
             if earlier and needed.isdisjoint(earlier):
                 needed.add(earlier[0])
-    return [each for each in steps if each in needed]
+    return [step for step in steps if step in needed]

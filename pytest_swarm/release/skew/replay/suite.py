@@ -72,7 +72,7 @@ def run_suite(suite: Suite, base_url: str, environment: Mapping[str, str] | None
         folder = suite.folder or Path.cwd()
         added = {**(environment or {}), **_export_variables(folder, own)}
         added |= variables(command, base_url, own, folder, {**os.environ, **added})
-        results = Results(suite, own, [folder / each for each in _OWN_REPORT.findall(command)])
+        results = Results(suite, own, [folder / name for name in _OWN_REPORT.findall(command)])
         script = f"exec >>{shlex.quote(str(own / OUTPUT))} 2>&1; cd {shlex.quote(str(folder))} || exit\n{command}"
         running = RunningCommand(["env", *map("=".join, added.items()), *_shell(command), script])
         deadline = time.monotonic() + suite.timeout
@@ -167,9 +167,9 @@ class Results:
         seconds = time.monotonic() - self._started
         self.read()
         cases = combined(reported(runner_hooks.records(self._own / HOOKS), self._documents), base_url)
-        if not cases or (status != 0 and all(each.outcome is not Outcome.FAILED for each in cases)):
+        if not cases or (status != 0 and all(case.outcome is not Outcome.FAILED for case in cases)):
             cases.append(_whole(status, self._suite.timeout, self._own / OUTPUT))
-        return SuiteRun(cases, status, seconds, can_select=any(each.selectors for each in cases))
+        return SuiteRun(cases, status, seconds, can_select=any(case.selectors for case in cases))
 
     def _files(self) -> Iterator[Path]:
         for report in self._reports:

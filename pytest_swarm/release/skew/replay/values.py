@@ -51,7 +51,9 @@ class Values:
 
     def shared_with(self, other: Values) -> Values:
         """Return the members that are the same in both; `other` says which are own."""
-        return Values({path: each for path, each in self.members.items() if other.members.get(path) == each}, other.own)
+        return Values(
+            {path: value for path, value in self.members.items() if other.members.get(path) == value}, other.own
+        )
 
 
 def members_of(response: Response) -> dict[Path, list[Any]]:
@@ -60,7 +62,7 @@ def members_of(response: Response) -> dict[Path, list[Any]]:
     for path, members in _objects_of(response):
         for name, value in members.items():
             items = value[:_MAX_ITEMS] if isinstance(value, list) else [value]
-            if scalars := [each for each in items if not isinstance(each, dict | list)]:
+            if scalars := [item for item in items if not isinstance(item, dict | list)]:
                 found.setdefault((*path, name), []).extend(scalars)
     return found
 
@@ -91,10 +93,12 @@ def compare(now: Values, stable: Values, sent: Collection[str], mask: Mask) -> t
     for path, (new, old) in changed.items():
         if path in now.own & stable.own and len(new) == len(old) == 1 and _is_wrong(path[-1], new[0], old[0], sent):
             # Any other value may be personal or secret.
-            shown = [json.dumps(each) if each is None or isinstance(each, bool) else "" for each in (new[0], old[0])]
+            shown = [
+                json.dumps(value) if value is None or isinstance(value, bool) else "" for value in (new[0], old[0])
+            ]
             what = " instead of ".join(shown) if all(shown) else shown[0] or "another value"
             return f'has {what} in "{_name(path, mask)}" of what this replay wrote', True
-    names = sorted({_name(each, mask) for each in changed})
+    names = sorted({_name(path, mask) for path in changed})
     return f"has another value in {quote_keys(names)}" if names else "", False
 
 
@@ -115,12 +119,12 @@ def _letters(text: str) -> str:
 
 def _is_own(members: Mapping[str, Any], ownership: Ownership) -> bool:
     has_id = any(str(members.get(name)) in ownership.ids for name in ("id", "pk", "uuid", "_id"))
-    names = (each for name, each in members.items() if isinstance(each, str) and _IDENTITY.search(name))
-    return has_id or any(ownership.restore(each) != each for each in names)
+    names = (value for name, value in members.items() if isinstance(value, str) and _IDENTITY.search(name))
+    return has_id or any(ownership.restore(name) != name for name in names)
 
 
 def _name(path: Path, mask: Mask) -> str:
-    return ".".join("*" if is_id(each) else safe_name(each, mask) for each in path)
+    return ".".join("*" if is_id(key) else safe_name(key, mask) for key in path)
 
 
 def _objects_of(response: Response) -> Iterator[tuple[Path, dict[str, Any]]]:

@@ -63,7 +63,7 @@ def wait_until_serving(version: Version, probe: Probe, check: Callable[[], objec
     def has_route() -> Done[None] | NotYet:
         check()
         statuses = (version.send(probe.request).status for _ in range(_PROBES))
-        is_serving = all(each == probe.status or each not in (0, *NO_ROUTE) for each in statuses)
+        is_serving = all(status == probe.status or status not in (0, *NO_ROUTE) for status in statuses)
         return Done(None) if is_serving else NotYet("none")
 
     with contextlib.suppress(DeadlineExceeded):

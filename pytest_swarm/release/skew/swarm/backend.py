@@ -63,7 +63,7 @@ class SwarmBackend:
         if isinstance(self._path, str):
             raise CopyFailed(self._path)
         self._steps.settle()
-        left_out = [] if with_back_ends else [self._release.services[each].name for each in self.layout.back_ends]
+        left_out = [] if with_back_ends else [self._release.services[name].name for name in self.layout.back_ends]
         copy = SwarmCopy(self._path.without(left_out), self.layout.new if is_new else self.layout.old, is_new=is_new)
         self._copies.append(copy)
         copy.start()
@@ -77,7 +77,7 @@ class SwarmBackend:
 
         Without a copy that has served, the load's own guards check the route.
         """
-        seen = [each.is_reached for each in self._copies if each.is_reached is not None]
+        seen = [copy.is_reached for copy in self._copies if copy.is_reached is not None]
         return any(seen) or not seen
 
     @contextlib.contextmanager
@@ -107,10 +107,10 @@ class SwarmBackend:
         """A log that cannot be read is left out. Of an existing swarm, only the release's services are read."""
         release = self._release
         changed = {*release.changes, *release.added}
-        names = {each.name: name for name, each in release.services.items()}
+        names = {service.name: name for name, service in release.services.items()}
         sources = [
-            (each.id, name, self._is_updated if name in changed else None)
-            for name, each in release.services.items()
+            (service.id, name, self._is_updated if name in changed else None)
+            for name, service in release.services.items()
             if self.layout.is_disposable or name in changed or name == release.main
         ]
         sources += [(key, name, True) for name, key in self._new_workers.items()]
@@ -133,7 +133,7 @@ class SwarmBackend:
         with contextlib.suppress(*api_errors()):
             redact = OutputFilter(swarm.api.inspect_service(service_id)["Spec"], swarm.confidential)
             log = read_lines(swarm.api, f"services/{service_id}", _MAX_LOG_LINES, _LOG_READ_SECONDS, since)
-            return [ServiceLine(*each, redact, name, is_new) for each in log if each.time >= since]
+            return [ServiceLine(*line, redact, name, is_new) for line in log if line.time >= since]
         return []
 
     def _find_path(self) -> RequestPath | str:
@@ -141,7 +141,7 @@ class SwarmBackend:
         release = self._release
         if not isinstance(release.swarm, Cluster):
             return "no copies are started on an existing swarm"
-        specs = {each.service.name: each.new_spec for each in release.changes.values()}
+        specs = {change.service.name: change.new_spec for change in release.changes.values()}
         stack = list(release.services.values())
         measured = release.services[release.main]
         try:
@@ -154,13 +154,13 @@ class SwarmBackend:
         change = release.changes.get(release.main)
         images = (image_of(change.old_spec), image_of(change.new_spec)) if change else UNNAMED
         copied = [] if isinstance(self._path, str) else self._path.services
-        others = {name: each.service for name, each in release.changes.items() if name != release.main}
-        others = {name: each for name, each in others.items() if each is not self._entrance}
-        workers = [name for name, each in others.items() if each not in copied]
+        others = {name: change.service for name, change in release.changes.items() if name != release.main}
+        others = {name: service for name, service in others.items() if service is not self._entrance}
+        workers = [name for name, service in others.items() if service not in copied]
         return Layout(
             *(names_of_versions(release.names, *images) or UNNAMED),
             has_migration=bool(release.migrations),
-            back_ends=tuple(name for name, each in others.items() if each in copied),
+            back_ends=tuple(name for name, service in others.items() if service in copied),
             workers=(*workers, *release.added),
             overlapping_workers=tuple(
                 name for name in workers if _runs_twice(release.changes[name].new_spec, images[1])

@@ -62,8 +62,8 @@ class _TaskContainer:
     def speaks_http(self) -> bool:
         # Redis takes a Host header for an attack. Without one, a web server still responds.
         curl = ("curl", "--silent", "--noproxy", "*", "--max-time", "2", "--header", "Host:", "--output", "/dev/null")
-        probes = (self.in_network(*curl, f"http://127.0.0.1:{each}/") for each in sorted(self.ports()))
-        return any(self.node.container.exec_run(each)[0] == 0 for each in itertools.islice(probes, _MAX_PROBED_PORTS))
+        probes = (self.in_network(*curl, f"http://127.0.0.1:{port}/") for port in sorted(self.ports()))
+        return any(self.node.container.exec_run(probe)[0] == 0 for probe in itertools.islice(probes, _MAX_PROBED_PORTS))
 
 
 @dataclasses.dataclass(frozen=True)
@@ -80,7 +80,7 @@ class RequestPath:
     def without(self, names: Collection[str]) -> RequestPath:
         """Return the path whose copies call the stack's own tasks of these services."""
         new_specs = {name: spec for name, spec in self.new_specs.items() if name not in names}
-        services = [each for each in self.services if each.name not in names]
+        services = [service for service in self.services if service.name not in names]
         return dataclasses.replace(self, services=services, new_specs=new_specs)
 
 
@@ -94,9 +94,9 @@ def find_request_path(
 ) -> RequestPath:
     """Call this before the release. Workers and databases are not copied. Raises CopyFailed."""
     try:
-        specs = {each.name: each.inspect()["Spec"] for each in stack}
+        specs = {service.name: service.inspect()["Spec"] for service in stack}
         services = [entrance]
-        for service in (each for each in stack if each is not entrance):
+        for service in (service for service in stack if service is not entrance):
             # Behind an unchanged proxy, there may be further stateless ones.
             is_between = entrance.name not in new_specs and not has_writable_volume(specs[service.name])
             task = next(filter(is_running, service.tasks()), None)
@@ -107,7 +107,7 @@ def find_request_path(
                     services.append(service)
     except api_errors(RuntimeError) as error:
         raise CopyFailed(one_line(error)) from None
-    changed = {each.name: new_specs[each.name] for each in services if each.name in new_specs}
+    changed = {service.name: new_specs[service.name] for service in services if service.name in new_specs}
     if not changed:
         raise CopyFailed("no service that the release changes accepts connections")
     return RequestPath(cluster, services, specs, changed, workload)
@@ -115,7 +115,7 @@ def find_request_path(
 
 def node_of(service: Service) -> str:
     """Return the ID of a node that has the service's volumes. Raises StopIteration if no task was ever placed."""
-    return str(next(each["NodeID"] for each in sorted(service.tasks(), key=is_running)[::-1] if each.get("NodeID")))
+    return str(next(task["NodeID"] for task in sorted(service.tasks(), key=is_running)[::-1] if task.get("NodeID")))
 
 
 class SwarmCopy:
@@ -161,7 +161,7 @@ class SwarmCopy:
     def _steer(self) -> None:
         """Redirect the copies' connections from the real services to each other."""
         for service in self._path.services[1:]:
-            tasks = [each for each in service.tasks() if is_live(each)]
+            tasks = [task for task in service.tasks() if is_live(task)]
             copy_task = self._containers[service.name].task
             self._redirected[service.name] = copy_specs.redirections(service.inspect(), tasks, copy_task)
         for name, container in self._containers.items():
@@ -210,7 +210,7 @@ class SwarmCopy:
             if task is not None and not is_live(task):
                 cluster = self._path.cluster
                 log = read_lines(cluster.api, f"services/{service_id}", SEARCHED_LINES, _LOG_SECONDS)
-                line = relevant_line([each.text for each in log], OutputFilter(self._specs[name], cluster.confidential))
+                line = relevant_line([line.text for line in log], OutputFilter(self._specs[name], cluster.confidential))
                 reason = line or str(task["Status"].get("Err") or f"{name} exited")
                 raise CopyFailed(reason, has_exited=task["Status"]["State"] != "rejected")
         return found

@@ -15,7 +15,8 @@ def redirections(service: ApiObject, tasks: Sequence[ApiObject], copy_task: ApiO
     """Map each address of a service (virtual IPs and tasks) to the copy's address on the same network."""
     copies = dict(_addresses(copy_task))
     virtual = [
-        (each["NetworkID"], each.get("Addr", "")) for each in service.get("Endpoint", {}).get("VirtualIPs") or ()
+        (virtual["NetworkID"], virtual.get("Addr", ""))
+        for virtual in service.get("Endpoint", {}).get("VirtualIPs") or ()
     ]
     real = [*virtual, *(pair for task in tasks for pair in _addresses(task))]
     return {address.partition("/")[0]: copies[network] for network, address in real if address and network in copies}
@@ -23,8 +24,8 @@ def redirections(service: ApiObject, tasks: Sequence[ApiObject], copy_task: ApiO
 
 def _addresses(task: ApiObject) -> Iterable[tuple[str, str]]:
     for attachment in task.get("NetworksAttachments") or ():
-        found = (each.partition("/")[0] for each in attachment.get("Addresses") or ())
-        yield from ((attachment["Network"]["ID"], each) for each in found if ":" not in each)
+        found = (address.partition("/")[0] for address in attachment.get("Addresses") or ())
+        yield from ((attachment["Network"]["ID"], address) for address in found if ":" not in address)
 
 
 def nft_script(redirected: Mapping[str, str]) -> str:

@@ -56,4 +56,4 @@ def _asks_for_own_password(control: PageControl, page: str) -> bool:
     if not passwords:
         return False
     creates = phrases("add|new|create").search(f"{page} {route_words(control.target)} {words(control.label)}")
-    return not creates or any(phrases("current|old").search(each) for each in passwords)
+    return not creates or any(phrases("current|old").search(password) for password in passwords)

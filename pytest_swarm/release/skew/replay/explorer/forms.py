@@ -46,7 +46,7 @@ def lead_of_control(control: PageControl, page_url: str) -> Lead | None:
 def resource_of(url: str) -> str:
     """Return what `/notes`, `/notes/new` and `/notes/7/edit` have in common."""
     names = words(route_of(url).replace("{id}", "")).split()
-    return " ".join(each for each in names if not _CREATES.fullmatch(each) and not _EDITS.fullmatch(each))
+    return " ".join(name for name in names if not _CREATES.fullmatch(name) and not _EDITS.fullmatch(name))
 
 
 def family_of(lead: Lead, url: str) -> tuple[Lead, str]:

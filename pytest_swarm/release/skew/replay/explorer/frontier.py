@@ -191,10 +191,10 @@ class Frontier:
         """Note an accepted write, and open the lists again that are most likely to show what it created."""
         self._writes += 1
         self._written.add(resource_of(_destination(step)))
-        queued = {each.url for _, each in self._pages}
+        queued = {page.url for _, page in self._pages}
         route = route_of(step.url)
         parents = (parent_of(route), f"{parent_of(route)}/")
-        for url in (*(self._opened[each][0] for each in parents if each in self._opened), start):
+        for url in (*(self._opened[parent][0] for parent in parents if parent in self._opened), start):
             if url not in queued:
                 queued.add(url)
                 self._push(1, WalkStep(url))

@@ -67,7 +67,7 @@ class Gate:
         if scope.allow_writes:
             return Skip.DANGEROUS if request.is_write and is_dangerous_request(request) else None
         # A login with GET would be repeated as a read.
-        values = (each.value for each in fields_of(request) if not each.is_in_path)
+        values = (field.value for field in fields_of(request) if not field.is_in_path)
         has_password = phase == WalkPhase.LOGGING_IN and self._login is not None and self._login.password in values
         if request.is_write or has_password or request.header("upgrade"):
             return Skip.WRITE
@@ -95,6 +95,6 @@ class Gate:
 def _is_unneeded(request: Request) -> bool:
     """Whether a page works without the request. A prefetch is for a link that the explorer has not chosen."""
     purposes = (f"{name} {value}" if "purpose" in name.lower() else name for name, value in request.headers)
-    is_prefetch = any("prefetch" in each.lower() for each in purposes)
+    is_prefetch = any("prefetch" in purpose.lower() for purpose in purposes)
     is_ping = request.header("ping-to") or request.header("accept") == "text/event-stream"
     return is_prefetch or bool(is_ping) or request.header("sec-fetch-dest") in _MEDIA

@@ -28,14 +28,14 @@ ON_REAL_SITES = "without --allow-writes, the login must be one form and one POST
 
 def password_form(survey: Survey) -> PageControl | None:
     """Return the button that submits the login form. A password field alone does not make one."""
-    forms = [each for each in survey.controls if len(_passwords(each)) == 1 and len(_texts(each)) <= 2]
-    return _best([each for each in forms if "new password" not in words(_passwords(each)[0].hints)], survey)
+    forms = [form for form in survey.controls if len(_passwords(form)) == 1 and len(_texts(form)) <= 2]
+    return _best([form for form in forms if "new password" not in words(_passwords(form)[0].hints)], survey)
 
 
 def user_form(survey: Survey) -> PageControl | None:
     """Return the button of a two-step login's first step, which asks only for the user."""
-    forms = [each for each in survey.controls if len(_texts(each)) == 1 and not _passwords(each)]
-    return _best([each for each in forms if _is_user(_texts(each)[0])], survey)
+    forms = [form for form in survey.controls if len(_texts(form)) == 1 and not _passwords(form)]
+    return _best([form for form in forms if _is_user(_texts(form)[0])], survey)
 
 
 def names_login(url: str) -> bool:
@@ -55,15 +55,18 @@ def login_links(survey: Survey) -> list[PageLink]:
 
 def opener(survey: Survey) -> PageControl | None:
     """Return a button that may reveal the login form."""
-    buttons = (each for each in survey.controls if not each.method)
+    buttons = (control for control in survey.controls if not control.method)
     return next(
-        (each for each in buttons if _LOGIN.search(words(each.label)) or "use password" in words(each.label)), None
+        (button for button in buttons if _LOGIN.search(words(button.label)) or "use password" in words(button.label)),
+        None,
     )
 
 
 def credentials(form: PageControl, login: Login) -> dict[int, str]:
     users = sorted(_texts(form), key=lambda field: not _is_user(field))
-    return {field.index: login.user for field in users[:1]} | {each.index: login.password for each in _passwords(form)}
+    return {field.index: login.user for field in users[:1]} | {
+        field.index: login.password for field in _passwords(form)
+    }
 
 
 def carries(body: str, secret: str) -> bool:
@@ -79,7 +82,7 @@ def failure(before: Survey, after: Survey, status: int | None, login: Login) -> 
     form = password_form(after)
     if (form is None or not is_same_form(form, password_form(before))) and (status or 0) < 400:
         return ""
-    if alert := next((each for each in after.alerts if each not in before.alerts), ""):
+    if alert := next((alert for alert in after.alerts if alert not in before.alerts), ""):
         masked = alert.replace(login.password, "***") if login.password else alert
         return f'the application responded "{"".join(filter(str.isprintable, masked))[:MAX_REASON_LENGTH]}"'
     if status is not None and status >= 400:
@@ -88,7 +91,9 @@ def failure(before: Survey, after: Survey, status: int | None, login: Login) -> 
 
 
 def is_same_form(form: PageControl, other: PageControl | None) -> bool:
-    return other is not None and [each.name for each in _passwords(form)] == [each.name for each in _passwords(other)]
+    return other is not None and [field.name for field in _passwords(form)] == [
+        field.name for field in _passwords(other)
+    ]
 
 
 def _best(forms: list[PageControl], survey: Survey) -> PageControl | None:
@@ -102,7 +107,7 @@ def _best(forms: list[PageControl], survey: Survey) -> PageControl | None:
             return 5 if form.method else 3
         is_neutral = not label or _NEXT.fullmatch(label) or _LOGIN.match(label)
         is_there = is_neutral and (_LOGIN.search(words(form.heading)) or names_login(survey.url))
-        hints = words(*(each.hints for each in form.fields))
+        hints = words(*(field.hints for field in form.fields))
         is_declared = "username" in hints and "current password" in hints  # as the attribute autocomplete does
         # A lone password field is how a site confirms a change.
         is_sent_there = form.method and (is_neutral or _texts(form)) and (is_declared or _LOGIN.search(target))

@@ -38,7 +38,7 @@ def route_of(url: str) -> str:
     parts = urlsplit(url)
     fragment = f"#{parts.fragment.partition('?')[0]}" if _is_route(parts.fragment) else ""
     segments = ((parts.path or "/") + fragment).split("/")
-    path = "/".join("{id}" if is_id(each) or MARKER.search(each) else each for each in segments)
+    path = "/".join("{id}" if is_id(segment) or MARKER.search(segment) else segment for segment in segments)
     return f"{path}?{selector}" if (selector := route_query(f"{parts.path}?{parts.query}")) else path
 
 

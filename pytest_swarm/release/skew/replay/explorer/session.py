@@ -91,7 +91,7 @@ class LoginSession:
         form = login_form.password_form(survey)
         if form is not None and identity(form) == identity(self._form):
             return True
-        links = [each.url for each in login_form.login_links(survey)]
+        links = [link.url for link in login_form.login_links(survey)]
         return self._is_login_page(survey.url) or (not self._shows_login_link and any(map(self._is_login_page, links)))
 
     def _is_login_page(self, url: str) -> bool:
@@ -124,7 +124,7 @@ class LoginSession:
         after = await self._send(form)
         deadline = time.monotonic() + OUTCOME_SECONDS
         while True:
-            status = next((each.status for each in self._tab.exchanges if each.is_write), None)
+            status = next((exchange.status for exchange in self._tab.exchanges if exchange.is_write), None)
             failure = login_form.failure(survey, after, status, self._login)
             if not failure or time.monotonic() > deadline:
                 self._shows_login_link |= not failure and bool(login_form.login_links(after))

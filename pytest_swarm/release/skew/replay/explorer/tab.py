@@ -148,9 +148,13 @@ class Tab:
             else:
                 is_at_rest = not is_blank or now > active_at + (BLANK_SECONDS if self._has_shown else SETTLE_SECONDS)
         self._has_shown = True
-        overdue = [each for each, until in self._in_flight.items() if until <= time.monotonic()]
-        unanswered = (each for each in overdue if each.resource_type != "document" and each.timing["responseStart"] < 0)
-        self._endless.update(route_of(each.url) for each in unanswered)
+        overdue = [request for request, until in self._in_flight.items() if until <= time.monotonic()]
+        unanswered = (
+            request
+            for request in overdue
+            if request.resource_type != "document" and request.timing["responseStart"] < 0
+        )
+        self._endless.update(route_of(request.url) for request in unanswered)
         return is_at_rest
 
     async def discard(self) -> None:
@@ -202,7 +206,7 @@ class Tab:
             self.exchanges.append(TabExchange(request.method, route_of(request.url), response.status, is_page))
             if is_page:  # the requests of the page before it may never report their end
                 self._pages += 1
-                self._in_flight = {each: until for each, until in self._in_flight.items() if each is request}
+                self._in_flight = {pending: until for pending, until in self._in_flight.items() if pending is request}
             elif request.resource_type != "document" and request in self._in_flight:
                 self._in_flight[request] = time.monotonic() + BODY_SECONDS
 

@@ -67,7 +67,7 @@ class Walk:
                 self._failures += 1
                 self._frontier.fail(step)
                 await self._tab.discard()
-            requests = [f"{each.method} {each.route}" for each in self._tab.exchanges]
+            requests = [f"{exchange.method} {exchange.route}" for exchange in self._tab.exchanges]
             self._frontier.finish(step, time.monotonic() - began, requests, saw_new=saw_new)
         self._publish("", is_complete=self._frontier.is_empty and self._frontier.pages > 0)
 
@@ -117,13 +117,13 @@ class Walk:
         # An uploader sends a file as soon as it is chosen. Its button would then submit an empty form.
         may_upload = [field.type for field in control.fields if field.index in values] == ["file"]
         after = await self._tab.fill(values, may_upload=may_upload) if values else before
-        if not (may_upload and any(each.is_write for each in self._tab.exchanges)):
+        if not (may_upload and any(exchange.is_write for exchange in self._tab.exchanges)):
             if (control := _find(after, control)) is None:
                 return False
             after = await self._tab.click(control)
         self._actions += 1
-        writes = [each for each in self._tab.exchanges if each.is_write]
-        has_loaded = any(each.is_page for each in self._tab.exchanges)
+        writes = [exchange for exchange in self._tab.exchanges if exchange.is_write]
+        has_loaded = any(exchange.is_page for exchange in self._tab.exchanges)
         # A page that rejects a form usually shows it again, with status 200.
         is_back = _find(after, control) is not None
         accepted = {e.route for e in writes if e.status < 400 and not (e.is_page and e.status == 200 and is_back)}
@@ -138,7 +138,7 @@ class Walk:
         """Bring the step's last control into view. The page is loaded only if the control is not there already."""
         survey = self._tab.survey
         is_there = survey.url == step.url and not step.only_required
-        if not is_there or not any(_find(survey, each) for each in step.clicks):
+        if not is_there or not any(_find(survey, click) for click in step.clicks):
             survey = await self._open(step.url)
         for position, wanted in enumerate(step.clicks[:-1]):
             if any(_find(survey, later) for later in step.clicks[position + 1 :]):
@@ -151,5 +151,5 @@ class Walk:
 
 def _find(survey: Survey, wanted: PageControl) -> PageControl | None:
     name = identity(wanted)
-    found = (each for each in survey.controls if identity(each) == name)
-    return next((each for each in found if not is_dangerous_control(each, survey.url)), None)
+    found = (control for control in survey.controls if identity(control) == name)
+    return next((control for control in found if not is_dangerous_control(control, survey.url)), None)
