@@ -7,7 +7,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from tests.architecture.imports import ROOT, module_name, sources, violations, within
+from tests.architecture.imports import ROOT, module_name, sources, statements, violations, within
 from tests.conftest import ARTICLE
 
 PLUGIN_LAYERS = (
@@ -34,6 +34,8 @@ PLUGIN_LAYERS = (
 
 ROW_OF = {part: row for row, parts in enumerate(PLUGIN_LAYERS) for part in parts}
 MAX_FOLDERS = 15
+MAX_BRANCHES = 25
+BRANCHES = (ast.If, ast.IfExp, ast.For, ast.AsyncFor, ast.While, ast.comprehension, ast.ExceptHandler, ast.match_case)
 OPTIONAL = ("pytest_swarm.release", "pytest_swarm.watch")
 FRONT_ENDS = ("pytest_swarm.cli", "pytest_swarm.plugin")
 RETURNING_A_STACK = ("pytest_swarm.cluster.local", "pytest_swarm.cluster.existing")
@@ -94,6 +96,24 @@ def test_the_plugin_has_few_folders_and_its_architecture_page_lists_each_part() 
     page = (ROOT / "pytest_swarm/ARCHITECTURE.md").read_text("utf-8")
     folders = [path for part in ROW_OF if (ROOT / "pytest_swarm" / (path := part.replace(".", "/"))).is_dir()]
     assert [part for part in folders if f"`{part}/`" not in page] == []
+
+
+def branches_of(function: ast.AST) -> int:
+    """The straight path counts as one, and so does each further operand of `and` and `or`."""
+    nodes = list(ast.walk(function))
+    operands = sum(len(node.values) - 1 for node in nodes if isinstance(node, ast.BoolOp))
+    return 1 + operands + sum(isinstance(node, BRANCHES) for node in nodes)
+
+
+def test_no_function_has_too_many_branches() -> None:
+    assert branches_of(ast.parse("if a or b or c: [x if x else y for x in z]")) == 6
+    dense = [
+        f"{path.relative_to(ROOT)}:{node.lineno} {node.name} has {count}"
+        for path in (ROOT / "pytest_swarm").rglob("*.py")
+        for node in statements(ast.parse(path.read_text("utf-8")))
+        if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef) and (count := branches_of(node)) > MAX_BRANCHES
+    ]
+    assert dense == []
 
 
 def test_only_the_pytest_front_end_imports_pytest() -> None:

@@ -79,19 +79,28 @@ class ResponseBaseline:
         self.had_password = any(shape.asks_to_log_in for shape in shapes)
         self.offered_sign_in = any(shape.signed_out for shape in shapes)
         self.was_signed_in = all(shape.signed_in for shape in shapes)
-        self.was_signed_out = (
-            self.had_password or patterns.LOGIN in self.signs or bool(_SIGNED_OUT_STATUSES & self.statuses)
-        )
 
-        fully_read = {record.shape for record in records if record.shape and not record.reading_limit}
-        key_sets = [frozenset(shape.keys or ()) for shape in fully_read]
-        self.common_keys = frozenset.intersection(*key_sets) if key_sets else frozenset[str]()
+        self.common_keys = _common_keys(records)
         self.error_keys = {key for shape in shapes for key in _error_keys(shape.keys or ())}
-        types = defaultdict(set)
-        for shape in shapes:
-            for key, kind in shape.types_by_key.items():
-                types[key].add(kind)
-        self.constant_types = {key: min(kinds) for key, kinds in types.items() if len(kinds) == 1}
+        self.constant_types = _constant_types(shapes)
+
+    @functools.cached_property
+    def was_signed_out(self) -> bool:
+        return self.had_password or patterns.LOGIN in self.signs or bool(_SIGNED_OUT_STATUSES & self.statuses)
+
+
+def _common_keys(records: Sequence[ClientRecord]) -> frozenset[str]:
+    fully_read = {record.shape for record in records if record.shape and not record.reading_limit}
+    key_sets = [frozenset(shape.keys or ()) for shape in fully_read]
+    return frozenset.intersection(*key_sets) if key_sets else frozenset()
+
+
+def _constant_types(shapes: Collection[Shape]) -> dict[str, str]:
+    types = defaultdict(set)
+    for shape in shapes:
+        for key, kind in shape.types_by_key.items():
+            types[key].add(kind)
+    return {key: min(kinds) for key, kinds in types.items() if len(kinds) == 1}
 
 
 def difference(record: ClientRecord, baseline: ResponseBaseline) -> Difference | None:

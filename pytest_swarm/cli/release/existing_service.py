@@ -76,22 +76,28 @@ def _services_in_scope(swarm: ExistingSwarm, config: DeploymentConfig) -> dict[s
     related = [name for name in related if not is_temporary(specs[name])]
     chosen = {config.stack} if config.stack else {stacks[service.name] for service in named.values()}
     scope = chosen or {stacks[name] for name in related}
-    if request.images and len(scope) > 1:
-        # One of them may be production.
-        found = ", ".join(sorted(stack or "no stack" for stack in scope))
-        raise BadStack(f"--image matches services of several stacks ({found}): choose one with --stack NAME")
-    wanted = set(map(repository_of, request.images))
-    loose = [name for name in related if not stacks[name] and repository_of(pinned_image_of(specs[name])) in wanted]
-    if "" in scope and len(loose) > 1:
-        # Nothing says that they belong together.
-        found = ", ".join(loose)
-        raise BadStack(f"--image matches several services without a stack ({found}): name each with --update")
+    if request.images:
+        wanted = set(map(repository_of, request.images))
+        loose = [name for name in related if not stacks[name] and repository_of(pinned_image_of(specs[name])) in wanted]
+        _require_one_stack(scope, loose)
     known = {service.name for service in named.values()}
     services = named | {name: swarm.service(name) for name in related if stacks[name] in scope and name not in known}
     if not services:
         where = f"the stack {config.stack}" if config.stack else swarm.name
         raise BadStack(f"--image is {request.images[0]}, but no service of {where} runs {repository_of(images[0])}")
     return services
+
+
+def _require_one_stack(stacks: Collection[str], loose: Sequence[str]) -> None:
+    """`loose` are the services without a stack that `--image` matches."""
+    if len(stacks) > 1:
+        # One of them may be production.
+        found = ", ".join(sorted(stack or "no stack" for stack in stacks))
+        raise BadStack(f"--image matches services of several stacks ({found}): choose one with --stack NAME")
+    if "" in stacks and len(loose) > 1:
+        # Nothing says that they belong together.
+        found = ", ".join(loose)
+        raise BadStack(f"--image matches several services without a stack ({found}): name each with --update")
 
 
 def _announcement(release: Release, config: DeploymentConfig) -> str:

@@ -142,6 +142,17 @@ def _service(name: str, declared: Body, is_job: bool, ignored: _Ignored) -> Body
     for key, keys in _ENTRY_KEYS.items():
         if key in body:
             body[key] = [ignored.keep(entry, keys, name, f"{key}.") for entry in body[key]]
+    if "networks" in body:
+        body["networks"] = {
+            network: ignored.keep(how or {}, ("aliases", "ipv4_address", "ipv6_address"), name, "networks.")
+            for network, how in body["networks"].items()
+        }
+    _convert_values(body)
+    return body
+
+
+def _convert_values(body: Body) -> None:
+    """Give values the form that `docker stack deploy` accepts."""
     if "ports" in body:
         body["ports"] = _ports(body["ports"])
     for volume in body.get("volumes") or ():
@@ -150,18 +161,12 @@ def _service(name: str, declared: Body, is_job: bool, ignored: _Ignored) -> Body
     for file in [*(body.get("secrets") or ()), *(body.get("configs") or ())]:
         if "mode" in file:
             file["mode"] = int(str(file["mode"]), 8)
-    if "networks" in body:
-        body["networks"] = {
-            network: ignored.keep(how or {}, ("aliases", "ipv4_address", "ipv6_address"), name, "networks.")
-            for network, how in body["networks"].items()
-        }
     if "environment" in body:
         body["environment"] = {key: value for key, value in body["environment"].items() if value is not None}
     if "extra_hosts" in body:
         body["extra_hosts"] = [host.replace("=", ":", 1) for host in body["extra_hosts"]]
     if (body.get("healthcheck") or {}).get("disable"):
         body["healthcheck"] = {"disable": True}
-    return body
 
 
 def _ports(declared: list[Body]) -> list[Body]:

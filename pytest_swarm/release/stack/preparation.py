@@ -6,7 +6,7 @@ import contextlib
 import dataclasses
 import secrets
 import time
-from collections.abc import Mapping, MutableMapping
+from collections.abc import Iterable, Mapping, MutableMapping
 from typing import Any, cast
 
 from pytest_swarm.analysis.audits.release.release import SameCode, SkippedMigration
@@ -76,26 +76,45 @@ def prepare(
     main = main_service(request, {name: members[name] for name in running}, new, through)
     images = {name: pinned_image_of(spec) for name, spec in new.items()}
     steps = plan_release(running, members, images, request.migrate, main)
+    changed = _changed(steps.lasting, old, new, request)
+    return Release(
+        swarm=swarm,
+        services=services,
+        main=main,
+        changes={name: ServiceChange(services[name], old[name], new[name]) for name in changed},
+        added={name: new[name] for name in steps.lasting if name not in old},
+        migrations=[_migration(step, old | new, services[main]) for step in steps.migrations],
+        kept=steps.kept,
+        same_code=_same_code(swarm, old, new) if plan and swarm.nodes else (),
+        skipped_migrations=_skipped_migrations(plan, next_plan, request),
+        names=request.names,
+    )
 
-    def migration(step: PlannedMigration) -> Migration:
-        spec = new.get(step.service) or old[step.service]
-        if step.command:
-            spec = with_command(spec, step.command, _node_of(services[main]))
-        return Migration(step.service, spec, bool(step.command), step.needs)
 
-    migrations = list(map(migration, steps.migrations))
-    added = {name: new[name] for name in steps.lasting if name not in old}
-    changes = {name: ServiceChange(services[name], old[name], new[name]) for name in steps.lasting if name in old}
-    if request.migrate or any(spec != old.get(name) for name, spec in new.items()):
-        # A service that already runs its new image would make the whole release look like no change.
-        changes = {name: change for name, change in changes.items() if change.old_spec != change.new_spec}
-    same = _same_code(swarm, old, new) if plan and swarm.nodes else ()
-    skipped: tuple[SkippedMigration, ...] = ()
-    if plan:
-        final = next_plan or plan
-        active = final.configuration["services"]
-        skipped = plan_dormant(plan.all_services, final.all_services, active, request, can_run=False).skipped
-    return Release(swarm, services, main, changes, added, migrations, steps.kept, same, skipped, request.names)
+def _changed(
+    names: Iterable[str], old: Mapping[str, Spec], new: Mapping[str, Spec], request: ReleaseRequest
+) -> list[str]:
+    """A service that already runs its new image would make the whole release look like no change."""
+    existing = [name for name in names if name in old]
+    has_effect = request.migrate or any(spec != old.get(name) for name, spec in new.items())
+    return [name for name in existing if old[name] != new[name]] if has_effect else existing
+
+
+def _migration(step: PlannedMigration, specs: Mapping[str, Spec], main: Service) -> Migration:
+    spec = specs[step.service]
+    if step.command:
+        spec = with_command(spec, step.command, _node_of(main))
+    return Migration(step.service, spec, bool(step.command), step.needs)
+
+
+def _skipped_migrations(
+    plan: StackPlan | None, next_plan: StackPlan | None, request: ReleaseRequest
+) -> tuple[SkippedMigration, ...]:
+    if plan is None:
+        return ()
+    final = next_plan or plan
+    active = final.configuration["services"]
+    return plan_dormant(plan.all_services, final.all_services, active, request, can_run=False).skipped
 
 
 def _same_code(swarm: Swarm, old: Mapping[str, Spec], new: Mapping[str, Spec]) -> tuple[SameCode, ...]:

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.analysis.audits.release.release import ReleaseCode
-from pytest_swarm.analysis.audits.release.skew import NOT_IN_RELEASE
+from pytest_swarm.analysis.audits.release.skew import NOT_IN_RELEASE, SkewAudit
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.phases import ROLLBACK, is_named
 from pytest_swarm.release.verdict.accepted import has_accepted
@@ -63,21 +63,28 @@ def _safety(step: Step, run: Measured, problems: Sequence[Problem]) -> Safety:
         return Safety.ACCEPTED
     if not _is_tested(step, run):
         return Safety.NOT_TESTED
-    # A failed change hides the run's doubts in its status.
-    has_doubts = any(finding.severity in (Severity.INVALID, Severity.UNPROVEN) for finding in run.findings)
-    is_suspect = any(problem.code in _UNTIMED and problem.affects and not problem.is_allowed for problem in problems)
-    if has_doubts or is_suspect or audits.missing_evidence():
+    if _is_in_doubt(run, problems):
         return Safety.UNPROVEN
     if audits.statements:
         return Safety.ACCEPTED if has_accepted(step, audits) else Safety.PARTLY_TESTED
-    untested = audits.skew.untested if audits.skew else {}
-    if any(step_of(combination) is step and reason != NOT_IN_RELEASE for combination, reason in untested.items()):
-        return Safety.PARTLY_TESTED
-    if step is Step.ROLLBACK and audits.skew and not audits.skew.has_old_accepted_new():
+    if audits.skew and _has_gaps(step, audits.skew):
         return Safety.PARTLY_TESTED
     if has_accepted(step, audits):
         return Safety.ACCEPTED
     return Safety.WITHIN_BUDGET if of_step else Safety.SAFE
+
+
+def _is_in_doubt(run: Measured, problems: Sequence[Problem]) -> bool:
+    """A failed change hides the run's doubts in its status."""
+    has_doubts = any(finding.severity in (Severity.INVALID, Severity.UNPROVEN) for finding in run.findings)
+    is_suspect = any(problem.code in _UNTIMED and problem.affects and not problem.is_allowed for problem in problems)
+    return has_doubts or is_suspect or bool(run.audits.missing_evidence())
+
+
+def _has_gaps(step: Step, skew: SkewAudit) -> bool:
+    if any(step_of(combination) is step and reason != NOT_IN_RELEASE for combination, reason in skew.untested.items()):
+        return True
+    return step is Step.ROLLBACK and not skew.has_old_accepted_new()
 
 
 def _is_tested(step: Step, run: Measured) -> bool:

@@ -58,6 +58,10 @@ class ComposeConfig:
     selection: Selection = dataclasses.field(default_factory=Selection)
     from_ref: str = ""
 
+    @property
+    def may_not_serve(self) -> bool:
+        return bool(self.run_in) and not self.needs_entrance
+
 
 @contextlib.contextmanager
 def deployed(
@@ -100,36 +104,18 @@ def _deployed(
             project = create_project(engine, files, request, progress, dormant.runner)
         notes(*dormant.notes, *project.notes)
         main = main_of(project.before, project.members, project.new, request, config.through.partition(":")[0])
-        entrance = None
-        entrances = []
-        no_entrance: ExpectedError | None = None
-        try:
-            entrances = entrances_of(project.before, main, config.through, config.workload.destination)
-        except NoEntrance as error:
-            if config.needs_entrance:
-                raise
-            no_entrance = error
+        front = _Front(project, main, config)
         stack = ComposeStack(project, config.start_timeout or START_SECONDS)
         resources.callback(stack.tunnel.close)
-        front = {main, *(entrance.service for entrance in entrances)}
-        stack.dispensable = _helpers(project) - front
-        if may_not_serve := bool(config.run_in) and not config.needs_entrance:
-            stack.dispensable |= {*front, config.run_in}
-        data = InitialData(stack, command_service(project, request, main, config.run_in), front, progress)
+        stack.dispensable = _helpers(project) - front.services
+        if config.may_not_serve:
+            stack.dispensable |= {*front.services, config.run_in}
+        data = InitialData(stack, command_service(project, request, main, config.run_in), front.services, progress)
         progress("starting the old version")
         try:
             with progress.durations.of("starting the old version"), starting():
                 data.up(migrate, config.seeds)
-                try:
-                    with starting():
-                        if entrances and may_not_serve:
-                            entrances = _in_use(stack, entrances)
-                        entrance = _first_to_respond(stack, entrances, config.workload) if entrances else None
-                except NotStarted as error:
-                    if not may_not_serve:
-                        raise
-                    no_entrance = error
-                    notes(f"{entrances[0].service} does not respond, so only SQL is judged: see its log")
+                entrance = front.wait_for_entrance(stack, notes)
                 if entrance is None:
                     wait_until_all_started(stack, [main, *project.new])
         except NotStarted as error:
@@ -139,15 +125,53 @@ def _deployed(
             reasons = dict.fromkeys(reason for task in tasks for reason in explanations(project, task))
             raise NotStarted("; ".join([str(error), *reasons])) from None
         notes(*stack.notes, *(f"before the release, waited for {reason}" for reason in stack.health.excused.values()))
-        others = [] if config.through else [name for name in web_ports(project.before) if name not in front]
-        if entrance and (others or entrances[1:] or not (entrance.service in project.new or config.through)):
-            not_to = f", not to {' or '.join(others)}" if others else ""
-            notes(f"requests go to port {entrance.published} of {entrance.service}{not_to}: change that with --through")
+        if entrance:
+            front.explain_choice(project, entrance, notes)
         with progress.durations.of("planning the release"):
             release = prepare_release(stack, request, entrance, dormant.skipped, config.run_in)
             runner = resources.enter_context(contextlib.closing(SuiteRunner(stack, entrance, config.run_in, notes)))
-            backend = ComposeBackend(stack, release, config.workload, runner, no_entrance)
+            backend = ComposeBackend(stack, release, config.workload, runner, front.no_entrance)
         yield resources.enter_context(contextlib.closing(backend))
+
+
+class _Front:
+    """The services that may get the requests. If the check goes on without an entrance, `no_entrance` says why."""
+
+    def __init__(self, project: Project, main: str, config: ComposeConfig) -> None:
+        self._config = config
+        self._candidates: list[Entrance] = []
+        self.no_entrance: ExpectedError | None = None
+        try:
+            self._candidates = entrances_of(project.before, main, config.through, config.workload.destination)
+        except NoEntrance as error:
+            if config.needs_entrance:
+                raise
+            self.no_entrance = error
+        self.services = {main, *(entrance.service for entrance in self._candidates)}
+
+    def wait_for_entrance(self, stack: ComposeStack, notes: Callable[..., None]) -> Entrance | None:
+        if not self._candidates:
+            return None
+        try:
+            with starting():
+                if self._config.may_not_serve:
+                    self._candidates = _in_use(stack, self._candidates)
+                return _first_to_respond(stack, self._candidates, self._config.workload)
+        except NotStarted as error:
+            if not self._config.may_not_serve:
+                raise
+            self.no_entrance = error
+            notes(f"{self._candidates[0].service} does not respond, so only SQL is judged: see its log")
+            return None
+
+    def explain_choice(self, project: Project, entrance: Entrance, notes: Callable[..., None]) -> None:
+        is_named = bool(self._config.through)
+        others = [] if is_named else [name for name in web_ports(project.before) if name not in self.services]
+        has_alternatives = bool(others) or len(self._candidates) > 1
+        is_expected = is_named or entrance.service in project.new
+        if has_alternatives or not is_expected:
+            not_to = f", not to {' or '.join(others)}" if others else ""
+            notes(f"requests go to port {entrance.published} of {entrance.service}{not_to}: change that with --through")
 
 
 def _helpers(project: Project) -> set[str]:

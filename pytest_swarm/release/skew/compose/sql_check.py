@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import functools
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 
 from msgspec import structs
 
@@ -177,14 +177,7 @@ class SqlCheck:
         run = self._sql.run
         used = [baseline for baseline in self._baselines if baseline.judged]
         judged = {shape: tables for baseline in used for shape, tables in baseline.judged.items()}
-        rejections = {
-            shape: FailedStatement(
-                service=baseline.service, statement=quoted(shape), error=error, doubt="it fails on the old schema"
-            )
-            for baseline in used or self._baselines
-            for shape, error in baseline.rejected().items()
-            if shape not in judged
-        }
+        rejections = _rejections(used or self._baselines, judged)
         is_elsewhere = self._changed.isdisjoint((baseline.service, baseline.database) for baseline in used)
         cases = [case for case in run.cases if case.name != WHOLE]
         return StatementsAudit(
@@ -222,3 +215,14 @@ class SqlCheck:
         except read_errors() as error:
             server, _ = self._servers.get(name, (None, None))
             self._unreadable[name] = server.explain(error, self._backend.confidential) if server else one_line(error)
+
+
+def _rejections(baselines: Iterable[SqlBaseline], judged: Collection[Shape]) -> dict[Shape, FailedStatement]:
+    return {
+        shape: FailedStatement(
+            service=baseline.service, statement=quoted(shape), error=error, doubt="it fails on the old schema"
+        )
+        for baseline in baselines
+        for shape, error in baseline.rejected().items()
+        if shape not in judged
+    }

@@ -45,7 +45,7 @@ from pytest_swarm.release.skew.replay.steps import (
     steps_of,
 )
 from pytest_swarm.release.skew.replay.suite import Suite, SuiteRun
-from pytest_swarm.release.skew.replay.versions import Probe, Version
+from pytest_swarm.release.skew.replay.versions import Probe
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.progress import Progress
 from swarm_loadgen.masking import Mask
@@ -155,12 +155,12 @@ def establish(
     replayer, notices = _replayer(visited.recorder, stages)
     replayer.status_only = workload.status_only
     steps = list(replayer.expected)
-    reads = (step for step in steps if not step.is_write and not is_destructive(step.request))
-    if read := next((step for step in reads if 0 < step.response.status < 400), None):
-        stages.probe = Probe(read.request, read.response.status)
+    if probe := _probe_among(steps):
+        stages.probe = probe
     combinations = plan(backend.layout, choices, has_writes=any(step.is_write for step in steps))
     reference = _reference(stages, visited, workload, tally, replayer.mask, resources or Resources())
     intent = Intent(reference, tally) if reference and visited.sources.old_folder else None
+
     reruns = None
     reason = "tests are repeated only in a disposable stack" if visited.tests and not reference else ""
     if reference and choices.method is not Method.REPLAY:
@@ -169,39 +169,30 @@ def establish(
             reason = why_also_replay(reference, old, choices)
             reruns = Reruns(reference, intent, tally, replayer.mask) if reference.counted else None
     replays = None
-    is_asked = visited.sources.explore_seconds or visited.sources.has_visits
-    if needs_replay := bool(reruns is None or reason or is_asked):
+    must_replay = bool(reruns is None or visited.sources.explore_seconds or visited.sources.has_visits)
+    tries_replay = must_replay or bool(reason)
+    if tries_replay:
         progress("replaying the recording on the old version")
         try:
             replays = Replays(replayer, stages, tally, can_log_in=visited.recorder.scope.allow_writes)
         except NothingRecorded as error:
-            if reruns is None or is_asked:
+            if must_replay:
                 raise
             notices.append(notice(ReplayCode.RECORDING_LIMITED, limit=f"nothing was replayed: {error}"))
-    attempts = replays.control.attempts if replays else _as_recorded(steps, reruns)
-    send: Send = old.send
-    if reference and reference.fresh and not replays:  # no run of the tests follows before the release
-        untidy = set(_untidy_writes(reference))
-        attempts = [attempt for attempt in attempts if attempt.request not in untidy]
-        send = reference.trials.leftovers.undoing(send)
+
+    attempts, send = _load_requests(steps, reruns, replays, old.send)
     captured = as_load.capture(replayer, attempts, old.send)
     assets = _served_assets(list(visited.recorder.assets.values()), old.send, replayer.mask, notices)
-    methods = [method for method in (reruns, replays) if method]
-    stored = StoredData(backend, tally, status_only=workload.status_only) if backend.layout.is_disposable else None
-    try:
-        if stored and not stages.alone:
-            # This comes first, because further runs may end the sessions of the control.
-            stored.compare_tasks([read for method in methods for read in method.reads()], old, stages.twin())
-            twin = _compare_tasks(stages, reruns, replays, tally)
-            assets = asset_check.served(assets, twin.send)
-    except CopyFailed as error:
-        stages.alone = f"a second task of the old version did not start: {error}"
-    if backend.layout.is_disposable:  # while the second task still has its log
+    stored = None
+    if backend.layout.is_disposable:
+        stored = StoredData(backend, tally, status_only=workload.status_only)
+        assets = _compare_tasks(stages, stored, reruns, replays, tally, assets)
+        # The second task still has its log.
         tally.excused |= logged_errors(backend.logs(started - visited.seconds)).keys()
     if not stages.alone and not stages.remove_twin():
         stages.alone = "no request reached a copy of a service that the release changes"
-    if stages.alone and replays and any(step.is_login for step in steps):
-        replayer.replay(around_writes(replays.control.steps), Routing(old.send, old.send))
+    if stages.alone and replays:
+        _log_in_again(replayer, replays, old.send)
     # Verified after other logins, which may end the session of the load.
     routes = as_load.verified(replayer, captured, send)
     return SkewControl(
@@ -215,13 +206,26 @@ def establish(
         reruns=reruns,
         replays=replays,
         replay_reason=reason if replays else "",
-        has_tried_replay=needs_replay,
+        has_tried_replay=tries_replay,
         stored=stored,
         assets=assets,
         notices=notices,
         mask=replayer.mask,
         seconds=clock.now() - started,
     )
+
+
+def _probe_among(steps: Sequence[ReplayStep]) -> Probe | None:
+    for step in steps:
+        is_harmless = not step.is_write and not is_destructive(step.request)
+        if is_harmless and 0 < step.response.status < 400:
+            return Probe(step.request, step.response.status)
+    return None
+
+
+def _log_in_again(replayer: Replayer, replays: Replays, old: Send) -> None:
+    if any(step.is_login for step in replayer.expected):
+        replayer.replay(around_writes(replays.control.steps), Routing(old, old))
 
 
 def _served_assets(recorded: Sequence[Request], old: Send, mask: Mask, notices: list[Notice]) -> list[Request]:
@@ -237,7 +241,8 @@ def _replayer(recorder: Recorder, stages: Stages) -> tuple[Replayer, list[Notice
     """Return a replayer of the recording's steps, and notes on what they leave out."""
     recorded = recorder.exchanges
     limits = list(recorder.limits)
-    exchanges = [exchange for exchange in recorded if recorder.scope.allow_writes or not exchange[0].is_write]
+    may_write = recorder.scope.allow_writes
+    exchanges = [(request, response) for request, response in recorded if may_write or not request.is_write]
     if not recorded:
         raise NothingRecorded("no request was recorded: send requests to the recording's base URL")
     secrets = secrets_of(*(request for request, _ in recorded))
@@ -271,9 +276,25 @@ def _reference(
     return reference
 
 
-def _as_recorded(steps: Sequence[ReplayStep], reruns: Reruns | None) -> list[Attempt]:
+def _load_requests(
+    steps: Sequence[ReplayStep], reruns: Reruns | None, replays: Replays | None, old: Send
+) -> tuple[Sequence[Attempt], Send]:
+    """Return the requests that the load may repeat, and how to send one to the old version."""
+    if replays:
+        return replays.control.attempts, old
+    assert reruns is not None
+    reference = reruns.reference
+    attempts = _as_recorded(steps, reference)
+    if not reference.fresh:
+        return attempts, old
+    # No run of the tests follows before the release, so the load must leave nothing behind.
+    untidy = set(_untidy_writes(reference))
+    return [attempt for attempt in attempts if attempt.request not in untidy], reference.trials.leftovers.undoing(old)
+
+
+def _as_recorded(steps: Sequence[ReplayStep], reference: Reference) -> list[Attempt]:
     """Return the recorded requests that a load may send beside the tests: not those to what the tests delete."""
-    served = reruns.reference.on_own_stack[-1].served if reruns else ()
+    served = reference.on_own_stack[-1].served
     deleted = {deleted_path(exchange.request) for exchange in served if is_destructive(exchange.request)}
     return [
         Attempt(step, step.request, step.response, Judgement(Outcome.PASSED))
@@ -286,19 +307,37 @@ def _as_recorded(steps: Sequence[ReplayStep], reruns: Reruns | None) -> list[Att
 def _untidy_writes(reference: Reference) -> Iterator[Request]:
     """Yield the writes that their test may undo in a way that a load cannot."""
     for own in reference.recorded.requests.values():
-        deletions = (
-            at for at, served in enumerate(own) if is_destructive(served.request) and deleted_path(served.request)
-        )
-        writes = (served for served in own[: max(deletions, default=0)] if served.request.is_write)
-        yield from (write.request for write in writes if not reference.trials.leftovers.deletion_of(write))
+        last_deletion = 0
+        for index, served in enumerate(own):
+            if is_destructive(served.request) and deleted_path(served.request):
+                last_deletion = index
+        for served in own[:last_deletion]:
+            if served.request.is_write and not reference.trials.leftovers.deletion_of(served):
+                yield served.request
 
 
-def _compare_tasks(stages: Stages, reruns: Reruns | None, replays: Replays | None, tally: Tally) -> Version:
-    """Run the methods across two tasks of the old version, and return the second one. Raises CopyFailed."""
-    pair = Pair(stages.live(), stages.twin())
-    # A proxy may have served the stable reads itself, and then only the tests show whether a copy gets requests.
-    if reruns and not (reruns.reference.fresh and stages.was_reached(Combination.SECOND_TASK)):
-        reruns.reference.compare_tasks(pair)
-    if replays:
-        tally.add_second_task(replays.compare_tasks(pair), has_overlap=stages.backend.layout.has_overlap)
-    return pair.new
+def _compare_tasks(
+    stages: Stages,
+    stored: StoredData,
+    reruns: Reruns | None,
+    replays: Replays | None,
+    tally: Tally,
+    assets: list[Request],
+) -> list[Request]:
+    """Run the methods across two tasks of the old version, if it can have two. Return the assets that all serve."""
+    if stages.alone:
+        return assets
+    try:
+        reads = [read for method in (reruns, replays) if method for read in method.reads()]
+        pair = Pair(stages.live(), stages.twin())
+        # This comes first, because further runs may end the sessions of the control.
+        stored.compare_tasks(reads, pair.old, pair.new)
+        # A proxy may have served the stable reads itself, and then only the tests show whether a copy gets requests.
+        if reruns and not (reruns.reference.fresh and stages.was_reached(Combination.SECOND_TASK)):
+            reruns.reference.compare_tasks(pair)
+        if replays:
+            tally.add_second_task(replays.compare_tasks(pair), has_overlap=stages.backend.layout.has_overlap)
+        return asset_check.served(assets, pair.new.send)
+    except CopyFailed as error:
+        stages.alone = f"a second task of the old version did not start: {error}"
+        return assets

@@ -19,7 +19,7 @@ from pytest_swarm.analysis.audits.release.replay import (
     RouteFailure,
     RouteResult,
 )
-from pytest_swarm.analysis.audits.release.skew import Method, SkewAudit, TestResult
+from pytest_swarm.analysis.audits.release.skew import Method, SkewAudit, SkewProblem, TestResult
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.release.skew.core.backend import CopyFailed
 from pytest_swarm.release.skew.core.clients import Clients
@@ -61,41 +61,50 @@ class Coverage:
 
 
 def audits_of(control: SkewControl, coverage: Coverage, layout: Layout) -> Audits:
+    failures = {_shown(symptom, control): occurrences for symptom, occurrences in control.tally.failures.items()}
+    seen = set(coverage.ran).union(*failures.values())
+    combinations = [combination for combination in Combination if combination in seen]
+    rows, excluded = _rows(control, coverage.ran)
+    skew = _skew_audit(control, coverage, layout, failures, rows, combinations)
+    routes = sorted(_route_failures(failures, layout), key=lambda failure: combinations.index(failure.combination))
+    replay = ReplayAudit(
+        old=layout.old,
+        new=layout.new,
+        combinations=combinations,
+        routes=_with_failures([_with_ignored(row, control.tally.ignored) for row in rows], routes),
+        failures=routes,
+        excluded=excluded,
+        restart_failure=control.mask(coverage.restart_failure),
+        missing_assets=coverage.missing_assets,
+        is_logged_in=control.is_logged_in,
+        is_replayed=control.replays is not None,
+        notices=list(_notices(control, coverage, layout)),
+        recording_seconds=control.visit.seconds,
+        seconds=control.seconds + coverage.seconds,
+    )
+    return Audits(replay=replay, skew=skew)
+
+
+def _shown(symptom: Symptom, control: SkewControl) -> Symptom:
+    """The name of a test may hold a secret."""
+    if control.reruns and symptom.kind is SymptomKind.TEST:
+        return symptom._replace(name=control.reruns.shown(symptom.name))
+    return symptom
+
+
+def _skew_audit(
+    control: SkewControl,
+    coverage: Coverage,
+    layout: Layout,
+    failures: Failures,
+    rows: Sequence[RouteResult],
+    combinations: Sequence[Combination],
+) -> SkewAudit:
     reruns = control.reruns
     tally = control.tally
-    # The name of a test may hold a secret.
-    failures = {
-        symptom._replace(name=reruns.shown(symptom.name))
-        if reruns and symptom.kind is SymptomKind.TEST
-        else symptom: occurrences
-        for symptom, occurrences in tally.failures.items()
-    }
-    combinations = [
-        combination
-        for combination in Combination
-        if any(combination in own for own in (coverage.ran, *failures.values()))
-    ]
-    effort = reruns.trials.effort if reruns else Effort()
     clients = coverage.clients
-    rows, excluded = _rows(control, coverage.ran)
+    effort = reruns.trials.effort if reruns else Effort()
     results = tuple(reruns.tests(coverage.ran)) if reruns else ()
-    cells = {Symptom.route(f"{row.method} {row.route}"): row.cells for row in rows}
-    cells |= {Symptom.test(result.name): result.cells for result in results}
-
-    def passed(symptom: Symptom) -> list[Combination]:
-        """A route that was skipped, as after a failed login, has not passed."""
-        skipped = [combination for combination, outcome in cells.get(symptom, {}).items() if outcome is Outcome.SKIPPED]
-        return [
-            combination
-            for combination in coverage.ran
-            if combination not in failures[symptom] and combination not in skipped
-        ]
-
-    problems = problems_of(failures, passed, layout)
-    if coverage.restart_failure:
-        problems.append(problem_of(SkewCause.RESTART, {}, Combination.OLD_RESTARTED))
-    if coverage.missing_assets:
-        problems.append(problem_of(SkewCause.ASSETS, {}, Combination.NEW))
     tests = [
         failure
         for symptom in failures
@@ -104,14 +113,14 @@ def audits_of(control: SkewControl, coverage: Coverage, layout: Layout) -> Audit
     ]
     ignored = [symptom for symptom in tally.ignored if symptom.kind is SymptomKind.LOG and symptom not in failures]
     recovered = [symptom for symptom in tally.recovered if symptom not in failures and symptom not in tally.excused]
-    skew = SkewAudit(
+    return SkewAudit(
         old=layout.old,
         new=layout.new,
         methods=tuple(name for name, used in zip(Method, (reruns, control.replays), strict=True) if used),
         replay_reason=control.replay_reason,
         combinations=tuple(combinations),
         untested={combination: control.mask(reason) for combination, reason in coverage.untested.items()},
-        problems=tuple(problems),
+        problems=tuple(_problems(failures, rows, results, coverage, layout)),
         tests=results,
         test_failures=tuple(sorted(tests, key=lambda failure: combinations.index(failure.combination))),
         other_errors=tuple(logged_error(tally.ignored[symptom]) for symptom in ignored),
@@ -126,23 +135,25 @@ def audits_of(control: SkewControl, coverage: Coverage, layout: Layout) -> Audit
         test_seconds=round(effort.seconds, 3),
         seconds=round(control.visit.seconds + control.seconds + coverage.seconds, 3),
     )
-    routes = sorted(_route_failures(failures, layout), key=lambda failure: combinations.index(failure.combination))
-    replay = ReplayAudit(
-        old=layout.old,
-        new=layout.new,
-        combinations=combinations,
-        routes=_with_failures([_with_ignored(row, tally.ignored) for row in rows], routes),
-        failures=routes,
-        excluded=excluded,
-        restart_failure=control.mask(coverage.restart_failure),
-        missing_assets=coverage.missing_assets,
-        is_logged_in=control.is_logged_in,
-        is_replayed=control.replays is not None,
-        notices=list(_notices(control, coverage, layout)),
-        recording_seconds=control.visit.seconds,
-        seconds=control.seconds + coverage.seconds,
-    )
-    return Audits(replay=replay, skew=skew)
+
+
+def _problems(
+    failures: Failures, rows: Sequence[RouteResult], results: Sequence[TestResult], coverage: Coverage, layout: Layout
+) -> Iterator[SkewProblem]:
+    cells = {Symptom.route(f"{row.method} {row.route}"): row.cells for row in rows}
+    cells |= {Symptom.test(result.name): result.cells for result in results}
+
+    def passed(symptom: Symptom) -> list[Combination]:
+        """A route that was skipped, as after a failed login, has not passed."""
+        outcomes = cells.get(symptom, {})
+        judged = [combination for combination in coverage.ran if outcomes.get(combination) is not Outcome.SKIPPED]
+        return [combination for combination in judged if combination not in failures[symptom]]
+
+    yield from problems_of(failures, passed, layout)
+    if coverage.restart_failure:
+        yield problem_of(SkewCause.RESTART, {}, Combination.OLD_RESTARTED)
+    if coverage.missing_assets:
+        yield problem_of(SkewCause.ASSETS, {}, Combination.NEW)
 
 
 def _exercised(control: SkewControl, coverage: Coverage, results: Sequence[TestResult]) -> Exercised:
