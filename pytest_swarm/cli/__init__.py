@@ -1,1 +1,1 @@
-"""The command `swarm-rollout`: `watch`, `check`, `advise`, `cluster` and `clean`."""
+"""The command `swarm-rollout`: `bench`, `watch`, `check`, `skew`, `advise`, `cluster`, `worker` and `clean`."""

@@ -47,6 +47,7 @@ class DeployedStack:
     name: str
     """The measured service, as the user calls it."""
     service: Service
+    _: dataclasses.KW_ONLY
     through: Service | None
     workload: LoadSettings
     hint: str = ""  # a note that suggests --reuse
@@ -116,7 +117,7 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
         with starting():  # this waits for one-shot services that the file does not declare
             release = prepare(cluster, dict(stack), request, plan, plans.new)
         notes(*caveats_of(stack))
-        yield DeployedStack(series, cluster, release, main, service, through, workload, hint)
+        yield DeployedStack(series, cluster, release, main, service, through=through, workload=workload, hint=hint)
 
 
 def _reuse_hint(options: Options, name: str, boot_seconds: float) -> str:

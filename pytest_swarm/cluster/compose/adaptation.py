@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 from pytest_swarm.cluster.compose.translation import note
 from pytest_swarm.runtime.nested import lookup
@@ -145,10 +145,11 @@ def _sharing_groups(services: Mapping[str, Any], folders: Collection[str]) -> li
     for source in [volume for volume in users if volume in writable]:
         members = users[source]
         sources = [source]
-        for group in [candidate for candidate in groups if candidate[0] & members]:
-            groups.remove(group)
-            members = members | group[0]
-            sources = group[1] + sources
+        for others, volumes in list(groups):
+            if others & users[source]:
+                groups.remove((others, volumes))
+                members = members | others
+                sources = volumes + sources
         groups.append((members, sources))
     return groups
 
@@ -165,9 +166,13 @@ def _needs_several_nodes(body: Mapping[str, Any]) -> bool:
     return (is_exclusive or has_host_port) and (_replicas(body) > 1 or starts_first)
 
 
-def adapt_placement(
-    services: Mapping[str, Any], machine_of: Mapping[str, str]
-) -> tuple[tuple[tuple[str, str], ...], tuple[str, ...], list[str]]:
+class Placement(NamedTuple):
+    node_labels: tuple[tuple[str, str], ...]
+    machines: tuple[str, ...]
+    notes: list[str]
+
+
+def adapt_placement(services: Mapping[str, Any], machine_of: Mapping[str, str]) -> Placement:
     """Return the node labels that constraints need, the labels that each identify one node, and notes.
 
     Each machine in a constraint maps to one node, so that a service finds its volumes again after an update.
@@ -207,4 +212,4 @@ def adapt_placement(
         "nodes of this cluster stand in for {}", [machine for machine in machines if machine not in machine_of.values()]
     )
     notes += note("nodes have no generic resources, so none are reserved for {}", unreserved)
-    return tuple(labels), tuple(machines.values()), notes
+    return Placement(tuple(labels), tuple(machines.values()), notes)

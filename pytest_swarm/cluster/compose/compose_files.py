@@ -49,6 +49,7 @@ class Merged:
     """The merged compose files, in the format of `docker stack deploy`."""
 
     configuration: Mapping[str, Any]
+    _: dataclasses.KW_ONLY
     project: str = ""
     """The Compose project name, which prefixes the images that Compose builds."""
     notes: tuple[str, ...] = ()
@@ -121,12 +122,17 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None], *, needs_dot
         *_confidential_environment(model, declared),
         *in_files,
     )
-    depends_on = {name: body.get("depends_on") or {} for name, body in (model.get("services") or {}).items()}
-    all_notes = tuple(filter(None, [*notes, hint, *hook_notes, *ignored]))
-    awaited = awaited_services(model)
-    folder = files[0].parent
     return Merged(
-        configuration, str(model["name"]), all_notes, hint, confidential, depends_on, awaited, folder, model, services
+        configuration,
+        project=str(model["name"]),
+        notes=tuple(filter(None, [*notes, hint, *hook_notes, *ignored])),
+        hint=hint,
+        confidential=confidential,
+        depends_on={name: body.get("depends_on") or {} for name, body in (model.get("services") or {}).items()},
+        awaited=awaited_services(model),
+        folder=files[0].parent,
+        model=model,
+        all_services=services,
     )
 
 

@@ -22,11 +22,12 @@ from pytest_swarm.cluster.engines import PublishMode, host_mode_note
 from pytest_swarm.cluster.images.services import Build
 from pytest_swarm.runtime.nested import lookup
 
+_CREATED_ON_NODES = (Origin.NODE, Origin.EMPTY_FOLDER, Origin.EMPTY_FILE)
 _BUILD_KEYS = word_set("args cache_from cache_to context dockerfile labels no_cache platforms pull tags target")
 """The keys of `build` that the local engine's builder supports or can ignore."""
 
 
-@dataclasses.dataclass(frozen=True)
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class StackPlan:
     """The configuration to deploy, and its prerequisites. Images are keyed by their name in the nodes."""
 
@@ -108,29 +109,30 @@ def plan_stack(
     networks, network_notes = adaptation.adapt_networks(configuration)
     folders = {str(mount.path) for mount in mounts if mount.is_data}
     machine_of, volume_notes = adaptation.colocate_services(configuration, folders, updated)
-    node_labels, machines, placement_notes = adaptation.adapt_placement(services, machine_of)
+    placement = adaptation.adapt_placement(services, machine_of)
     payloads, missing_payloads = _payloads(configuration, given or {})
+    one_shots = [service for service, body in services.items() if is_one_shot(body, service in merged.awaited)]
     return StackPlan(
-        name,
-        configuration,
-        images,
-        builds,
-        tuple(mount.path for mount in mounts if mount.origin is Origin.COPY),
-        payloads,
-        networks,
-        node_labels,
-        (*notes, *network_notes, *volume_notes, *placement_notes),
-        other_names,
-        tuple(mount for mount in mounts if mount.origin in (Origin.NODE, Origin.EMPTY_FOLDER, Origin.EMPTY_FILE)),
-        tuple(dict.fromkeys([*missing, *missing_payloads])),
-        merged.hint,
-        machines,
-        merged.confidential,
-        merged.depends_on,
-        frozenset(service for service, body in services.items() if is_one_shot(body, service in merged.awaited)),
-        updated,
-        merged.folder,
-        merged.all_services,
+        name=name,
+        configuration=configuration,
+        images=images,
+        builds=builds,
+        mounts=tuple(mount.path for mount in mounts if mount.origin is Origin.COPY),
+        payloads=payloads,
+        networks=networks,
+        node_labels=placement.node_labels,
+        notes=(*notes, *network_notes, *volume_notes, *placement.notes),
+        other_names=other_names,
+        empty=tuple(mount for mount in mounts if mount.origin in _CREATED_ON_NODES),
+        missing=tuple(dict.fromkeys([*missing, *missing_payloads])),
+        hint=merged.hint,
+        machines=placement.machines,
+        confidential=merged.confidential,
+        depends_on=merged.depends_on,
+        one_shots=frozenset(one_shots),
+        updated=updated,
+        folder=merged.folder,
+        all_services=merged.all_services,
     )
 
 

@@ -1,1 +1,1 @@
-"""Collects server-side evidence during a measurement: logs, connections and container events."""
+"""Collects server-side evidence during a measurement: logs, connections, proxies and stopped tasks."""

@@ -23,8 +23,8 @@ def is_implied(new: str, old: str) -> bool:
     new = _plain(new)
     old = _plain(old)
     if (after := _LIST.fullmatch(new)) and (before := _LIST.fullmatch(old)):
-        values = [set(re.findall(_VALUE, match["values"])) for match in (before, after)]
-        return before["operand"] == after["operand"] and values[0] <= values[1]
+        is_longer = set(re.findall(_VALUE, before["values"])) <= set(re.findall(_VALUE, after["values"]))
+        return before["operand"] == after["operand"] and is_longer
     if (after := _BOUND.fullmatch(new)) and (before := _BOUND.fullmatch(old)):
         is_comparable = before.group("operand", "side") == after.group("operand", "side")
         return is_comparable and _reach(before) <= _reach(after)

@@ -116,10 +116,8 @@ def _holder(waiter: ServerSession, sessions: Sequence[ServerSession]) -> ServerS
     if queue[1:]:
         return queue[-1]
     # MySQL does not say who holds a metadata lock.
-    return next(
-        (session for session in sessions if _DDL.search(session.statement) and _named_in(session, _tables(waiter))),
-        None,
-    )
+    altering = (session for session in sessions if _DDL.search(session.statement))
+    return next((session for session in altering if _named_in(session, _tables(waiter))), None)
 
 
 def _blockers(waiter: ServerSession, sessions: Sequence[ServerSession]) -> list[ServerSession]:

@@ -62,9 +62,8 @@ class ServerProbe:
         return row_counts.counts_of(table + count for table, count in zip(tables, counts, strict=True))
 
     def queries(self) -> list[locks.ServerSession]:
-        return [
-            query._replace(statement=self._mask(query.statement)) for query in locks.running_queries(self._sessions())
-        ]
+        running = locks.running_queries(self._sessions())
+        return [query._replace(statement=self._mask(query.statement)) for query in running]
 
     def waits(self, elapsed: float) -> list[locks.BlockedQuery]:
         found = locks.waits_for_migration(self._sessions(), elapsed)

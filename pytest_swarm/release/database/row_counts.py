@@ -62,12 +62,14 @@ def vanished_rows(service: str, before: Sequence[Counts], after: Sequence[Counts
     old = before[-1]
     new = after[0]
     queues = {*_shrunk(before[0], old), *_shrunk(new, after[-1])}
-    added, gone = ([counts[key] for key in counts if key not in other] for counts, other in ((new, old), (old, new)))
+    added = [new[key] for key in new if key not in old]
+    gone = [old[key] for key in old if key not in new]
     for key, (had, has) in sorted(_shrunk(old, new).items()):
         # Rows may have moved to a new table of the same shape, unless that is another table under a new name.
         moved = _rows_like(old[key], added) - _rows_like(old[key], gone)
         if key not in queues and has + moved < had:
-            yield VanishedRows(service=service, database=key[0], table=key[1], before=had, after=has)
+            database, table = key
+            yield VanishedRows(service=service, database=database, table=table, before=had, after=has)
 
 
 def _rows_like(table: Count, others: Iterable[Count]) -> int:

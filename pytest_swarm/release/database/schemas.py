@@ -9,7 +9,7 @@ import re
 import threading
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from typing import TypeVar
+from typing import NamedTuple, TypeVar
 
 from msgspec import structs
 
@@ -37,6 +37,11 @@ _DATABASE_IMAGE = re.compile(r"(?:.*/)?(?:postgres(?:ql)?|postgis|pgvector|times
 _GONE = (404, 409)  # the engine's responses for a container that has been removed, or has stopped
 _Key = TypeVar("_Key")
 _Value = TypeVar("_Value")
+
+
+class ServerSchema(NamedTuple):
+    server: DatabaseServer
+    schema: Snapshot
 
 
 class Schemas:
@@ -67,9 +72,7 @@ class Schemas:
         except read_errors() as error:
             self._problems = dict.fromkeys(self._problems, one_line(error))
             return
-        processes, problems = _gather(
-            {name: functools.partial(_processes, container) for name, container in containers.items()}
-        )
+        processes, problems = _gather({name: functools.partial(_processes, containers[name]) for name in containers})
         jobs: dict[str, Callable[[], tuple[DatabaseServer | None, Snapshot]]] = {
             name: functools.partial(log_in, containers[name], found, containers.values(), set(self._confidential))
             for name, found in processes.items()
@@ -91,21 +94,21 @@ class Schemas:
             for service, snapshot in self._before.items()
         }
 
-    def servers(self) -> dict[str, tuple[DatabaseServer, Snapshot]]:
+    def servers(self) -> dict[str, ServerSchema]:
         """Return each server that `read_before` has found, with its schema at that time."""
-        return {name: (server, self._before[name]) for name, server in sorted(self._servers.items())}
+        return {name: ServerSchema(server, self._before[name]) for name, server in sorted(self._servers.items())}
 
     def unread(self) -> dict[str, str]:
         """Return why `read_before` could not read the others."""
         return dict(self._problems)
 
-    def server_now(self, service: str) -> tuple[DatabaseServer, Snapshot]:
+    def server_now(self, service: str) -> ServerSchema:
         """Return a server, whose container the release may have replaced, and its schema. Raises Unreadable."""
         found, problems = self._read_again([service])
         server, schema = found.get(service, (None, {}))
         if server is None:
             raise Unreadable(problems[service])
-        return server, schema
+        return ServerSchema(server, schema)
 
     @contextlib.contextmanager
     def watching_migration(self) -> Iterator[None]:
@@ -150,9 +153,9 @@ class Schemas:
         if not self._before and not self._problems:
             return None
         after, problems = self._read_again(self._before)
-        changes = [
-            change for name in sorted(after) for change in breaking_changes(name, self._before[name], after[name][1])
-        ]
+        changes: list[SchemaChange] = []
+        for name, (_, schema) in sorted(after.items()):
+            changes += breaking_changes(name, self._before[name], schema)
         if period := self._period:
             _gather({key: counter.settle for key, counter in period.counters.items()}, _COUNT_SECONDS)
             changes = [structs.replace(change, use=self._use_of(change, period)) for change in changes]
@@ -252,9 +255,8 @@ class StackSchemas(Schemas):
     def _expected(self) -> dict[str, str]:
         why = _NO_SERVER if has_local_network(self._swarm) else _NOT_ENTERED
         services = stack_services(self._swarm, self._namespace)
-        return {
-            short_name(service): why for service in services if _DATABASE_IMAGE.fullmatch(image_of(service["Spec"]))
-        }
+        databases = [service for service in services if _DATABASE_IMAGE.fullmatch(image_of(service["Spec"]))]
+        return dict.fromkeys(map(short_name, databases), why)
 
 
 def stack_containers(swarm: Swarm, namespace: str) -> list[Container]:

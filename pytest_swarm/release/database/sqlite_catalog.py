@@ -65,9 +65,7 @@ def _fill(connection: sqlite3.Connection, name: str, words: Sequence[str], table
     for position, column, declared, is_not_null, default, is_key, is_generated in rows:
         is_row_id = bool(is_key) and not has_key_index
         has_default = is_row_id or bool(is_generated) or str(default or "NULL").upper() != "NULL"
-        affinity = next(
-            (affinity for pattern, affinity in _AFFINITIES if re.search(pattern, declared.upper())), "numeric"
-        )
+        affinity = next((kind for pattern, kind in _AFFINITIES if re.search(pattern, declared.upper())), "numeric")
         table.columns[name_of(column)] = Column(affinity, is_row_id or not is_not_null, has_default, position)
         if is_row_id:
             table.constraints.append(_unique("PRIMARY KEY", [name_of(column)]))

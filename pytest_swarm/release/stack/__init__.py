@@ -1,1 +1,1 @@
-"""Reads compose files, adapts them to a test cluster and deploys them with `docker stack deploy`."""
+"""Plans a release from images, Compose files or a git ref, and deploys, updates and rolls back a stack in a swarm."""

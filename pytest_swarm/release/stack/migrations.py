@@ -56,9 +56,8 @@ def appears_to_migrate(name: str, body: Body) -> bool:
 
 def may_migrate(name: str, body: Body) -> bool:
     """Whether its name or any of its commands says so, whatever else it does."""
-    has_command = any(
-        _COMMAND.search(re.sub(r" -\S+", "", command)) for command in _commands(body) if "test" not in command
-    )
+    commands = (re.sub(r" -\S+", "", command) for command in _commands(body) if "test" not in command)
+    has_command = any(map(_COMMAND.search, commands))
     return bool(_NAME.fullmatch(name.lower()) or has_command) and not _OTHER_PURPOSE.search(name)
 
 

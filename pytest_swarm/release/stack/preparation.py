@@ -67,9 +67,8 @@ def prepare(
     if plan and next_plan:
         specs = _next_specs(swarm, services, old, plan, next_plan)
         new = {name: spec for name, spec in specs.items() if spec != old.get(name)}
-        members |= {
-            name: _next_member(member, running.get(name)) for name, member in planned_members(next_plan).items()
-        }
+        for name, member in planned_members(next_plan).items():
+            members[name] = _next_member(member, running.get(name))
     new |= {name: with_image(new.get(name) or old[name], image) for name, image in new_images(request, members).items()}
     if not new and not request.migrate:
         raise BadStack("the release changes no service: the new compose file describes what is already running")

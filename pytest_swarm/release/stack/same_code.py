@@ -45,17 +45,17 @@ def same_code(
     """Return the services whose versions are equal, and the shared mounts that hide changed code."""
     found = []
     for name, (old, new) in changes.items():
-        images = [api.inspect_image(version.image) for version in (old, new)]
-        if fingerprint(images[0]) == fingerprint(images[1]):
+        old_image = api.inspect_image(old.image)
+        new_image = api.inspect_image(new.image)
+        if fingerprint(old_image) == fingerprint(new_image):
             found += [SameCode(name)] if old.settings == new.settings else []
             continue
-        before = _mounts(old, images[0])
-        after = _mounts(new, images[1])
+        before = _mounts(old, old_image)
+        after = _mounts(new, new_image)
         if shared := [target for target, source in after.items() if source and source == before.get(target)]:
             old_files, new_files = (_files_in(api, labels, version, shared) for version in (old, new))
-            found += [
-                SameCode(name, str(target)) for target in sorted(shared) if _hides(target, after, old_files, new_files)
-            ]
+            hiding = [target for target in sorted(shared) if _hides(target, after, old_files, new_files)]
+            found += [SameCode(name, str(target)) for target in hiding]
     return tuple(found)
 
 

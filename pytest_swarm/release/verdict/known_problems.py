@@ -29,7 +29,9 @@ from swarm_loadgen.ids import is_id, path_without_ids
 
 WHOLE_COMMAND = "the test command"
 """The only test of a runner without JUnit XML. Accepting it would accept every test."""
-_FAILED_REQUEST = re.compile(r"(?:old|new) (.+) (?:([45]\d\d)|(3\d\d) to the login|no response)")
+_FAILED_REQUEST = re.compile(
+    r"(?:old|new) (?P<route>.+) (?:(?P<error>[45]\d\d)|(?P<moved>3\d\d) to the login|no response)"
+)
 _WEEKDAY_OR_MONTH = re.compile(r"Mon|Tue|Wed|Thu|Fri|Sat|Sun|Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec")
 _STABLE_LENGTH = 100
 """Where a long line was cut depends on the length of its ids."""
@@ -69,9 +71,8 @@ def accept(audits: Audits, entries: Sequence[KnownProblem]) -> Audits:
         unused=tuple(entry for entry, own in by_entry.items() if not own),
         tests_not_run=_tests_not_run(audits.skew, list(covered)),
     )
-    skew, replay = _without(
-        audits.skew, audits.replay, list(covered), [failure for failure in failures if failure not in covered]
-    )
+    left = [failure for failure in failures if failure not in covered]
+    skew, replay = _without(audits.skew, audits.replay, list(covered), left)
     return structs.replace(audits, skew=skew, replay=replay, acceptance=record)
 
 
@@ -158,9 +159,9 @@ def _fails_through(test: TestFailure, route: RouteFailure, known: set[str]) -> b
     if test.combination is not route.combination or not test.requests:
         return False
     last = _FAILED_REQUEST.fullmatch(test.requests[-1])
-    if last is None or int(last[2] or last[3] or 0) != route.status:
+    if last is None or int(last["error"] or last["moved"] or 0) != route.status:
         return False
-    return last[1] == _route(route) if last[1] in known else fits(_route(route), last[1])
+    return last["route"] == _route(route) if last["route"] in known else fits(_route(route), last["route"])
 
 
 def _is_logged_for(error: LoggedError, route: RouteFailure, errors: Sequence[LoggedError]) -> bool:
@@ -227,10 +228,7 @@ def _without(
     cells |= {(failure.name, failure.combination) for failure in skew.test_failures if failure in gone}
 
     def marked(name: str, row: dict[Combination, Outcome]) -> dict[Combination, Outcome]:
-        return {
-            combination: Outcome.ACCEPTED if (name, combination) in cells else outcome
-            for combination, outcome in row.items()
-        }
+        return row | {combination: Outcome.ACCEPTED for combination in row if (name, combination) in cells}
 
     return structs.replace(
         skew,

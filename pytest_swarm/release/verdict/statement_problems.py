@@ -65,9 +65,8 @@ def statement_drafts(audit: StatementsAudit | None) -> Iterator[Draft]:
             continue
         draft.add("fails", f"{counted(len(statements), 'statement')} of the old tests, on the new schema only")
         column = first.change.column if first.change else ""
-        draft.add(
-            "sql", *dict.fromkeys(_abridged(statement, f"{column} {first.error}") for statement in statements[:_QUOTED])
-        )
+        abridged = [_abridged(statement, f"{column} {first.error}") for statement in statements[:_QUOTED]]
+        draft.add("sql", *dict.fromkeys(abridged))
         are_inserts = all(statement.upper().startswith("INSERT") for statement in statements)
         if are_inserts and first.change and first.change.kind == "column-dropped":
             draft.add("note", _FIXTURES)

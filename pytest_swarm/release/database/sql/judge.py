@@ -72,11 +72,8 @@ class SqlBaseline:
             tables = self.tables_in(shape)
             own = [change for change in changes if bare(change.table) in tables or not tables]
             # PostgreSQL does not say which column a value is too long for.
-            retyped = [
-                change
-                for change in own
-                if change.kind.startswith("type") and self._names(shape, change, {change.column})
-            ]
+            of_types = (change for change in own if change.kind.startswith("type"))
+            retyped = [change for change in of_types if self._names(shape, change, {change.column})]
             causes = changes_named_in(own, text) or (retyped if len(retyped) == 1 else ())
             found[shape, text] = FailedStatement(
                 service=self.service,
@@ -101,6 +98,7 @@ class SqlBaseline:
             using = {shape for shape in shapes if _UPSERT.search(shape.text)}
         elif not change.kind.endswith(("dropped", "renamed")):  # an INSERT also tests the columns that it leaves out
             using |= {shape for shape in writes if shape.verb == "INSERT"}
+        is_column_gone = change.kind in ("column-dropped", "column-renamed")
         reason = ""
         if not shapes:
             reason = "none used its table, so add a test if the old version does" if columns else ""
@@ -108,9 +106,7 @@ class SqlBaseline:
             reason = "foreign keys are not tested"
         elif using & writes & self.without_rows:
             reason = "an update or a delete met no row in the replay"
-        elif change.kind in ("column-dropped", "column-renamed") and any(
-            self._has_star(shape, change) for shape in shapes
-        ):
+        elif is_column_gone and any(self._has_star(shape, change) for shape in shapes):
             reason = "SELECT * returned it, so check that the old version does not read it from the result"
         return TableUse(read=bool(using - writes), written=bool(using & writes), statements=len(using), reason=reason)
 

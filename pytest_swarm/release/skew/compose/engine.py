@@ -126,9 +126,8 @@ def connected() -> Iterator[ComposeEngine]:
 @contextlib.contextmanager
 def owning(engine: ComposeEngine, progress: Progress) -> Iterator[None]:
     """Remove the projects of killed runs now, and this run's at the end."""
-    labels = (
-        network["Labels"].get(LABEL, "") for network in engine.client.api.networks(filters={"label": PROJECT_LABEL})
-    )
+    networks = engine.client.api.networks(filters={"label": PROJECT_LABEL})
+    labels = (network["Labels"].get(LABEL, "") for network in networks)
     for owner in filter(None, set(map(Owner.parse, labels))):
         if owner_state(owner) is OwnerState.DEAD:
             progress(f"removing what the killed run {owner.run} has left")

@@ -61,16 +61,12 @@ def entrances_of(merged: Merged, main: str, through: str, destination: Destinati
     if not ports:
         raise NoEntrance(f"no service publishes a web port: name the application's with --through {main}:PORT")
     try:
-        name, port = find_entrance(
-            {service: {"ports": own} for service, own in ports.items()}, main, through, destination
-        )
+        bodies = {service: {"ports": own} for service, own in ports.items()}
+        name, port = find_entrance(bodies, main, through, destination)
     except BadStack as error:
         raise (error if through else NoEntrance(*error.args)) from None
-    return [
-        Entrance(name, entry["target"], entry["published"])
-        for entry in ports[name]
-        if port in (None, entry["published"])
-    ]
+    entrances = [Entrance(name, entry["target"], entry["published"]) for entry in ports[name]]
+    return [entrance for entrance in entrances if port in (None, entrance.published)]
 
 
 def web_ports(merged: Merged) -> dict[str, list[dict[str, int]]]:

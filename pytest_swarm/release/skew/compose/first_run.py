@@ -66,11 +66,8 @@ class StatementLogs:
         for name in self._logs.keys() - self.unreadable.keys():
             with self._noting(name):
                 self._logs[name].read()
-        return {
-            name: recording
-            for name, recording in self.recordings.items()
-            if recording.sent and name not in self.unreadable
-        }
+        readable = (name for name in self.recordings if name not in self.unreadable)
+        return {name: self.recordings[name] for name in readable if self.recordings[name].sent}
 
     def _stop(self) -> None:
         for name, log in self._logs.items():
@@ -82,7 +79,7 @@ class StatementLogs:
         try:
             yield
         except read_errors() as error:
-            self.unreadable[name] = self._servers[name][0].explain(error, self._backend.confidential)
+            self.unreadable[name] = self._servers[name].server.explain(error, self._backend.confidential)
 
 
 def first_run(

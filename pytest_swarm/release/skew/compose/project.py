@@ -71,7 +71,8 @@ def create_project(
     source.require(before, old_images)
     source.require(after, images)
     files = Files(before.folder)
-    old, new = (dict(_services(*version, files, engine)) for version in ((before, old_images), (after, images)))
+    old = dict(_services(before, old_images, files, engine))
+    new = dict(_services(after, images, files, engine))
     members.pop(runner, None)
     runners = {runner + end: services.pop(runner) for end, services in (("", old), (_NEW, new)) if runner in services}
     removed = note(
@@ -81,9 +82,8 @@ def create_project(
     changes = {name: (_version(old[name]), _version(service)) for name, service in new.items() if name in old}
     if not new and not request.migrate:
         raise NoChange("the release changes no service: name another image, Compose file or git ref")
-    bodies = {name: service.body for name, service in old.items()} | {
-        name + _NEW: service.body for name, service in new.items()
-    }
+    bodies = {name: service.body for name, service in old.items()}
+    bodies |= {name + _NEW: service.body for name, service in new.items()}
     bodies |= {name: service.body for name, service in runners.items()}
     networks = sorted({network for body in bodies.values() for network in body["networks"]})
     relay = {"image": relay_image(engine.client, progress), "command": ["sleep", "86400"], "networks": networks}
@@ -95,7 +95,8 @@ def create_project(
 
     def template(name: str, service: _Service, is_new: bool | None) -> Template:
         container = containers[name + _NEW if is_new else name]
-        return Template(engine, name, service.body["image"], container, is_new, service.aliases, service.files)
+        image = service.body["image"]
+        return Template(engine, name, image, container, is_new=is_new, aliases=service.aliases, files=service.files)
 
     notes = [*isolation.differences(before.model), *isolation.differences(after.model), *files.notes, *removed]
     notes += [*source.notes, *filter(None, [before.hint, after.hint])]

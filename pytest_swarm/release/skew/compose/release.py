@@ -40,7 +40,7 @@ _EXIT_SECONDS = 10.0
 _MIGRATION_EXIT_SECONDS = 60.0
 
 
-@dataclasses.dataclass(frozen=True)
+@dataclasses.dataclass(frozen=True, kw_only=True)
 class ComposeRelease(ReleasePlan):
     layout: Layout
     entrance: Entrance | None
@@ -97,9 +97,18 @@ def prepare_release(
         has_overlap=has_overlap(bodies.get(main, {})) or (members[main].replicas or 1) > 1,
         is_disposable=True,
     )
-    one_shots = frozenset(name for name in members if members[name].is_one_shot)
     return ComposeRelease(
-        plan.migrations, plan.lasting, plan.kept, layout, entrance, main, path, one_shots, early, application, skipped
+        migrations=plan.migrations,
+        lasting=plan.lasting,
+        kept=plan.kept,
+        layout=layout,
+        entrance=entrance,
+        main=main,
+        path=path,
+        one_shots=frozenset(name for name in members if members[name].is_one_shot),
+        early=early,
+        application=application,
+        skipped=skipped,
     )
 
 

@@ -42,7 +42,7 @@ def is_intact(backend: ComposeBackend, sql: SuiteSql) -> bool:
     before = backend.schemas.servers()
     with contextlib.suppress(Unreadable):
         return not any(
-            recording.has_changed_data or backend.schemas.server_now(name)[1] != before[name][1]
+            recording.has_changed_data or backend.schemas.server_now(name).schema != before[name].schema
             for name, recording in sql.recordings.items()
         )
     return False
@@ -138,7 +138,7 @@ class SqlCheck:
         used = [baseline for baseline in self._baselines if baseline.judged]
         for baseline in used:
             with self._noting(name := baseline.service):
-                replay.fill(backend.schemas.servers()[name][0], baseline, self._sql.recordings[name], self._touched)
+                replay.fill(backend.schemas.servers()[name].server, baseline, self._sql.recordings[name], self._touched)
         self._count_rows(backend)
         try:
             self._migrate(backend)
@@ -160,7 +160,7 @@ class SqlCheck:
 
     def _replay_on_new(self, name: str) -> None:
         server, new = self._backend.schemas.server_now(name)
-        old = self._servers[name][1]
+        old = self._servers[name].schema
         self._changed |= {(name, database) for database in {*old, *new} if old.get(database) != new.get(database)}
         changes = list(breaking_changes(name, old, new))
         for baseline in (old for old in self._baselines if old.service == name and old.judged):

@@ -58,9 +58,8 @@ def explain(service: str, body: Body, log: str, *, still_installs: bool = False)
             "Dockerfile, and remove that step in a second Compose file"
         )
     mounts = {volume["target"].rstrip("/"): volume for volume in body.get("volumes") or ()}
-    for target, source in (
-        (target, Path(mount["source"])) for target, mount in mounts.items() if mount["type"] == "bind"
-    ):
+    binds = {target: Path(mount["source"]) for target, mount in mounts.items() if mount["type"] == "bind"}
+    for target, source in binds.items():
         for manifest, folder, symptom in _PACKAGES:
             path = posixpath.join(target, folder)
             if re.search(symptom, log) and path not in mounts and _lacks_packages(source, manifest, folder):

@@ -12,7 +12,7 @@ from pytest_swarm.analysis.audits.release.skew import NOT_IN_RELEASE
 from pytest_swarm.release.skew.core.backend import CopyFailed
 from pytest_swarm.release.skew.core.clients import Clients
 from pytest_swarm.release.skew.core.control import SkewControl
-from pytest_swarm.release.skew.core.evidence import VersionAge
+from pytest_swarm.release.skew.core.evidence import VersionAge, without
 from pytest_swarm.release.skew.core.intent import Intent
 from pytest_swarm.release.skew.core.logged_errors import logged_errors
 from pytest_swarm.release.skew.core.plan import Choices, ReleaseStage, needs_copy, stage_of
@@ -193,12 +193,10 @@ class Check:
         if writer and stored:
             found = stored.hidden_by_deletion(writer)
         if control.reruns and not control.replays:
-            found = {
-                symptom._replace(name=control.reruns.baseline.current_name(symptom.name)): found[symptom]
-                for symptom in found
-            }
+            current_name = control.reruns.baseline.current_name
+            found = {symptom._replace(name=current_name(symptom.name)): found[symptom] for symptom in found}
         excused = control.tally.excused | (control.replays.corrected_routes if control.replays else set())
-        control.tally.add(name, {symptom: found[symptom] for symptom in found if symptom not in excused})
+        control.tally.add(name, without(found, excused))
 
     def _before_deletion(self, writer: VersionAge, pair: Pair) -> BeforeDeletion:
         control = self._control

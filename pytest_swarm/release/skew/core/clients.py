@@ -36,9 +36,8 @@ class Clients:
         baseline = self._reference.baseline
         (old, new) = self._pair
         recorded = reference.recorded
-        own = [
-            served for served in recorded.served if not recorded.senders_of(served).isdisjoint(self._intent.outdated)
-        ]
+        outdated = self._intent.outdated
+        own = [served for served in recorded.served if not recorded.senders_of(served).isdisjoint(outdated)]
         unsent = {
             served.request: served
             for name in self._intent.outdated
@@ -99,11 +98,8 @@ class Clients:
 
         def errors(trial: Trial) -> Symptoms:
             found = intent.examine(trial, intent.on_new).symptoms(())
-            return {
-                symptom: occurrence
-                for symptom, occurrence in found.items()
-                if occurrence.service in workers and occurrence.age is VersionAge.OLD
-            }
+            of_workers = (symptom for symptom in found if found[symptom].service in workers)
+            return {symptom: found[symptom] for symptom in of_workers if found[symptom].age is VersionAge.OLD}
 
         def again(_: Symptoms) -> Symptoms:
             return errors(intent.trials.run(Combination.NEW, self._pair, names, with_logs=True))
@@ -118,9 +114,7 @@ class Clients:
         found = self._setbacks(trial, control, names)
         unjudged = self._reference.unjudged(routing)
         if routing is Combination.OLD or (routing is Combination.OLD_WRITES and not unjudged):
-            self.rejected |= {
-                symptom.name: occurrence.message for symptom, occurrence in found.items() if occurrence.is_rejection
-            }
+            self.rejected |= {symptom.name: found[symptom].message for symptom in found if found[symptom].is_rejection}
         errors = {symptom: occurrence for symptom, occurrence in found.items() if not occurrence.is_rejection}
         combination = routing if routing is Combination.NEW_WRITES else Combination.NEW_TESTS
         self._tally.add(combination, self._tally.recurring(combination, errors, again, unjudged, TOGETHER_TIMES))

@@ -99,7 +99,7 @@ def _new_version_cause(evidence: Occurrence) -> SkewCause:
         return SkewCause.ADDRESS
     if evidence.is_login and evidence.is_signed_out:
         return SkewCause.OLD_PASSWORDS
-    if evidence.service or (evidence.status is not None and not evidence.is_rejection):
+    if evidence.service or evidence.is_crash:
         return SkewCause.NEW_VERSION
     is_refused = evidence.is_signed_out or (evidence.status or 0) >= 400
     return SkewCause.CHANGED_REQUEST if is_refused else SkewCause.CHANGED_RESPONSE
@@ -123,12 +123,9 @@ def problems_of(
     has_failed = any(_is_of_old_service(occurrences, layout) for occurrences in failures.values())
     for symptom in sorted(failures, key=lambda symptom: symptom.kind.value):
         own = failures[symptom]
-        wider = (
-            other for other in causes if other.kind is not symptom.kind and _explains(failures[other], symptom, own)
-        )
-        causes[symptom] = next((causes[other] for other in wider), None) or diagnose(
-            own, passed(symptom), layout, has_old_service_failed=has_failed
-        )
+        others = (other for other in causes if other.kind is not symptom.kind)
+        inherited = next((causes[other] for other in others if _explains(failures[other], symptom, own)), None)
+        causes[symptom] = inherited or diagnose(own, passed(symptom), layout, has_old_service_failed=has_failed)
     groups: dict[SkewCause, dict[Symptom, dict[Combination, Occurrence]]] = {}
     for symptom, cause in causes.items():
         for combination, evidence in failures[symptom].items():
@@ -158,13 +155,12 @@ def _outlasts_rollback(cause: SkewCause, occurrences: Occurrences) -> bool:
     if next(iter(occurrences)) in (Combination.SECOND_TASK, Combination.OLD):
         return False  # it needs no output of the new version, so the rollback's own combinations decide
     mixed = (failure for where, failure in occurrences.items() if where.is_split or where is Combination.NEW)
-    return any(
-        failure.age is VersionAge.OLD and (failure.is_unknown_address or not failure.is_rejection) for failure in mixed
-    )
+    of_old = (failure for failure in mixed if failure.age is VersionAge.OLD)
+    return any(failure.is_unknown_address or not failure.is_rejection for failure in of_old)
 
 
 def _explains(wider: Occurrences, symptom: Symptom, own: Occurrences) -> bool:
-    if symptom.kind is SymptomKind.LOG:
+    if symptom.is_logged:
         return not wider.keys().isdisjoint(own)
     # No test reads old data, so those failures matter only if the route has no others.
     return ({combination for combination in own if not own[combination].is_of_old_data} or own.keys()) <= wider.keys()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import enum
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.release.combinations import Combination
@@ -38,6 +38,10 @@ class Symptom(NamedTuple):
     @classmethod
     def route(cls, name: str) -> Symptom:
         return cls(SymptomKind.ROUTE, name)
+
+    @property
+    def is_logged(self) -> bool:
+        return self.kind is SymptomKind.LOG
 
 
 @dataclasses.dataclass(frozen=True)
@@ -75,15 +79,28 @@ class Occurrence:
         """Whether the failure is a response other than a server error."""
         return 0 < (self.status or 0) < 500
 
+    @property
+    def is_crash(self) -> bool:
+        """Whether a request got a server error, or no response."""
+        return self.status is not None and not self.is_rejection
+
 
 Symptoms = Mapping[Symptom, Occurrence]
 Failures = Mapping[Symptom, Mapping[Combination, Occurrence]]
 """The symptoms that count, with the combinations in which they occurred."""
 
 
+def among(found: Symptoms, symptoms: Container[Symptom]) -> dict[Symptom, Occurrence]:
+    return {symptom: found[symptom] for symptom in found if symptom in symptoms}
+
+
+def without(found: Symptoms, symptoms: Container[Symptom]) -> dict[Symptom, Occurrence]:
+    return {symptom: found[symptom] for symptom in found if symptom not in symptoms}
+
+
 def tests_of(symptoms: Symptoms) -> set[str] | None:
     """Return the tests that reproduce the symptoms; None if any may. Logged errors accompany the other kinds."""
-    own = [symptoms[symptom] for symptom in symptoms if symptom.kind is not SymptomKind.LOG] or [*symptoms.values()]
-    return (
-        {name for evidence in own for name in evidence.tests} if all(occurrence.tests for occurrence in own) else None
-    )
+    own = [symptoms[symptom] for symptom in symptoms if not symptom.is_logged] or [*symptoms.values()]
+    if not all(occurrence.tests for occurrence in own):
+        return None
+    return {name for occurrence in own for name in occurrence.tests}

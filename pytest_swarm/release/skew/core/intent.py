@@ -7,7 +7,15 @@ import itertools
 from collections.abc import Callable, Collection, Hashable, Mapping
 
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
-from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, SymptomKind, Symptoms, VersionAge, tests_of
+from pytest_swarm.release.skew.core.evidence import (
+    Occurrence,
+    Symptom,
+    SymptomKind,
+    Symptoms,
+    VersionAge,
+    tests_of,
+    without,
+)
 from pytest_swarm.release.skew.core.reference import Reference
 from pytest_swarm.release.skew.core.stages import Pair
 from pytest_swarm.release.skew.core.symptoms import Examination
@@ -85,11 +93,8 @@ class Intent:
             # The rows that an outdated test left behind may have failed them.
             others = set(trial.cases) - self.outdated.keys()
             passed = reference.trials.run(combination, pair, others).having(Outcome.PASSED)
-            kept = {
-                symptom: failure
-                for symptom, failure in kept.items()
-                if not (failure.tests and failure.tests <= later & passed)
-            }
+            cleared = {symptom for symptom in kept if kept[symptom].tests and kept[symptom].tests <= later & passed}
+            kept = without(kept, cleared)
         remaining = [test for test in outdated if test in self.on_new.cases and not examination.setbacks(test)]
         if remaining and combination is not Combination.NEW:
             kept |= self._other_failures(combination, pair, trial, found, remaining)

@@ -60,9 +60,8 @@ def _with_later_deletions(run: Sequence[ServedExchange]) -> Iterator[tuple[Serve
 def _addresses(write: ServedExchange) -> dict[Hashable, str]:
     """Return the paths that the created row may have. Its own id is nearer the top than those that it refers to."""
     issued = (value for value in issued_by(write.request, write.response) if value.resource)
-    keys: dict[Hashable, str] = {
-        created.place: created.value for created in sorted(issued, key=lambda created: len(created.place))
-    }
+    outermost_first = sorted(issued, key=lambda created: len(created.place))
+    keys: dict[Hashable, str] = {created.place: created.value for created in outermost_first}
     keys |= {name: value for name, value in sorted(write.sent) if not value.isdecimal()}
     return {place: f"{_path_of(write.request)}/{value}" for place, value in keys.items()}
 

@@ -43,13 +43,9 @@ def shows_wrong_schema(line: str) -> bool:
 
 def with_effects(found: Symptoms, layout: Layout) -> Symptoms:
     """A stale statement fails once for each connection, so it need not recur if a request or a job failed with it."""
-    stale = {
-        symptom for symptom in found if symptom.kind is SymptomKind.LOG and _STALE_STATEMENT in found[symptom].exception
-    }
+    stale = {symptom for symptom in found if symptom.is_logged and _STALE_STATEMENT in found[symptom].exception}
     has_failed = any(
-        failure.service in layout.workers
-        if symptom in stale
-        else failure.status is not None and not failure.is_rejection
+        failure.service in layout.workers if symptom in stale else failure.is_crash
         for symptom, failure in found.items()
     )
     certain = {symptom: dataclasses.replace(found[symptom], is_certain=True, may_be_handled=False) for symptom in stale}

@@ -26,10 +26,8 @@ def why_not_rerun(
     trials = reference.trials
     recorded = reference.recorded
     assert trials.first is not None
-    runs = max(
-        1,
-        sum(combination in choices.combinations and combination not in _MOSTLY_COVERED for combination in combinations),
-    )
+    chosen = (combination for combination in combinations if combination in choices.combinations)
+    runs = max(1, sum(combination not in _MOSTLY_COVERED for combination in chosen))
     runs += 0 if reference.fresh else _RUNS_IN_ADVANCE
     seconds = runs * trials.first.seconds
     if choices.method is not None or seconds <= choices.rerun_seconds:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable
 
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
 from pytest_swarm.release.skew.core.backend import CopyFailed
-from pytest_swarm.release.skew.core.evidence import Symptom, SymptomKind, Symptoms, tests_of
+from pytest_swarm.release.skew.core.evidence import Symptom, Symptoms, tests_of, without
 from pytest_swarm.release.skew.core.logged_errors import logged_errors
 from pytest_swarm.release.skew.core.plan import needs_copy
 from pytest_swarm.release.skew.core.stages import Pair, Stages
@@ -114,7 +114,7 @@ class Reference:
 
     def _symptoms(self, trial: Trial) -> Symptoms:
         found = self.examine(trial).symptoms(self.counted)
-        return {symptom: found[symptom] for symptom in found if symptom.kind is not SymptomKind.LOG}
+        return {symptom: found[symptom] for symptom in found if not symptom.is_logged}
 
     def _add(self, trial: Trial, suspects: Symptoms, *, is_first: bool = False) -> set[Symptom]:
         """Take a run as usual, and return the suspects that it shares."""
@@ -126,11 +126,8 @@ class Reference:
         self._excuse(trial)
         for name in () if is_first else self._selected(trial):
             self._repeats[name] = self._repeats.get(name, False) or name in passed
-        return {
-            symptom
-            for symptom in found.keys() & suspects
-            if found[symptom].is_rejection == suspects[symptom].is_rejection
-        }
+        recurred = found.keys() & suspects
+        return {symptom for symptom in recurred if found[symptom].is_rejection == suspects[symptom].is_rejection}
 
     def _selected(self, trial: Trial) -> Collection[str]:
         return trial.only or self.trials.subset or self.recorded.cases
@@ -156,7 +153,7 @@ class Reference:
         alone = recurring(Combination.NEW, set(), ALONE_TIMES) if between else {}
         if alone:  # what now fails on the first task, too, has only stopped repeating
             self._tally.excused |= alone.keys() & recurring(Combination.OLD, set(), 1).keys()
-        alone = {symptom: alone[symptom] for symptom in alone if symptom not in self._tally.excused}
+        alone = without(alone, self._tally.excused)
         self.between_tasks |= between
         self.on_second_task |= alone.keys()
         self._tally.excused |= tally.ignored.keys()

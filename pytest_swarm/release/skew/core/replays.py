@@ -82,15 +82,11 @@ class Replays:
             if names := sorted({" ".join(step.name) for step in own}):
                 self.notices.append(notice(code, count=len(names), routes=", ".join(names[:_NAMES_SHOWN])))
         # A step that now fails on the first task, too, has only stopped repeating.
-        works = (
-            {attempt.step for attempt in replay(steps, Routing(old.send, old.send)) if attempt.is_good}
-            if lost
-            else set()
-        )
+        on_first = replay(steps, Routing(old.send, old.send)) if lost else []
+        works = {attempt.step for attempt in on_first if attempt.is_good}
         self.matrix.remember(alone)
-        found = self._symptoms(
-            [attempt for attempt in alone if attempt.step in works], Combination.OLD, Pair(twin, twin), started
-        )
+        confirmed = [attempt for attempt in alone if attempt.step in works]
+        found = self._symptoms(confirmed, Combination.OLD, Pair(twin, twin), started)
         return {symptom: found[symptom] for symptom in found if symptom.kind is SymptomKind.ROUTE}
 
     def run(self, combination: Combination, pair: Pair, limit: int) -> None:
@@ -108,12 +104,8 @@ class Replays:
             attempts += self._read_new_data(pair.old)
         if combination is Combination.NEW:
             self._on_new = attempts
-            fixed = (
-                attempt
-                for attempt in attempts
-                if attempt.step in rejected and attempt.step.request in self.of_fixed_tests
-            )
-            self._corrected = {(attempt.step, attempt.response.status) for attempt in fixed}
+            fixed = {step for step in rejected if step.request in self.of_fixed_tests}
+            self._corrected = {(attempt.step, attempt.response.status) for attempt in attempts if attempt.step in fixed}
         attempts = [
             _as_change(attempt) if (attempt.step, attempt.response.status) in self._corrected else attempt
             for attempt in attempts

@@ -8,7 +8,16 @@ from http import HTTPStatus
 from pytest_swarm.analysis.audits.release.combinations import Combination, Outcome
 from pytest_swarm.analysis.audits.release.skew import TestResult
 from pytest_swarm.release.skew.core import selection
-from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, SymptomKind, Symptoms, VersionAge, tests_of
+from pytest_swarm.release.skew.core.evidence import (
+    Occurrence,
+    Symptom,
+    SymptomKind,
+    Symptoms,
+    VersionAge,
+    among,
+    tests_of,
+    without,
+)
 from pytest_swarm.release.skew.core.intent import Intent
 from pytest_swarm.release.skew.core.logged_errors import with_effects
 from pytest_swarm.release.skew.core.reference import Reference
@@ -72,9 +81,8 @@ class Reruns:
         if only is None or only:
             trial = self._judge(combination, pair, only, limit)
             passed |= self._seen_in(trial)
-            self._alternated += (
-                served for served in trial.served if combination.alternates and served.age is VersionAge.OLD
-            )
+            if combination.alternates:
+                self._alternated += (served for served in trial.served if served.age is VersionAge.OLD)
         passed -= self._unjudged(combination)
 
     def repeats_restart(self, combination: Combination) -> bool:
@@ -84,16 +92,13 @@ class Reruns:
         return combination is Combination.ROLLED_BACK and is_plain and is_tested
 
     def cells(self, symptom: Symptom, ran: list[Combination]) -> dict[Combination, Outcome]:
-        cells = {
-            combination: Outcome.PASSED if symptom in self._passed.get(combination, ()) else Outcome.SKIPPED
-            for combination in ran
-        }
-        if self._intent and symptom.kind is SymptomKind.TEST:
-            cells |= {
-                combination: Outcome.CHANGED
-                for combination in ran
-                if (combination, symptom.name) in self._intent.waived
-            }
+        waived = self._intent.waived if self._intent and symptom.kind is SymptomKind.TEST else ()
+        cells = dict.fromkeys(ran, Outcome.SKIPPED)
+        for combination in ran:
+            if (combination, symptom.name) in waived:
+                cells[combination] = Outcome.CHANGED
+            elif symptom in self._passed.get(combination, ()):
+                cells[combination] = Outcome.PASSED
         return cells | dict.fromkeys(self._tally.failures.get(symptom, ()), Outcome.FAILED)
 
     def why_not_judged(self, symptom: Symptom) -> str:
@@ -114,9 +119,8 @@ class Reruns:
         tally = self._tally
         subset = self.trials.subset
         known = [test for test in self.reference.recorded.cases if subset is None or test in subset]
-        for name in dict.fromkeys(
-            [*known, *(symptom.name for symptom in tally.failures if symptom.kind is SymptomKind.TEST)]
-        ):
+        failed = [symptom.name for symptom in tally.failures if symptom.kind is SymptomKind.TEST]
+        for name in dict.fromkeys(known + failed):
             symptom = Symptom.test(name)
             history = self.reference.history[name]
             cells = self.cells(symptom, ran)
@@ -124,9 +128,7 @@ class Reruns:
             is_erratic = symptom in tally.ignored or (
                 symptom in tally.excused and Outcome.PASSED in history[:2] and name not in self.reference.not_repeating
             )
-            is_judged_on_new = any(
-                cells.get(combination) in _JUDGED for combination in (Combination.NEW, Combination.UPDATED)
-            )
+            is_judged_on_new = cells.get(Combination.NEW) in _JUDGED or cells.get(Combination.UPDATED) in _JUDGED
             yield TestResult(
                 name=self.shown(name),
                 cells=cells,
@@ -168,21 +170,22 @@ class Reruns:
         trial, first = self._observe(combination, pair, only)
         fresh = self._doubtful(combination, first) if trial.only is not None else {}
         if fresh and combination.alternates:  # other tests would also change which version gets which request
-            alone = self._alone(Combination.OLD, pair, only)
-            fresh = {symptom: fresh[symptom] for symptom in fresh if symptom in alone}
+            fresh = among(fresh, self._alone(Combination.OLD, pair, only))
         if fresh:  # the tests may only need the others
             trial, first = self._observe(combination, pair, None)
             if vanished := fresh.keys() - first.keys():
-                self.trials.is_ordered = not vanished.isdisjoint(self._observe(combination, pair, only)[1])
-                tally.ignore(
-                    combination, {} if self.trials.is_ordered else {symptom: fresh[symptom] for symptom in vanished}
-                )
+                _, repeated = self._observe(combination, pair, only)
+                self.trials.is_ordered = not vanished.isdisjoint(repeated)
+                if not self.trials.is_ordered:
+                    tally.ignore(combination, among(fresh, vanished))
 
         def again(doubtful: Symptoms) -> Symptoms:
             own, found = self._observe(combination, pair, self._concerned(doubtful) or trial.only)
             # Once for each symptom, find out whether it needs the data of the other tests.
             needs_others = own.only != trial.only and doubtful.keys() - found.keys() - tally.ignored.keys()
-            return self._observe(combination, pair, trial.only)[1] if needs_others else found
+            if needs_others:
+                _, found = self._observe(combination, pair, trial.only)
+            return found
 
         found = tally.recurring(combination, first, again, self._unjudged(combination), limit)
         if doubtful := self._doubtful(combination, found):
@@ -195,7 +198,7 @@ class Reruns:
         self._stopped |= stopped
         # Only a rejection shows a quota. Otherwise, mixed versions may have damaged data that both then read.
         self._unexplained |= {symptom for symptom in stopped if found[symptom].status is None}
-        found = {symptom: found[symptom] for symptom in found if symptom not in stopped}
+        found = without(found, stopped)
         tally.add(combination, tally.without_recovered(combination, found))
         return trial
 
@@ -207,8 +210,7 @@ class Reruns:
         return self._stopped | self._tally.excused | self.reference.unjudged(combination)
 
     def _doubtful(self, combination: Combination, found: Symptoms) -> dict[Symptom, Occurrence]:
-        unjudged = self._unjudged(combination)
-        return self._tally.doubtful({symptom: found[symptom] for symptom in found if symptom not in unjudged})
+        return self._tally.doubtful(without(found, self._unjudged(combination)))
 
     def _seen_in(self, trial: Trial) -> set[Symptom]:
         tests = {Symptom.test(test) for test in trial.cases.keys() - trial.having(Outcome.SKIPPED)}
@@ -230,26 +232,18 @@ class Reruns:
 
     def _stopped_repeating(self, combination: Combination, pair: Pair, trial: Trial, found: Symptoms) -> set[Symptom]:
         """Return the new failures that earlier runs explain: each version alone now has them, without an error."""
-        fresh = {
-            symptom for symptom in found if symptom not in self._tally.failures and symptom.kind is not SymptomKind.LOG
-        }
+        fresh = {symptom for symptom in found if symptom not in self._tally.failures and not symptom.is_logged}
         has_error = any(served.result.is_server_error and self.baseline.is_unusual(served) for served in trial.served)
-        if has_error or any(symptom.kind is SymptomKind.LOG and not found[symptom].may_be_handled for symptom in found):
+        if has_error or any(symptom.is_logged and not found[symptom].may_be_handled for symptom in found):
             return set()
         limited = {symptom for symptom in fresh if found[symptom].status == HTTPStatus.TOO_MANY_REQUESTS}
         # Both workers keep running, and an outdated test fails on the new version anyway.
-        unclear = (
-            symptom for symptom in fresh if combination is Combination.BOTH_WORKERS or symptom.name in self._outdated
-        )
+        has_both_workers = combination is Combination.BOTH_WORKERS
+        unclear = (symptom for symptom in fresh if has_both_workers or symptom.name in self._outdated)
         fresh -= limited | {symptom for symptom in unclear if found[symptom].status is None}
-        alone = [
-            routing
-            for routing in (Combination.NEW, Combination.OLD)
-            if routing.choose(*pair) != combination.choose(*pair)
-        ]
+        tested = combination.choose(*pair)
+        alone = [routing for routing in (Combination.NEW, Combination.OLD) if routing.choose(*pair) != tested]
         for routing in alone:
             if fresh:
-                fresh &= self._alone(
-                    routing, pair, self._concerned({symptom: found[symptom] for symptom in fresh})
-                ).keys()
+                fresh &= self._alone(routing, pair, self._concerned(among(found, fresh))).keys()
         return limited | (fresh if alone else set())

@@ -111,7 +111,7 @@ def _skew_audit(
         if symptom.kind is SymptomKind.TEST
         for failure in failures_of_test(symptom.name, failures[symptom])
     ]
-    ignored = [symptom for symptom in tally.ignored if symptom.kind is SymptomKind.LOG and symptom not in failures]
+    ignored = [symptom for symptom in tally.ignored if symptom.is_logged and symptom not in failures]
     recovered = [symptom for symptom in tally.recovered if symptom not in failures and symptom not in tally.excused]
     return SkewAudit(
         old=layout.old,

@@ -33,17 +33,13 @@ def for_alternation(requests: Requests, baseline: RouteBaseline) -> Collection[s
         return requests.keys()
 
     def kind(test: str, served: ServedExchange) -> Hashable:
-        return baseline.kind_of(served), frozenset(
-            baseline.constants_of(test, [served] if served.request.is_write else [])
-        )
+        writes = [served] if served.request.is_write else []
+        return baseline.kind_of(served), frozenset(baseline.constants_of(test, writes))
 
     def handovers(test: str) -> set[Hashable]:
         pairs = itertools.pairwise(requests[test])
-        return {
-            (kind(test, first), kind(test, two))
-            for first, two in pairs
-            if first.request.is_write == two.request.is_write
-        }
+        alike = ((first, second) for first, second in pairs if first.request.is_write == second.request.is_write)
+        return {(kind(test, first), kind(test, second)) for first, second in alike}
 
     return covering({name: handovers(name) for name in requests})
 

@@ -102,9 +102,7 @@ class Stages:
         receivers: dict[_CopyRole | ReleaseStage, Copy | Backend] = {role: self._copies[role]} if role else {}
         if role is None or combination.is_split:
             receivers[self.stage] = self.backend
-        self._reached |= {
-            key for key, receiver in receivers.items() if key not in self._reached and receiver.was_reached()
-        }
+        self._reached |= {key for key in receivers if key not in self._reached and receivers[key].was_reached()}
         return receivers.keys() <= self._reached
 
     def start_early(self, combination: Combination) -> None:

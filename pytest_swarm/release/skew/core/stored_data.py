@@ -11,7 +11,7 @@ from typing import NamedTuple
 from pytest_swarm.analysis.audits.release.combinations import Combination
 from pytest_swarm.analysis.audits.release.skew import OldReads
 from pytest_swarm.release.skew.core.backend import Backend
-from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, Symptoms, VersionAge
+from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, Symptoms, VersionAge, without
 from pytest_swarm.release.skew.core.logged_errors import Redact, log_delay, logged_during, logged_errors, with_effects
 from pytest_swarm.release.skew.core.stable_reads import MAX_READS, Read, may_have_expired, sample
 from pytest_swarm.release.skew.core.stages import Pair
@@ -112,11 +112,8 @@ class StoredData:
         found = self._symptoms(failures.values(), logs, is_of_old_data=True)
         logged = logged_errors(logs, self._redaction()) if combination is Combination.OLD else {}
         errors = with_effects({**transient, **found, **logged}, self._backend.layout)
-        handled = {
-            symptom: error
-            for symptom, error in errors.items()
-            if error.may_be_handled and symptom not in self._tally.excused
-        }
+        unexcused = without(errors, self._tally.excused)
+        handled = {symptom: error for symptom, error in unexcused.items() if error.may_be_handled}
         self._tally.without_recovered(combination, handled)
         return {**found, **{symptom: error for symptom, error in errors.items() if error.is_certain}}
 

@@ -3,10 +3,17 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable, Container
+from collections.abc import Callable, Collection
 
 from pytest_swarm.analysis.audits.release.combinations import Combination
-from pytest_swarm.release.skew.core.evidence import Occurrence, Symptom, SymptomKind, Symptoms, VersionAge
+from pytest_swarm.release.skew.core.evidence import (
+    Occurrence,
+    Symptom,
+    SymptomKind,
+    Symptoms,
+    VersionAge,
+    without,
+)
 
 ALONE_TIMES = 5
 """How often in a row a single symptom must occur. One with a chance of 1 in 5 does that once in 3,125 tries."""
@@ -38,7 +45,7 @@ class Tally:
     def has_failed(self) -> bool:
         """Whether the release fails, whatever follows. An error of the new version may still be excused."""
         return any(
-            symptom.kind is not SymptomKind.LOG or combination is Combination.OLD or not _may_be_own(evidence)
+            not symptom.is_logged or combination is Combination.OLD or not _may_be_own(evidence)
             for symptom, occurrences in self.failures.items()
             for combination, evidence in occurrences.items()
         )
@@ -48,38 +55,30 @@ class Tally:
         combination: Combination,
         first: Symptoms,
         again: Callable[[Symptoms], Symptoms],
-        unjudged: Container[Symptom] = (),
+        unjudged: Collection[Symptom] = (),
         limit: int = ALONE_TIMES,
     ) -> dict[Symptom, Occurrence]:
         """Return the symptoms of a run that count. `again` tries to reproduce some, in up to `limit` runs in all."""
         if combination is self.all_new:
             self._excuse_errors_of_new(combination, first)
-        found = {
-            symptom: first[symptom] for symptom in first if symptom not in self.excused and symptom not in unjudged
-        }
+        found = without(first, {*self.excused, *unjudged})
         doubtful = self.doubtful(found)
-        counted = {symptom: found[symptom] for symptom in found if symptom not in doubtful}
-        has_failed = any(symptom.kind is not SymptomKind.LOG or found[symptom].is_certain for symptom in counted)
+        counted = without(found, doubtful)
+        has_failed = any(not symptom.is_logged or found[symptom].is_certain for symptom in counted)
         for _ in range(min(self.times_for(doubtful, has_failed=has_failed), limit) - 1):
             if not doubtful:
                 break
             later = again(doubtful)
             self.ignore(combination, {symptom: doubtful.pop(symptom) for symptom in doubtful.keys() - later.keys()})
-            self.ignore(
-                combination, {symptom: later[symptom] for symptom in later.keys() - first.keys() - self.excused}
-            )
+            self.ignore(combination, without(later, first.keys() | self.excused))
         return self.without_recovered(combination, counted | doubtful)
 
     def doubtful(self, found: Symptoms) -> dict[Symptom, Occurrence]:
         """Return the symptoms that count only if they are confirmed. The errors beside a failure are its evidence."""
         settled = {symptom for symptom in found if symptom in self.failures or found[symptom].is_certain}
-        has_failure = any(symptom.kind is not SymptomKind.LOG for symptom in settled)
-        errors = {
-            symptom
-            for symptom in found
-            if symptom.kind is SymptomKind.LOG and (has_failure or found[symptom].may_be_handled)
-        }
-        return {symptom: found[symptom] for symptom in found if symptom not in settled and symptom not in errors}
+        has_failure = any(not symptom.is_logged for symptom in settled)
+        errors = {symptom for symptom in found if symptom.is_logged and (has_failure or found[symptom].may_be_handled)}
+        return without(found, settled | errors)
 
     def times_for(self, doubtful: Symptoms, *, has_failed: bool = False) -> int:
         if (has_failed or self.has_failed) and not self.has_accepted:
@@ -101,11 +100,7 @@ class Tally:
 
     def add_second_task(self, found: Symptoms, *, has_overlap: bool) -> None:
         """A rejection may only show that the sessions are in memory, which a sticky proxy handles."""
-        errors = {
-            symptom: failure
-            for symptom, failure in found.items()
-            if failure.status is not None and not failure.is_rejection
-        }
+        errors = {symptom: failure for symptom, failure in found.items() if failure.is_crash}
         self.add(Combination.SECOND_TASK, errors if has_overlap else {})
 
     def add(self, combination: Combination, symptoms: Symptoms) -> None:
@@ -119,7 +114,7 @@ class Tally:
         """An error that the new version causes alone is no version skew, unless the old one causes it alone, too."""
         for symptom, evidence in symptoms.items():
             is_own = _may_be_own(evidence) and Combination.OLD not in self.failures.get(symptom, ())
-            if symptom.kind is SymptomKind.LOG and is_own and symptom not in self.excused:
+            if symptom.is_logged and is_own and symptom not in self.excused:
                 self.excused.add(symptom)
                 self.ignored[symptom] = self.failures.pop(symptom, {}) | {combination: evidence}
 

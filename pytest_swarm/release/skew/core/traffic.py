@@ -8,6 +8,7 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from http import HTTPStatus
+from typing import NamedTuple
 
 from pytest_swarm.release.skew.core.evidence import VersionAge
 from pytest_swarm.release.skew.replay.fields import fields_of
@@ -19,10 +20,27 @@ from swarm_loadgen.masking import Mask, printable
 
 _MAX_ROUTE_LENGTH = 120
 
-_Shape = tuple[str, tuple[bool, ...]]
-_Form = tuple[_Shape, frozenset[str]]
-"""A route, and the names of the fields that a request sends to it."""
-_Part = tuple[_Form, str, str]
+
+class _Shape(NamedTuple):
+    """`/notes/preview` has the name of `/notes/17`, but is another route: no segment of its path is an id."""
+
+    name: str
+    id_segments: tuple[bool, ...]
+
+
+class _Form(NamedTuple):
+    """A route, and the names of the fields that a request sends to it."""
+
+    shape: _Shape
+    fields: frozenset[str]
+
+
+class _Part(NamedTuple):
+    """A field of a request, a header without its value, or the media type, which has no name."""
+
+    form: _Form
+    name: str
+    value: str
 
 
 @dataclasses.dataclass(frozen=True, eq=False, repr=False)
@@ -81,7 +99,7 @@ class RouteBaseline:
         """The routes that are GraphQL queries."""
         self._shapes: set[_Shape] = set()
         self._served: set[tuple[VersionAge, _Shape]] = set()
-        self._accepted: dict[tuple[VersionAge, _Form], set[ResponseStatus]] = defaultdict(set)
+        self._accepted: dict[VersionAge, dict[_Form, set[ResponseStatus]]] = defaultdict(dict)
         self._accepted_parts: dict[VersionAge, set[_Part]] = defaultdict(set)
         self._returned: dict[tuple[VersionAge, str], set[Fields]] = defaultdict(set)
         control = self._control
@@ -92,7 +110,8 @@ class RouteBaseline:
         self._control += run
         for served in run:
             self.results.setdefault(self.name_of(served), set()).add(served.result)
-            self.queries |= {self.name_of(served)} if served.request.graphql()[0] == "query" else set()
+            if served.request.graphql().kind == "query":
+                self.queries.add(self.name_of(served))
         self._shapes.update(map(self._shape_of, run))
         self.note_served(run)
 
@@ -108,7 +127,8 @@ class RouteBaseline:
         self._start()
         recorded = self.parts_of(self._recorded)
         for name, own in tests.items():
-            self._varying.setdefault(name, set()).update(part[:2] for part in self.parts_of(own) - recorded)
+            made_up = self.parts_of(own) - recorded
+            self._varying.setdefault(name, set()).update((part.form, part.name) for part in made_up)
 
     def note_served(self, run: Iterable[ServedExchange]) -> None:
         """Remember what each version has accepted and returned."""
@@ -117,7 +137,7 @@ class RouteBaseline:
                 self._served.add((served.age, self._shape_of(served)))
             if served.result.is_good:
                 self._accepted_parts[served.age] |= self.parts_of([served])
-                self._accepted[served.age, self._form_of(served)].add(served.result)
+                self._accepted[served.age].setdefault(self._form_of(served), set()).add(served.result)
                 self._returned[served.age, self.name_of(served)].add(served.returned)
 
     def parts_of(self, run: Iterable[ServedExchange]) -> set[_Part]:
@@ -127,14 +147,16 @@ class RouteBaseline:
             form = self._form_of(served)
             headers = ((name.lower(), "") for name, _ in served.request.headers)
             own = (("", served.request.media_type), *headers, *served.sent)
-            parts.update((form, name, value) for name, value in own)
+            parts.update(_Part(form, name, value) for name, value in own)
         return parts
 
     def constants_of(self, test: str, run: Iterable[ServedExchange]) -> set[_Part]:
         """Leave out the values that a test makes up, or all values if it has run only once."""
-        varying = self._varying.get(test)
         parts = self.parts_of(run)
-        return {part for part in parts if not all(part[1:]) or (varying is not None and part[:2] not in varying)}
+        values = {part for part in parts if part.name and part.value}
+        if test not in self._varying:
+            return parts - values
+        return parts - {part for part in values if (part.form, part.name) in self._varying[test]}
 
     def has_accepted(self, age: VersionAge, test: str, served: ServedExchange) -> bool:
         return self.constants_of(test, [served]) <= self._accepted_parts[age]
@@ -143,7 +165,7 @@ class RouteBaseline:
         return self._form_of(served), served.result
 
     def _form_of(self, served: ServedExchange) -> _Form:
-        return self._shape_of(served), frozenset(name for name, _ in served.sent)
+        return _Form(self._shape_of(served), frozenset(name for name, _ in served.sent))
 
     def lost_fields(self, name: str) -> list[str]:
         lost = gone(self._returned[VersionAge.OLD, name], self._returned[VersionAge.NEW, name])
@@ -171,8 +193,7 @@ class RouteBaseline:
         return f"{method} {printable(self._mask(route))[:_MAX_ROUTE_LENGTH]}"
 
     def _shape_of(self, served: ServedExchange) -> _Shape:
-        """`/notes/preview` has the name of `/notes/17`, but is another route."""
-        return self.name_of(served), tuple(word == "*" for word in _words(served.route))
+        return _Shape(self.name_of(served), tuple(word == "*" for word in _words(served.route)))
 
     def is_unusual(self, served: ServedExchange) -> bool:
         return not served.result.is_good and served.result not in self.results.get(self.name_of(served), ())
@@ -181,19 +202,19 @@ class RouteBaseline:
         """Return the requests that fail where one test succeeded in its control, although it may provoke errors."""
         found = []
         for name in set(map(self.name_of, run)):
-            now, before = ([served for served in own if self.name_of(served) == name] for own in (run, control))
+            now = [served for served in run if self.name_of(served) == name]
+            before = [served for served in control if self.name_of(served) == name]
             refused = [new for new, old in zip(now, before, strict=False) if self._is_setback(new, old)]
             # A test that polls succeeds as often as before, only later.
-            good = [sum(served.result.is_good and served not in refused for served in own) for own in (now, before)]
-            if good[0] < good[1]:
+            good_now = sum(served.result.is_good and served not in refused for served in now)
+            good_before = sum(served.result.is_good and served not in refused for served in before)
+            if good_now < good_before:
                 found += refused
         return sorted(found, key=lambda served: served.response.started)
 
     def _is_setback(self, now: ServedExchange, before: ServedExchange) -> bool:
         """A version may no longer redirect after a write on purpose, so it must have done that once."""
-        shape = self._shape_of(now)
-        own = (results for (age, form), results in self._accepted.items() if (age, form[0]) == (now.age, shape))
-        is_form = now.request.is_write and any(before.result in results for results in own)
+        is_form = now.request.is_write and any(before.result in results for results in self._forms_like(now).values())
         return now.result.fails_after(before.result, is_form=is_form)
 
     def surplus_errors(
@@ -227,10 +248,13 @@ class RouteBaseline:
 
     def is_foreign(self, failed: ServedExchange) -> bool:
         """Whether the version accepts the route, but only with other fields."""
-        shape, names = self._form_of(failed)
-        accepted = (key for key, results in self._accepted.items() if results - {failed.result})
-        own = {form[1] for age, form in accepted if (age, form[0]) == (failed.age, shape)}
-        return bool(own) and names not in own
+        accepted = {form for form, results in self._forms_like(failed).items() if results - {failed.result}}
+        return bool(accepted) and self._form_of(failed) not in accepted
+
+    def _forms_like(self, served: ServedExchange) -> dict[_Form, set[ResponseStatus]]:
+        """Return the forms that the same version has accepted on the same route, with their results."""
+        shape = self._shape_of(served)
+        return {form: results for form, results in self._accepted[served.age].items() if form.shape == shape}
 
 
 def _template(served: ServedExchange, words: Collection[str]) -> tuple[str, str, ResponseStatus]:

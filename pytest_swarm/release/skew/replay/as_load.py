@@ -36,7 +36,7 @@ def capture(replayer: Replayer, control: Sequence[Attempt], old: Send) -> list[A
     harmless = [step for step in steps if not is_destructive(step.request)]
     by_route: dict[tuple[str, str], list[Attempt]] = {}
     for attempt in control if harmless == steps else replayer.replay(harmless, Routing(old, old)):
-        if attempt.request.graphql()[0]:
+        if attempt.request.graphql().kind:
             body = attempt.request.body.replace(_PLACEHOLDER.encode(), b"{ id }")
             attempt = dataclasses.replace(attempt, request=dataclasses.replace(attempt.request, body=body))
         if _PLACEHOLDER in str([attempt.request.target, attempt.request.headers, attempt.request.body]):

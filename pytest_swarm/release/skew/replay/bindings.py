@@ -17,8 +17,6 @@ from pytest_swarm.release.skew.replay.messages import Request
 from swarm_loadgen.browser_rules import parse_cookies
 from swarm_loadgen.patterns import is_session_cookie
 
-Key = tuple[str, str]
-"""A resource and a recorded value. The resource is ANYWHERE or WHOLE_FIELD for values that are not short ids."""
 ANYWHERE = ""
 WHOLE_FIELD = "="
 IDEMPOTENCY = "#"
@@ -31,13 +29,20 @@ _ARGUMENT = re.compile(r"params|input|json|\d+")
 """What holds the unnamed argument of a remote procedure."""
 
 
+class Key(NamedTuple):
+    """The resource is ANYWHERE or WHOLE_FIELD for recorded values that are not short ids."""
+
+    resource: str
+    recorded: str
+
+
 def key_of_name(value: str) -> Key:
     """Return the key of a value that the client made up."""
-    return ANYWHERE if UUID.fullmatch(value) else WHOLE_FIELD, value
+    return Key(ANYWHERE if UUID.fullmatch(value) else WHOLE_FIELD, value)
 
 
 def key_of(issued: Issued) -> Key:
-    return ANYWHERE if len(issued.value) >= MIN_DISTINCT_LENGTH else issued.resource, issued.value
+    return Key(ANYWHERE if len(issued.value) >= MIN_DISTINCT_LENGTH else issued.resource, issued.value)
 
 
 class Bindings:
@@ -60,14 +65,13 @@ class Bindings:
     def bind(self, key: Key, value: str) -> None:
         self._values[key] = value
         self._missing.discard(key)
-        scope, old = key
-        if scope == ANYWHERE:
-            self._encoded[old] = dict(_encodings(old, value)) if old != value else {}
+        if key.resource == ANYWHERE:
+            self._encoded[key.recorded] = dict(_encodings(key.recorded, value)) if key.recorded != value else {}
 
     def renew(self, key: Key, value: str) -> None:
         """Bind a value that the replay has made up."""
         self.bind(key, value)
-        self._renewed[value] = key[1]
+        self._renewed[value] = key.recorded
 
     def restore(self, text: str) -> str:
         """Put the recorded names in place of those that the replay has made up."""
@@ -75,7 +79,7 @@ class Bindings:
 
     def own_ids(self, keys: Iterable[Key]) -> set[str]:
         """Return the values of those keys that differ from the recording."""
-        return {value for key in keys if (value := self._values.get(key, key[1])) != key[1]}
+        return {value for key in keys if (value := self._values.get(key, key.recorded)) != key.recorded}
 
     def learn(self, recorded: Sequence[Issued], replayed: Sequence[Issued]) -> None:
         """Pair the values that two responses to the same step issued in the same place.
@@ -108,7 +112,7 @@ class Bindings:
         sent: dict[tuple[str, ...], str] = {("cookie", name): value.strip('"') for name, value in cookies.items()}
         for issued in recorded:
             previous = sent.get(issued.place, "")
-            if (current := self._values.get((ANYWHERE, previous), self._kept.get(previous, previous))) != previous:
+            if (current := self._values.get(Key(ANYWHERE, previous), self._kept.get(previous, previous))) != previous:
                 self._kept[issued.value] = current
 
     def with_kept_cookies(self, request: Request) -> Request:
@@ -142,7 +146,7 @@ class Bindings:
         if name.lower() == "cookie" and self._renamed:
             cookies = (self._renamed.get(part.strip().replace('"', ""), part.strip()) for part in value.split(";"))
             return "; ".join(dict.fromkeys(cookies))
-        return self._values.get((IDEMPOTENCY, value), value) if IDEMPOTENCY_NAME.search(name) else value
+        return self._values.get(Key(IDEMPOTENCY, value), value) if IDEMPOTENCY_NAME.search(name) else value
 
     def _with_fields(self, request: Request) -> Request:
         """Replace the values that are whole fields, such as short ids."""
@@ -209,15 +213,15 @@ def _subjects_of(request: Request) -> _Subjects:
 def _keys_of(field: Field, subjects: _Subjects) -> Iterator[Key]:
     """Yield the keys under which a field's value may be bound."""
     if IDEMPOTENCY_NAME.search(field.name):
-        yield IDEMPOTENCY, field.value
-    yield WHOLE_FIELD, field.value
+        yield Key(IDEMPOTENCY, field.value)
+    yield Key(WHOLE_FIELD, field.value)
     is_argument = subjects.is_call and _ARGUMENT.fullmatch(field.name)
     if not is_argument and (resource := resource_name(field.name)):
-        yield resource, field.value
+        yield Key(resource, field.value)
     elif field.is_in_path:
-        yield "/", field.value
+        yield Key("/", field.value)
     else:
-        yield from ((name, field.value) for name in subjects.names)
+        yield from (Key(name, field.value) for name in subjects.names)
 
 
 def keys_in(request: Request, keys: Iterable[Key]) -> Iterator[Key]:
@@ -226,4 +230,4 @@ def keys_in(request: Request, keys: Iterable[Key]) -> Iterator[Key]:
     candidates = {key for field in fields_of(request) for key in _keys_of(field, subjects)}
     text = _text_of(request)
     text += unquote(text)
-    return (key for key in keys if key in candidates or (key[0] == ANYWHERE and key[1] in text))
+    return (key for key in keys if key in candidates or (key.resource == ANYWHERE and key.recorded in text))

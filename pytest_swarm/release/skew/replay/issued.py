@@ -73,9 +73,7 @@ def _noun(procedure: str) -> str:
 
 
 def _resource_of(path: str) -> str:
-    names = [
-        segment for segment in path.split("/") if segment and segment.lower() not in _VERBS and not segment.isdecimal()
-    ]
+    names = [name for name in path.split("/") if name and name.lower() not in _VERBS and not name.isdecimal()]
     return (resource_name(names[-1]) if names else "") or "/"
 
 
@@ -98,9 +96,8 @@ def _in_location(location: str, request: Request) -> Iterator[Issued]:
         return
     yield from (Issued(("query", name), value) for name, value in parse_qsl(parts.query) if "/" not in value)
     segments = [unquote(segment) for segment in parts.path.split("/")] if request.is_write else []
-    slugs = {
-        words(field.value) for field in fields_of(request) if not field.is_in_path and _SLUG_SOURCE.search(field.name)
-    }
+    fields = (field for field in fields_of(request) if not field.is_in_path)
+    slugs = {words(field.value) for field in fields if _SLUG_SOURCE.search(field.name)}
     slugs -= {"", *map(words, request.path.split("/"))}
     kind = ""  # unlike its position, the name before an id survives a new prefix
     for index, segment in enumerate(segments):

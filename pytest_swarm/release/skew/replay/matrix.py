@@ -53,18 +53,18 @@ class Matrix:
                 self._unproven |= {step.name} if judgement.is_unproven else set()
 
     def routes(self) -> list[RouteResult]:
-        queries = {step.name for step in self._control.steps if step.request.graphql()[0] == "query"}
+        queries = {step.name for step in self._control.steps if step.request.graphql().kind == "query"}
         return [
             RouteResult(
-                method=name[0],
-                route=name[1],
+                method=method,
+                route=route,
                 cells=cells,
-                change=self._changes.get(name, ""),
-                skipped=self._skips.get(name, ""),
-                is_unproven=name in self._unproven,
-                is_query=name in queries,
+                change=self._changes.get((method, route), ""),
+                skipped=self._skips.get((method, route), ""),
+                is_unproven=(method, route) in self._unproven,
+                is_query=(method, route) in queries,
             )
-            for name, cells in self._cells.items()
+            for (method, route), cells in self._cells.items()
         ]
 
     def excluded(self) -> list[ExcludedRoute]:
@@ -110,9 +110,8 @@ def control_problem(control: ReplayControl, mask: Mask) -> Notice | None:
     records = {step: record_of(step.response, mask) for step in control.steps}
     # The login itself says nothing about what is behind it.
     others = {step: record for step, record in records.items() if not is_login(step.route)} or records
-    working = names(
-        [step for step, record in others.items() if (record.status or 0) < 400 and not asks_for_login(record)]
-    )
+    served = [step for step, record in others.items() if (record.status or 0) < 400 and not asks_for_login(record)]
+    working = names(served)
     refused = names([step for step, record in others.items() if asks_for_login(record)]) - working
     excluded = {step.name: why for step, why in control.excluded.items() if step.name not in names(control.steps)}
     total = len(names(control.steps)) + len(excluded)

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from typing import Any
 from urllib.parse import parse_qsl
 
-from pytest_swarm.release.skew.replay.operations import graphql_operation, operation_name
+from pytest_swarm.release.skew.replay.operations import Definition, graphql_operation, operation_name
 from swarm_loadgen import patterns
 from swarm_loadgen.config import SAFE_METHODS
 
@@ -49,19 +49,19 @@ class Request(_Message):
     @property
     def is_write(self) -> bool:
         """Whether the request may change data. GraphQL sends its queries with POST."""
-        return self.method not in SAFE_METHODS and self.graphql()[0] != "query"
+        return self.method not in SAFE_METHODS and self.graphql().kind != "query"
 
     @property
     def is_navigation(self) -> bool:
         """Whether a browser opens the response as a page or a frame."""
         return self.header("sec-fetch-mode") == "navigate"
 
-    def graphql(self) -> tuple[str, str]:
+    def graphql(self) -> Definition:
         """Return the type and the name of a GraphQL operation, or a batch; empty strings for any other request."""
         found = [*map(graphql_operation, self._calls)] if self.method == "POST" and b'"query"' in self.body else []
         if not found or not all(kind for kind, _ in found):
-            return "", ""
-        return min(kind for kind, _ in found), self.operation  # one mutation makes a batch a mutation
+            return Definition()
+        return Definition(min(kind for kind, _ in found), self.operation)  # one mutation makes a batch a mutation
 
     @functools.cached_property
     def operation(self) -> str:

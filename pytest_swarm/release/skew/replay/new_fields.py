@@ -6,6 +6,7 @@ import contextlib
 import dataclasses
 import re
 from collections.abc import Mapping, Sequence
+from typing import NamedTuple
 from urllib.parse import urlencode, urljoin, urlsplit
 
 from pytest_swarm.release.skew.replay.messages import Request, Response
@@ -19,24 +20,29 @@ _BOUNDARY = re.compile(r'boundary="?([^";]+)')
 _NAME = re.compile(r'[^"\r\n]+')
 
 
+class _Form(NamedTuple):
+    page: ReplayStep
+    fields: Fields
+
+
 class Forms:
     """Knows the page on which the recording saw the form of each write."""
 
     def __init__(self, steps: Sequence[ReplayStep]) -> None:
-        self._pages: dict[ReplayStep, tuple[ReplayStep, Fields]] = {}
-        latest: dict[str, tuple[ReplayStep, Fields]] = {}
+        self._forms: dict[ReplayStep, _Form] = {}
+        latest: dict[str, _Form] = {}
         for step in steps if any(step.is_write for step in steps) else ():
-            if step.is_write and (page := latest.get(path_without_ids(step.request.path))):
-                self._pages[step] = page
-            latest |= {action: (step, fields) for action, fields in _forms(step.request, step.response).items()}
+            if step.is_write and (form := latest.get(path_without_ids(step.request.path))):
+                self._forms[step] = form
+            latest |= {action: _Form(step, fields) for action, fields in _forms(step.request, step.response).items()}
 
     def page_of(self, write: ReplayStep) -> ReplayStep | None:
-        return self._pages[write][0] if write in self._pages else None
+        return self._forms[write].page if write in self._forms else None
 
     def gained(self, write: ReplayStep, request: Request, page: Response) -> Fields:
         """Return the new fields of a write's form in the page that `request` has now returned."""
         fields = _forms(request, page).get(path_without_ids(write.request.path), {})
-        return {name: value for name, value in fields.items() if value and name not in self._pages[write][1]}
+        return {name: value for name, value in fields.items() if value and name not in self._forms[write].fields}
 
 
 def with_fields(request: Request, fields: Fields) -> Request:

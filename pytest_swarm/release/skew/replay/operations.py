@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
 _GRAPHQL_KEYS = frozenset({"query", "variables", "operationName", "extensions"})
 _IGNORED = re.compile(r'"(?:[^"\\\n]|\\.)*"|#[^\n\r]*')
@@ -16,17 +16,20 @@ _NAME = re.compile(r"[\w./:-]{1,64}", re.ASCII)
 _MAX_DEPTH = 8
 
 
-def graphql_operation(call: Any) -> tuple[str, str]:
+class Definition(NamedTuple):
+    kind: str = ""
+    name: str = ""
+
+
+def graphql_operation(call: Any) -> Definition:
     """Return the type and the name of the operation in a GraphQL request; empty strings for anything else."""
     if not isinstance(call, dict) or not _GRAPHQL_KEYS.issuperset(call) or not isinstance(call.get("query"), str):
-        return "", ""
-    found = [definition for definition in _definitions(_IGNORED.sub(" ", call["query"])) if definition[0] != "fragment"]
-    kind, name = next(
-        (definition for definition in found if definition[1] == call.get("operationName")),
-        found[0] if found else ("", ""),
-    )
+        return Definition()
+    definitions = _definitions(_IGNORED.sub(" ", call["query"]))
+    operations = [definition for definition in definitions if definition.kind != "fragment"] or [Definition()]
+    chosen = next((operation for operation in operations if operation.name == call.get("operationName")), operations[0])
     # A mistake would send a write to a real site, so a query must not even mention a mutation.
-    return ("", "") if kind == "query" and re.search(r"\bmutation\b", call["query"]) else (kind, name)
+    return Definition() if chosen.kind == "query" and re.search(r"\bmutation\b", call["query"]) else chosen
 
 
 def operation_name(call: Any) -> str:
@@ -37,7 +40,7 @@ def operation_name(call: Any) -> str:
     for key in ("persistedQuery", "sha256Hash"):
         persisted = persisted.get(key) if isinstance(persisted, dict) else None
     method = call.get("method") if "jsonrpc" in call or "params" in call else None
-    names = (graphql_operation(call)[1], call.get("operationName"), method, persisted, call.get("documentId"))
+    names = (graphql_operation(call).name, call.get("operationName"), method, persisted, call.get("documentId"))
     return next((name for name in names if isinstance(name, str) and _NAME.fullmatch(name.removeprefix("sha256:"))), "")
 
 
@@ -55,7 +58,7 @@ def failed_calls(batch: Any, depth: int = _MAX_DEPTH) -> Iterator[Any]:
             yield error.get("json", error) if isinstance(error, dict) else error
 
 
-def _definitions(document: str) -> Iterator[tuple[str, str]]:
+def _definitions(document: str) -> Iterator[Definition]:
     """Yield the type and the name of each definition, up to the first that is not GraphQL."""
     depth = start = 0
     for bracket in _BRACKET.finditer(document):
@@ -64,6 +67,6 @@ def _definitions(document: str) -> Iterator[tuple[str, str]]:
             field = _FIRST_FIELD.match(document, bracket.end())
             if not head or not field:
                 return
-            yield head[1] or "query", head[2] or field[1]
+            yield Definition(head[1] or "query", head[2] or field[1])
         depth += 1 if bracket[0] in "{(" else -1
         start = bracket.end() if bracket[0] == "}" and not depth else start

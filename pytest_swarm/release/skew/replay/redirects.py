@@ -46,13 +46,14 @@ class Pages:
         """Return the outcome of a read that redirects elsewhere, and a remark. Raises ValueError for an invalid URL."""
         is_alias = bool(redirect_of(step.response))  # an alias, such as /latest, may lead anywhere
         is_permanent = True
-        old = _place(request.target), _place(self._target(request, step.response))
+        requested = _place(request.target)
+        old = _place(self._target(request, step.response))
         for _ in range(_MAX_HOPS):
             request = dataclasses.replace(request, target=self._target(request, response))
             new = _place(request.target)
             is_permanent = is_permanent and response.status in _PERMANENT and new not in self._words
             # Only a trailing slash, a prefix such as a language, or the origin differs. Every path ends like the root.
-            is_same = any(new.endswith(ending) if ending else not new for ending in old)
+            is_same = any(new.endswith(ending) if ending else not new for ending in (requested, old))
             if not request.target.startswith("/") or is_destructive(request) or not self._scope.allows(request.target):
                 is_open = is_same or is_alias or status_only
                 return (Outcome.SKIPPED, ", which is not followed") if is_open else (Outcome.FAILED, "")
@@ -60,9 +61,9 @@ class Pages:
             if judgement.outcome in (Outcome.FAILED, Outcome.SKIPPED):
                 return judgement.outcome, f", which {judgement.detail}"
             if not redirect_of(response):
-                if status_only or is_same or (is_login(old[1]) and is_login(new)) or self._shows(old[1], response):
+                if status_only or is_same or (is_login(old) and is_login(new)) or self._shows(old, response):
                     return Outcome.CHANGED, ""
-                page = old[1] if is_alias else step.route
+                page = old if is_alias else step.route
                 if (is_alias or is_permanent) and self._moved.setdefault(new, page) == page:
                     return Outcome.CHANGED, ""
                 return Outcome.FAILED, ", which is not the same page"

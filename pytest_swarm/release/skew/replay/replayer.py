@@ -132,18 +132,12 @@ class Replayer:
         if not any(attempt.is_refused and not attempt.is_good for attempt in after_login):
             return attempts
         own = self._pass([step for step in steps if step not in self.strategy.needs_session], routing)
-        before = {attempt.step: attempt for attempt in attempts}
-        again = {attempt.step: attempt for attempt in own}
-        if not any(
-            attempt.is_good and before[attempt.step].is_refused and not before[attempt.step].is_good for attempt in own
-        ):
+        refused = {attempt.step for attempt in attempts if attempt.is_refused and not attempt.is_good}
+        if not any(attempt.is_good and attempt.step in refused for attempt in own):
             return attempts
-        ended = "needs the recorded session, which has ended"
-        return [
-            again.get(attempt.step)
-            or (_skipped(attempt.step, ended) if attempt.is_refused and not attempt.is_good else attempt)
-            for attempt in attempts
-        ]
+        replaced = {step: _skipped(step, "needs the recorded session, which has ended") for step in refused}
+        replaced |= {attempt.step: attempt for attempt in own}
+        return [replaced.get(attempt.step, attempt) for attempt in attempts]
 
     def _pass(self, steps: Sequence[ReplayStep], routing: Routing, *, keeps_session: bool = False) -> list[Attempt]:
         bindings = Bindings()
@@ -254,9 +248,9 @@ class Replayer:
 
     def _attempt(self, step: ReplayStep, bindings: Bindings, send: Send) -> Attempt:
         for key in self._names_of(step):
-            bindings.renew(key, fresh(key[1]))
+            bindings.renew(key, fresh(key.recorded))
         for value in step.idempotency_keys:
-            bindings.bind((IDEMPOTENCY, value), fresh(value))
+            bindings.bind(Key(IDEMPOTENCY, value), fresh(value))
         request = with_fields(bindings.render(step.request), bindings.gained)
         # A login would end the session of a user whose logout was left out.
         attempt = self.judged(step, request if step.is_login else bindings.with_kept_cookies(request), send)
@@ -293,7 +287,8 @@ class Replayer:
 
     def _names_of(self, step: ReplayStep) -> list[Key]:
         """Return what a step makes up anew whenever it is sent."""
-        return [*((ANYWHERE, marker) for marker in step.markers), *map(key_of_name, self.strategy.unique.get(step, ()))]
+        markers = [Key(ANYWHERE, marker) for marker in step.markers]
+        return [*markers, *map(key_of_name, self.strategy.unique.get(step, ()))]
 
     @functools.cached_property
     def _created(self) -> set[Key]:

@@ -51,9 +51,8 @@ class Values:
 
     def shared_with(self, other: Values) -> Values:
         """Return the members that are the same in both; `other` says which are own."""
-        return Values(
-            {path: value for path, value in self.members.items() if other.members.get(path) == value}, other.own
-        )
+        shared = {path: value for path, value in self.members.items() if other.members.get(path) == value}
+        return Values(shared, other.own)
 
 
 def members_of(response: Response) -> dict[Path, list[Any]]:
@@ -93,9 +92,7 @@ def compare(now: Values, stable: Values, sent: Collection[str], mask: Mask) -> t
     for path, (new, old) in changed.items():
         if path in now.own & stable.own and len(new) == len(old) == 1 and _is_wrong(path[-1], new[0], old[0], sent):
             # Any other value may be personal or secret.
-            shown = [
-                json.dumps(value) if value is None or isinstance(value, bool) else "" for value in (new[0], old[0])
-            ]
+            shown = [json.dumps(value) if isinstance(value, bool | None) else "" for value in (new[0], old[0])]
             what = " instead of ".join(shown) if all(shown) else shown[0] or "another value"
             return f'has {what} in "{_name(path, mask)}" of what this replay wrote', True
     names = sorted({_name(path, mask) for path in changed})

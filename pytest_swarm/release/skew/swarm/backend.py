@@ -152,19 +152,17 @@ class SwarmBackend:
     def _layout(self) -> Layout:
         release = self._release
         change = release.changes.get(release.main)
-        images = (image_of(change.old_spec), image_of(change.new_spec)) if change else UNNAMED
+        old, new = (image_of(change.old_spec), image_of(change.new_spec)) if change else UNNAMED
         copied = [] if isinstance(self._path, str) else self._path.services
         others = {name: change.service for name, change in release.changes.items() if name != release.main}
         others = {name: service for name, service in others.items() if service is not self._entrance}
         workers = [name for name, service in others.items() if service not in copied]
         return Layout(
-            *(names_of_versions(release.names, *images) or UNNAMED),
+            *(names_of_versions(release.names, old, new) or UNNAMED),
             has_migration=bool(release.migrations),
             back_ends=tuple(name for name, service in others.items() if service in copied),
             workers=(*workers, *release.added),
-            overlapping_workers=tuple(
-                name for name in workers if _runs_twice(release.changes[name].new_spec, images[1])
-            ),
+            overlapping_workers=tuple(name for name in workers if _runs_twice(release.changes[name].new_spec, new)),
             has_overlap=change is not None and _has_overlap(change.new_spec),
             is_disposable=isinstance(release.swarm, Cluster),
         )

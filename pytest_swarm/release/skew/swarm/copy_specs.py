@@ -14,10 +14,7 @@ ApiObject = Mapping[str, Any]
 def redirections(service: ApiObject, tasks: Sequence[ApiObject], copy_task: ApiObject) -> dict[str, str]:
     """Map each address of a service (virtual IPs and tasks) to the copy's address on the same network."""
     copies = dict(_addresses(copy_task))
-    virtual = [
-        (virtual["NetworkID"], virtual.get("Addr", ""))
-        for virtual in service.get("Endpoint", {}).get("VirtualIPs") or ()
-    ]
+    virtual = [(vip["NetworkID"], vip.get("Addr", "")) for vip in service.get("Endpoint", {}).get("VirtualIPs") or ()]
     real = [*virtual, *(pair for task in tasks for pair in _addresses(task))]
     return {address.partition("/")[0]: copies[network] for network, address in real if address and network in copies}
 

@@ -11,6 +11,7 @@ import heapq
 import itertools
 from collections import Counter
 from dataclasses import dataclass
+from typing import NamedTuple
 
 import msgspec
 
@@ -79,7 +80,17 @@ def refusal(link: PageLink, scope: Scope) -> Skip | None:
     return None if is_known or scope.includes(target) else Skip.NOT_PLAIN
 
 
-_Rank = tuple[int, int]
+class _Queued(NamedTuple):
+    rank: int
+    order: int
+    step: WalkStep
+
+
+class _Opened(NamedTuple):
+    """An address of a route, and the number of writes before the route was last opened."""
+
+    url: str
+    writes: int
 
 
 class Frontier:
@@ -87,8 +98,8 @@ class Frontier:
         self._base_url = base_url
         self._scope = scope
         self.skipped: dict[object, Skip] = {}
-        self._pages: list[tuple[_Rank, WalkStep]] = []
-        self._actions: list[tuple[_Rank, WalkStep]] = []
+        self._pages: list[_Queued] = []
+        self._actions: list[_Queued] = []
         self._leads: list[tuple[Lead, int, int, WalkStep]] = []
         """The steps towards a form, each with the rank that it gets if it is no longer preferred."""
         self._families: Counter[tuple[Lead, str]] = Counter()
@@ -103,8 +114,7 @@ class Frontier:
         self._fruitless: Counter[tuple[str, ...]] = Counter()
         self._failed: set[str] = set()
         self._requested: set[str] = set()
-        self._opened: dict[str, tuple[str, int]] = {}
-        """For each route: an address, and the number of writes before it was last opened."""
+        self._opened: dict[str, _Opened] = {}
         self._writes = self._sweeps = self._steps = 0
 
     @property
@@ -156,7 +166,8 @@ class Frontier:
         if before is None or route_of(before.url) != route:
             self._urls.add(url)
             self._examples.setdefault(route, Counter({query_names(url): 1}))
-            self._opened[route] = (self._opened.get(route, (url,))[0], self._writes)
+            first_url = self._opened[route].url if route in self._opened else url
+            self._opened[route] = _Opened(first_url, self._writes)
             step = WalkStep(url)
             before = Survey()
         if len(step.clicks) >= MAX_CLICKS:
@@ -191,10 +202,10 @@ class Frontier:
         """Note an accepted write, and open the lists again that are most likely to show what it created."""
         self._writes += 1
         self._written.add(resource_of(_destination(step)))
-        queued = {page.url for _, page in self._pages}
+        queued = {page.step.url for page in self._pages}
         route = route_of(step.url)
         parents = (parent_of(route), f"{parent_of(route)}/")
-        for url in (*(self._opened[parent][0] for parent in parents if parent in self._opened), start):
+        for url in (*(self._opened[parent].url for parent in parents if parent in self._opened), start):
             if url not in queued:
                 queued.add(url)
                 self._push(1, WalkStep(url))
@@ -214,7 +225,7 @@ class Frontier:
         while self._steps < MAX_STEPS:
             if self.is_empty and not self._sweep():
                 return None
-            step = self._next_lead() or heapq.heappop(self._queue())[1]
+            step = self._next_lead() or heapq.heappop(self._queue()).step
             if all(self._fruitless[kind] < FRUITLESS_CLICKS for kind in _kinds(step)):
                 self._steps += 1
                 return step
@@ -222,7 +233,7 @@ class Frontier:
 
     def _next_lead(self) -> WalkStep | None:
         """Return the most direct step towards a new write, unless an open dialog or a rejected form is waiting."""
-        while self._leads and not (self._actions and self._actions[0][0][0] == 0):
+        while self._leads and not (self._actions and self._actions[0].rank == 0):
             lead, _, rank, step = heapq.heappop(self._leads)
             url = _destination(step)
             # A page may have dialogs for several resources.
@@ -233,11 +244,11 @@ class Frontier:
             self._push(rank, step)
         return None
 
-    def _queue(self) -> list[tuple[_Rank, WalkStep]]:
+    def _queue(self) -> list[_Queued]:
         if not self._pages or not self._actions:
             return self._pages or self._actions
-        page_rank = self._pages[0][0][0]
-        action_rank = self._actions[0][0][0]
+        page_rank = self._pages[0].rank
+        action_rank = self._actions[0].rank
         if action_rank == 0:
             return self._actions
         is_pages_turn = self._page_seconds * (1 + page_rank) <= self._action_seconds * (1 + action_rank)
@@ -245,7 +256,7 @@ class Frontier:
 
     def _push(self, rank: int, step: WalkStep, lead: Lead | None = None) -> None:
         if lead is None:
-            heapq.heappush(self._actions if step.clicks else self._pages, ((rank, next(self._order)), step))
+            heapq.heappush(self._actions if step.clicks else self._pages, _Queued(rank, next(self._order), step))
         else:
             heapq.heappush(self._leads, (lead, next(self._order), rank, step))
 

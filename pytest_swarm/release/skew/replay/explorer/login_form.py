@@ -64,9 +64,8 @@ def opener(survey: Survey) -> PageControl | None:
 
 def credentials(form: PageControl, login: Login) -> dict[int, str]:
     users = sorted(_texts(form), key=lambda field: not _is_user(field))
-    return {field.index: login.user for field in users[:1]} | {
-        field.index: login.password for field in _passwords(form)
-    }
+    passwords = {field.index: login.password for field in _passwords(form)}
+    return {field.index: login.user for field in users[:1]} | passwords
 
 
 def carries(body: str, secret: str) -> bool:
@@ -91,9 +90,8 @@ def failure(before: Survey, after: Survey, status: int | None, login: Login) -> 
 
 
 def is_same_form(form: PageControl, other: PageControl | None) -> bool:
-    return other is not None and [field.name for field in _passwords(form)] == [
-        field.name for field in _passwords(other)
-    ]
+    names = [field.name for field in _passwords(form)]
+    return other is not None and [field.name for field in _passwords(other)] == names
 
 
 def _best(forms: list[PageControl], survey: Survey) -> PageControl | None:

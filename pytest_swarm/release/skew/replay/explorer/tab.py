@@ -149,12 +149,9 @@ class Tab:
                 is_at_rest = not is_blank or now > active_at + (BLANK_SECONDS if self._has_shown else SETTLE_SECONDS)
         self._has_shown = True
         overdue = [request for request, until in self._in_flight.items() if until <= time.monotonic()]
-        unanswered = (
-            request
-            for request in overdue
-            if request.resource_type != "document" and request.timing["responseStart"] < 0
-        )
-        self._endless.update(route_of(request.url) for request in unanswered)
+        for request in overdue:
+            if request.resource_type != "document" and request.timing["responseStart"] < 0:
+                self._endless.add(route_of(request.url))
         return is_at_rest
 
     async def discard(self) -> None:

@@ -17,7 +17,11 @@ def plan(**model: Body) -> StackPlan:
     configuration, ignored = translate(expanded, {})
     depends_on = {name: body.get("depends_on") or {} for name, body in expanded["services"].items()}
     merged = Merged(
-        configuration, "shop", (*notes, *ignored), depends_on=depends_on, awaited=awaited_services(expanded)
+        configuration,
+        project="shop",
+        notes=(*notes, *ignored),
+        depends_on=depends_on,
+        awaited=awaited_services(expanded),
     )
     return plan_stack("shop", merged, "ingress")
 
