@@ -19,7 +19,7 @@ INTRODUCTION = """\
 
 Every option of `swarm-rollout` and `swarmd`; `--help` has more examples. Options that several commands have are
 under [Shared options](#shared-options).
-See also [the exit statuses](ci.md#exit-statuses) and [the options of pytest](first-test.md)."""
+See also [the exit statuses](ci.md#exit-statuses) and [the options of pytest](options.md)."""
 _EXIT_STATUS = re.compile(r" (The exit status is|Exit status:) .*")
 """The end of a description, which the manual has in one table."""
 

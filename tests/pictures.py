@@ -4,7 +4,7 @@
 
 Each argument after the folder is a part of a test's name and the name of its picture. The picture `report` is the
 verdict and the matrix instead. Both come from `check compose.yml --image shop:2 --run 'pytest tests' --rollback`.
-The picture `update` is the whole page of `make demo`, with one run open: `swarm-report docs/images article=update`.
+The picture `single` is the README's failing test: `report docs/images test_update=single`.
 """
 
 from __future__ import annotations
@@ -30,10 +30,6 @@ for (let each = arguments[0].querySelector(".matrix"); (each = each.nextElementS
 for (const each of document.querySelectorAll("footer, .legend ul")) each.style.display = "none";
 return document.body;
 """
-WHOLE_PAGE = """
-for (const each of document.querySelectorAll("footer, .figure ~ .note")) each.style.display = "none";
-return document.body;
-"""
 
 
 def main(report: str, folder: str, *pictures: str) -> None:
@@ -42,7 +38,7 @@ def main(report: str, folder: str, *pictures: str) -> None:
     with chrome() as driver:
         for picture in pictures:
             test, _, name = picture.partition("=")
-            is_page = name in ("report", "update")
+            is_page = name == "report"
             driver.execute_cdp_cmd(
                 "Emulation.setDeviceMetricsOverride",
                 {"width": WIDTH, "height": 3000, "deviceScaleFactor": 1.5 if is_page else 1, "mobile": False},
@@ -51,10 +47,8 @@ def main(report: str, folder: str, *pictures: str) -> None:
             run = driver.execute_script(FIGURE, test)
             WebDriverWait(driver, 60).until(lambda _, run=run: run.get_attribute("data-drawn"))
             figure = driver.execute_script(ONLY_REQUESTS, run)
-            if name == "report":
+            if is_page:
                 figure = driver.execute_script(UP_TO_MATRIX, run)
-            elif name == "update":
-                figure = driver.execute_script(WHOLE_PAGE)
             figure.screenshot(str(Path(folder) / f"{name}.png"))
 
 

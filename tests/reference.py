@@ -87,6 +87,8 @@ def _section(cls: type) -> Iterator[str]:
     yield f"{_first_paragraph(_definition(cls))} {contents.NOTES.get(cls, '')}".strip()
     yield "\n".join(_item(*members[name]) for name in contents.MEMBERS[cls].split())
     if cls is pytest_swarm.Cluster:
+        yield "These methods [inject faults](faults.md):"
+        yield "\n".join(_item(members[name].code, "") for name in contents.FAULTS.split())
         settings = _definition(pytest_swarm.ServiceOptions)
         yield "### Service settings"
         yield f"`deploy` and `Service.update` take these keywords. {_first_paragraph(settings)}"
@@ -150,7 +152,9 @@ def _constants(cls: type) -> dict[str, object]:
 
 def _exception(cls: type) -> str:
     standard = next(base for base in cls.__mro__ if base.__module__ == "builtins")
-    return _item(f"{cls.__name__}({standard.__name__})", _first_paragraph(_definition(cls)))
+    # A reader who meets the exception sees its message.
+    meaning = re.sub(r"[.;] [Tt]he (one-line )?message .*", ".", _first_paragraph(_definition(cls)))
+    return _item(f"{cls.__name__}({standard.__name__})", meaning)
 
 
 def _definition(cls: type) -> ast.ClassDef:

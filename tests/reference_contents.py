@@ -9,16 +9,12 @@ INTRODUCTION = """\
 
 Fixtures need no import; import the classes as in `from pytest_swarm import Cluster`. Times are in seconds. An argument
 may also be a duration such as `"30s"`, one item for a list, or `KEY=VALUE` texts for a dict. Any other type, or a
-misspelt keyword, raises `BadArgument` (a load: `BadLoad`) at once.
-See also [the commands](reference-commands.md) and [the checks' rules](reference-rules.md).
-
-Whatever this page lists or once listed keeps working in later versions, as do the options, commands, labels, routes and
-file formats that the manual names. Other names are internal. `pytest_swarm.__version__` is the installed version."""
+misspelt keyword, raises `BadArgument` (a load: `BadLoad`) at once. The names here [are stable](upgrading.md)."""
 
 MEMBERS: dict[type, str] = {
     pytest_swarm.Cluster: """deploy create_network deploy_stack service dns nodes leader node api load_images drain
-        activate kill_task kill kill_leader failover_seconds heal""",
-    pytest_swarm.Service: "update rollback scale check_shutdown remove tasks nodes logs inspect",
+        activate kill_task wait_for_leader failover_seconds heal""",
+    pytest_swarm.Service: "update rollback scale reconfigure check_shutdown remove tasks nodes logs inspect",
     pytest_swarm.Load: "load",
     pytest_swarm.LoadRun: """lost duplicates versions longest_gap update_seconds writes unproven_reasons not_checked
         ledger result explain""",
@@ -39,18 +35,20 @@ MEMBERS: dict[type, str] = {
 }
 """The classes that have a section, and their members, in the order of the page."""
 
+FAULTS = "kill kill_leader restart pause resume kill_swarmd kill_engine partition isolate drop fill_disk skew_clock"
+"""The methods of `Cluster` that `docs/faults.md` describes."""
+
 BRIEF_MEMBERS: dict[type, str] = {
     pytest_swarm.DnsWatch: "ledger",
     pytest_swarm.Entry: "request_class kind story",
     pytest_swarm.ExistingSwarm: "service stack",
-    pytest_swarm.Node: "name address client",
+    pytest_swarm.Node: "name address client forward",
     pytest_swarm.Operation: "name seconds",
     pytest_swarm.RunFinding: "code",
 }
 """The classes of which only these signatures are shown."""
 
 NOTES: dict[type, str] = {
-    pytest_swarm.Cluster: "See also [the other faults](faults.md).",
     pytest_swarm.LoadRun: "The `Run` of `watch` has the same members.",
 }
 
@@ -75,13 +73,13 @@ LOAD_SETTINGS = {
     "duration": "The length of an open load or Locust file (default: outlast the block).",
     "late_after minimum_rate": "The run is invalid if an open load is this late, or any load this slow.",
     "url": "The URL as users request it.",
-    "scheme port path": "Instead of `url` (default: the first published port).",
-    "targets": 'Node names, `"all-nodes"` or `"task-nodes"`.',
+    "scheme port path": "Instead of `url` (default: the first published port), with any certificate.",
+    "targets": 'The nodes that get requests, in turn: their names, `"all-nodes"` or `"task-nodes"`.',
     "connect_timeout read_timeout": "The timeouts of each request.",
     "longest_request": "How long a request must survive [the stop of a task](shutdown.md#longer-requests).",
-    "keep_alive": "Reuse connections.",
+    "keep_alive": "Reuse connections (default: one for each request).",
     "stream": "Hold event streams open at this path.",
-    "locustfile env options tags exclude_tags": "Run a Locust file, with these variables, arguments and tasks.",
+    "locustfile env options tags exclude_tags": "[Run a Locust file](loads.md#custom-locust-files).",
 }
 """The keywords that `watch` lacks."""
 

@@ -110,12 +110,12 @@ class Run:
 
     @property
     def unproven_reasons(self) -> list[str]:
-        """Why a valid run proves nothing about the change. Its older name is `gaps`."""
+        """Why a valid run proves nothing about the change."""
         return self._messages(Severity.UNPROVEN)
 
     @property
     def not_checked(self) -> list[str]:
-        """What the run could not check. Its older name is `unproven`."""
+        """What the run could not check."""
         return self._messages(Severity.NOTE, Severity.CAVEAT)
 
     gaps = unproven_reasons

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import inspect
-import json
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
@@ -11,15 +10,14 @@ import pytest
 
 from pytest_swarm import Load
 from pytest_swarm.cluster.local import Cluster
+from tests.cluster.correct_service import write_build_folder
 from tests.documents import CHECKOUT, Example, examples
+from tests.tutorials import TUTORIALS
 
 pytestmark = [pytest.mark.cluster, pytest.mark.shutdown_check]
 
-BLOCK_SECONDS = "0.8"
-LISTENS = ["/usr/bin/python3", "-ISBc", "import socket; socket.socket().connect(('127.0.0.1', 8080))"]
 EXAMPLES = {
-    "README.md": ("test_update_loses_nothing",),
-    "docs/first-test.md": ("test_update_loses_nothing", "test_names_during_an_update"),
+    "docs/dns.md": ("test_names_during_an_update",),
     "docs/shutdown.md": ("test_the_new_version_shuts_down_gracefully", "test_an_export_survives_a_stop"),
     "docs/services.md": ("test_a_new_setting_loses_nothing",),
     "docs/faults.md": ("test_a_worker_dies", "test_failover"),
@@ -41,15 +39,7 @@ def shop_images(tmp_path_factory: pytest.TempPathFactory, swarm: Cluster, swarm_
     images = {}
     for version in ("1", "2"):
         folder = tmp_path_factory.mktemp(f"shop-{version}")
-        (folder / "files.tar.gz").write_bytes(swarm_images[f"docker-swarm-test:{version}"].read_bytes())
-        (folder / "Dockerfile").write_text(
-            f"FROM scratch\nADD files.tar.gz /\nADD shop /\nENV BLOCK_SECONDS={BLOCK_SECONDS} GRACEFUL=1\n"
-            'CMD ["/shop"]\n'
-            f"HEALTHCHECK --interval=1s --start-period=60s CMD {json.dumps(LISTENS)}\n"
-        )
-        shop = folder / "shop"
-        shop.write_text('#!/bin/sh\nexec /docker-swarm-test "$@"\n')
-        shop.chmod(0o755)
+        write_build_folder(folder, swarm_images[f"docker-swarm-test:{version}"])
         images[f"app:{version}"] = folder
     swarm.load_images(images)
     (images["app:1"] / "compose.yml").write_text(COMPOSE_FILE)
@@ -81,6 +71,8 @@ def test_every_example_with_a_test_is_covered() -> None:
     # The examples of budgets have no body, and the fixture `watch` needs no cluster: test_watch_fixture.py covers it.
     # test_replay.py and test_lost_jobs.py have the applications that these pages need.
     left_out = [each for each in left_out if each.path.name not in ("version-skew.md", "writes.md")]
+    # test_tutorials.py runs these pages as a whole.
+    left_out = [example for example in left_out if example.path not in TUTORIALS]
     # test_service_options.py has a server with WebSockets.
     left_out = [each for each in left_out if "websocket=" not in each.source]
     assert [each.name for each in left_out if ": ..." not in each.source and "(watch)" not in each.source] == []

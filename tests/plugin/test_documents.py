@@ -26,11 +26,12 @@ from pytest_swarm.cluster.faults.methods import FaultMethods
 from tests.commands import PROGRAMS, parse, words_of
 from tests.documents import CHECKOUT, DOCUMENTS, Example, anchors, commands, examples, first_column, inline, languages
 from tests.reference import members_of
+from tests.tutorials import TUTORIALS, missing_passages, steps_of
 
 PYTHON = examples("python")
 COMMANDS = commands()
 TARGETS = set(re.findall(r"^([\w-]+):", (CHECKOUT / "Makefile").read_text(), re.M))
-CHECKED_LANGUAGES = {"python", "console", "yaml", "ini", "toml", ""}
+CHECKED_LANGUAGES = {"python", "console", "diff", "yaml", "ini", "toml", ""}
 
 
 def names(values: list[Example]) -> list[str]:
@@ -82,6 +83,30 @@ def test_the_fixtures_and_markers_of_the_examples_exist(
     assert result.parseoutcomes().get("error") is None
 
 
+@pytest.mark.parametrize("page", TUTORIALS, ids=lambda page: page.stem)
+def test_the_diffs_of_a_tutorial_apply(page: Path) -> None:
+    """tests/cluster/test_tutorials.py runs the steps."""
+    failing, fixed, *_ = steps_of(page)
+
+    fix = 'order="start-first"'
+    assert fix in failing.shown
+    assert fix not in failing.files["test_update.py"]
+    assert fix in fixed.files["test_update.py"]
+
+
+@pytest.mark.parametrize(
+    ("printed", "missing"),
+    [
+        ("E   0 of 31\nE     lost\nnote\n1 passed in 0.5s", []),
+        ("10 of 20 lost\n1 passed in 2.0s", ["0 of 20 lost\n"]),
+        ("0 of 20 lost\n1 failed in 2.0s", ["1 passed in 2.0s\n"]),
+        ("1 passed in 2.0s\n0 of 20 lost", ["1 passed in 2.0s\n"]),
+    ],
+)
+def test_a_wrong_output_would_be_noticed(printed: str, missing: list[str]) -> None:
+    assert missing_passages("...\n0 of 20 lost\n...\n1 passed in 2.0s\n", printed) == missing
+
+
 # Commands, options and settings ------------------------------------------------------------------------------
 
 
@@ -97,7 +122,7 @@ def test_a_documented_command_is_accepted(
     program, arguments = Path(words[0]).name, words[1:]
     in_checkout = any((CHECKOUT / word.partition("::")[0]).exists() for word in arguments)
     if program == "pytest" and not in_checkout:
-        pytester.makepyfile(test_update="def test_one(): pass")
+        pytester.makepyfile(test_update="def test_one(): pass", test_app="def test_one(): pass")
         # In-process, because there are many commands and imports dominate each run.
         result = pytester.runpytest_inprocess(*arguments, "--collect-only", "-q", "-p", "no:cacheprovider")
         assert result.ret == pytest.ExitCode.OK, result.outlines + result.errlines
@@ -210,8 +235,8 @@ def words_about_options(path: Path) -> set[str]:
 
 
 def test_every_option_is_documented() -> None:
-    declared = {word for each in options.DECLARATIONS for word in (each.flag, each.variable)}
-    assert declared <= words_about_options(CHECKOUT / "docs/first-test.md")
+    declared = {option.flag for option in options.DECLARATIONS}
+    assert declared <= words_about_options(CHECKOUT / "docs/options.md")
 
 
 def test_every_variable_of_the_daemon_is_documented() -> None:

@@ -260,6 +260,17 @@ def test_an_unproven_run_warns_and_keeps_a_strict_suite_passing(project: pytest.
     result.stdout.fnmatch_lines(["*::test_unproven", warning], consecutive=True)
 
 
+def test_an_exceeded_budget_fails_an_unproven_run(project: pytest.Pytester) -> None:
+    """The load has no successful response, so it cannot keep a limit on the latency."""
+    options = ("--swarm-loss-budget=p99=1s", "--swarm-report-dir=report", "-k", "test_unproven")
+
+    result = run(project, UNPROVEN, NO_REWRITING, *options)
+
+    result.stdout.fnmatch_lines(["E *BudgetBroken: *p99*", "FAILED *::test_unproven*"])
+    (summary,) = json.loads((project.path / "report/summary.json").read_text())["runs"]
+    assert summary["status"] == "unproven"
+
+
 def test_an_option_makes_an_unproven_run_fail(project: pytest.Pytester) -> None:
     result = run(project, UNPROVEN, NO_REWRITING, "--swarm-fail-unproven")
 

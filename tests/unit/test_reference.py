@@ -14,6 +14,7 @@ import pytest_swarm
 from tests import command_reference
 from tests import reference_contents as contents
 from tests.commands import COMMANDS
+from tests.documents import DOCUMENTS, examples, inline
 from tests.reference import PAGE, fixture_types, members_of, page
 
 LISTED = {
@@ -39,6 +40,16 @@ def test_each_class_that_a_listed_signature_names_is_exported(cls: type) -> None
     named = set().union(*(_names_in_signature(cls, member) for member in members if member != cls.__name__))
 
     assert named & _classes_of_the_package() <= set(pytest_swarm.__all__)
+
+
+def test_the_page_lists_every_method_that_the_manual_calls() -> None:
+    codes = [code.content for path in DOCUMENTS for code in inline(path, "code_inline")]
+    codes += [example.source for example in examples("python")]
+    called = set(re.findall(r"(?<!requests\.)\b(\w+)\(", " ".join(codes)))
+    methods = {name for cls in LISTED for name, _ in inspect.getmembers(cls, inspect.isfunction)}
+    listed = set(re.findall(r"`(\w+)\(", PAGE.read_text("utf-8")))
+
+    assert {"isolate", "forward"} <= called & methods <= listed
 
 
 def test_each_class_of_a_fixture_is_exported() -> None:

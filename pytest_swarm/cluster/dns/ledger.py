@@ -119,7 +119,7 @@ class DnsLedger:
 
     @property
     def outages(self) -> int:
-        """The number of periods in which a watcher received no address. Its older name is `gaps`."""
+        """The number of periods in which a watcher received no address."""
         return self.gaps
 
     @property

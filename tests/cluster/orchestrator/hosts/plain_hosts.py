@@ -36,7 +36,6 @@ PACKAGES = (
 IMAGE = f"swarm-rollout-plain-host:{hashlib.sha256(PACKAGES.encode()).hexdigest()[:16]}"
 BOOT_SECONDS = 180.0
 WAIT_SECONDS = 120.0
-PAGE = CHECKOUT / "docs/own-machines.md"
 # Provide what a virtual machine has and a container lacks, then run systemd as PID 1.
 FIRST_PROCESS = """
 for place in /sys $(awk '$3 ~ /^cgroup2?$/ { print $2 }' /proc/mounts); do mount -o remount,bind,rw $place; done
@@ -49,9 +48,9 @@ exec /sbin/init "$@"
 """
 
 
-def commands(section: str) -> list[str]:
+def commands(section: str, page: str = "own-machines.md") -> list[str]:
     """The commands in this section of the page. The page is read once, because it may be edited during the tests."""
-    every = tokens(PAGE)
+    every = tokens(CHECKOUT / "docs" / page)
     found: list[str] = []
     heading = ""
     for place, token in enumerate(every):
@@ -59,7 +58,7 @@ def commands(section: str) -> list[str]:
             heading = every[place + 1].content
         elif token.type == "fence" and heading == section:
             found += [line.removeprefix("$ ") for line in token.content.splitlines()]
-    assert found, f"{PAGE.name} has no commands in a section {section!r}"
+    assert found, f"{page} has no commands in a section {section!r}"
     return found
 
 
