@@ -37,6 +37,7 @@ MAX_FOLDERS = 15
 MAX_BRANCHES = 25
 BRANCHES = (ast.If, ast.IfExp, ast.For, ast.AsyncFor, ast.While, ast.comprehension, ast.ExceptHandler, ast.match_case)
 OPTIONAL = ("pytest_swarm.release", "pytest_swarm.watch")
+EXPLAINERS = ("release.verdict", "watch.verdict", "watch.outage", "watch.url_findings", "watch.version_evidence")
 FRONT_ENDS = ("pytest_swarm.cli", "pytest_swarm.plugin")
 RETURNING_A_STACK = ("pytest_swarm.cluster.local", "pytest_swarm.cluster.existing")
 """`deploy_stack()` and `stack()` import the class that they return when they are called."""
@@ -83,12 +84,19 @@ def test_only_the_front_ends_and_the_methods_that_return_a_stack_import_the_opti
     assert violations(plugin_sources(), is_allowed) == []
 
 
-def test_the_classes_of_a_plain_test_load_no_optional_module() -> None:
-    program = "import sys; from pytest_swarm import Cluster, ExistingSwarm, Load; print(*sys.modules)"
-    loaded = subprocess.run([sys.executable, "-c", program], cwd=ROOT, capture_output=True, text=True, check=True)
+def test_of_the_optional_parts_a_plain_test_loads_only_the_explainers() -> None:
+    """The fixtures import what they need when they run."""
+    fixtures = ast.parse((ROOT / "pytest_swarm/plugin/fixtures.py").read_text("utf-8"))
+    functions = {node.name: node for node in fixtures.body if isinstance(node, ast.FunctionDef)}
+    lines = ["import sys, pytest_swarm.plugin.fixtures", "from pytest_swarm import Cluster, ExistingSwarm, Load"]
+    for name in ("swarm_host", "swarm_node_image", "swarm", "_boot", "_isolate", "load", "_configure"):
+        lines += [ast.unparse(node) for node in statements(functions[name]) if isinstance(node, ast.ImportFrom)]
+    command = [sys.executable, "-c", "\n".join([*lines, "print(*sys.modules)"])]
+    loaded = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout.split()
 
-    assert "pytest_swarm.measure.result" in loaded.stdout.split()
-    assert [module for module in loaded.stdout.split() if within(module, *OPTIONAL)] == []
+    assert "pytest_swarm.measure.result" in loaded
+    optional = {module for module in loaded if within(module, *OPTIONAL)} - set(OPTIONAL)
+    assert {module for module in optional if not within(module.removeprefix("pytest_swarm."), *EXPLAINERS)} == set()
 
 
 def test_the_plugin_has_few_folders_and_its_architecture_page_lists_each_part() -> None:

@@ -1,11 +1,13 @@
 """Fuzzes specs end to end: parsing, admission, reconciliation, rendering and container creation."""
 
+import contextlib
 import json
+import time
 from typing import Any
 
 import msgspec
 import pytest
-from hypothesis import assume, given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from orchestrator.admission.cluster_rules import validate_cluster_spec
@@ -21,7 +23,7 @@ from orchestrator.api.convert.swarm import spec_from_wire as cluster_from_wire
 from orchestrator.api.convert.task import task_to_wire
 from orchestrator.api.errors import RequestError
 from orchestrator.api.handlers.files import payload_from_wire
-from orchestrator.api.list_filters import parse_filters
+from orchestrator.api.list_filters import MAX_BACKTRACKING_OPERATORS, parse_filters
 from orchestrator.api.requests import parse_object
 from orchestrator.api.wire.service import ServiceSpec as WireService
 from orchestrator.api.wire.swarm import FileSpec, NetworkCreate, NodeSpec, SwarmSpec
@@ -257,17 +259,17 @@ def test_pattern_with_catastrophic_backtracking_is_rejected(pattern: str) -> Non
         filters.patterns("name")
 
 
-@pytest.mark.filterwarnings("ignore:Possible nested set:FutureWarning")
 @pytest.mark.timeout(60)
 @bounded(25)
-@given(st.from_regex(r"[ab.*+?|()\[\]\\^$]{0,24}", fullmatch=True))
-def test_accepted_patterns_match_quickly(text: str) -> None:
-    try:
-        patterns = parse_filters(json.dumps({"name": [text]})).patterns("name")
-    except RequestError:
-        assume(False)
-    for pattern in patterns:
-        pattern.matches("a" * 62 + "!")
+@example(["a*"] * MAX_BACKTRACKING_OPERATORS)
+@example(["a*"] * 6)
+@given(st.lists(st.sampled_from(["a", "a*", ".+", "a?", "[a*]*", "a{1,60}", "(a|a)", "(a+)+", "|"]), max_size=6))
+def test_a_pattern_is_rejected_or_matches_quickly(pieces: list[str]) -> None:
+    started = time.thread_time()
+    with contextlib.suppress(RequestError):
+        (pattern,) = parse_filters(json.dumps({"name": ["".join(pieces) + "b"]})).patterns("name")
+        pattern.matches("a" * 63)
+    assert time.thread_time() - started < 1
 
 
 @pytest.mark.parametrize("pattern", ["^web$", "web", "we.*", "(web|db)", r"^w\.b|web$", "[*+?|(){]|web"])

@@ -63,7 +63,7 @@ def test_an_update_that_fails_only_later_is_undone_too(capfd: pytest.CaptureFixt
     assert "the service has not recovered: " in output
 
 
-def test_a_good_update_stays(capfd: pytest.CaptureFixture[str]) -> None:
+def test_a_limit_that_was_not_measured_fails_the_run_without_a_rollback(capfd: pytest.CaptureFixture[str]) -> None:
     assert watch("touch undone", "true", "--loss-budget", "lost=0,p99=10s,duplicates=0") == 1
     assert not Path("undone").exists()
     assert operations() == ["update"]
