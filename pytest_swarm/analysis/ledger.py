@@ -23,6 +23,7 @@ from pytest_swarm.analysis.phases import MIGRATION, ROLLBACK, Phase, is_named
 from pytest_swarm.analysis.responses.changes import Change
 from pytest_swarm.analysis.responses.classification import DEFAULT_RULES, Rules, classify
 from pytest_swarm.analysis.responses.rejections import rejection_notes
+from pytest_swarm.runtime.messages import counted
 from swarm_loadgen.reading_limits import limit_caveats
 from swarm_loadgen.record import ANSWERED, CLASSES, DUPLICATE, LOST_CLASSES, UNSENT, ClientRecord, Instant
 
@@ -224,9 +225,7 @@ class Ledger:
 
     def sum_line(self) -> str:
         """Format the counts by class, such as `sent 500 = 492 answered + 8 reset`. Empty classes are omitted."""
-        parts = " + ".join(f"{self.counts[name]} {name}" for name in CLASSES if name != UNSENT and self.counts[name])
-        unsent = f"; unsent {self.counts[UNSENT]} of {self.requested} requested" if self.counts[UNSENT] else ""
-        return f"sent {self.sent} = {parts}{unsent}" if parts else f"sent 0{unsent}"
+        return format_sum(self.sent, self.requested, self.counts)
 
     def kinds_line(self) -> str:
         """Format the counts of lost requests by kind."""
@@ -263,11 +262,10 @@ class Ledger:
         is_release = bool(updates) and all(is_named(operation, "update", ROLLBACK) for operation in updates)
         if is_release:
             changes = updates
-        count = len(changes or done)
         what = "update" if is_release else "change"
         if not changes:
             what = "fault"
-        return f"in {count} {what}{'' if count == 1 else 's'}"
+        return f"in {counted(len(changes or done), what)}"
 
     @functools.cached_property
     def _successes(self) -> tuple[Entry, ...]:
@@ -280,6 +278,12 @@ class Ledger:
     @functools.cached_property
     def _named_versions(self) -> frozenset[str]:
         return frozenset(version for entry in self._successes if (version := entry.record.version) is not None)
+
+
+def format_sum(sent: int, requested: int | None, counts: Mapping[str, int]) -> str:
+    parts = " + ".join(f"{counts[name]} {name}" for name in CLASSES if name != UNSENT and counts[name])
+    unsent = f"; unsent {counts[UNSENT]} of {requested} requested" if counts[UNSENT] else ""
+    return f"sent {sent} = {parts}{unsent}" if parts else f"sent {sent}{unsent}"
 
 
 def share_bound(runs: int) -> str:

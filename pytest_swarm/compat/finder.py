@@ -33,7 +33,7 @@ class OldPathFinder:
             return None
         if path is None:
             return self._find_shipped(name)
-        if not any(_is_ours(Path(each)) for each in path):
+        if not any(_is_ours(Path(folder)) for folder in path):
             return None
         current = PathFinder.find_spec(name, path)
         # A moved package still has modules with the old file names: they must not be loaded a second time.
@@ -60,7 +60,7 @@ class OldPathFinder:
 
     def _find_shipped(self, name: str) -> ModuleSpec | None:
         """A user's own package of that name takes precedence."""
-        specs = (each.find_spec(name, None) for each in sys.meta_path if each is not self)
+        specs = (finder.find_spec(name, None) for finder in sys.meta_path if finder is not self)
         return next(filter(None, specs), None) or PathFinder.find_spec(name, [str(ROOT)])
 
 

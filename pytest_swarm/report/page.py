@@ -23,8 +23,8 @@ from pytest_swarm.report.model import Drawing, Overview, RunSummary, Summary
 from pytest_swarm.report.stop_chart import stop_chart
 from pytest_swarm.report.timeline import MOST_SUCCESS_BARS, build_timeline
 from pytest_swarm.runtime.host.writable import write_atomically
+from pytest_swarm.runtime.messages import counted
 from pytest_swarm.verdict.model import Problem, Word
-from pytest_swarm.verdict.wording import counted
 from swarm_loadgen.record import CLASSES
 
 if TYPE_CHECKING:

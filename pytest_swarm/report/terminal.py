@@ -13,13 +13,13 @@ from msgspec import structs
 
 from pytest_swarm.analysis.baseline import Comparison, Row
 from pytest_swarm.analysis.budget import unit_of
-from pytest_swarm.analysis.ledger import share_bound
+from pytest_swarm.analysis.ledger import format_sum, share_bound
 from pytest_swarm.analysis.scenario_names import short_names
 from pytest_swarm.cluster.engines import docker_named, engine_named
 from pytest_swarm.options import ENGINE_NAMES
 from pytest_swarm.report.model import ClusterSummary, FailureSummary, Overview, RunSummary, Summary
 from pytest_swarm.verdict.text import WIDTH, footnotes, problem_lines
-from swarm_loadgen.record import CLASSES, DUPLICATE, LOST_CLASSES, UNSENT
+from swarm_loadgen.record import CLASSES, DUPLICATE, LOST_CLASSES
 
 if TYPE_CHECKING:
     from pytest_swarm.cluster.local import Cluster
@@ -83,9 +83,8 @@ def repetition_table(runs: Iterable[RunSummary]) -> str:
 def run_lines(run: RunSummary) -> list[str]:
     """Return the details that have no column: the request counts, the problems and the notes."""
     engine = f"on {engine_named(run.engine).title_on(run.docker_version or '')}, " if run.engine else ""
-    counts = " + ".join(f"{run.classes[name]} {name}" for name in CLASSES if name != UNSENT and run.classes[name])
-    unsent = f"; unsent {run.classes.unsent} of {run.requested} requested" if run.classes.unsent else ""
-    lines = [f"{engine}sent {run.sent}{counts and ' = '}{counts}{unsent}", run.concluded.totals]
+    counts = {name: run.classes[name] for name in CLASSES}
+    lines = [engine + format_sum(run.sent, run.requested, counts), run.concluded.totals]
     lines = [_wrap(line) for line in [*lines, *(f"over budget: {text}" for text in run.broken)]]
     # The failure message of the test has the evidence and the fixes.
     has_raised = (run.broken and not run.expected) or not run.valid

@@ -7,6 +7,7 @@ A template has ordinary format fields for its parameters, and two for settings:
     {use.path}             path=            --path
     {use.expect:{status}}  expect=404       --expect 404
 
+`{plural.count:write was|writes were}` agrees with the parameter `count`.
 Text from users and servers goes into parameters, which are never interpreted.
 """
 
@@ -53,7 +54,8 @@ class Message:
             key: value.render(dialect) if isinstance(value, Message) else value for key, value in self.params.items()
         }
         names = _Field(lambda setting, _: dialect.name(setting))
-        return self.template.format_map({**params, "name": names, "use": _Field(dialect.use)})
+        plurals = _Field(lambda count, forms: forms.split("|")[0 if params[count] == 1 else 1])
+        return self.template.format_map({**params, "plural": plurals, "name": names, "use": _Field(dialect.use)})
 
     def __str__(self) -> str:
         return self.render()
@@ -62,8 +64,12 @@ class Message:
         return f"Message({self.render()!r})"
 
 
+def counted(count: int, noun: str) -> str:
+    return f"{count or 'no'} {noun}{'' if count == 1 else 's'}"
+
+
 class _Field:
-    """The value of `name` and `use` in a template: the attribute is the setting, and the format spec its value."""
+    """The value of `name`, `use` and `plural` in a template. `spell` gets the attribute and the format spec."""
 
     def __init__(self, spell: Callable[[str, str], str], setting: str = "") -> None:
         self._spell = spell

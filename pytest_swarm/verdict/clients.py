@@ -10,6 +10,7 @@ from pytest_swarm.analysis.held_connections import WebSockets
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.resolution import milliseconds
 from pytest_swarm.analysis.responses.changes import format_paths
+from pytest_swarm.runtime.messages import counted
 from swarm_loadgen.record import ANSWERED, MISSING_ASSET, MISSING_OLD_ASSET, UNSENT
 
 _APPLICATION_CLOSE = "closed-4"  # the prefix of WebSocket close codes 4000 to 4999, which applications define
@@ -30,7 +31,7 @@ def keep_alive_lines(pages: Sequence[Entry], began: float) -> Iterator[str]:
         )
         yield f"clients with keep-alive connections, such as browsers, lost {reused}; clients with new ones lost {new}"
     if retried := sum(bool(entry.record.sent_again) and entry.record.scheduled >= began for entry in sent):
-        requests = "1 request" if retried == 1 else f"{retried} requests"
+        requests = counted(retried, "request")
         were = "was" if retried == 1 else "were"
         yield f"{requests} met a keep-alive connection that was closing, and {were} retried, as browsers do"
 

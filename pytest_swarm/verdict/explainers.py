@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from pytest_swarm.analysis.budget import format_figure
 from pytest_swarm.analysis.findings import Code, Severity
 from pytest_swarm.analysis.resolution import resolution_line
-from pytest_swarm.runtime.messages import Dialect
+from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict import clients
 from pytest_swarm.verdict.drafts import Draft
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
@@ -15,7 +15,7 @@ from pytest_swarm.verdict.loss_problems import loss_drafts
 from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.shutdown_problems import ShutdownExplainer
 from pytest_swarm.verdict.stack_problems import ServicesExplainer
-from pytest_swarm.verdict.wording import Versions, counted
+from pytest_swarm.verdict.wording import Versions
 from pytest_swarm.verdict.write_problems import WritesExplainer
 
 COMMON_LIMITS = (Code.NO_REQUEST_LOG, Code.NO_VERSION_HEADER)

@@ -7,6 +7,8 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
+from pytest_swarm.runtime.messages import counted
+
 
 class Word(enum.StrEnum):
     PASSED = "passed"
@@ -57,10 +59,7 @@ class Problem(_VerdictPart, frozen=True, kw_only=True):
 
     @property
     def heading(self) -> str:
-        if not self.lost:
-            return self.title
-        noun = "requests" if self.lost > 1 else "request"
-        return f"{self.title} ({self.lost} {noun} lost)"
+        return f"{self.title} ({counted(self.lost, 'request')} lost)" if self.lost else self.title
 
     def first_and_other_evidence(self) -> tuple[list[Evidence], list[Evidence]]:
         """Split off the first evidence of each label."""

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from pytest_swarm.runtime.messages import counted
 from pytest_swarm.verdict.outcome import Measured
-from pytest_swarm.verdict.wording import counted
 from swarm_loadgen.config import SAFE_METHODS
 from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.masking import is_secret_name

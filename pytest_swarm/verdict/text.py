@@ -7,9 +7,9 @@ import re
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
 
+from pytest_swarm.runtime.messages import counted
 from pytest_swarm.runtime.styles import Style, Styled
 from pytest_swarm.verdict.model import Conclusion, Evidence, Problem, Word
-from pytest_swarm.verdict.wording import counted
 
 WIDTH = 100
 PASS_LINES = 5

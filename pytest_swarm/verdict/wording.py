@@ -62,10 +62,6 @@ class Versions:
         return f"{', '.join(self.old)} -> {', '.join(self.new)}" if self.old else ""
 
 
-def counted(count: int, noun: str) -> str:
-    return f"{count or 'no'} {noun}{'' if count == 1 else 's'}"
-
-
 def listed(words: Iterable[str], most: int = _LISTED) -> str:
     """Return "a, b and c", or "a, b, c and 2 more"."""
     unique: Sequence[str] = list(dict.fromkeys(words)) or [""]

@@ -16,6 +16,7 @@ from pytest_swarm.analysis.responses.differences import FACTOR, Difference, Diff
 from pytest_swarm.analysis.responses.json_values import changed_values
 from pytest_swarm.analysis.responses.rejections import with_rejections
 from pytest_swarm.analysis.responses.significance import is_significant
+from pytest_swarm.runtime.messages import counted
 from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.record import ANSWERED, HTTP_ERROR, ClientRecord
 
@@ -54,8 +55,7 @@ class Change:
 
     def __str__(self) -> str:
         path = f"{self.path} (and {self.others} more)" if self.others else self.path
-        responses = "1 response" if self.count == 1 else f"{self.count} responses"
-        return f"{path} {self.what}{', persistently' if self.is_lasting else ''}: {responses}"
+        return f"{path} {self.what}{', persistently' if self.is_lasting else ''}: {counted(self.count, 'response')}"
 
 
 class Reclassified(NamedTuple):

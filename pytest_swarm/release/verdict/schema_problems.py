@@ -8,12 +8,11 @@ from typing import NamedTuple
 from pytest_swarm.analysis.audits.release.schema import UPSERT_ERROR, Kind, SchemaChange
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.release.verdict.migration_problems import explain_by_rows, with_lock
-from pytest_swarm.runtime.messages import Dialect
+from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.drafts import Draft
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
 from pytest_swarm.verdict.outcome import Measured
 from pytest_swarm.verdict.problems import merged_symptoms
-from pytest_swarm.verdict.wording import counted
 
 _CHANGES_SHOWN = 5
 _OF_A_MIGRATION = ("migration", Cause.OLD_VERSION_MIGRATED.code)

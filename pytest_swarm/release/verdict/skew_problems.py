@@ -11,10 +11,11 @@ from pytest_swarm.analysis.audits.release.replay import ReplayAudit, RouteFailur
 from pytest_swarm.analysis.audits.release.skew import SkewProblem
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.release.verdict.known_problems import entries_for
+from pytest_swarm.runtime.messages import counted
 from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank
 from pytest_swarm.verdict.loss_problems import draft_of_cause
 from pytest_swarm.verdict.model import Step
-from pytest_swarm.verdict.wording import Versions, capitalized, counted, listed, sentence
+from pytest_swarm.verdict.wording import Versions, capitalized, listed, sentence
 
 _OF_A_ROLLBACK = {Combination.OLD_RESTARTED, Combination.ROLLED_BACK}
 

@@ -9,12 +9,12 @@ from pytest_swarm.analysis.audits.release.replay import ReplayAudit, ReplayCode
 from pytest_swarm.analysis.audits.release.skew import Method, SkewAudit
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.release.verdict.skew_problems import skew_drafts
-from pytest_swarm.runtime.messages import Dialect
+from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict import scope
 from pytest_swarm.verdict.drafts import Draft
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
 from pytest_swarm.verdict.outcome import Measured, Status
-from pytest_swarm.verdict.wording import Versions, counted, listed
+from pytest_swarm.verdict.wording import Versions, listed
 from swarm_loadgen.config import SAFE_METHODS
 
 NO_UPDATE = "requests lost in the rolling update itself were not measured: `check` and `watch` do that"

@@ -7,12 +7,11 @@ from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.release.statements import KEY, ON_ROWS, FailedStatement, StatementsAudit
 from pytest_swarm.release.verdict.skew_scope import summary_without_update
-from pytest_swarm.runtime.messages import Dialect
+from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict.drafts import Draft, LoggedLine, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
 from pytest_swarm.verdict.model import Step
 from pytest_swarm.verdict.outcome import Measured
-from pytest_swarm.verdict.wording import counted
 
 ONLY_SQL = "this covers only the old code on the new schema: not the new code, its data, or requests"
 _FIX = "Keep what the statement needs in this release, and change it in the next."

@@ -12,6 +12,7 @@ from pytest_swarm.analysis.audits.release.combinations import Combination as Com
 from pytest_swarm.analysis.audits.release.combinations import Outcome as Outcome
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.findings import Code, FindingKind, RunFinding, Severity
+from pytest_swarm.runtime.messages import counted
 
 MAX_ASSETS = 300
 """How many scripts and stylesheets a recording holds."""
@@ -62,7 +63,10 @@ class ReplayCode(FindingKind):
         "{count} changed tests or their requests, such as {example}, do not repeat, so they were not judged on the "
         "other version",
     )
-    WRITES_NOT_REPLAYED = Severity.NOTE, "{count} recorded writes were not replayed: {use.allow_writes} allows that"
+    WRITES_NOT_REPLAYED = (
+        Severity.NOTE,
+        "{count} recorded {plural.count:write was|writes were} not replayed: {use.allow_writes} allows that",
+    )
     RECORDING_LIMITED = Severity.NOTE, "{limit}"
 
 
@@ -160,7 +164,7 @@ class ReplayAudit(Audit, frozen=True, kw_only=True):
         if self.restart_failure:
             clauses.append(f"{self.old} cannot start again after {self.new}: {self.restart_failure}")
         if self.missing_assets and not clauses:
-            assets = "1 asset" if len(self.missing_assets) == 1 else f"{len(self.missing_assets)} assets"
+            assets = counted(len(self.missing_assets), "asset")
             clauses.append(f"{self.new} lacks {assets} that pages of {self.old} load: {self.missing_assets[0]}")
         return "; ".join(clauses)
 

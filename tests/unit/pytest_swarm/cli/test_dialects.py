@@ -48,3 +48,8 @@ def test_every_setting_in_a_template_exists() -> None:
     assert {"path", "rate", "websocket"} <= named
     only_in_commands = named - {*LoadOptions.__annotations__, *WatchOptions.__annotations__}
     assert [each for each in only_in_commands if not CHECK.name(each).startswith("--")] == []
+
+
+@pytest.mark.parametrize(("count", "text"), [(0, "0 writes were"), (1, "1 write was"), (2, "2 writes were")])
+def test_a_plural_agrees_with_its_count(count: int, text: str) -> None:
+    assert str(Message("{count} {plural.count:write was|writes were}", count=count)) == text

@@ -48,7 +48,7 @@ def test_watch_replays_only_safe_requests_and_reports_each_route(capfd: pytest.C
     assert " fails GET /account returns 500 instead of 200 " in printed
     assert printed.count("no session for *") == 1
     assert "Replayed in 1 combination: 3 routes" in printed
-    assert "1 recorded writes were not replayed: --allow-writes allows that" in printed
+    assert "1 recorded write was not replayed: --allow-writes allows that" in printed
     cases = ElementTree.parse("junit.xml").findall(".//testcase[@classname='watch.routes']")
     assert {each.get("name"): len(each) for each in cases} == {"GET /": 0, "GET /about": 0, "GET /account": 1}
     (run,) = json.loads(Path("swarm-report/summary.json").read_text())["runs"]
