@@ -11,14 +11,13 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from tests.commands import COMMANDS, PROGRAMS, examples_in
+from tests.commands import COMMANDS, PROGRAMS
 
 PAGE = Path(__file__).parents[1] / "docs" / "reference-commands.md"
 INTRODUCTION = """\
 # Command reference
 
-Every option of `swarm-rollout` and `swarmd`; `--help` has more examples. Options that several commands have are
-under [Shared options](#shared-options).
+Every option of `swarm-rollout` and `swarmd`; `--help` also has examples.
 See also [the exit statuses](ci.md#exit-statuses) and [the options of pytest](options.md)."""
 _EXIT_STATUS = re.compile(r" (The exit status is|Exit status:) .*")
 """The end of a description, which the manual has in one table."""
@@ -58,8 +57,6 @@ def _section(command: argparse.ArgumentParser, shared: dict[Option, list[str]]) 
     yield f"`{_usage(command)}`"
     yield _markdown(_EXIT_STATUS.sub("", command.description or ""))
     options = list(_options(command))
-    if any(option in shared for option in options):  # the usage of the other commands is simple
-        yield f"```console\n$ {examples_in(command.epilog or '')[0]}\n```"
     if own := [option for option in options if option not in shared]:
         yield _list(own)
     if groups := dict.fromkeys(option.group for option in options if option in shared):

@@ -84,7 +84,9 @@ def _fixtures_by_scope() -> Iterator[str]:
 def _section(cls: type) -> Iterator[str]:
     members = members_of(cls)
     yield f"## {cls.__name__}"
-    yield f"{_first_paragraph(_definition(cls))} {contents.NOTES.get(cls, '')}".strip()
+    description = _first_paragraph(_definition(cls))
+    if not re.match(r"The `\w+` fixture:", description):  # the list of fixtures has that
+        yield f"{description} {contents.NOTES.get(cls, '')}".strip()
     yield "\n".join(_item(*members[name]) for name in contents.MEMBERS[cls].split())
     if cls is pytest_swarm.Cluster:
         yield "These methods [inject faults](faults.md):"

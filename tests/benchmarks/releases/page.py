@@ -37,7 +37,6 @@ def page_of(results: Mapping[str, Measured]) -> str:
     dates = sorted({check.date for check in checks})
     period = " to ".join(dict.fromkeys(dates[:1] + dates[-1:]))
     machines = describe_machines([check.machine for check in checks])
-    applications = dict.fromkeys(pair.application for pair in known)
     scores = {score(measured.truth or (), check) for measured in known.values() for check in measured.checks}
     return _PAGE.format(
         measured=f"Measured {period} on {machines}" if checks else "No check has been run yet.",
@@ -47,10 +46,6 @@ def page_of(results: Mapping[str, Measured]) -> str:
             if (own := {pair: each for pair, each in known.items() if pair.application.is_held_out is is_held_out})
         ),
         meanings="\n".join(f"- *{result}*: {meaning}." for result, meaning in _MEANINGS.items() if result in scores),
-        applications="\n".join(
-            f"- [{application.title}]({_SOURCES}/applications/{application.name}/compose.yml): {application.stack}"
-            for application in applications
-        ),
     )
 
 
@@ -117,7 +112,7 @@ _PAGE = """\
 Command: `make bench-releases`; `python -m tests.benchmarks.releases --help` shows how to run a part.
 
 Each pair is checked with `skew compose.yml --image NEW`, and with `check --rollback --nodes 2`: a site with
-`--explore --login`, and an API with `--run` and our end-to-end tests. Each release links to its failures and verdicts.
+`--explore --login`, and an API with `--run` and our end-to-end tests.
 Seconds are medians, one for each command, and routes are min/median/max: a run with few routes proves little.
 
 {meanings}
@@ -133,11 +128,7 @@ Seconds are medians, one for each command, and routes are min/median/max: a run 
 - The pairs were chosen by their migrations, so breaking releases are more frequent here than in practice.
 - One model, which knew each migration, wrote the Compose files, the tests and
   [the truth script](../../tests/benchmarks/releases/truth.py). "Safe" means only that each version worked alone and on
-  what the other wrote or served, and that the old one restarted.
-
-## The applications
-
-Images are built from pinned packages of PyPI, conda-forge and Debian, whose mirrors drop superseded versions in time.
-
-{applications}
+  what the other wrote or served, and that the old one restarted. The script can miss a break.
+- [The applications](../../tests/benchmarks/releases/applications) are built from pinned packages of PyPI, conda-forge
+  and Debian, whose mirrors drop superseded versions in time.
 """

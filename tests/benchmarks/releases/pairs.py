@@ -16,7 +16,6 @@ class Application:
     name: str
     """Its folder in `applications/`. The service that runs it is always `web`, on port 8000."""
     title: str
-    stack: str
     login: str = ""
     """USER:PASSWORD for `--login`."""
     entry: str = "/"
@@ -62,32 +61,25 @@ class Pair:
         return self.application.image(self.new)
 
 
-OAUTH = Application("oauth", "django-oauth-toolkit", "Django API without pages; PostgreSQL, one-shot migration")
-KINTO = Application(
-    "kinto", "Kinto", "Pyramid API without pages; PostgreSQL, one-shot migration, one replica behind nginx"
-)
+OAUTH = Application("oauth", "django-oauth-toolkit")
+KINTO = Application("kinto", "Kinto")
 WAGTAIL = Application(
     "wagtail",
     "Wagtail",
-    "Django CMS; PostgreSQL, one-shot migration, a scheduler",
     login="ann:correct-horse",
     entry="/admin/",
 )
-IHATEMONEY = Application(
-    "ihatemoney", "I Hate Money", "Flask; PostgreSQL, migrates as it starts, behind nginx", login="trip:correct-horse"
-)
-MLFLOW = Application("mlflow", "MLflow", "React single-page application on Flask; PostgreSQL, one-shot migration")
+IHATEMONEY = Application("ihatemoney", "I Hate Money", login="trip:correct-horse")
+MLFLOW = Application("mlflow", "MLflow")
 GITEA = Application(
     "gitea",
     "Gitea",
-    "Go; SQLite on a volume, migrates as it starts, a single replica",
     login="ann:correct-horse",
     conda_packages=("gitea={version}", "git=2.49.0"),
 )
 WORDPRESS = Application(
     "wordpress",
     "WordPress",
-    "PHP on Apache; MariaDB, one-shot migration",
     login="ann:correct-horse",
     entry="/wp-admin/",
     debian_packages=(
@@ -98,21 +90,18 @@ WORDPRESS = Application(
 MEDIAWIKI = Application(
     "mediawiki",
     "MediaWiki",
-    "PHP on Apache; MariaDB, one-shot migration",
     login="Ann:correct-horse",
     debian_packages=("mediawiki=1:{version}*", "mediawiki-classes=1:{version}*"),
 )
 HELPDESK = Application(
     "helpdesk",
     "django-helpdesk",
-    "Django ticket tracker; PostgreSQL, one-shot migration",
     login="ann:correct-horse",
     is_held_out=True,
 )
 OPTUNA = Application(
     "optuna",
     "Optuna Dashboard",
-    "React single-page application on Bottle; PostgreSQL, one-shot migration",
     is_held_out=True,
 )
 

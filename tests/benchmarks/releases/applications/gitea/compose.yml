@@ -1,3 +1,4 @@
+# Go; SQLite on a volume, migrates as it starts, a single replica.
 services:
   web:
     image: releases-gitea:${TAG}

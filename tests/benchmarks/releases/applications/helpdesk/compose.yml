@@ -1,3 +1,4 @@
+# Django ticket tracker; PostgreSQL, one-shot migration.
 services:
   db:
     image: releases-postgres:18

@@ -1,3 +1,4 @@
+# Flask; PostgreSQL, migrates as it starts, behind nginx.
 services:
   db:
     image: releases-postgres:18

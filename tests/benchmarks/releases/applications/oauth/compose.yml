@@ -1,3 +1,4 @@
+# Django API without pages; PostgreSQL, one-shot migration.
 services:
   db:
     image: releases-postgres:18

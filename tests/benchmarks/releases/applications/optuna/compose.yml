@@ -1,3 +1,4 @@
+# React single-page application on Bottle; PostgreSQL, one-shot migration.
 services:
   db:
     image: releases-postgres:18

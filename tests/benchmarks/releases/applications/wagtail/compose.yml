@@ -1,3 +1,4 @@
+# Django CMS; PostgreSQL, one-shot migration, a scheduler.
 services:
   db:
     image: releases-postgres:18

@@ -1,3 +1,4 @@
+# PHP on Apache; MariaDB, one-shot migration.
 services:
   db:
     image: releases-mariadb:10.11
