@@ -92,7 +92,7 @@ SKEW_SHOP = swarm-rollout skew compose.yml --image shop:$(1) --run 'pytest tests
 
 .PHONY: help setup example example-breaking example-corrected example-images \
   demo test checks parts $(PARTS) clusters $(CLUSTERS) clusters-current article clusters-all $(ALL_CLUSTERS) \
-  clusters-network weekly soak $(SOAK) \
+  clusters-network clusters-limited weekly soak $(SOAK) \
   bench bench-publish bench-latency bench-parts bench-proxies bench-deploys bench-releases bench-shutdown bench-mesh $(MESH) lint environment lock lock-lowest reference images package browser clean
 
 ## List the main targets.
@@ -212,11 +212,17 @@ clusters-release: images
 clusters-network: environment
 	$(ON_CLUSTERS) -ra tests/cluster/orchestrator/network
 
+## Run the demo and an overlay network on nodes whose nft refuses what the kernels of WSL and LinuxKit lack.
+clusters-limited: WITHIN_REPORT := /limited
+clusters-limited: images
+	$(CLUSTER) -p tests.limited_kernel.plugin $(DEMO) tests/cluster/orchestrator/test_limited_kernel.py
+
 ## Run ten times the gate's simulation and fuzz cases, and all tests marked `weekly`.
 weekly: images
 	SIMULATION_TIMES=10 FUZZ_TIMES=10 $(PYTEST) -p schemathesis tests/simulation tests/fuzz
 	$(PYTEST) -m weekly tests/unit tests/architecture tests/plugin
 	$(CLUSTER) -m weekly $(call MARKED,weekly,tests/cluster tests/article)
+	@$(MAKE) --no-print-directory clusters-limited
 
 ## Run the long and the repeated tests. Takes hours.
 # Each part can also run by itself, for example `make soak-faults`.

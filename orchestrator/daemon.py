@@ -191,7 +191,7 @@ class _EngineGateway:
         self.managed_mount_dirs = managed_mount_dirs
         self._client = client
         self._resolver_files = resolver_files
-        self._warnings = warnings
+        self.warnings = warnings
 
     async def resolv_conf(self, settings: ResolverSettings) -> str:
         """The path of a resolv.conf with these settings. Raises `Unavailable`."""
@@ -208,7 +208,7 @@ class _EngineGateway:
             raise Unavailable(f"the node's engine is not responding: {error}") from error
         if path == INFO_PATH:
             warnings = (
-                self._warnings() if response.get("LiveRestoreEnabled", True) else [NO_LIVE_RESTORE, *self._warnings()]
+                self.warnings() if response.get("LiveRestoreEnabled", True) else [NO_LIVE_RESTORE, *self.warnings()]
             )
             response["Warnings"] = [*(response.get("Warnings") or ()), *warnings]
         return response

@@ -1,15 +1,13 @@
-"""`swarmd check`: checks that this machine can be a node, one line per requirement. Changes nothing.
+"""`swarmd check`: checks that this machine can be a node, one line per requirement. Changes nothing."""
 
-Kernel networking features are tested in a temporary network namespace.
-"""
-
+import asyncio
 import contextlib
 import errno
 import http.client
 import shutil
 import socket
 import ssl
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from email.utils import parsedate_to_datetime
 from ipaddress import IPv4Network
 from typing import Any
@@ -27,6 +25,7 @@ from orchestrator.model.gossip import GOSSIP_PORT
 from orchestrator.model.network import DEFAULT_DATA_PATH_PORT
 from orchestrator.model.node import MANAGEMENT_PORT
 from orchestrator.network.host_subnets import host_subnets
+from orchestrator.network.kernel_features import FEATURES, find_missing
 from orchestrator.preflight import check_machine
 from orchestrator.raft.node import RAFT_PORT
 
@@ -38,14 +37,6 @@ MAX_CLOCK_SKEW_S = 30.0
 MIN_FREE_BYTES = 1 << 30
 DEFAULT_POOL = IPv4Network("10.0.0.0/8")
 PORTS = ((MANAGEMENT_PORT, "tcp"), (RAFT_PORT, "tcp"), (GOSSIP_PORT, "udp"), (DEFAULT_DATA_PATH_PORT, "udp"))
-NFT_RULES = """\
-table ip swarmd_check {
-  map tasks { type inet_service : verdict; }
-  chain before { type nat hook prerouting priority -100; fib daddr type local tcp dport vmap @tasks
-    tcp dport 80 dnat to numgen inc mod 2 map { 0 : 10.0.0.1, 1 : 10.0.0.2 }; }
-  chain after { type nat hook postrouting priority 100; ct status dnat masquerade; }
-}
-"""
 _MIB = 1 << 20
 _LAST_PORT = 65535
 
@@ -97,20 +88,12 @@ def _programs() -> Iterator[Finding]:
 
 
 def _kernel() -> Iterator[Finding]:
-    unshare = ["unshare", "--net"]
-    add = [*unshare, "ip", "link", "add", "swarmd0", "type"]
-    yield _probe("bridge", lambda: run([*add, "bridge"]), "load the module bridge")
-    yield _probe("vxlan", lambda: run([*add, "vxlan", "id", "1", "dstport", "4789"]), "load the module vxlan")
-    tables = "load the modules nf_tables, nft_chain_nat, nft_masq, nft_fib_ipv4 and nft_numgen"
-    yield _probe("nftables", lambda: run([*unshare, "nft", "--file", "-"], NFT_RULES), tables)
-
-
-def _probe(name: str, attempt: Callable[[], object], remedy: str) -> Finding:
-    try:
-        attempt()
-    except OSError as error:
-        return Finding(MISSING, name, f"{remedy}: {error}")
-    return Finding(OK, name, "supported by the kernel")
+    missing = asyncio.run(find_missing(FEATURES))
+    for feature in FEATURES:
+        if feature in missing:
+            yield Finding(NOTE if feature.fallback else MISSING, feature.name, missing[feature])
+        else:
+            yield Finding(OK, feature.name, "supported by the kernel")
 
 
 def engine_finding(engine: dict[str, Any]) -> Finding:

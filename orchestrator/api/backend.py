@@ -216,6 +216,10 @@ class ClusterBackend(Protocol):
 class EngineClient(Protocol):
     """The node's local container engine, whose responses are merged with those of this API."""
 
+    def warnings(self) -> list[str]:
+        """The warnings that `swarmd` adds to the engine's `/info`."""
+        ...
+
     async def get_json(self, path: str) -> dict[str, Any]:
         """Return the engine's JSON response to `GET path`. Raises `Unavailable` if the engine does not respond."""
         ...

@@ -18,6 +18,7 @@ monitors its rules, and rewrites them all when any are missing.
 import asyncio
 import logging
 from collections.abc import Mapping
+from functools import partial
 from itertools import count
 
 from orchestrator.interfaces import BridgeNetworks, DataPlane
@@ -30,11 +31,13 @@ from orchestrator.network.balancing.flow_table import FlowTable
 from orchestrator.network.balancing.ingress import Ingress, uses_nftables
 from orchestrator.network.balancing.ingress_rules import ingress_script, virtual_ips
 from orchestrator.network.balancing.port_claims import PortClaims
+from orchestrator.network.commands import CommandFailed
 from orchestrator.network.dns.server import NameServer
 from orchestrator.network.host_subnets import explain_overlaps, host_subnets
 from orchestrator.network.http.http_ingress import HttpIngress
 from orchestrator.network.nftables import RuleTable, any_set_element, ruleset_generation
 from orchestrator.network.overlay.bridge_addresses import BridgeAddresses, announce_new_owner
+from orchestrator.network.overlay.frame_filter import FrameFilter
 from orchestrator.network.overlay.overlay import Overlay
 from orchestrator.network.overlay.released_addresses_rules import ReleasedAddresses
 from orchestrator.network.rtnetlink import ChangeMonitor
@@ -67,7 +70,10 @@ class KernelDataPlane(DataPlane):
         self._ports = ports or PortClaims()
         self._dns_firewall = RuleTable(firewall_rules.DNS_TABLE)
         self._tunnel_firewall = RuleTable(firewall_rules.TUNNELS_TABLE)
-        self._tables = (self._ingress, self._dns_firewall, self._tunnel_firewall)
+        self._frame_filter = FrameFilter()
+        self._legacy_filter = RuleTable("swarm", "bridge")
+        """The frame filter of earlier versions, which an upgraded node still has."""
+        self._tables = (self._ingress, self._frame_filter, self._dns_firewall, self._tunnel_firewall)
         self._intact_generation = b""
         """The latest nftables generation at which all of our rules were intact."""
         self._name_server = name_server
@@ -89,6 +95,8 @@ class KernelDataPlane(DataPlane):
         """The latest nftables generation at which the firewall accepted our connections."""
         self._monitor: asyncio.Task[None] | None = None
         self._conflicts: list[str] = []
+        self._rule_errors: list[str] = []
+        """Why the latest configuration is not applied. The plugin looks for this warning."""
         self._drift = ""
         """What another program has changed; empty once the configuration is reapplied."""
         self._lock = asyncio.Lock()
@@ -98,7 +106,15 @@ class KernelDataPlane(DataPlane):
         if self._monitor is None:
             self._monitor = start_supervised(self._repair_drift, "network watch")
         async with self._lock:
-            return await self._apply(configuration)
+            try:
+                rejected_networks = await self._apply(configuration)
+            except CommandFailed as error:
+                # The second line of nft's error is the rule.
+                reason = ": ".join(line.strip() for line in error.output.splitlines()[:2]) or error.strerror
+                self._rule_errors = [f"the kernel rejects the network rules: {reason}"]
+                raise
+            self._rule_errors = []
+            return rejected_networks
 
     async def _apply(self, configuration: NetworkConfiguration) -> frozenset[str]:
         endpoints = (endpoint for service in configuration.services for endpoint in service.endpoints)
@@ -112,6 +128,7 @@ class KernelDataPlane(DataPlane):
         await asyncio.to_thread(lambda: self._addresses.prune((*desired, *released)))
         alive = without_nodes(configuration, self._excluded)
         await self._apply_balancers(alive)
+        await self._frame_filter.apply(configuration.networks, (*desired, *released), self._released.stopping)
         await asyncio.to_thread(lambda: self._addresses.add(desired))
         if released:
             await asyncio.to_thread(lambda: self._addresses.take_over(released))
@@ -123,6 +140,7 @@ class KernelDataPlane(DataPlane):
             await self._name_server.apply(alive, unavailable=self._rejected)
         await self._flows.sync(alive)
         if self._applied is None:
+            await self._legacy_filter.remove()
             # This comes last, because the rules of an earlier version depend on these sysctls.
             await asyncio.to_thread(sysctls.restore_legacy_sysctls)
         self._applied = configuration
@@ -165,8 +183,8 @@ class KernelDataPlane(DataPlane):
         http_ports, dnat_target = frozenset[int](), ""
         if self._http_ingress is not None:
             http_ports, dnat_target = await self._http_ingress.apply(configuration), self._http_ingress.dnat_target
-        script = ingress_script(configuration, http_ports, dnat_target, self._released.present, self._released.stopping)
-        if await self._ingress.apply(script, has_http=bool(http_ports)):
+        script_for = partial(ingress_script, configuration, http_ports, dnat_target, self._released.present)
+        if await self._ingress.apply(script_for, has_http=bool(http_ports)):
             logger.info("balancers changed", extra={"revision": configuration.revision})
 
     async def _repair_drift(self) -> None:
@@ -211,7 +229,8 @@ class KernelDataPlane(DataPlane):
         if not await self._overlay.is_intact(configuration):
             return "bridges and tunnels"
         desired = virtual_ips(configuration)
-        if not await asyncio.to_thread(lambda: self._addresses.has(desired)):
+        has_virtual_ips = await asyncio.to_thread(self._addresses.has, desired)
+        if not has_virtual_ips or not await self._ingress.has_current_addresses():
             return "addresses"
         self._verified = configuration
         return ""
@@ -245,7 +264,8 @@ class KernelDataPlane(DataPlane):
     @property
     def warnings(self) -> list[str]:
         """Network problems on this node that need an operator, for `docker info`."""
-        return [f"WARNING: swarmd: {warning}" for warning in (*self._ports.warnings, *self._conflicts)]
+        warnings = (*self._rule_errors, *self._ports.warnings, *self._conflicts, *self._ingress.fallbacks.values())
+        return [f"WARNING: swarmd: {warning}" for warning in warnings]
 
     async def subnets(self) -> tuple[str, ...]:
         return tuple(sorted(await asyncio.to_thread(host_subnets)))
@@ -263,14 +283,14 @@ class KernelDataPlane(DataPlane):
         async with self._lock:
             if self._name_server is not None:
                 await self._name_server.close()
-            await self._dns_firewall.remove()
-            await self._tunnel_firewall.remove()
             await asyncio.to_thread(lambda: self._addresses.prune(()))
-            await self._ingress.remove()
+            for table in (*self._tables, self._legacy_filter):
+                await table.remove()
             if self._http_ingress is not None:
                 await self._http_ingress.remove()
             self._serving = frozenset()
             self._applied, self._excluded, self._rejected = None, frozenset(), frozenset()
             self._released.clear()
+            self._rule_errors = []
             await self._overlay.remove()
             await asyncio.to_thread(sysctls.restore_node_sysctls)

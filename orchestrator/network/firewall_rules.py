@@ -32,9 +32,12 @@ add set ip {TUNNELS_TABLE} {UNKNOWN_SOURCES} {{ type ipv4_addr; flags dynamic,ti
 flush table ip {TUNNELS_TABLE}
 flush set ip {TUNNELS_TABLE} nodes
 %(nodes)s
+# Earlier versions filtered in this chain.
+add chain ip {TUNNELS_TABLE} prerouting
+delete chain ip {TUNNELS_TABLE} prerouting
 table ip {TUNNELS_TABLE} {{
-  chain prerouting {{
-    type filter hook prerouting priority -300; policy accept;
+  chain input {{
+    type filter hook input priority -300; policy accept;
 %(filter_rules)s  }}
   chain guard {{
     ip saddr @nodes accept
@@ -70,7 +73,7 @@ def tunnels_script(configuration: NetworkConfiguration) -> str:
     )
     port = configuration.data_path_port
     filter_rules = [
-        f'    iifname != "lo" udp dport {port} {_VNI} {vni} fib daddr type local jump guard\n'
+        f'    iifname != "lo" udp dport {port} {_VNI} {vni} jump guard\n'
         for vni in sorted(network.vni for network in configuration.networks)
     ]
     return _TUNNELS_TEMPLATE % {

@@ -9,29 +9,38 @@ Layouts: include/uapi/linux/netfilter/nf_tables.h.
 
 import asyncio
 import struct
-from collections.abc import Sequence
 from hashlib import blake2b
 from ipaddress import IPv4Address
 
 from orchestrator.network.commands import run
-from orchestrator.network.netlink import NETFILTER, attribute, attributes, consistent_dump, dump_request, transact_once
+from orchestrator.network.netlink import (
+    ERROR,
+    NETFILTER,
+    attribute,
+    attributes,
+    consistent_dump,
+    dump_request,
+    transact_once,
+)
 
 _SUBSYSTEM = 10 << 8
+_GET_TABLE = _SUBSYSTEM | 1
 _GET_RULE, _GET_ELEMENTS, _GET_GENERATION = _SUBSYSTEM | 7, _SUBSYSTEM | 13, _SUBSYSTEM | 16
 _HEADER = struct.Struct("=BBH")
 """`nfgenmsg`: address family, version, and resource id, which holds the generation in responses."""
-_FAMILIES = {"ip": 2, "bridge": 7}
-_RULE_TABLE, _GENERATION_ID = 1, 1
+_FAMILIES = {"ip": 2, "netdev": 5, "bridge": 7}
+_TABLE_NAME, _GENERATION_ID = 1, 1
 _SET_TABLE, _SET_NAME, _SET_ELEMENTS = 1, 2, 3
 _ELEMENT = _ELEMENT_KEY = _VALUE = 1
 
 
 class RuleTable:
-    """An nftables table in one or more families. Methods raise `OSError`, which leaves the old rules in place."""
+    """An nftables table. Methods raise `OSError`, which leaves the old rules in place."""
 
-    def __init__(self, name: str, families: Sequence[str] = ("ip",)) -> None:
-        self._name = name
-        self._families = families
+    def __init__(self, name: str, family: str = "ip") -> None:
+        self._table = f"{family} {name}"
+        self._request = _HEADER.pack(_FAMILIES[family], 0, 0) + attribute(_TABLE_NAME, name.encode() + b"\0")
+        """Selects the table, or its rules."""
         self._loaded: str | None = None
         """The active script; None after a start, because another version of `swarmd` may have loaded its own."""
         self._digest: bytes | None = None
@@ -59,17 +68,16 @@ class RuleTable:
         self._loaded = None
 
     async def remove(self) -> None:
-        """Remove the table. Idempotent."""
+        """Remove the table if it exists. The kernel need not have its family."""
         self._loaded = self._digest = None
-        tables = [f"{family} {self._name}" for family in self._families]
-        await run("nft", "--file", "-", stdin="".join(f"add table {each}\ndelete table {each}\n" for each in tables))
+        kind, _ = transact_once(NETFILTER, _GET_TABLE, self._request)
+        if kind != ERROR:
+            await run("nft", "--file", "-", stdin=f"add table {self._table}\ndelete table {self._table}\n")
 
     def _compute_digest(self) -> bytes:
         digest = blake2b(digest_size=16)
-        for family in self._families:
-            request = _HEADER.pack(_FAMILIES[family], 0, 0) + attribute(_RULE_TABLE, self._name.encode() + b"\0")
-            for rule in consistent_dump(NETFILTER, dump_request(_GET_RULE, request)):
-                digest.update(rule[_HEADER.size :])
+        for rule in consistent_dump(NETFILTER, dump_request(_GET_RULE, self._request)):
+            digest.update(rule[_HEADER.size :])
         return digest.digest()
 
 

@@ -39,7 +39,7 @@ _NEIGHBOUR = struct.Struct("=BxHiHBB")
 _U32 = struct.Struct("=I")
 _PORT = struct.Struct(">H")
 
-_LINK_NAME, _LINK_MTU, _LINK_MASTER, _LINK_INFO, _LINK_EXT_MASK = 3, 4, 10, 18, 29
+_LINK_MAC, _LINK_NAME, _LINK_MTU, _LINK_MASTER, _LINK_INFO, _LINK_EXT_MASK = 1, 3, 4, 10, 18, 29
 _INFO_KIND, _INFO_DATA, _INFO_SLAVE_DATA = 1, 2, 5
 _PORT_HAIRPIN = 4
 _VXLAN_ID, _VXLAN_LEARNING, _VXLAN_PORT = 1, 7, 15
@@ -76,6 +76,7 @@ class Link(Struct, frozen=True):
     port: int = 0
     has_hairpin: bool = False
     """Whether the bridge may send a frame back out of the port on which it arrived."""
+    mac: str = ""
 
 
 class Address(Struct, frozen=True):
@@ -138,6 +139,7 @@ def parse_link(body: bytes) -> Link:
         vni=_U32.unpack(tunnel[_VXLAN_ID])[0] if _VXLAN_ID in tunnel else 0,
         port=_PORT.unpack(tunnel[_VXLAN_PORT])[0] if _VXLAN_PORT in tunnel else 0,
         has_hairpin=kind == VETH and attributes(info.get(_INFO_SLAVE_DATA, b"")).get(_PORT_HAIRPIN) == b"\1",
+        mac=entry.get(_LINK_MAC, b"").hex(":"),
     )
 
 

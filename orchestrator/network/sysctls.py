@@ -34,6 +34,8 @@ _BRIDGE_SYSCTLS = {
     # Lets clients on the node's loopback reach tasks; the rules drop loopback addresses that come in from outside.
     "route_localnet": "1",
     "send_redirects": "0",
+    # The node's ARP requests reach other nodes, so their sender must be the gateway, never a virtual IP.
+    "arp_announce": "2",
 }
 
 

@@ -55,7 +55,9 @@ def bench(plan: Plan, console: Console, dialect: Dialect) -> int:
     load_baseline(session)
     with contextlib.closing(connect_host()) as host:
         console.notes(docker_host_warning(host))
-        node_image = usable_node_image(host, console.progress, plan.options.docker_version)
+        node_image = usable_node_image(
+            host, console.progress, plan.options.docker_version, plan.options.engines, console.notes
+        )
         if "docker" in plan.options.engines and not engines.has_ipvs(host, node_image):
             plan = dataclasses.replace(plan, missing_ipvs=engines.NO_IPVS)
             _require_runnable(plan)

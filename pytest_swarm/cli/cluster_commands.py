@@ -108,7 +108,7 @@ def _create(host: docker.DockerClient, options: argparse.Namespace, progress: Pr
         raise CommandError(
             f"--managers is {managers}, but there are only {options.nodes} nodes: raise --nodes or lower --managers"
         )
-    image = usable_node_image(host, progress, docker_version=options.docker_version)
+    image = usable_node_image(host, progress, options.docker_version, [options.engine], progress)
     samples = ensure_service_images(host, progress=progress)
     archives = as_archives(samples, host, cache_directory(), progress)
     spec = persistent.ClusterSpec(options.name, options.engine, options.nodes, managers, image, options.docker_version)

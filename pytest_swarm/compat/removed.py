@@ -27,7 +27,7 @@ NEVER = float("inf")
 Run = Mapping[str, Any]
 Attributes = dict[int, bytes]
 """The attributes of a netlink message, by type."""
-REMOVE_INGRESS_SCRIPT = "add table ip swarm\ndelete table ip swarm\nadd table bridge swarm\ndelete table bridge swarm\n"
+REMOVE_INGRESS_SCRIPT = "add table ip swarm\ndelete table ip swarm\nadd table netdev swarm\ndelete table netdev swarm\n"
 _TESTCONTAINERS_LOCK = threading.Lock()
 REMOVE_NAMES_SCRIPT = "add table ip swarm_names\ndelete table ip swarm_names\n"
 

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.cluster.services.conditions import ApiObject, is_running, is_updating, revision_of, state_of
 from pytest_swarm.cluster.services.listening_ports import accepting_ports, listening_ports, loopback_ports
+from pytest_swarm.cluster.services.rejected_rules import rejected_rules
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_failures import changed_at
@@ -66,6 +67,8 @@ class FirstStart:
 
     def explain_failure(self, *, has_responses: bool, is_deployed_by_test: bool) -> Message | None:
         """Return what the tasks show about a load without a success, if that says more than its responses."""
+        if rejection := rejected_rules(self._cluster):
+            return Message("{reason}", reason=rejection)
         with contextlib.suppress(*api_errors(RuntimeError)):
             for service in self._services:
                 if (exited := _exited_tasks(service)) and not (has_responses and service is self._entrance):

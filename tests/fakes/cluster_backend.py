@@ -222,6 +222,9 @@ class FakeEngineClient:
     stream_ends: asyncio.Event = field(default_factory=asyncio.Event)
     """A test sets this event to end `stream`."""
 
+    def warnings(self) -> list[str]:
+        return []
+
     async def get_json(self, path: str) -> dict[str, Any]:
         """Return a copy of the canned response. Raises `Unavailable` if there is none."""
         if path not in self.responses:

@@ -96,5 +96,6 @@ async def swarm(request: web.Request) -> web.StreamResponse:
         "local": msgspec.to_builtins(lifecycle.local),
         "consensus": msgspec.to_builtins(lifecycle.raft_status),
         "network": msgspec.to_builtins(lifecycle.network_configuration),
+        "warnings": request.app[CONTEXT].engine.warnings(),
     }
     return json_response(response)

@@ -16,11 +16,14 @@ import asyncio
 import ctypes
 import os
 import platform
+from collections.abc import Callable, Collection
 
-from orchestrator.network.balancing.ingress_rules import MARK, MARK_MASK
+from orchestrator.network import rtnetlink
+from orchestrator.network.balancing.ingress_rules import MARK, MARK_MASK, NodeFacts
 from orchestrator.network.commands import CommandFailed, run
 from orchestrator.network.dns.forwarding import DNS_PORT
 from orchestrator.network.http.config_rules import PORT as HTTP_PORT
+from orchestrator.network.kernel_features import FIB, NUMGEN, Feature, find_missing
 from orchestrator.network.nftables import RuleTable
 from orchestrator.network.overlay.overlay_rules import BRIDGE_PREFIX
 
@@ -71,13 +74,16 @@ def _membarrier() -> bool:
 
 
 class Ingress(RuleTable):
-    """The tables `swarm` of this network namespace, and the rules that let their traffic pass the firewall."""
+    """The table `ip swarm` of this network namespace, and the rules that let its traffic pass the firewall."""
 
     def __init__(self) -> None:
-        super().__init__("swarm", ("ip", "bridge"))
+        super().__init__("swarm")
         self._has_http = False
+        self._facts = NodeFacts()
+        self.fallbacks: dict[Feature, str] = {}
+        """The kernel features that the rules do without, each with the consequence."""
 
-    async def apply(self, script: str, *, has_http: bool) -> bool:
+    async def apply(self, script_for: Callable[[NodeFacts], str], *, has_http: bool) -> bool:
         """Apply the script to every connection that starts after this call, and return whether the rules changed.
 
         `has_http` is whether haproxy serves any port. Raises `OSError`. The change is one transaction: no connection
@@ -86,7 +92,25 @@ class Ingress(RuleTable):
         if self._loaded is None or (has_http and not self._has_http):
             await _add_firewall_rules(http=has_http)
             self._has_http = has_http
-        return await self.load(script)
+        try:
+            return await self._load_without(self.fallbacks, script_for)
+        except CommandFailed:
+            # Probing only now costs a complete kernel nothing.
+            missing = await find_missing((NUMGEN, FIB))
+            if missing == self.fallbacks:
+                raise
+            return await self._load_without(missing, script_for)
+
+    async def _load_without(self, missing: dict[Feature, str], script_for: Callable[[NodeFacts], str]) -> bool:
+        facts = await asyncio.to_thread(_observe, missing)
+        has_changed = await self.load(script_for(facts))
+        self._facts = facts
+        self.fallbacks = missing
+        return has_changed
+
+    async def has_current_addresses(self) -> bool:
+        """Whether the node still has the addresses that the rules name. Raises `OSError`."""
+        return self._facts == await asyncio.to_thread(_observe, self.fallbacks)
 
     async def _settle(self) -> None:
         await wait_for_in_flight_packets()
@@ -99,6 +123,15 @@ class Ingress(RuleTable):
         """Remove the rules. Idempotent. Raises `OSError`."""
         await super().remove()
         await _remove_firewall_rules()
+
+
+def _observe(missing: Collection[Feature]) -> NodeFacts:
+    macs = tuple((link.name, link.mac) for link in rtnetlink.links(rtnetlink.BRIDGE, BRIDGE_PREFIX))
+    addresses = None
+    if FIB in missing:
+        # Loopback addresses and virtual IPs have the host's scope.
+        addresses = tuple(entry.address for entry in rtnetlink.addresses() if entry.scope != rtnetlink.SCOPE_HOST)
+    return NodeFacts(macs, NUMGEN not in missing, addresses)
 
 
 async def _add_firewall_rules(*, http: bool) -> None:

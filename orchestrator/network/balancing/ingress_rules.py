@@ -9,7 +9,7 @@ Design of the rules (kernel sources: net/netfilter/nf_tables_api.c, nf_tables_co
   packet inside the old rules could look into an old map just after the commit and find it empty. So endpoints are a
   sequence of rules, each taking every n-th of the connections that reach it: of three endpoints the first takes one in
   three, the second one in two of the rest, the third what is left. `numgen inc` counts atomically over all CPUs, so the
-  shares are exact.
+  shares are exact. On a kernel without it, each rule takes its share at random.
 * Each connection gets a mark that identifies it as ours and names its endpoint. The rules for masquerading and for the
   engine's firewall look only at the mark, so they never change. It also finds the connections of one endpoint quickly.
 * Masquerading sends the responses back through this node: from tasks on other nodes, and from a task that is its own
@@ -30,7 +30,7 @@ requests of its own tasks, and only those:
 * It is an address of the node, but ports that other services publish, in the mesh or on the node, must not be reachable
   at it. So its rules come first. Connections that they do not balance are translated to the address itself, and no
   later rule changes that.
-* ARP requests for it, or from it, do not pass the tunnels, because the bridges of all nodes have it.
+* ARP about it is not accepted from the tunnels, because the bridges of all nodes have it (`frame_filter_rules`).
 
 The bridge also has the addresses of tasks that have just exited (`released_addresses_rules`), by the same rules.
 
@@ -42,11 +42,13 @@ Pure: text in, text out.
 from collections.abc import Iterable, Iterator, Sequence, Set
 from ipaddress import IPv4Address
 
+from msgspec import Struct
+
 from orchestrator.model.network import LoadBalancedService, NetworkConfiguration
 from orchestrator.model.service import PortConfig, PublishMode
 from orchestrator.network.http.config_rules import PORT as HTTP_PORT
-from orchestrator.network.overlay.bridge_netfilter_rules import mark_frames_for_node, notrack_bridged
-from orchestrator.network.overlay.overlay_rules import BRIDGE_PREFIX, TUNNEL_PREFIX, bridge_name
+from orchestrator.network.overlay.bridge_netfilter_rules import notrack_bridged
+from orchestrator.network.overlay.overlay_rules import BRIDGE_PREFIX, bridge_name
 from orchestrator.network.overlay.released_addresses_rules import ReleasedAddress, bridge_addresses_of
 
 MARK = 0x53000000
@@ -69,8 +71,6 @@ _IS_OURS = f"ct mark & {MARK_MASK:#010x} == {MARK:#010x}"
 _TEMPLATE = f"""\
 add table ip swarm
 flush table ip swarm
-add table bridge swarm
-flush table bridge swarm
 table ip swarm {{
   chain spoofed_loopback {{
     type filter hook prerouting priority -300; policy accept;
@@ -94,13 +94,12 @@ table ip swarm {{
     type nat hook prerouting priority {_DNAT_PRIORITY}; policy accept;
     jump members
     jump not_balanced
-    fib daddr type local jump services
-  }}
+%(local_jumps)s  }}
   chain output {{
     type nat hook output priority {_DNAT_PRIORITY}; policy accept;
     jump virtual
     jump not_balanced
-    fib daddr type local jump services
+    oifname "lo" jump services
   }}
   chain postrouting {{
     type nat hook postrouting priority {_SNAT_PRIORITY}; policy accept;
@@ -114,7 +113,8 @@ table ip swarm {{
   }}
   chain local_output {{
     type filter hook output priority 0; policy accept;
-    ct state new fib daddr type local jump refused
+    # After a translation, this hook still sees the original route's interface.
+    ct state new oifname "lo" ct status & dnat == 0 jump refused
   }}
   chain apart {{
 %(isolation)s  }}
@@ -124,19 +124,21 @@ table ip swarm {{
     jump apart
   }}
 }}
-table bridge swarm {{
-  chain prerouting {{
-    type filter hook prerouting priority -300; policy accept;
-%(bridge_prerouting)s  }}
-  chain postrouting {{
-    type filter hook postrouting priority 300; policy accept;
-%(bridge_postrouting)s  }}
-}}
 """
 """The chains' names cannot change: an upgraded node would keep the old chains in the kernel."""
 
 Backend = tuple[str, str]
 """(address of an endpoint, the destination to translate to)."""
+
+
+class NodeFacts(Struct, frozen=True):
+    """What the rules depend on besides the configuration."""
+
+    bridge_macs: tuple[tuple[str, str], ...] = ()
+    """(bridge, MAC address) pairs."""
+    has_numgen: bool = True
+    local_addresses: tuple[str, ...] | None = None
+    """The node's addresses, if the kernel cannot look them up with `fib`."""
 
 
 def endpoint_mark(address: str) -> int:
@@ -149,13 +151,13 @@ def ingress_script(
     http_ports: Set[int] = frozenset(),
     dnat_target: str = "",
     released: Sequence[ReleasedAddress] = (),
-    stopping: Sequence[str] = (),
+    node: NodeFacts | None = None,
 ) -> str:
     """The `nft -f` script for the configuration's load balancing and network isolation.
 
-    `http_ports` are the published TCP ports that haproxy serves, listening at `dnat_target`. `stopping` are addresses
-    that get no new connection until they are among the `released`.
+    `http_ports` are the published TCP ports that haproxy serves, listening at `dnat_target`.
     """
+    node = node or NodeFacts()
     # haproxy's own port cannot be redirected to it: direct and redirected connections would be indistinguishable.
     http_ports = http_ports - {HTTP_PORT}
     balanced: list[str] = []
@@ -173,22 +175,20 @@ def ingress_script(
             targets = [(e.address, e.target_of(port)) for e in service.endpoints if e.address]
             backends = [(address, f"{address}:{target}") for address, target in targets if target is not None]
             if backends:
-                balanced += _balance(f"{port.protocol} dport {port.published_port}", port.protocol, backends)
+                balanced += _balance(f"{port.protocol} dport {port.published_port}", port.protocol, backends, node)
             if not backends or port.protocol == "tcp":
                 refused.append(_reject(port))
     addresses = (*virtual_ips(configuration), *bridge_addresses_of(released))
-    bridge_prerouting = (*_drop_arp("iifname", addresses), *_drop_syns(stopping))
     return _TEMPLATE % {
         "balanced": _indented(balanced),
         "refused": _indented([*refused, *_reject_unbalanced(addresses)]),
-        "virtual": _indented([*_balance_vips(configuration), *_redirect_released(configuration, released)]),
+        "virtual": _indented([*_balance_vips(configuration, node), *_redirect_released(configuration, released, node)]),
         "bridge_jumps": _indented(_bridge_jumps(configuration, released)),
         "not_balanced": _indented(f"ip daddr {address} dnat to {address}" for _, address in addresses),
         "cross_network": _indented(_drop_cross_network(configuration)),
-        "notrack_bridged": _indented(notrack_bridged(configuration.networks)),
+        "notrack_bridged": _indented(notrack_bridged(configuration.networks, dict(node.bridge_macs))),
         "isolation": _indented(_isolate_networks(configuration)),
-        "bridge_prerouting": _indented([*bridge_prerouting, *mark_frames_for_node(configuration.networks)]),
-        "bridge_postrouting": _indented(_drop_arp("oifname", addresses)),
+        "local_jumps": _indented(_local_jumps(node)),
     }
 
 
@@ -207,19 +207,24 @@ def virtual_ips(configuration: NetworkConfiguration) -> tuple[tuple[str, str], .
     )
 
 
-def _balance(match: str, protocol: str, backends: list[Backend]) -> list[str]:
-    remaining = range(len(backends), 0, -1)
-    return [
-        f"{match}{_FIRST_PACKET[protocol]} jump {{",
-        *(_backend_rule(backend, protocol, one_in) for backend, one_in in zip(backends, remaining, strict=True)),
-        "}",
-    ]
+def _local_jumps(node: NodeFacts) -> list[str]:
+    if node.local_addresses is None:
+        return ["fib daddr type local jump services"]
+    return [f"ip daddr {address} jump services" for address in node.local_addresses]
 
 
-def _backend_rule(backend: Backend, protocol: str, one_in: int) -> str:
-    address, target = backend
-    choice = f"numgen inc mod {one_in} == 0 " if one_in > 1 else ""
-    return f"  meta l4proto {protocol} {choice}ct mark set {endpoint_mark(address):#010x} dnat to {target}"
+def _balance(match: str, protocol: str, backends: list[Backend], node: NodeFacts) -> Iterator[str]:
+    yield f"{match}{_FIRST_PACKET[protocol]} jump {{"
+    for position, (address, target) in enumerate(backends):
+        share = _one_in(len(backends) - position, node)
+        yield f"  meta l4proto {protocol} {share}ct mark set {endpoint_mark(address):#010x} dnat to {target}"
+    yield "}"
+
+
+def _one_in(count: int, node: NodeFacts) -> str:
+    if count == 1:
+        return ""
+    return f"numgen inc mod {count} == 0 " if node.has_numgen else f"meta random < {2**32 // count} "
 
 
 def _reject(port: PortConfig) -> str:
@@ -227,14 +232,14 @@ def _reject(port: PortConfig) -> str:
     return f"{port.protocol} dport {port.published_port} {verdict}"
 
 
-def _balance_vips(configuration: NetworkConfiguration) -> Iterator[str]:
+def _balance_vips(configuration: NetworkConfiguration, node: NodeFacts) -> Iterator[str]:
     for network in configuration.networks:
         for service in configuration.services:
             backends = _backends_on(service, network.network_id)
             for network_id, vip in service.virtual_ips if backends else ():
                 if network_id == network.network_id:
                     for protocol in _PROTOCOLS:
-                        yield from _balance(f"ip daddr {vip} meta l4proto {protocol}", protocol, backends)
+                        yield from _balance(f"ip daddr {vip} meta l4proto {protocol}", protocol, backends, node)
 
 
 def _bridge_jumps(configuration: NetworkConfiguration, released: Sequence[ReleasedAddress]) -> Iterator[str]:
@@ -251,7 +256,9 @@ def _backends_on(service: LoadBalancedService, network_id: str) -> list[Backend]
     return [(address, address) for address in found if address is not None]
 
 
-def _redirect_released(configuration: NetworkConfiguration, released: Sequence[ReleasedAddress]) -> Iterator[str]:
+def _redirect_released(
+    configuration: NetworkConfiguration, released: Sequence[ReleasedAddress], node: NodeFacts
+) -> Iterator[str]:
     """Redirect clients of an exited task to another task, if a virtual IP shows that tasks are interchangeable."""
     services = {service.service_id: service for service in configuration.services}
     for old in released:
@@ -260,7 +267,7 @@ def _redirect_released(configuration: NetworkConfiguration, released: Sequence[R
             continue
         if backends := _backends_on(service, old.network_id):
             match = f"ip saddr {{ {', '.join(old.clients)} }} ip daddr {old.address} meta l4proto tcp"
-            yield from _balance(match, "tcp", backends)
+            yield from _balance(match, "tcp", backends, node)
 
 
 def _reject_unbalanced(addresses: tuple[tuple[str, str], ...]) -> Iterator[str]:
@@ -284,17 +291,6 @@ def _isolate_networks(configuration: NetworkConfiguration) -> Iterator[str]:
         if network.internal:
             yield f'iifname "{bridge}" oifname != "{bridge}" drop'
             yield f'oifname "{bridge}" iifname != "{bridge}" drop'
-
-
-def _drop_arp(direction: str, addresses: tuple[tuple[str, str], ...]) -> Iterator[str]:
-    for _, address in addresses:
-        for role in ("daddr", "saddr"):
-            yield f'{direction} "{TUNNEL_PREFIX}*" arp {role} ip {address} drop'
-
-
-def _drop_syns(addresses: Iterable[str]) -> Iterator[str]:
-    for address in addresses:
-        yield f"ip daddr {address}{_FIRST_PACKET['tcp']} drop"
 
 
 def _indented(lines: Iterable[str]) -> str:

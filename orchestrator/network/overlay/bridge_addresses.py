@@ -9,6 +9,7 @@ Containers cache an IPv4 address's MAC address for up to a minute, and would kee
 announced over ARP (RFC 826 and 5227).
 """
 
+import errno
 import struct
 import time
 from collections.abc import Collection, Mapping
@@ -17,7 +18,7 @@ from socket import AF_PACKET, SOCK_RAW, socket
 
 from orchestrator.network import rtnetlink
 from orchestrator.network.overlay.overlay_rules import BRIDGE_PREFIX
-from orchestrator.network.rtnetlink import BRIDGE, indexes
+from orchestrator.network.rtnetlink import BRIDGE, VETH, indexes
 
 BridgeAddress = tuple[str, str]
 """(bridge, IPv4 address)."""
@@ -28,6 +29,7 @@ _ARP = 0x0806
 _FRAME = struct.Struct(">6s6sH HHBBH 6s4s6s4s")
 _ETHERNET, _IPV4 = 1, 0x0800
 _REQUEST, _REPLY = 1, 2
+_PORT_IS_DOWN = (errno.ENODEV, errno.ENXIO, errno.ENETDOWN, errno.ENOBUFS)
 
 
 class BridgeAddresses:
@@ -77,10 +79,19 @@ def _present(bridges: dict[str, int]) -> set[BridgeAddress]:
 
 
 def announce(bridge: str, address: str) -> None:
-    """Send a gratuitous ARP that maps the address to the bridge. Raises `OSError`."""
+    """Send this node's containers a gratuitous ARP that maps the address to the bridge. Raises `OSError`."""
+    index = indexes(BRIDGE, bridge).get(bridge)
+    ports = [link.name for link in rtnetlink.links(VETH) if link.master == index]
     with _open(bridge) as sock:
         bridge_mac: bytes = sock.getsockname()[4]
-        sock.send(_request(bridge_mac, bridge_mac, IPv4Address(address).packed, address))
+        frame = _request(bridge_mac, bridge_mac, IPv4Address(address).packed, address)
+        # The bridge itself would flood the frame to other nodes too.
+        for port in ports:
+            try:
+                sock.sendto(frame, (port, _ARP))
+            except OSError as error:
+                if error.errno not in _PORT_IS_DOWN:
+                    raise
 
 
 def announce_new_owner(bridge: str, address: str) -> None:

@@ -7,35 +7,23 @@ the machine: Docker needs it for `icc=false`, and a bridge cannot opt out. So th
 * The bridge forwards a translated packet itself instead of routing it. It returns a frame to the port it came from only
   in hairpin mode, which a task needs to reach itself through a balancer (`overlay`).
 
-Only the bridge hook knows whether a frame is addressed to this node, and only the IPv4 hook knows the bridge's name
-(`meta ibrname` needs a module that some kernels lack). A packet mark carries the first fact to the second hook. The
-destination address is not enough: translated connections outlive the node's claim on a released address.
+A frame is bridged if its destination is not the bridge's MAC address, which the engine fixes at creation. The IP
+address is not enough: translated connections outlive the node's claim on a released address.
 
 Pure.
 """
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from orchestrator.model.network import AttachedNetwork
 from orchestrator.network.overlay.overlay_rules import BRIDGE_PREFIX, bridge_name
 
-_FOR_NODE = 0x00000800
-"""The packet mark bit for frames addressed to this node. It is cleared before routing."""
-_OTHER_BITS = 0xFFFFFFFF ^ _FOR_NODE
 
-
-def mark_frames_for_node(networks: Sequence[AttachedNetwork]) -> Iterator[str]:
-    """Rules for the bridge family's prerouting hook."""
-    for network in networks:
-        yield f"meta pkttype host ip daddr {network.subnet} meta mark set meta mark | {_FOR_NODE:#x}"
-
-
-def notrack_bridged(networks: Sequence[AttachedNetwork]) -> Iterator[str]:
+def notrack_bridged(networks: Sequence[AttachedNetwork], bridge_macs: Mapping[str, str]) -> Iterator[str]:
     """Rules for the IPv4 prerouting hook, before connection tracking."""
     for network in networks:
-        within = f"ip daddr {network.subnet}"
-        yield f"{within} meta mark & {_FOR_NODE:#x} != 0 meta mark set meta mark & {_OTHER_BITS:#x} accept"
-        # The lookup protects a packet that passed the bridge hook just before these rules were loaded.
-        yield f'iifname "{bridge_name(network.network_id)}" {within} fib daddr type != local notrack'
+        bridge = bridge_name(network.network_id)
+        if mac := bridge_macs.get(bridge):
+            yield f'iifname "{bridge}" ip daddr {network.subnet} ether daddr != {mac} notrack'
     for kind in ("broadcast", "multicast"):
         yield f'iifname "{BRIDGE_PREFIX}*" meta pkttype {kind} notrack'

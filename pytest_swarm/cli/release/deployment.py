@@ -72,7 +72,7 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
         host = resources.enter_context(contextlib.closing(connect_host()))
         notes(docker_host_warning(host))
         files = [find_file(path) for path in config.files]
-        node_image = usable_node_image(host, progress, options.docker_version)
+        node_image = usable_node_image(host, progress, options.docker_version, options.engines[:1], notes)
         engine = engine_on(options.engines[0], host, node_image)
         plans = plan_versions(config, engine.publish_mode(), progress)
         plan = plans.old

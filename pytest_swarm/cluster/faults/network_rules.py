@@ -9,8 +9,8 @@ from pytest_swarm.runtime.values import BadArgument
 
 # A separate table leaves the orchestrator's rules, and therefore the data path, unchanged.
 TABLE = "inet swarm_faults"
-_RANDOM_RANGE = 1_000_000
-_MIN_PERCENT = 100 / _RANDOM_RANGE
+_MAX_RANDOM = 2**32 - 1
+_MIN_PERCENT = 0.0001
 
 
 @dataclasses.dataclass(frozen=True)
@@ -87,4 +87,4 @@ def _require_sides(a: Sequence[str], b: Sequence[str]) -> None:
 def _verdict(cut: Cut) -> str:
     if cut.is_total:
         return "drop"
-    return f"numgen random mod {_RANDOM_RANGE} < {round(cut.percent / 100 * _RANDOM_RANGE)} drop"
+    return f"meta random < {round(cut.percent / 100 * _MAX_RANDOM)} drop"

@@ -7,8 +7,10 @@ from __future__ import annotations
 
 import contextlib
 import hashlib
+import json
 import os
 import sys
+from collections.abc import Callable, Sequence
 from typing import Any
 
 import docker
@@ -25,57 +27,71 @@ from pytest_swarm.runtime.host.short_lived import short_lived_container
 from pytest_swarm.runtime.progress import Progress
 
 _PROBE_SECONDS = 60
-# The first steps of a node's entrypoint. A host that allows these allows the rest.
+# The first steps of a node's entrypoint, then the kernel features of the orchestrators in the arguments.
 _PROBE_SCRIPT = """
 set -e
 mount -o remount,bind,rw /sys
 for path in $(awk '$3 ~ /^cgroup2?$/ { print $2 }' /proc/mounts); do mount -o remount,bind,rw "$path"; done
 umount /proc/sys 2>/dev/null || test -w /proc/sys/net/ipv4/ip_forward
-ip link add trial type bridge
-nft add table ip trial
+unshare --net ip link set lo up
+python3 -m orchestrator.network.kernel_features "$@"
 """
 
 
-def usable_node_image(client: docker.DockerClient, progress: Progress, docker_version: str = DEFAULT_DOCKER) -> str:
-    """Build the node image if necessary, check that the engine can run it, and return its tag.
+def usable_node_image(
+    client: docker.DockerClient,
+    progress: Progress,
+    docker_version: str = DEFAULT_DOCKER,
+    engines: Sequence[str] = (),
+    note: Callable[[str], None] = lambda _: None,
+) -> str:
+    """Build the node image if necessary, check that it can run the orchestrators `engines`, and return its tag.
 
-    Raises DockerUnavailable and ImageError.
+    `note` gets a line for each kernel feature that they do without. Raises DockerUnavailable and ImageError.
     """
     image = ensure_node_image(client, progress=progress, docker_version=docker_version)
-    check_capabilities(client, image)
+    for line in check_capabilities(client, image, engines):
+        note(line)
     return image
 
 
-def check_capabilities(client: docker.DockerClient, node_image: str) -> None:
-    """Run a node's first steps with a node's privileges; success is cached per engine. Raises DockerUnavailable."""
-    key = f"{client.info()['ID']} {client.version()['Version']} {sorted(node_run_options(client))} {_PROBE_SCRIPT}"
+def check_capabilities(client: docker.DockerClient, node_image: str, engines: Sequence[str] = ()) -> list[str]:
+    """Try a node's privileges and kernel features, and return notes. Success is cached. Raises DockerUnavailable."""
+    info = client.info()
+    machine = (info["ID"], info["ServerVersion"], info["KernelVersion"], sorted(node_run_options(client)))
+    key = f"{machine} {node_image} {sorted(engines)} {_PROBE_SCRIPT}"
     passed = cache_directory() / f"passed-{hashlib.sha256(key.encode()).hexdigest()[:16]}"
     if passed.exists():
-        return
+        return passed.read_text().splitlines()
     try:
-        failure = _run_probe(client, node_image)
+        found = _run_probe(client, node_image, engines)
     except APIError as error:
         if advice_for(error):
             raise
-        failure = str(error.explanation or error)
-    if failure is not None:
-        raise DockerUnavailable(
-            "Docker refuses what an engine inside a container needs (all capabilities but SYS_RESOURCE, no seccomp; "
-            f"rootless engines do not allow it): {' '.join(failure.split())}"
-        )
-    passed.touch()
+        raise _refusal(str(error.explanation or error)) from None
+    if found["errors"]:
+        raise DockerUnavailable(f"the Docker Engine's machine cannot run a cluster: {found['errors'][0]}")
+    passed.write_text("\n".join(found["notes"]))
+    return found["notes"]
 
 
-def _run_probe(client: docker.DockerClient, node_image: str) -> str | None:
-    """Return the probe's error, or None if it succeeds."""
+def _run_probe(client: docker.DockerClient, node_image: str, engines: Sequence[str]) -> dict[str, list[str]]:
     options: dict[str, Any] = node_run_options(client) | {"detach": False, "labels": Owner.current().labels}
-    with short_lived_container(client, node_image, entrypoint=["sh", "-c", _PROBE_SCRIPT], **options) as container:
+    entrypoint = ["sh", "-c", _PROBE_SCRIPT, "sh", *engines]
+    with short_lived_container(client, node_image, entrypoint=entrypoint, **options) as container:
         container.start()
         status = container.wait(timeout=_PROBE_SECONDS)["StatusCode"]
-        output = container.logs().decode(errors="replace").strip().splitlines()
-    if status == 0:
-        return None
-    return output[-1] if output else f"status {status}"
+        output = container.logs(stderr=status != 0).decode(errors="replace").strip().splitlines()
+    if status != 0 or not output:
+        raise _refusal(output[-1] if output else f"status {status}")
+    return dict(json.loads(output[-1]))
+
+
+def _refusal(reason: str) -> DockerUnavailable:
+    return DockerUnavailable(
+        "Docker refuses what an engine inside a container needs (all capabilities but SYS_RESOURCE, no seccomp; "
+        f"rootless engines do not allow it): {' '.join(reason.split())}"
+    )
 
 
 def main() -> int:

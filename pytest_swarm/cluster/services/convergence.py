@@ -12,6 +12,7 @@ from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services import conditions
 from pytest_swarm.cluster.services.conditions import ApiObject, OperationFailed
+from pytest_swarm.cluster.services.rejected_rules import rejected_rules
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_failures import is_unplaced, permanent_failure, placement_failure
 from pytest_swarm.runtime.errors import is_expected
@@ -20,6 +21,7 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet
 
 __tracebackhide__ = is_expected
 _TASK_POLL_SECONDS = 1.0  # during an update: listing the tasks more often would slow it down
+_RULES_POLL_SECONDS = 1.5  # a node retries rejected rules within this time
 _UNPLACED_SECONDS = 3.0  # the scheduler takes a moment to use a node that has become free
 
 
@@ -56,6 +58,8 @@ class Convergence:
         self._failure = ""
         self._ended_earlier: set[str] | None = None
         self._unplaced_since = math.inf
+        self._next_rules_poll = time.monotonic() + _RULES_POLL_SECONDS
+        self._rejection = ""
 
     def __call__(self) -> Done[None] | NotYet:
         try:
@@ -77,6 +81,7 @@ class Convergence:
             result = NotYet(f"it has not completed; {conditions.describe_tasks(tasks)}")
         if isinstance(result, Done):
             return result
+        self._refuse_rejected_rules()
         self._refuse_failing_tasks(state, tasks)
         self._refuse_unplaced_tasks(state, tasks)
         if any(task["Status"].get("Err") for task in tasks):
@@ -85,6 +90,15 @@ class Convergence:
         self._last = result
         self._next_task_poll = time.monotonic() + _TASK_POLL_SECONDS
         return result
+
+    def _refuse_rejected_rules(self) -> None:
+        if time.monotonic() < self._next_rules_poll:
+            return
+        rejection = rejected_rules(self._service.cluster)
+        if rejection and self._rejection:
+            raise OperationFailed(f"service {self._service.name} does not converge: {rejection}")
+        self._rejection = rejection
+        self._next_rules_poll = time.monotonic() + _RULES_POLL_SECONDS
 
     def _refuse_failing_tasks(self, state: ApiObject, tasks: Sequence[ApiObject]) -> None:
         if self._ended_earlier is None:

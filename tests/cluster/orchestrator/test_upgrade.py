@@ -263,6 +263,9 @@ def test_a_cluster_is_upgraded_node_by_node(swarm: Cluster, deploy: Callable[...
     for run in (web_run, api_run):
         assert run.lost == 0, run.explain()
         assert run.duplicates == 0, run.explain()
+    for node in swarm.nodes:
+        assert "bridge swarm" not in node.read_command(["nft", "list", "tables"])
+        assert "prerouting" not in node.read_command(["nft", "list", "table", "ip", "swarm_tunnels"])
     wait_for_identical_state(swarm)
     assert contents(swarm.api) == before
     # The service's task was not replaced, and its next task also gets the secret and the config.

@@ -50,7 +50,9 @@ class LinkBridgeNetworks:
         """Create the bridge and assign it the gateway address."""
         if network.network_id in self._names:
             return True
-        ip("link", "add", bridge_name, "type", "bridge")
+        # Without a MAC address of its own, a bridge takes the lowest of its ports'.
+        mac = f"02:53:{socket.inet_aton(network.gateway).hex(':')}"
+        ip("link", "add", bridge_name, "address", mac, "type", "bridge")
         ip("address", "add", f"{network.gateway}/{network.subnet.partition('/')[2]}", "dev", bridge_name)
         ip("link", "set", bridge_name, "up")
         self.created.append(bridge_name)

@@ -4,6 +4,7 @@ import contextlib
 import socket
 import threading
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 
@@ -69,7 +70,7 @@ def test_clients_reach_haproxy_only_through_the_published_port(cluster: Rig) -> 
         socket.create_connection((node.address, port), timeout=1.5).close()
 
     with haproxy(node.name):
-        script = ingress_script(http, {service.ports[0].published_port}, f":{PORT}")
+        script = partial(ingress_script, http, {service.ports[0].published_port}, f":{PORT}", ())
         node.submit(ingress.apply(script, has_http=True)).result()
         assert query_task(cluster.client, node.address) == "haproxy"
         assert query_task(node.name, "127.0.0.1") == "haproxy"

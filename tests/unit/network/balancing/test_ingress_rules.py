@@ -11,6 +11,7 @@ from orchestrator.model.service import PortConfig, PublishMode
 from orchestrator.network.balancing.ingress_rules import (
     MARK,
     MARK_MASK,
+    NodeFacts,
     endpoint_mark,
     ingress_script,
     virtual_ips,
@@ -163,12 +164,14 @@ def test_unbalanced_traffic_never_reaches_local_servers(serving: int) -> None:
     ]
 
 
-def test_arp_for_a_virtual_address_passes_no_tunnel() -> None:
-    text = networks_script()
-    for direction in ("iifname", "oifname"):
-        for role in ("daddr", "saddr"):
-            assert f'{direction} "vx-*" arp {role} ip 10.1.1.5 drop' in text
-    assert "10.1.9.5" not in text
+def test_a_kernel_without_numgen_and_fib_gets_random_shares_and_listed_addresses() -> None:
+    service = LoadBalancedService("s", "web", (PortConfig(80, 8080),), endpoints(3))
+    node = NodeFacts(has_numgen=False, local_addresses=("192.168.7.1",))
+    text = ingress_script(NetworkConfiguration(services=(service,)), node=node)
+
+    assert not re.search(r"\b(numgen|fib|bridge)\b", text)
+    assert [int(limit) / 2**32 for limit in re.findall(r"meta random < (\d+)", text)] == pytest.approx([1 / 3, 1 / 2])
+    assert "ip daddr 192.168.7.1 jump services" in chain(text, "prerouting")
 
 
 def test_networks_are_isolated() -> None:

@@ -88,9 +88,6 @@ def test_reassigned_address_is_announced_once() -> None:
 def test_a_task_that_is_being_stopped_gets_no_new_connection_if_others_take_over() -> None:
     stopping = replace(EXITED, services=(replace(WEB, draining=(), terminating=(OLD,)),))
     assert stopping_addresses(stopping) == ("10.0.4.11",)
-    assert "ip daddr 10.0.4.11 tcp flags & (fin | syn | rst | ack) == syn drop" in ingress_script(
-        stopping, stopping=stopping_addresses(stopping)
-    )
     assert stopping_addresses(replace(stopping, down=("n1",))) == ()
     alone = replace(WEB, endpoints=(), draining=(), terminating=(OLD,))
     assert stopping_addresses(replace(stopping, services=(alone,))) == ()

@@ -18,6 +18,7 @@ import pytest
 from orchestrator.network.balancing.ingress import Ingress
 from orchestrator.network.firewall_rules import DNS_TABLE
 from orchestrator.network.nftables import RuleTable
+from orchestrator.network.overlay.frame_filter import FrameFilter
 from pytest_swarm.compat.tables import RENAMED
 from tests import earlier_code
 
@@ -80,10 +81,16 @@ def test_every_old_name_and_every_alias_can_be_imported() -> None:
 
 
 @pytest.mark.parametrize(
-    ("module", "table"), [("ingress_rules", Ingress()), ("dns_firewall_rules", RuleTable(DNS_TABLE))]
+    ("module", "removed"),
+    [("ingress_rules", [Ingress(), FrameFilter()]), ("dns_firewall_rules", [RuleTable(DNS_TABLE)])],
 )
-def test_an_old_removal_script_removes_the_current_tables(module: str, table: RuleTable) -> None:
-    with mock.patch("orchestrator.network.nftables.run") as run:
-        asyncio.run(RuleTable.remove(table))
+def test_an_old_removal_script_removes_the_current_tables(module: str, removed: list[RuleTable]) -> None:
+    with (
+        mock.patch("orchestrator.network.nftables.run") as run,
+        mock.patch("orchestrator.network.nftables.transact_once", return_value=(0, b"")),
+    ):
+        for table in removed:
+            asyncio.run(RuleTable.remove(table))
 
-    assert run.call_args.kwargs["stdin"] == importlib.import_module(f"orchestrator.network.{module}").REMOVE_SCRIPT
+    script = "".join(call.kwargs["stdin"] for call in run.call_args_list)
+    assert script == importlib.import_module(f"orchestrator.network.{module}").REMOVE_SCRIPT

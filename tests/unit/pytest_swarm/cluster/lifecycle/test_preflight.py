@@ -30,7 +30,7 @@ class Trial:
     def wait(self, timeout: float) -> dict[str, int]:
         return {"StatusCode": self._status}
 
-    def logs(self) -> bytes:
+    def logs(self, stderr: bool) -> bytes:
         return self._log
 
     def remove(self, force: bool, v: bool) -> None:
@@ -40,15 +40,18 @@ class Trial:
 class Engine:
     """Runs every trial alike; `error` is raised instead of creating a container."""
 
-    def __init__(self, status: int = 0, log: bytes = b"", error: Exception | None = None) -> None:
+    def __init__(
+        self, status: int = 0, log: bytes = b'{"errors": [], "notes": []}', error: Exception | None = None
+    ) -> None:
         self.trials: list[Trial] = []
         self.containers = self
         self.api = Mock()
+        self.kernel = "6.12"
         self._outcome = (status, log)
         self._error = error
 
     def info(self) -> dict[str, str]:
-        return {"ID": "engine"}
+        return {"ID": "engine", "ServerVersion": "20.10.24", "KernelVersion": self.kernel}
 
     def version(self) -> dict[str, str]:
         return {"Version": "20.10.24"}
@@ -59,8 +62,8 @@ class Engine:
         self.trials.append(Trial(*self._outcome))
         return self.trials[-1]
 
-    def check(self) -> None:
-        check_capabilities(cast(docker.DockerClient, self), "node:1")
+    def check(self, *engines: str) -> list[str]:
+        return check_capabilities(cast(docker.DockerClient, self), "node:1", engines)
 
 
 @pytest.fixture(autouse=True)
@@ -77,6 +80,32 @@ def test_an_engine_that_passed_is_not_probed_again() -> None:
     assert [trial.removed for trial in engine.trials] == [True]
 
 
+def test_another_orchestrator_or_kernel_is_probed_again() -> None:
+    engine = Engine()
+
+    engine.check("docker")
+    engine.check("orchestrator")
+    engine.kernel = "6.18"
+    engine.check("orchestrator")
+
+    assert len(engine.trials) == 3
+
+
+def test_notes_are_repeated_from_the_cache() -> None:
+    engine = Engine(log=b'{"errors": [], "notes": ["no numgen", "no fib"]}')
+
+    assert engine.check() == engine.check() == ["no numgen", "no fib"]
+    assert len(engine.trials) == 1
+
+
+def test_a_missing_feature_is_named_every_time() -> None:
+    engine = Engine(log=b'{"errors": ["the kernel lacks vxlan"], "notes": []}')
+
+    for _ in range(2):
+        with pytest.raises(DockerUnavailable, match=r"cannot run a cluster: the kernel lacks vxlan$"):
+            engine.check()
+
+
 def test_a_failed_probe_is_quoted_and_not_cached() -> None:
     engine = Engine(status=1, log=b"noise\nmount: /sys: permission denied.\n")
 
@@ -89,7 +118,7 @@ def test_a_failed_probe_is_quoted_and_not_cached() -> None:
 
 def test_a_probe_that_fails_without_output_reports_its_status() -> None:
     with pytest.raises(DockerUnavailable, match=r"status 126$"):
-        Engine(status=126).check()
+        Engine(status=126, log=b"").check()
 
 
 def test_a_refusal_by_the_engine_is_one_line() -> None:
