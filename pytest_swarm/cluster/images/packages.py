@@ -39,18 +39,19 @@ class DownloadError(ExpectedError):
     """pip could not fetch the packages. The message is one line."""
 
 
-def cached_package(name: str, progress: Callable[[str], None], what: str) -> Path:
-    """Return the cached folder with a package for Linux on this machine's CPU. Raises DownloadError.
+def cached_package(name: str, progress: Callable[[str], None], what: str, system: str = "Linux") -> Path:
+    """Return the cached folder with a package for `system` on this machine's CPU. Raises DownloadError.
 
     When a locked version has changed, download the package, shown as `what`.
     """
-    key = hashlib.sha256(LOCKED_VERSIONS.read_bytes() + f"{NODE_PYTHON} {platform.machine()}".encode()).hexdigest()[:16]
+    variant = f"{NODE_PYTHON} {system} {platform.machine()}"
+    key = hashlib.sha256(LOCKED_VERSIONS.read_bytes() + variant.encode()).hexdigest()[:16]
     target = cache_directory() / f"{name}-{key}"
     if not target.exists():
         progress(f"downloading {what}")
         # Stage and rename, so that an incomplete folder is never mistaken for a complete one.
         with staging_folder(Owner.current(), cache_directory()) as draft:
-            download([name], platform.machine(), draft / "packages")
+            download([name], platform.machine(), draft / "packages", system)
             try:
                 (draft / "packages").rename(target)
             except OSError:  # another process finished the same download first
@@ -59,18 +60,23 @@ def cached_package(name: str, progress: Callable[[str], None], what: str) -> Pat
     return target
 
 
-def download(requirements: Sequence[str], machine: str, target: Path) -> None:
+def download(requirements: Sequence[str], machine: str, target: Path, system: str = "Linux") -> None:
     """Install packages and their dependencies into `target`, for `machine` (amd64 or x86_64). Raises DownloadError."""
-    machine = WHEEL_MACHINES.get(machine, machine)
     with _python_with_pip() as python, tempfile.TemporaryDirectory() as wheels:
         pip = [python, "-m", "pip", "--quiet", "--no-input", "--disable-pip-version-check"]
         if source_only := [line for line in requirements if Requirement(line).name.lower() in SOURCE_ONLY]:
             _run([*pip, "wheel", "--no-deps", f"--wheel-dir={wheels}", f"--constraint={LOCKED_VERSIONS}", *source_only])
         install = [*pip, "install", f"--target={target}", f"--find-links={wheels}", f"--python-version={NODE_PYTHON}"]
         install += ["--implementation=cp", "--only-binary=:all:", "--no-compile", f"--constraint={LOCKED_VERSIONS}"]
-        # pip matches platforms literally, so every manylinux generation must be listed.
-        install += [f"--platform=manylinux{version}_{machine}" for version in ("_2_28", "_2_17", "2014")]
+        install += [f"--platform={tag}" for tag in _platform_tags(system, machine)]
         _run([*install, *requirements])
+
+
+def _platform_tags(system: str, machine: str) -> list[str]:
+    if system == "Darwin":
+        return [f"macosx_13_0_{machine}"]
+    # pip adds the older versions of macOS, but not those of manylinux.
+    return [f"manylinux{version}_{WHEEL_MACHINES.get(machine, machine)}" for version in ("_2_28", "_2_17", "2014")]
 
 
 @contextlib.contextmanager

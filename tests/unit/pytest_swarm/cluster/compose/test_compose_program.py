@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import platform
 import tomllib
 from pathlib import Path
 
@@ -56,6 +57,22 @@ def test_a_program_with_another_checksum_is_never_run(tmp_path: Path, monkeypatc
     with pytest.raises(BadStack, match=r"does not have the SHA-256 of Docker Compose [\d.]+ and was not run: remove"):
         image_in_file(tmp_path)
     assert not (tmp_path / "was-run").exists()
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("machine", compose_program.CHECKSUMS)
+def test_each_machine_downloads_the_binary_with_its_checksum(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, machine: str
+) -> None:
+    monkeypatch.setenv("PATH", str(tmp_path))
+    monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
+    monkeypatch.setattr(compose_program, "_installed", list)
+    monkeypatch.setattr(platform, "system", lambda: machine.split()[0])
+    monkeypatch.setattr(platform, "machine", lambda: machine.split()[1])
+
+    (program,) = compose_program.compose_command(print)
+
+    assert Path(program).is_relative_to(tmp_path)
 
 
 def test_the_extra_and_the_download_are_the_release_with_the_checksums() -> None:
