@@ -51,11 +51,14 @@ def stream_root_file_system(packages: Sequence[str], progress: Callable[[str], N
             process.wait()
 
 
+def can_bootstrap() -> bool:
+    """Whether mmdebstrap is installed, or this user can install it."""
+    return bool(shutil.which("mmdebstrap") or (shutil.which("apt-get") and os.geteuid() == 0))
+
+
 def _require_mmdebstrap(progress: Callable[[str], None]) -> None:
     if shutil.which("mmdebstrap"):
         return
-    if shutil.which("apt-get") is None or os.geteuid() != 0:
-        raise BootstrapError("no registry is reachable and mmdebstrap is missing: run apt-get install mmdebstrap")
     progress("installing mmdebstrap")
     environment = os.environ | {"DEBIAN_FRONTEND": "noninteractive"}
     install = ["apt-get", "install", "--yes", "--no-install-recommends", "mmdebstrap", "debian-archive-keyring"]

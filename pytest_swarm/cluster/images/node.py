@@ -13,6 +13,7 @@ import importlib.metadata
 import io
 import itertools
 import os
+import shutil
 import tarfile
 import tempfile
 import time
@@ -23,14 +24,19 @@ from pathlib import Path
 from typing import IO, NamedTuple
 
 import docker
-from docker.errors import APIError, BuildError, DockerException
+from docker.errors import APIError, DockerException
 from docker.types import LogConfig, Mount
 from packaging.requirements import Requirement
 from requests import RequestException
 
 from pytest_swarm.cluster.images.building import BUILD_SECONDS
 from pytest_swarm.cluster.images.capabilities import dropped_capabilities
-from pytest_swarm.cluster.images.debian_base import EXCLUDED_PATHS, BootstrapError, stream_root_file_system
+from pytest_swarm.cluster.images.debian_base import (
+    EXCLUDED_PATHS,
+    BootstrapError,
+    can_bootstrap,
+    stream_root_file_system,
+)
 from pytest_swarm.cluster.images.docker_packages import (
     DOWNLOAD_SCRIPT,
     download_arguments,
@@ -48,6 +54,7 @@ from pytest_swarm.runtime.host.ownership import LABEL, Owner
 from pytest_swarm.runtime.host.short_lived import short_lived_container
 from pytest_swarm.runtime.one_line import failure_line, one_line
 from pytest_swarm.sources import ROOT
+from swarm_loadgen.masking import printable
 
 DISTRIBUTION = "pytest-swarm-rollout"
 BASE_REPOSITORY = "swarm-rollout-base"
@@ -150,14 +157,19 @@ def ensure_base(client: docker.DockerClient, tags: _Tags, progress: Progress) ->
     """Build the base layer with the default Docker version, if it is missing."""
     if has_image(client, tags.base):
         return
-    if _registry_is_reachable(client):
+    problem = _registry_problem(client)
+    # Despite a problem, the engine may have the image, or get it from a mirror.
+    if not problem or not can_bootstrap():
         progress(f"building the node's base image from {REGISTRY_BASE}")
         _build_from_registry(client, tags.base)
         return
-    progress("no registry is reachable: bootstrapping the node's base image from Debian packages (about 30 s)")
+    progress(f"bootstrapping the node's base image from Debian packages (about 30 s), because {problem}")
     repository, _, version = tags.base.partition(":")
     archive = stream_root_file_system(_packages(), progress)
-    response = client.api.import_image_from_data(archive, repository=repository, tag=version, changes=[_SET_LABEL])
+    try:
+        response = client.api.import_image_from_data(archive, repository=repository, tag=version, changes=[_SET_LABEL])
+    except BootstrapError as error:
+        raise BootstrapError(f"{problem}, and {error}") from error
     if reason := import_error(response):
         raise ImageError(f"importing {tags.base} failed: {reason}")
 
@@ -173,7 +185,7 @@ def _ensure_base_with(client: docker.DockerClient, tag: str, docker_version: str
     with staging_folder(Owner.current()) as draft:
         progress(f"downloading Docker {docker_version} for the nodes")
         # As for the default version: with a registry, this machine need not have Debian's tools.
-        if _registry_is_reachable(client):
+        if not _registry_problem(client) or not shutil.which("apt-get"):
             _download_in_container(client, default.base, docker_version, draft)
         else:
             download_docker(docker_version, draft)
@@ -209,29 +221,31 @@ def _ensure_dependencies(client: docker.DockerClient, tags: _Tags, docker_versio
         _add_layer(client, tags.dependencies, tags.base, files, f"/{SITE_PACKAGES} {LOCUST_MOUNT}")
 
 
-def _registry_is_reachable(client: docker.DockerClient) -> bool:
-    """Check through the engine, which would do the pull. The client's timeout bounds the wait."""
+def _registry_problem(client: docker.DockerClient) -> str:
+    """Return why the engine cannot pull the base image, or "". The client's timeout bounds the wait."""
     try:
         client.api.inspect_distribution(REGISTRY_BASE)
-    except (DockerException, OSError):
-        return False
-    return True
+    except (DockerException, OSError) as error:
+        return _cannot_pull(error)
+    return ""
+
+
+def _cannot_pull(error: object) -> str:
+    return f"{REGISTRY_BASE} cannot be pulled ({one_line(error)})"
 
 
 def _build_from_registry(client: docker.DockerClient, tag: str) -> None:
-    try:
-        client.images.build(
-            path=str(DATA),
-            tag=tag,
-            buildargs={"BASE": REGISTRY_BASE},
-            labels={LABEL: "node-image"},
-            rm=True,
-            forcerm=True,
-            timeout=BUILD_SECONDS,
-        )
-    except BuildError as error:
-        output = [line["stream"].strip() for line in error.build_log if line.get("stream", "").strip()]
-        raise ImageError(f"building {tag} failed: {one_line(error)} (after: {' '.join(output[-1:])})") from error
+    options = {"buildargs": {"BASE": REGISTRY_BASE}, "labels": {LABEL: "node-image"}, "rm": True, "forcerm": True}
+    # `images.build` would stop reading at an error, and leak its connection.
+    log = list(client.api.build(str(DATA), tag, timeout=BUILD_SECONDS, decode=True, **options))
+    error = next((entry["errorDetail"]["message"] for entry in log if "errorDetail" in entry), None)
+    if error is None:
+        return
+    if not has_image(client, REGISTRY_BASE):
+        remedy = "run docker login, or load that image into the engine, or install Debian's mmdebstrap"
+        raise ImageError(f"{_cannot_pull(error)}: {remedy}")
+    output = "".join(entry.get("stream", "") for entry in log)
+    raise ImageError(f"building {tag} failed: {one_line(error)} (after: {printable(failure_line(output.encode()))})")
 
 
 def _add_layer(

@@ -48,6 +48,8 @@ class DockerUnavailable(ExpectedError):
 
 def connect_host() -> docker.DockerClient:
     """Connect to the engine that hosts the clusters (see `engine_address`). Raises DockerUnavailable."""
+    from pytest_swarm.runtime.host.credentials import tolerate_failing_helpers
+
     try:
         address = engine_address()
         endpoint = endpoint_of_named_context(address.context) if address.context else endpoint_of_host(address.url)
@@ -58,6 +60,7 @@ def connect_host() -> docker.DockerClient:
     except DockerUnavailable as error:
         raise DockerUnavailable(_explain(address, error)) from None
     allow_slow_transfers(client.api)
+    tolerate_failing_helpers(client.api)
     if problem := _incompatibility(version, address.url) or _swarm_in_context(client, address):
         client.close()
         raise DockerUnavailable(problem)
@@ -141,6 +144,7 @@ def connect_node(path: Path) -> docker.DockerClient:
     """Connect to a node's API. Raises OSError or docker.errors.DockerException until the API is up."""
     import docker
 
+    from pytest_swarm.runtime.host.credentials import tolerate_failing_helpers
     from pytest_swarm.runtime.host.transport import ClosingAdapter
 
     _probe(str(path))
@@ -150,6 +154,7 @@ def connect_node(path: Path) -> docker.DockerClient:
     client.api.get_adapter(client.api.base_url).close()
     client.api.mount(client.api.base_url, ClosingAdapter(f"{_UNIX_SCHEME}{path}", timeout=API_TIMEOUT_SECONDS))
     allow_slow_transfers(client.api)
+    tolerate_failing_helpers(client.api)
     return client
 
 

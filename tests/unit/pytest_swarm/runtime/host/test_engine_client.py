@@ -32,7 +32,7 @@ class Engine:
     def __init__(self, **version: str) -> None:
         self._version = {"Os": "linux", "ApiVersion": "1.41", "Version": "20.10.24", **version}
         self.closed = False
-        self.api = SimpleNamespace(request=None)
+        self.api = SimpleNamespace(request=None, _auth_configs=SimpleNamespace())
         self.swarm_state = "inactive"
 
     def version(self) -> dict[str, str]:
