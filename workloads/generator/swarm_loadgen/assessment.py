@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
 import http.client
 import re
 from collections.abc import Iterable, Mapping
@@ -32,7 +33,7 @@ _FINGERPRINTS = FingerprintSampler()
 _SEARCH_CACHE = BodyCache[bool]()
 
 
-@dataclasses.dataclass(frozen=True)
+@dataclasses.dataclass(slots=True)
 class Response:
     """A received response, with the request that caused it."""
 
@@ -61,12 +62,17 @@ def assess_head(record: ClientRecord, headers: http.client.HTTPMessage, mask: Ma
     """Record which server responded. Called before the body is read, which may still fail."""
     version = headers.get("X-Version")
     task = headers.get("X-Task")
-    record.version = version and printable(mask(version))[:_MAX_NAME_LENGTH]
-    record.task = task and printable(mask(task))[:_MAX_NAME_LENGTH]
+    record.version = version and _shown(version, mask)
+    record.task = task and _shown(task, mask)
     record.held_seconds = held_seconds(headers.get_all("Server-Timing", []))
     servers = " ".join(filter(None, (headers.get("Via"), headers.get("Server"))))
-    record.server = printable(mask(servers))[:_MAX_TEXT_LENGTH] or None
+    record.server = _shown(servers, mask)[:_MAX_TEXT_LENGTH] or None
     record.cached = any(_indicates_cache_hit(name.lower(), value) for name, value in headers.items()) or None
+
+
+@functools.lru_cache
+def _shown(value: str, mask: Mask) -> str:
+    return printable(mask(value))[:_MAX_NAME_LENGTH]
 
 
 def _indicates_cache_hit(name: str, value: str) -> bool:

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import http
-import http.client
 import io
-import select
 import socket
 import ssl
 import time
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from swarm_loadgen.bodies import MAX_BODY_BYTES, BodyBuffer
+from swarm_loadgen.request_head import encode_head, host_header
 from swarm_loadgen.stalls import CLOCK, call_ignoring_stalls, yield_to_greenlets
 from swarm_loadgen.strict_response import CheckedResponse, lift_header_limits
 
@@ -25,8 +24,6 @@ class _SocketReader(io.RawIOBase):
 
     def __init__(self, sock: socket.socket) -> None:
         self._socket = sock
-        # The file keeps the socket open if `http.client` closes the connection before the body is read.
-        self._file = sock.makefile("rb", buffering=0)
 
     def readable(self) -> bool:
         return True
@@ -34,16 +31,12 @@ class _SocketReader(io.RawIOBase):
     def readinto(self, buffer: Any) -> int:
         return call_ignoring_stalls(self._socket, self._socket.recv_into, buffer)
 
-    def close(self) -> None:
-        self._file.close()
-        super().close()
-
 
 class StrictResponse(CheckedResponse):
     """A response whose reading survives a stall of this process, and lets other greenlets run."""
 
-    def __init__(self, sock: socket.socket, *args: Any, **kwargs: Any) -> None:
-        super().__init__(sock, *args, **kwargs)
+    def __init__(self, sock: socket.socket, method: str) -> None:
+        super().__init__(sock, method)
         self._socket = sock
         self._chunks_read = 0
 
@@ -81,52 +74,51 @@ class StrictResponse(CheckedResponse):
         return super().next_chunk()
 
 
-class Connection(http.client.HTTPConnection):
-    response_class = StrictResponse
-    auto_open = 0  # otherwise http.client silently reconnects after the connection was closed
+class Connection:
+    """Carries one request at a time, and never reconnects. It owns the socket until `release`."""
 
-    def __init__(self, name: str, host: str, port: int, sock: socket.socket, *, outlive: bool) -> None:
-        super().__init__(host, port)
+    def __init__(self, name: str, host: str, port: int, sock: socket.socket) -> None:
         self.sock = sock
-        # http.client closes its socket after the response. With `outlive`, a duplicate keeps the connection open.
-        self.handle = sock.dup() if outlive else None
         self.name = name
         self.opened = time.monotonic()
         self.requests = 0
         self.target = f"{host}:{port}"
         self.local_port: int = sock.getsockname()[1]
+        self.is_reusable = True
+        self._host = host_header(host, port)
+        self._method = ""
 
-    def send(self, data: Any) -> None:
+    def request(self, method: str, path: str, body: bytes | Iterator[bytes] | None, headers: Mapping[str, str]) -> None:
+        """Send a request. If the body is an iterator, the headers must give its length."""
+        self._method = method
+        self._send(encode_head(method, path, self._host, headers, len(body) if isinstance(body, bytes) else None))
+        for chunk in [body] if isinstance(body, bytes) else body or ():
+            self._send(chunk)
+
+    def getresponse(self) -> StrictResponse:
+        """Wait for the response headers."""
+        response = StrictResponse(self.sock, self._method)
+        response.begin()
+        self.is_reusable = not response.will_close
+        return response
+
+    def release(self) -> None:
+        self.sock.close()
+
+    def peer_has_closed(self) -> bool:
+        """Whether the idle connection has ended, or has received data that belongs to no request."""
+        timeout = self.sock.gettimeout()
+        self.sock.settimeout(0.0)
+        try:
+            self.sock.recv(1)
+        except OSError as error:
+            return not isinstance(error, (BlockingIOError, ssl.SSLWantReadError))
+        finally:
+            self.sock.settimeout(timeout)
+        return True
+
+    def _send(self, data: bytes) -> None:
         """Send bytes without `sendall`, which cannot resume after a timeout caused by a stall."""
-        if self.sock is None:
-            raise http.client.NotConnected
         rest = memoryview(data)
         while rest:
             rest = rest[call_ignoring_stalls(self.sock, self.sock.send, rest) :]
-
-    def release(self) -> None:
-        """Close both sockets. `close` must not, because http.client also calls it between the headers and the body."""
-        self.close()
-        if self.handle is not None:
-            self.handle.close()
-
-    def peer_has_closed(self) -> bool:
-        readable, _, _ = select.select([self.sock], [], [], 0)
-        if readable and isinstance(self.sock, ssl.SSLSocket):
-            return _tls_peer_has_closed(self.sock)
-        return bool(readable)
-
-
-def _tls_peer_has_closed(sock: ssl.SSLSocket) -> bool:
-    """Whether an idle, readable TLS connection has ended. Session tickets also make it readable."""
-    timeout = sock.gettimeout()
-    sock.settimeout(0.0)
-    try:
-        sock.recv(1)
-    except ssl.SSLWantReadError:
-        return False
-    except OSError:
-        return True
-    finally:
-        sock.settimeout(timeout)
-    return True

@@ -65,11 +65,8 @@ class Body:
         self.encoding = encoding
         self._is_complete = is_complete
         self._content: Content | None = None
-
-    @functools.cached_property
-    def key(self) -> Hashable:
+        self.key: Hashable = (len(raw), hash(raw), content_type, encoding, is_complete)
         """A cache key that does not keep the body in memory."""
-        return len(self.raw), hash(self.raw), self.content_type, self.encoding, self._is_complete
 
     @functools.cached_property
     def charset(self) -> str:

@@ -9,7 +9,6 @@ import struct
 import time
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import cast
 
 import gevent
 from websocket import (
@@ -103,9 +102,9 @@ def open_stream(client: SingleShotClient, targets: Targets, route: Route) -> Hel
     try:
         host, port = targets.next()
         sock = client.connect(host, port)
-        connection = Connection("", host.partition(OR_ADDRESS)[0], port, sock, outlive=False)
-        connection.request("GET", route.path, headers=dict(route.request.headers))
-        response = cast(StrictResponse, connection.getresponse())
+        connection = Connection("", host.partition(OR_ADDRESS)[0], port, sock)
+        connection.request("GET", route.path, None, route.request.headers)
+        response = connection.getresponse()
         if response.status not in route.request.expect:
             raise NotOpened(f"returns {response.status}", response.status)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)

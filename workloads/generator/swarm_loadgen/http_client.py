@@ -13,7 +13,7 @@ import socket
 import struct
 import time
 from collections.abc import Iterator, Mapping, Sequence
-from typing import NamedTuple, cast
+from typing import NamedTuple
 
 from swarm_loadgen.assessment import Response, assess, assess_head, encode_like_body
 from swarm_loadgen.bodies import BodyBuffer
@@ -87,11 +87,12 @@ class SingleShotClient:
 
         A real client does not learn that a task was withdrawn, and keeps its connection until the server closes it.
         """
-        if any(target not in listed for target in self._open):
+        self._withdrawn = [target for target in self._open if target not in listed]
+        if self._withdrawn:
             for target, connection in list(self._open.items()):
                 if connection.peer_has_closed():
                     self._drop(target)
-        self._withdrawn = [target for target in self._open if target not in listed]
+            self._withdrawn = [target for target in self._withdrawn if target in self._open]
         return sorted(self._open) if self._withdrawn else listed
 
     def prepare_for(self, request: Request) -> None:
@@ -137,7 +138,6 @@ class SingleShotClient:
             all_headers = {**(headers or {}), "X-Request-Id": request_id}
             content: _RequestBody = body
             if body is not None and body_seconds:
-                # Without a length, http.client would use chunked encoding, which some servers refuse.
                 all_headers["Content-Length"] = str(len(body))
                 content = _throttle(body, body_seconds)
             self._exchange(connection, record, path, content, all_headers)
@@ -176,7 +176,7 @@ class SingleShotClient:
         sock = self._connect(host, port, record)
         host = record.target.rpartition(":")[0]
         name = next(self._connection_names)
-        return Connection(name, host, port, sock, outlive=self._settings.source_port is not None)
+        return Connection(name, host, port, sock)
 
     def _connect(self, host: str, port: int, record: ClientRecord) -> socket.socket:
         settings = self._settings
@@ -198,11 +198,11 @@ class SingleShotClient:
         configured_cookies = headers.get(cookie_header, "")
         if self._settings.keeps_cookies:
             self._add_cookies(headers, cookie_header, path, record.target)
-        sent_cookies = parse_cookies(headers.get(cookie_header, ""))
+        sent_cookies = parse_cookies(headers[cookie_header]) if cookie_header in headers else {}
         connection.request(record.method, path, body=body, headers=headers)
         record.sent = time.time()
         record.stage = "head"
-        response = cast(StrictResponse, connection.getresponse())
+        response = connection.getresponse()
         record.status = response.status
         assess_head(record, response.headers, self._settings.mask)
         record.stage = "body"
@@ -210,7 +210,7 @@ class SingleShotClient:
         if self._cookies is not None:
             self._cookies.store(path, configured_cookies, set_cookies)
         received, has_ended = self._read(response)
-        replaced = replaced_cookies(sent_cookies, path, set_cookies)
+        replaced = replaced_cookies(sent_cookies, path, set_cookies) if set_cookies else ()
         self.response = Response(
             method=record.method,
             path=path,
@@ -229,8 +229,7 @@ class SingleShotClient:
         record.body_bytes = received.size
         if not has_ended:
             record.stage = "body"
-            response.close()
-            connection.close()
+            connection.is_reusable = False
 
     def _new_body(self, headers: http.client.HTTPMessage) -> BodyBuffer:
         return BodyBuffer(encode_like_body(self._settings.contains, headers) if self._settings.contains else b"")
@@ -265,10 +264,10 @@ class SingleShotClient:
             headers[name] = cookies
 
     def _finish(self, connection: Connection, key: tuple[str, int]) -> None:
-        if self._settings.keep_alive and connection.sock is not None:
+        if self._settings.keep_alive and connection.is_reusable:
             return
-        if connection.handle is not None:
-            _wait_for_peer_close(connection.handle)
+        if self._settings.source_port is not None:
+            _wait_for_peer_close(connection.sock)
         self._drop(key)
 
     def _drop(self, key: tuple[str, int]) -> None:

@@ -1,7 +1,4 @@
-"""The record of one request: the load generator writes it as a JSON line, and the ledger reads it. Pure.
-
-These are plain dataclasses because the load generator uses only the standard library and Locust's dependencies.
-"""
+"""The record of one request: the load generator writes it as a JSON line, and the ledger reads it. Pure."""
 
 from __future__ import annotations
 

@@ -11,6 +11,7 @@ from typing import Any, NoReturn, Protocol, TypeVar
 
 from swarm_loadgen.config import SUMMARY_FILE
 from swarm_loadgen.record import ClientRecord
+from swarm_loadgen.record_encoding import json_line
 from swarm_loadgen.share import WHOLE, Share
 
 FLUSH_SECONDS = 0.2
@@ -71,7 +72,6 @@ class RecordFile:
 
     def __init__(self, path: Path) -> None:
         self._path = path
-        self._encode = json.JSONEncoder(separators=(",", ":")).encode
         self._unflushed = 0
         self._stream = _or_abort(path, lambda: path.open("w", encoding="utf-8"))
 
@@ -79,7 +79,7 @@ class RecordFile:
         self.write_line(record.to_json())
 
     def write_line(self, fields: Mapping[str, Any]) -> None:
-        self.write_text(self._encode(fields))
+        self.write_text(json_line(fields))
 
     def write_text(self, line: str) -> None:
         _or_abort(self._path, lambda: self._stream.write(line + "\n"))

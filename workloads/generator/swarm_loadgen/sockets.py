@@ -23,7 +23,7 @@ def open_socket(host: str, port: int, record: ClientRecord, timeout: float, sour
     Browsers and curl do the same. Further addresses are other servers, so trying them would be a hidden retry.
     """
     names = host.split(OR_ADDRESS)
-    first, *others = [found for name in names for found in socket.getaddrinfo(name, port, type=socket.SOCK_STREAM)]
+    first, *others = [found for name in names for found in _addresses(name, port)]
     try:
         return _connect(first, record, timeout, source_port)
     except OSError as error:
@@ -41,10 +41,27 @@ def open_socket(host: str, port: int, record: ClientRecord, timeout: float, sour
     return sock
 
 
+def _addresses(name: str, port: int) -> list[Any]:
+    """gevent hands even an IP address to its resolver's thread, which costs more than connecting."""
+    if family := _family_of(name):
+        return [(family, socket.SOCK_STREAM, socket.IPPROTO_TCP, "", (name, port))]
+    return socket.getaddrinfo(name, port, type=socket.SOCK_STREAM)
+
+
+@functools.lru_cache
+def _family_of(name: str) -> socket.AddressFamily | None:
+    """Return None unless the name is an IP address."""
+    for family in (socket.AF_INET, socket.AF_INET6):
+        with contextlib.suppress(OSError):
+            socket.inet_pton(family, name)
+            return family
+    return None
+
+
 def _connect(info: tuple[Any, ...], record: ClientRecord, timeout: float, source_port: int | None) -> socket.socket:
     family, kind, protocol, _, address = info
-    with contextlib.ExitStack() as on_failure:
-        sock = on_failure.enter_context(socket.socket(family, kind, protocol))
+    sock = socket.socket(family, kind, protocol)
+    try:
         sock.settimeout(timeout)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         if source_port is not None:
@@ -55,7 +72,9 @@ def _connect(info: tuple[Any, ...], record: ClientRecord, timeout: float, source
         finally:
             # The kernel has chosen the port even if the connection failed.
             record.local_port = sock.getsockname()[1] or None
-        on_failure.pop_all()
+    except BaseException:
+        sock.close()
+        raise
     return sock
 
 

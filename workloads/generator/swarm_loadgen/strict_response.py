@@ -6,15 +6,17 @@ runs this module on a node, so it imports only the standard library.
 
 from __future__ import annotations
 
-import http
 import http.client
 import io
+import re
 import socket
 import types
 from typing import Any
 
 MAX_HEADER_BYTES = 256 * 1024  # per response, as in Chrome; the number of headers is not limited
 _CHUNK_BYTES = 256 * 1024
+_PLAIN_HEADER = re.compile(r"^([!-9;-~]+):[ \t]*+([^\r\n]*)\r?\n", re.MULTILINE)
+_WITHOUT_BODY = (101, 204, 304)
 
 
 class HeadersTooLarge(http.client.HTTPException):
@@ -27,6 +29,37 @@ class HeadersTooLarge(http.client.HTTPException):
 def lift_header_limits() -> None:
     """Lift the fixed limit of `http.client`, 100 headers of 64 KiB each. `_HeaderGuard` enforces a total size."""
     http.client._MAXHEADERS = http.client._MAXLINE = MAX_HEADER_BYTES  # type: ignore[attr-defined]
+
+
+class _IndexedHeaders(http.client.HTTPMessage):
+    """Received headers, for reading only. The base class scans all of them for each lookup."""
+
+    def __init__(self, fields: list[tuple[str, str]]) -> None:
+        super().__init__()
+        self._headers = fields
+        self._values: dict[str, list[str]] = {}
+        for name, value in fields:
+            self._values.setdefault(name.lower(), []).append(value)
+
+    def get(self, name: str, failobj: Any = None) -> Any:
+        values = self._values.get(name.lower())
+        return values[0] if values else failobj
+
+    def get_all(self, name: str, failobj: Any = None) -> Any:
+        return self._values.get(name.lower(), failobj)
+
+    def items(self) -> list[tuple[str, str]]:
+        return self._headers
+
+
+def _read_headers(reader: io.BufferedReader) -> http.client.HTTPMessage:
+    """Only folded and malformed lines need the slow mail parser of `http.client`."""
+    lines = []
+    while (line := reader.readline(MAX_HEADER_BYTES + 1)) not in (b"\r\n", b"\n", b""):
+        lines.append(line)
+    section = b"".join(lines)
+    fields = _PLAIN_HEADER.findall(section.decode("latin-1"))
+    return _IndexedHeaders(fields) if len(fields) == len(lines) else http.client.parse_headers(io.BytesIO(section))
 
 
 class _HeaderGuard(io.BufferedReader):
@@ -47,10 +80,11 @@ class _HeaderGuard(io.BufferedReader):
 class CheckedResponse(http.client.HTTPResponse):
     """A response that raises IncompleteRead if the peer stops at any point before its end."""
 
-    def __init__(self, sock: socket.socket, *args: Any, **kwargs: Any) -> None:
+    def __init__(self, sock: socket.socket, method: str) -> None:
+        self._is_for_head = method == "HEAD"
         self._guard = _HeaderGuard(self._reader_of(sock))
         source: Any = types.SimpleNamespace(makefile=lambda _: self._guard)
-        super().__init__(source, *args, **kwargs)
+        super().__init__(source, method=method)
 
     def _reader_of(self, sock: socket.socket) -> io.RawIOBase:
         return sock.makefile("rb", buffering=0)
@@ -61,16 +95,29 @@ class CheckedResponse(http.client.HTTPResponse):
         return self.length is None and not self.chunked
 
     def begin(self) -> None:
-        super().begin()
-        self._require_complete()
-
-    def _read_status(self) -> tuple[str, int, str]:
-        """Skip all interim responses, such as 103 Early Hints. `http.client` skips only 100."""
+        """Read the head of the final response, after interim ones such as 103 Early Hints."""
         while True:
-            version, status, reason = super()._read_status()  # type: ignore[misc]
-            if status >= http.HTTPStatus.OK or status == http.HTTPStatus.SWITCHING_PROTOCOLS:
-                return version, status, reason
-            http.client.parse_headers(self.fp)
+            version, self.status, _ = self._read_status()  # type: ignore[attr-defined]
+            if not version.startswith(("HTTP/1.", "HTTP/0.9")):
+                raise http.client.UnknownProtocol(version)
+            self.headers = _read_headers(self._guard)
+            if self.status >= http.client.OK or self.status == http.client.SWITCHING_PROTOCOLS:
+                break
+        self._require_complete()
+        self.version = 10 if version in ("HTTP/1.0", "HTTP/0.9") else 11
+        self.chunked = self.headers.get("Transfer-Encoding", "").lower() == "chunked"
+        self.chunk_left = None
+        self.length = self._body_length()
+        self.will_close = self._check_close() or self.is_close_delimited  # type: ignore[attr-defined]
+
+    def _body_length(self) -> int | None:
+        if self._is_for_head or self.status in _WITHOUT_BODY:
+            return 0
+        try:
+            length = int(self.headers.get("Content-Length", ""))
+        except ValueError:
+            return None
+        return None if self.chunked or length < 0 else length
 
     def next_chunk(self) -> bytes:
         """Return the next chunk of the body; empty at its end."""

@@ -37,7 +37,7 @@ def test_a_huge_folder_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
 def test_the_container_s_code_needs_nothing_else_of_the_plugin(tmp_path: Path) -> None:
     with archive_of({GENERATOR.name: GENERATOR}, {}) as file:
         extract(file.read(), tmp_path)
-    source = "import swarm_loadgen.record_files as it; print(it.ClientRecord('1', 'n1:80', 0.0, 0.0).request_class)"
+    source = "import swarm_loadgen.record as it; print(it.ClientRecord('1', 'n1:80', 0.0, 0.0).request_class)"
     # Without site-packages, where the plugin is installed.
     command = [sys.executable, "-S", "-c", source]
 
