@@ -10,10 +10,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import IO
 
-import swarm_loadgen
 from pytest_swarm.analysis.load_settings.settings import BadLoad
 
-GENERATOR = Path(swarm_loadgen.__file__).parent
 MAX_MEGABYTES = 500
 _SKIPPED = frozenset({".git", "node_modules", "__pycache__"})
 _SKIPPED_WITH = ("pyvenv.cfg", "conda-meta", "CACHEDIR.TAG")

@@ -20,9 +20,9 @@ from concurrent.futures import Future, ThreadPoolExecutor, wait
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeGuard
 
-from pytest_swarm.cluster.images.locust import LOCUST_MOUNT
+from pytest_swarm.cluster.images.locust import GENERATOR, GENERATOR_MOUNT, LOCUST_MOUNT
 from pytest_swarm.cluster.lifecycle.link import BROKEN, LOADS_MOUNT, LinkStall, loads_mount
-from pytest_swarm.load.container_files import GENERATOR, archive_of
+from pytest_swarm.load.container_files import archive_of
 from pytest_swarm.runtime.host.engine_client import API_TIMEOUT_SECONDS, engine_errors
 from pytest_swarm.runtime.host.relay.mirror import Mirror
 from pytest_swarm.runtime.host.relay.program import FILES, RESULTS
@@ -39,7 +39,6 @@ if TYPE_CHECKING:
 CONFIG_FILE = "config.json"
 _CONTROL_MODULE = "swarm_loadgen.control_target"
 _CONTROL_PORT = 8080
-_GENERATOR_FOLDER = "/opt/generator"
 _OUTPUT_LINES = 5000
 _OUTPUT_BYTES = 1_000_000
 _STOP_SECONDS = 5.0
@@ -176,8 +175,8 @@ class ContainerLauncher:
         return NotYet("Locust is running") if self.is_running() else Done(None)
 
     def _run(self, command: Sequence[str], environment: Mapping[str, str], user: Path | None) -> None:
-        folders = {f"{_GENERATOR_FOLDER}/{GENERATOR.name}": GENERATOR}
-        path = [LOCUST_MOUNT, _GENERATOR_FOLDER]
+        folders = {f"{GENERATOR_MOUNT}/{GENERATOR.name}": GENERATOR}
+        path = [LOCUST_MOUNT, GENERATOR_MOUNT]
         if user is not None:
             folders[self.user] = user
             path.append(self.user)
@@ -204,7 +203,7 @@ class ProcessLauncher:
 
     def prepare(self, *, has_locustfile: bool = False) -> None:
         _create_empty(Path(self.files))
-        shutil.copytree(GENERATOR, Path(self.files, GENERATOR.name), ignore=shutil.ignore_patterns("__pycache__"))
+        Path(self.files, GENERATOR.name).symlink_to(GENERATOR)
         if not has_locustfile:
             self._run_locust(_command(self.files, preload=True), {})
 

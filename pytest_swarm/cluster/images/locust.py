@@ -6,6 +6,13 @@ monkey-patch the pytest process.
 
 from __future__ import annotations
 
+from pathlib import Path
+
+import swarm_loadgen
+
+GENERATOR = Path(swarm_loadgen.__file__).parent
+GENERATOR_MOUNT = "/opt/generator"
+"""The node image has the generator for its bytecode. Each load copies the source again, as the image may be older."""
 LOCUST_MOUNT = "/opt/locust"
 """Its folder in the node image. `swarmd` does not import from there."""
 GENERATOR_PACKAGES = ("lxml", "webencodings")  # what the load generator imports, and Locust does not install

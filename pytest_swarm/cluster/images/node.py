@@ -1,7 +1,7 @@
 """Builds the image that every cluster node runs: Debian with the Docker Engine and `swarmd`.
 
 Each of its three layers is cached under a hash of its inputs: the Debian packages (half a minute to build), the Python
-dependencies with Locust, and the orchestrator's source (a second or two). Only the engine's API is used.
+dependencies with Locust, and this project's source (a second or two). Only the engine's API is used.
 For a Docker version other than the default, the first layer is the default one with Docker's programs replaced.
 """
 
@@ -43,7 +43,7 @@ from pytest_swarm.cluster.images.docker_packages import (
     download_docker,
     unavailable,
 )
-from pytest_swarm.cluster.images.locust import LOAD_PACKAGES, LOCUST_MOUNT
+from pytest_swarm.cluster.images.locust import GENERATOR, GENERATOR_MOUNT, LOAD_PACKAGES, LOCUST_MOUNT
 from pytest_swarm.cluster.images.packages import LOCKED_VERSIONS, NODE_PYTHON, DownloadError, download
 from pytest_swarm.cluster.images.sample_service import ServiceImageError, build_archives
 from pytest_swarm.cluster.images.services import Progress, has_image, import_error
@@ -74,6 +74,15 @@ for package in {_DOWNLOADS}/*.deb; do dpkg-deb --extract "$package" /; done
 rm -r {_DOWNLOADS}
 dockerd --version
 """
+# Compiling in the image saves every node and every load from compiling when it starts.
+_COMPILE = "python3 -m compileall -q -j0 --invalidation-mode"
+_COMPILE_DEPENDENCIES = f"{_COMPILE} unchecked-hash /{SITE_PACKAGES} {LOCUST_MOUNT}"
+_COMPILE_SOURCE = f"""
+set -e
+{_COMPILE} unchecked-hash /{SITE_PACKAGES}/orchestrator
+{_COMPILE} checked-hash {GENERATOR_MOUNT}
+python3 -m orchestrator.compiled
+"""
 
 IMAGES_KEPT = 8  # several checkouts may share an engine, and each needs its latest images
 LOCK_SECONDS = 1200.0
@@ -97,8 +106,7 @@ def ensure_node_image(client: docker.DockerClient, *, progress: Progress, docker
         if not has_image(client, tags.node):
             _ensure_dependencies(client, tags, docker_version, progress)
             progress("adding the orchestrator to the node image")
-            site = f"/{SITE_PACKAGES}/orchestrator"
-            _add_layer(client, tags.node, tags.dependencies, _source_files(), site, then="orchestrator.compiled")
+            _commit(client, tags.node, tags.dependencies, _source_files(), _COMPILE_SOURCE, "compiling")
             try:
                 _remove_old_images(client)
             except OSError:  # a timeout: to remove an image, the engine waits for every busy container
@@ -218,7 +226,7 @@ def _ensure_dependencies(client: docker.DockerClient, tags: _Tags, docker_versio
         download(LOAD_PACKAGES, architecture, draft / "root" / LOCUST_MOUNT[1:])
         progress("adding the Python dependencies to the node image")
         files = {str(path.relative_to(draft / "root")): path for path in (draft / "root").rglob("*") if path.is_file()}
-        _add_layer(client, tags.dependencies, tags.base, files, f"/{SITE_PACKAGES} {LOCUST_MOUNT}")
+        _commit(client, tags.dependencies, tags.base, files, _COMPILE_DEPENDENCIES, "compiling")
 
 
 def _registry_problem(client: docker.DockerClient) -> str:
@@ -246,18 +254,6 @@ def _build_from_registry(client: docker.DockerClient, tag: str) -> None:
         raise ImageError(f"{_cannot_pull(error)}: {remedy}")
     output = "".join(entry.get("stream", "") for entry in log)
     raise ImageError(f"building {tag} failed: {one_line(error)} (after: {printable(failure_line(output.encode()))})")
-
-
-def _add_layer(
-    client: docker.DockerClient, tag: str, base: str, files: dict[str, Path], compiled_paths: str, then: str = ""
-) -> None:
-    """Copy files into an image, compile those under `compiled_paths`, then run the Python module `then`, if any.
-
-    Compiling here saves every node from compiling at every boot.
-    """
-    command = f"python3 -m compileall -q -j0 --invalidation-mode=unchecked-hash {compiled_paths}"
-    script = f"{command} && python3 -m {then}" if then else command
-    _commit(client, tag, base, files, script, "compiling")
 
 
 def _commit(client: docker.DockerClient, tag: str, base: str, files: dict[str, Path], script: str, what: str) -> None:
@@ -306,9 +302,10 @@ def node_requirements() -> list[str]:
 
 def _source_files() -> dict[str, Path]:
     """Map each path inside the node to its local source file."""
-    root = ROOT / "orchestrator"
-    source = {f"{SITE_PACKAGES}/orchestrator/{path.relative_to(root)}": path for path in sorted(root.rglob("*.py"))}
-    return source | {ENTRYPOINT: DATA / "entrypoint.sh"}
+    files = {ENTRYPOINT: DATA / "entrypoint.sh"}
+    for folder, package in ((SITE_PACKAGES, ROOT / "orchestrator"), (GENERATOR_MOUNT[1:], GENERATOR)):
+        files |= {f"{folder}/{path.relative_to(package.parent)}": path for path in package.rglob("*.py")}
+    return files
 
 
 def _remove_old_images(client: docker.DockerClient) -> None:

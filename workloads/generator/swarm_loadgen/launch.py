@@ -8,6 +8,7 @@ shortens that import with patches that a user's Locust file must not see.
 
 from __future__ import annotations
 
+import gc
 import importlib.metadata
 import sys
 import time
@@ -21,13 +22,28 @@ from swarm_loadgen.locust_command import local_worker_arguments, locust_argument
 
 _WAIT_SECONDS = 3600.0
 _POLL_SECONDS = 0.02
+_UNUSED_MODULES = ("locust.web", "locust.clients")
+"""The built-in loads need neither. The first imports Flask, and the second parses all CA certificates."""
+
+
+class _UnusedModule(types.ModuleType):
+    """Has a placeholder for each class that another module imports from it."""
+
+    def __getattr__(self, name: str) -> type:
+        if not name[0].isupper():
+            raise AttributeError(name)
+        return type(name, (), {})
 
 
 def main() -> None:
+    # The imports leave almost no garbage, and their objects would make each later collection a long pause.
+    gc.disable()
     if "--preload" in sys.argv:
         _preload()
     from locust import main as locust
 
+    gc.freeze()
+    gc.enable()
     path = Path(sys.argv[-1])
     deadline = time.monotonic() + _WAIT_SECONDS
     while not path.exists():
@@ -42,9 +58,7 @@ def main() -> None:
 
 
 def _preload() -> None:
-    # Locust's web UI, with Flask, is a quarter of the import, and the built-in loads never show it.
-    sys.modules["locust.web"] = web = types.ModuleType("locust.web")
-    web.WebUI = None  # type: ignore[attr-defined]
+    sys.modules.update({name: _UnusedModule(name) for name in _UNUSED_MODULES})
     # gevent looks for plugins for each module that it patches, and each lookup reads a file of every installed package.
     importlib.metadata.entry_points = importlib.metadata.entry_points().select
     import swarm_loadgen.run  # noqa: F401

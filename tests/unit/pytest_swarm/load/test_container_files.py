@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.analysis.load_settings.settings import BadLoad
+from pytest_swarm.cluster.images.locust import GENERATOR
 from pytest_swarm.load import container_files
-from pytest_swarm.load.container_files import GENERATOR, archive_of
+from pytest_swarm.load.container_files import archive_of
 from tests.archives import extract
 
 

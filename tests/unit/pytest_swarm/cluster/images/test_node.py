@@ -47,11 +47,12 @@ def test_the_node_gets_every_source_file_and_an_entrypoint_it_can_run() -> None:
     files = image._source_files()
 
     assert f"{image.SITE_PACKAGES}/orchestrator/__main__.py" in files
+    assert "opt/generator/swarm_loadgen/launch.py" in files
     assert os.access(files[image.ENTRYPOINT], os.X_OK)
 
 
 def test_a_timeout_while_removing_old_images_does_not_fail_the_build(monkeypatch: pytest.MonkeyPatch) -> None:
-    for step in ("build_lock", "layer_tags", "_ensure_dependencies", "_add_layer"):
+    for step in ("build_lock", "layer_tags", "_ensure_dependencies", "_commit"):
         monkeypatch.setattr(image, step, mock.MagicMock())
     monkeypatch.setattr(image, "has_image", lambda *_: False)
     client = mock.Mock()
