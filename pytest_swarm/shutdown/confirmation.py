@@ -74,7 +74,9 @@ def _has_only_cut_holds(stop: ObservedStop) -> bool:
 
 
 def _repetition_of(first: ObservedStop) -> Attempt:
-    may_be_other_timeout = _has_only_cut_holds(first) and not first.was_killed and first.first_loss > _LEAD_SECONDS
+    # After its release, a request no longer has a slow client.
+    was_cut_while_held = _has_only_cut_holds(first) and not any(hold.was_released for hold in first.lost_holds)
+    may_be_other_timeout = was_cut_while_held and not first.was_killed and first.first_loss > _LEAD_SECONDS
     return Attempt(
         is_second_opinion=True,
         lead_seconds=_LEAD_SECONDS if may_be_other_timeout else 0.0,

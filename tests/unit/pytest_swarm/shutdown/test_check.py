@@ -163,6 +163,15 @@ def test_a_timeout_for_slow_clients_is_told_from_the_shutdown_timeout(checked: C
     assert "drops a slow client after 5 s" in audit.not_tested
 
 
+def test_a_request_that_is_cut_after_its_release_had_no_slow_client(checked: Check) -> None:
+    """On overloaded cores, the exit of a server that does not wait can take any time."""
+    first = cutting_holds(after=2.6, holds=(HeldRequest("head", -0.4, 2.6, True, 0),))
+
+    audit, _ = checked(first, cutting_holds(after=1.0, lead=2.0))
+
+    assert audit.abandoned == 1
+
+
 def test_a_timeout_that_runs_from_the_signal_is_a_fault(checked: Check) -> None:
     first = cutting_holds(after=4.7, longest_request=8.0)
 
