@@ -86,7 +86,7 @@ def _try_requests(plan: Plan, address: Address) -> Iterator[Choice]:
 def _not_serving(choices: list[Choice], plan: Plan) -> NotTested:
     if not choices:
         port = f"port {plan['port']}" if plan["port"] else "any TCP port"
-        return NotTested(f"the task accepts no connection on {port}", "port")
+        return NotTested(f"the task accepts no connection on {port} after {plan['start_seconds']:g} s", "port")
     choice = max(choices, key=lambda choice: choice.response.status > 0)
     where = f"on port {choice.route.address[1]}"
     if choice.response.is_complete:
