@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import json
+import shutil
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 
@@ -28,6 +31,7 @@ while True:
     for ends in ((client, upstream), (upstream, client)):
         threading.Thread(target=pipe, args=ends, daemon=True).start()
 """
+LAUNCHER = "import os; os.wait() if os.fork() else os.execv('/docker-swarm-test', ['/docker-swarm-test'])"
 EXITS_ON_SECOND_SIGNAL = """
 import os, signal, socket, threading, time
 def serve(client):
@@ -86,6 +90,26 @@ def test_a_grace_period_below_the_longest_request_is_found_and_its_fix_passes(de
     assert (fault.code, fault.config) == ("grace-too-short", "# in swarm.deploy()\nstop_grace_period=5")
     web.update(stop_grace_period=5)
     assert web.check_shutdown(longest_request="3s").stops[0].waited_seconds >= 3
+
+
+@pytest.mark.parametrize("instruction", ["CMD", "ENTRYPOINT"])
+def test_a_fix_passes_when_it_is_pasted_into_the_dockerfile(
+    swarm: Cluster, swarm_sample_images, tmp_path: Path, instruction: str
+) -> None:
+    def check(name: str, dockerfile: str) -> ShutdownAudit:
+        (tmp_path / "Dockerfile").write_text(dockerfile)
+        image = f"{name}:{instruction}"
+        swarm.load_images({image: tmp_path})
+        web = swarm.deploy(image, name=name, replicas=1, publish={}, env=GRACEFUL, stop_grace_period=2)
+        return web.check_shutdown()
+
+    shutil.copy(swarm_sample_images[NEXT_IMAGE], tmp_path / "files.tar.gz")
+    dockerfile = f"FROM scratch\nADD files.tar.gz /\n{instruction} {json.dumps([*PYTHON, LAUNCHER])}\n"
+
+    fault = check("faulty", dockerfile).fault
+
+    assert fault.config.startswith(f"# in the Dockerfile\n{instruction} ")
+    assert check("fixed", dockerfile + fault.config).abandoned == 0
 
 
 def test_the_new_version_is_tested_although_it_was_rolled_back(
