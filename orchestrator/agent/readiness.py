@@ -36,6 +36,8 @@ UNPUBLISHED_WAIT_S = 5.0
 """Time for a task without published ports to start listening, if no earlier task is known to have listened."""
 OTHER_PORTS_WAIT_S = 15.0
 """Time for a task that already listens to open its other ports. It may never open them."""
+WRONG_PORT_REPORT_S = 3.0
+"""After this time, the status of a task that listens only on other ports names them."""
 FIRST_PORT_TIMEOUT_FRACTION = 0.5
 """The fraction of `swarm.readiness-timeout` allowed for listening on a published port if no earlier task did."""
 FIRST_EPHEMERAL_PORT = 32768
@@ -97,8 +99,13 @@ class ReadinessGate:
         expected = [port for port in published if port not in status.closed_ports]
         ports, at_least = (expected, len(expected)) if expected else (published, 1)
         short_wait = min(OTHER_PORTS_WAIT_S, timeout)
-        if missing := await self._wait_ports(process_id, ports, at_least, short_wait):
-            report(f"nothing listens on published {format_ports(missing)} yet", False)
+        first_wait = min(WRONG_PORT_REPORT_S, short_wait)
+        missing = await self._wait_ports(process_id, ports, at_least, first_wait)
+        if missing and (hint := await self._wrong_port_hint(process_id, published)):
+            report(f"nothing listens on published {format_ports(missing)} yet{hint}", False)
+        if missing and (missing := await self._wait_ports(process_id, ports, at_least, short_wait - first_wait)):
+            hint = await self._wrong_port_hint(process_id, published)
+            report(f"nothing listens on published {format_ports(missing)} yet{hint}", False)
             max_wait = timeout if expected else timeout * FIRST_PORT_TIMEOUT_FRACTION
             missing = await self._wait_ports(process_id, ports, at_least, max_wait - short_wait)
             if missing and not expected:
@@ -108,6 +115,11 @@ class ReadinessGate:
                 report(f"{problem} within {timeout:g}s: still waiting for it", True)
                 await self._wait_ports(process_id, ports, at_least, None)
         await self._wait_ports(process_id, published, len(published), short_wait)
+
+    async def _wrong_port_hint(self, process_id: int, published: list[int]) -> str:
+        """The wait goes on regardless: a server may open a debug or metrics port long before its own."""
+        ports = await self._connections.listening(process_id)
+        return f": the task listens on {format_ports(ports)}" if ports and set(ports).isdisjoint(published) else ""
 
     async def _wait_ports(self, process_id: int, ports: list[int], at_least: int, timeout_s: float | None) -> list[int]:
         """Wait until `at_least` ports accept connections. On timeout, return the ports that do not."""

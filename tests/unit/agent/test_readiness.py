@@ -183,6 +183,20 @@ def test_a_second_port_that_opens_a_few_seconds_later_is_waited_for() -> None:
     virtual_time.run(scenario())
 
 
+def test_task_that_listens_on_another_port_says_so_early_and_is_still_awaited() -> None:
+    async def scenario() -> None:
+        async with node() as n1:
+            await n1.worker.assign([task(ports=TWO_PORTS, status=NEW_SERVICE)])
+            await n1.until_state(S.STARTING)
+            accept(n1, 80)
+            for seconds in (4, 40):
+                await asyncio.sleep(seconds)
+                assert n1.status["t1"].state is S.STARTING
+                assert n1.status["t1"].message.endswith("8443/tcp yet: the task listens on port 80/tcp")
+
+    virtual_time.run(scenario())
+
+
 def test_task_must_listen_on_all_published_ports_that_earlier_tasks_served() -> None:
     async def scenario() -> None:
         async with node() as n1:
