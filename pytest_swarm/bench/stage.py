@@ -17,7 +17,7 @@ from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_options import Healthcheck, Spec
 from pytest_swarm.cluster.services.submission import api_errors
-from pytest_swarm.measure.observers.service_inspection import read_proc
+from pytest_swarm.cluster.services.task_ports import socket_tables
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
@@ -167,7 +167,7 @@ def wait_listening(cluster: Cluster, service: Service) -> None:
 
     def attempt() -> Done[None] | NotYet:
         for task in filter(is_running, service.tasks()):
-            if not listening_ports(read_proc(cluster, task, "net/tcp", "net/tcp6")):
+            if not listening_ports(socket_tables(cluster, task)):
                 return NotYet(f"task {task['Slot']} does not listen")
         return Done(None)
 

@@ -6,25 +6,23 @@ import contextlib
 import math
 import time
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.cluster.services.conditions import ApiObject, is_running, is_updating, revision_of, state_of
 from pytest_swarm.cluster.services.listening_ports import accepting_ports, listening_ports, loopback_ports
 from pytest_swarm.cluster.services.rejected_rules import rejected_rules
-from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service import Service, with_diagnostics
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_failures import changed_at
 from pytest_swarm.cluster.services.task_ports import socket_tables
+from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.first_responses import describe_listeners, describe_protocol
+from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.load.node_targets import published_port
-from pytest_swarm.load.proxy_route import probe_ports
+from pytest_swarm.load.proxy_route import probe_ports, wait_for_route
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
-
-if TYPE_CHECKING:
-    from pytest_swarm.cluster.local import Cluster
 
 START_SECONDS = 60.0
 """How long a running task may take to serve requests."""
@@ -36,9 +34,10 @@ _MAX_THREADS = 8
 class FirstStart:
     """The tasks of the measured service, and of the `entrance` that receives its requests."""
 
-    def __init__(self, cluster: Cluster, service: Service, entrance: Service, settings: LoadSettings) -> None:
+    def __init__(self, cluster: Swarm, service: Service, entrance: Service, settings: LoadSettings) -> None:
         self._cluster = cluster
         self._services = list({service.id: service, entrance.id: entrance}.values())
+        self._service = service
         self._entrance = entrance
         self._settings = settings
         self._published = published_port(entrance, settings.port)
@@ -48,8 +47,16 @@ class FirstStart:
         self._elsewhere_since = math.inf
         self.replicas = 1
 
-    def wait_until_accepting(self) -> float:
-        """Wait without sending a request. Return the seconds that are left to serve one; 0 if no task is new."""
+    def wait_until_reachable(self, *, has_fault: bool) -> float:
+        """Wait for the tasks, unless a fault may keep them from starting, and then for a proxy's route to them.
+
+        Return the monotonic time by which new tasks must serve a request; 0 if there are none.
+        """
+        deadline = self._wait_until_accepting() if has_local_network(self._cluster) and not has_fault else 0.0
+        wait_for_route(self._cluster, self._service, self._entrance, self._settings)
+        return deadline
+
+    def _wait_until_accepting(self) -> float:
         try:
             if any(is_updating(service.inspect()) for service in self._services):
                 return 0.0
@@ -63,10 +70,12 @@ class FirstStart:
                 wait_until(self._all_accept, what=what, timeout=deadline - clock.now(), interval=0.2)
         except api_errors():
             return 0.0
-        return max(deadline - clock.now(), _OTHER_PORT_SECONDS)
+        return time.monotonic() + max(deadline - clock.now(), _OTHER_PORT_SECONDS)
 
     def explain_failure(self, *, has_responses: bool, is_deployed_by_test: bool) -> Message | None:
         """Return what the tasks show about a load without a success, if that says more than its responses."""
+        if not has_local_network(self._cluster):
+            return None
         if rejection := rejected_rules(self._cluster):
             return Message("{reason}", reason=rejection)
         with contextlib.suppress(*api_errors(RuntimeError)):
@@ -124,4 +133,4 @@ def _exited_tasks(service: Service) -> list[ApiObject]:
 
 
 def _with_log(service: Service, reason: str) -> Message:
-    return Message("{reason}", reason=service._with_diagnostics(reason))
+    return Message("{reason}", reason=with_diagnostics(service, reason))

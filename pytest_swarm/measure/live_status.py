@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import threading
 import time
+from collections import Counter
 from collections.abc import Callable, Sequence
 
 from pytest_swarm.analysis.task_lifetimes import Transition
-from pytest_swarm.load.record_reader import RecordReader
 from pytest_swarm.runtime import clock
 from swarm_loadgen.record import LOST_CLASSES, UNSENT
 
@@ -19,9 +19,12 @@ class LiveStatus:
     """Shows the counts, the rate and the slot that is being replaced, from `start` to `stop`."""
 
     def __init__(
-        self, reader: RecordReader, transitions: Callable[[], Sequence[Transition]], show: Callable[[str], None]
+        self,
+        counts: Callable[[], Counter[str]],
+        transitions: Callable[[], Sequence[Transition]],
+        show: Callable[[str], None],
     ) -> None:
-        self._reader = reader
+        self._counts = counts
         self._transitions = transitions
         self._show = show
         self._began = time.monotonic()
@@ -38,7 +41,7 @@ class LiveStatus:
             self._thread.join()
 
     def line(self) -> str:
-        counts = self._reader.counts()
+        counts = self._counts()
         now = clock.now()
         sent = counts.total() - counts[UNSENT]
         lost = sum(counts[name] for name in LOST_CLASSES)

@@ -22,14 +22,18 @@ class LogsFinding(FindingKind):
     LOGS_NOT_SAVED = Severity.NOTE, "the logs of the services were not all saved: {reason}"
 
 
-def save_logs(swarm: Swarm, measured: Service, results: Path) -> list[RunFinding]:
-    """Of an existing swarm, only the stack of the measured service is read: the others may belong to other teams."""
-    return save_logs_of(swarm, swarm.services if has_local_network(swarm) else [measured], results)
+def read_logs(swarm: Swarm, measured: Service) -> None:
+    """Add the logs of the swarm's services and of their stacks to its archive.
 
-
-def save_logs_of(swarm: Swarm, services: Sequence[Service], results: Path) -> list[RunFinding]:
-    """Save the logs of these services, of their stacks, and of what was removed earlier. Returns any failure."""
+    Of an existing swarm, only the stack of the measured service is read: the others may belong to other teams.
+    """
+    services = swarm.services if has_local_network(swarm) else [measured]
     keep_logs(swarm, lambda: _with_stacks({service.id for service in services}, swarm.api.services()))
+
+
+def save_logs(swarm: Swarm, measured: Service, results: Path) -> list[RunFinding]:
+    """Save those logs, and the logs of what was removed earlier. Returns any failure."""
+    read_logs(swarm, measured)
     return write_logs(swarm.log_archive, results, swarm.confidential)
 
 

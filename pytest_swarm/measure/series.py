@@ -16,7 +16,7 @@ from pytest_swarm.load.launcher import ContainerLauncher, files_of, has_local_ne
 from pytest_swarm.load.node_targets import published_port, require_nodes, resolve_url
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import MeasureConfig
-from pytest_swarm.measure.saved_logs import notes_on_logs, save_logs_of
+from pytest_swarm.measure.saved_logs import notes_on_logs, save_logs
 from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.measure.stack_watch import SchemaSource
 from swarm_loadgen import routes
@@ -89,7 +89,7 @@ class Series:
             self._stop_prepared()
         if not self._targets and self.swarm.services and has_local_network(self.swarm):
             results = self._configure("load1").results
-            failures = save_logs_of(self.swarm, self.swarm.services, results)
+            failures = save_logs(self.swarm, self.swarm.services[0], results)
             for note in notes_on_logs(results, failures):
                 self._notes(note)
 

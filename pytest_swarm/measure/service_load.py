@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import math
 import time
+from concurrent.futures import Future, ThreadPoolExecutor
 
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
@@ -14,9 +15,9 @@ from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load import first_responses
 from pytest_swarm.load.first_start import START_SECONDS, FirstStart
 from pytest_swarm.load.generator import LoadGenerator, Overloaded, user_folder
-from pytest_swarm.load.launcher import Launcher, files_of, has_local_network, launcher_for
+from pytest_swarm.load.launcher import Launcher, files_of, launcher_for
 from pytest_swarm.load.node_targets import NodeTargets
-from pytest_swarm.load.proxy_route import wait_for_route
+from pytest_swarm.measure.live_status import LiveStatus
 from pytest_swarm.measure.measurement import clear_results
 from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.runtime.errors import is_expected
@@ -42,25 +43,29 @@ class ServiceLoad:
         run_id: str,
         prepared: Launcher | None,
     ) -> None:
-        self._swarm = swarm
-        self._service = service
-        self._entrance = entrance
-        self._config = config
+        self.swarm = swarm
+        self.service = service
+        self.entrance = entrance
+        self.config = config
+        self.is_proxied = entrance is not service
         self._run_id = run_id
+        self._stopping: Future[None] | None = None
         self._restarts = 0
         self._start_deadline = 0.0
         self.workload = workload
         self.generator = self._new_generator(run_id, prepared)
         self.findings: list[RunFinding] = []
-        self._tasks = FirstStart(swarm, service, entrance, workload) if has_local_network(swarm) else None
+        self._tasks = FirstStart(swarm, service, entrance, workload)
+        self.status = LiveStatus(
+            lambda: self.generator.reader.counts(),
+            lambda: service.transitions,
+            lambda line: swarm.progress.update(f"{config.name}: {line}"),
+        )
 
     def prepare(self, *, has_fault: bool) -> None:
-        """Wait until the service is reachable. With an active fault, the test is about one that may not be."""
+        """Let the generator start up while the service becomes reachable."""
         self.generator.prepare()
-        if self._tasks is not None and not has_fault:
-            seconds_left = self._tasks.wait_until_accepting()
-            self._start_deadline = time.monotonic() + seconds_left if seconds_left else 0.0
-        wait_for_route(self._swarm, self._service, self._entrance, self.workload)
+        self._start_deadline = self._tasks.wait_until_reachable(has_fault=has_fault)
 
     def start(self) -> None:
         """Return when the change may begin. Raises InvalidRun and LoadFailed."""
@@ -71,9 +76,22 @@ class ServiceLoad:
         if self.workload.on_overload != "continue" and self.workload.rate is not None and self.workload.is_open_ended:
             self._avoid_overload()
 
+    def stop_in_background(self) -> None:
+        """Locust takes seconds to write its own reports, and the verdict needs none of them."""
+        self.status.stop()
+        threads = ThreadPoolExecutor(1, self.config.name)
+        self._stopping = threads.submit(self.generator.stop)
+        threads.shutdown(wait=False)
+
+    def wait_stopped(self) -> None:
+        stopping = self._stopping
+        self._stopping = None
+        if stopping is not None:
+            stopping.result()
+
     def _leave_out_first_start(self) -> None:
         """If a replica began with failures, wait until all serve. Failures that go on recur in the next start."""
-        if self._tasks is None or not self._start_deadline or self.workload.routes:
+        if not self._start_deadline or self.workload.routes:
             return
         replicas = self._tasks.replicas
         began = time.monotonic()
@@ -97,9 +115,9 @@ class ServiceLoad:
             return NotYet(f"{sum(map(first_responses.is_unserved, records))} of {len(records)} requests have failed")
 
         if first_responses.began_unserved(self.generator.reader.records(), replicas):
-            what = f"every replica of {self._service.name} to serve"
+            what = f"every replica of {self.service.name} to serve"
             if wait_until(outcome, what=what, timeout=2 * START_SECONDS):
-                self._swarm.progress(f"the first requests met the start of {self._service.name}: the load starts again")
+                self.swarm.progress(f"the first requests met the start of {self.service.name}: the load starts again")
                 self._restart(self.workload)
 
     def _follow_redirects(self) -> None:
@@ -109,7 +127,7 @@ class ServiceLoad:
             if not path or path in visited:
                 break
             visited.append(path)
-            self._swarm.progress(f"following the redirect from {visited[-2]} to {path}")
+            self.swarm.progress(f"following the redirect from {visited[-2]} to {path}")
             self._restart(dataclasses.replace(self.workload, path=path))
             self._leave_out_first_start()
         if len(visited) > 1:
@@ -117,11 +135,9 @@ class ServiceLoad:
 
     def explain_failure(self) -> Message | None:
         """Return what the tasks show about a load without a success."""
-        if self._tasks is None:
-            return None
         return self._tasks.explain_failure(
             has_responses=first_responses.has_http_peer(self.generator.reader.records()),
-            is_deployed_by_test=NAMESPACE_LABEL not in self._entrance.deployment.labels,
+            is_deployed_by_test=NAMESPACE_LABEL not in self.entrance.deployment.labels,
         )
 
     def _avoid_overload(self) -> None:
@@ -132,7 +148,7 @@ class ServiceLoad:
             if self.workload.on_overload == "stop" or not overload.can_lower or len(overloads) > _MAX_LOWERINGS:
                 raise Overloaded(overload.message)
             rate = overload.sustainable
-            self._swarm.progress(f"the load overloads the application: lowering its rate to {rate:g} per second")
+            self.swarm.progress(f"the load overloads the application: lowering its rate to {rate:g} per second")
             self._restart(dataclasses.replace(self.workload, rate=rate))
             self.generator.require_success()
         if overloads:
@@ -144,7 +160,7 @@ class ServiceLoad:
         if self.workload.is_open_ended:
             self.generator.drain()
         self.generator.stop()
-        clear_results(self._config.results)
+        clear_results(self.config.results)
         self._restarts += 1
         self.workload = workload
         self.generator = self._new_generator(f"{self._run_id}-{self._restarts}", None)
@@ -152,9 +168,9 @@ class ServiceLoad:
 
     def _new_generator(self, run_id: str, prepared: Launcher | None) -> LoadGenerator:
         settings = self.workload
-        name = self._config.name
-        results = self._config.results
-        files = files_of(self._swarm, name)
-        targets = NodeTargets(self._swarm, self._entrance, settings.targets, settings.port)
-        launcher = prepared or launcher_for(self._swarm, name, files, results, user_folder(settings))
+        name = self.config.name
+        results = self.config.results
+        files = files_of(self.swarm, name)
+        targets = NodeTargets(self.swarm, self.entrance, settings.targets, settings.port)
+        launcher = prepared or launcher_for(self.swarm, name, files, results, user_folder(settings))
         return LoadGenerator(targets, launcher, files, settings, run_id, results, is_prepared=prepared is not None)

@@ -197,6 +197,12 @@ def describe_tasks(tasks: Sequence[ApiObject], *, with_nodes: bool = True) -> st
     return "; ".join(lines[:12]) or "no tasks"
 
 
+def with_node_names(text: str, node_ids: Mapping[str, str]) -> str:
+    for name, node_id in node_ids.items():
+        text = text.replace(node_id, name)
+    return text
+
+
 def describe_nodes(nodes: Sequence[ApiObject]) -> str:
     descriptions = []
     for node in nodes:

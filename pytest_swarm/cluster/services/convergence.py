@@ -22,6 +22,7 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet
 __tracebackhide__ = is_expected
 _TASK_POLL_SECONDS = 1.0  # during an update: listing the tasks more often would slow it down
 _RULES_POLL_SECONDS = 1.5  # a node retries rejected rules within this time
+_LONG_SECONDS = 5.0  # a shorter wait never prints its reason, so it needs no node names
 _UNPLACED_SECONDS = 3.0  # the scheduler takes a moment to use a node that has become free
 
 
@@ -55,6 +56,8 @@ class Convergence:
         self._to_complete = to_complete
         self._last = NotYet("")
         self._next_task_poll = -math.inf
+        self._began = time.monotonic()
+        self._node_ids: dict[str, str] = {}
         self._failure = ""
         self._ended_earlier: set[str] | None = None
         self._unplaced_since = math.inf
@@ -87,9 +90,11 @@ class Convergence:
         if any(task["Status"].get("Err") for task in tasks):
             # A long wait prints its reason, and an error may quote the task's command.
             result = NotYet(OutputFilter(state["Spec"], cluster.confidential).mask_known(result.reason))
-        self._last = result
+        if not self._node_ids and time.monotonic() > self._began + _LONG_SECONDS:
+            self._node_ids = cluster.node_ids()
+        self._last = NotYet(conditions.with_node_names(result.reason, self._node_ids))
         self._next_task_poll = time.monotonic() + _TASK_POLL_SECONDS
-        return result
+        return self._last
 
     def _refuse_rejected_rules(self) -> None:
         if time.monotonic() < self._next_rules_poll:

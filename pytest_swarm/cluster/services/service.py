@@ -217,7 +217,7 @@ class Service:
         try:
             wait_until(condition, what=f"service {self.name} to converge", timeout=timeout, interval=_POLL_SECONDS)
         except (DeadlineExceeded, OperationFailed) as error:
-            raise type(error)(self._with_diagnostics(str(error))) from None
+            raise type(error)(with_diagnostics(self, str(error))) from None
 
     def longest_update(self) -> float:
         """Return how many seconds an update may take if clients never close their connections."""
@@ -303,26 +303,26 @@ class Service:
         """Send the changed specification without registry credentials: the nodes of a local cluster pull nothing."""
         send_spec(self.cluster.api, self.id, change(current["Spec"]), current["Version"]["Index"])
 
-    def _with_diagnostics(self, reason: str) -> str:
-        """Replace the node IDs in a failure message with names, and append the healthcheck output and the log."""
-        health = ""
-        log = []
-        redact = OutputFilter({}, self.cluster.confidential)
-        with contextlib.suppress(*engine_errors()):  # the reason is useful without diagnostics
-            redact = OutputFilter(self.inspect()["Spec"], self.cluster.confidential)
-            for name, node_id in self.cluster.node_ids().items():
-                reason = reason.replace(node_id, name)
-            health = healthcheck_output(self.cluster.nodes, self.id, redact)
-            log = excerpt(self.last_words(SEARCHED_LINES), QUOTED_LINES, redact)
-        reason = redact.mask_known(reason) + (f"; healthcheck output: {health}" if health else "")
-        return "\n    ".join([f"{reason}\nThe log of {self.name} ends:", *log]) if log else reason
-
     def _containers_gone(self) -> Done[None] | NotYet:
         filters = {"label": f"{SERVICE_LABEL}={self.id}"}
         for node in self.cluster.nodes:
             if not node.is_down and (left := node.client.api.containers(all=True, filters=filters)):
                 return NotYet(f"{len(left)} containers are left on {node.name}")
         return Done(None)
+
+
+def with_diagnostics(service: Service, reason: str) -> str:
+    """Replace the node IDs in a failure message with names, and append the healthcheck output and the log."""
+    health = ""
+    log = []
+    redact = OutputFilter({}, service.cluster.confidential)
+    with contextlib.suppress(*engine_errors()):  # the reason is useful without diagnostics
+        redact = OutputFilter(service.inspect()["Spec"], service.cluster.confidential)
+        reason = conditions.with_node_names(reason, service.cluster.node_ids())
+        health = healthcheck_output(service.cluster.nodes, service.id, redact)
+        log = excerpt(service.last_words(SEARCHED_LINES), QUOTED_LINES, redact)
+    reason = redact.mask_known(reason) + (f"; healthcheck output: {health}" if health else "")
+    return "\n    ".join([f"{reason}\nThe log of {service.name} ends:", *log]) if log else reason
 
 
 def removal_steps(services: Iterable[Service]) -> list[Callable[[], None]]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+from typing import cast
 
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import ApiObject, is_live, is_running, state_of
@@ -12,6 +13,7 @@ from pytest_swarm.cluster.services.task_failures import changed_at
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.host.engine_client import engine_errors
+from pytest_swarm.runtime.nested import lookup
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
 DEFAULT_PORT = 8080
@@ -33,12 +35,13 @@ def exposed_port(cluster: Swarm, image: str) -> int:
 def socket_tables(cluster: Swarm, task: ApiObject, *, connect_to: int = 0) -> str:
     """Return the task's socket tables, or "" if it has no process. `connect_to` first gets an empty connection."""
     with contextlib.suppress(*engine_errors(), LookupError, RuntimeError, ValueError):
-        node = cluster.node_of(task)
-        if node.is_down or not isinstance(node, Node):
+        node = cast(Node, cluster.node_of(task))
+        if node.is_down:
             return ""
-        # The status of a task that is still starting may lack its container.
-        container = node.client.api.containers(filters={"label": f"com.docker.swarm.task.id={task['ID']}"})[0]
-        pid = node.client.api.inspect_container(container["Id"])["State"]["Pid"]
+        pid = lookup(task, "Status.ContainerStatus.PID")
+        if not pid:  # the status of a task that is still starting may lack its container
+            container = node.client.api.containers(filters={"label": f"com.docker.swarm.task.id={task['ID']}"})[0]
+            pid = node.client.api.inspect_container(container["Id"])["State"]["Pid"]
         script = _CONNECT + _TABLES if connect_to else _TABLES
         return node.read_command(["sh", "-c", script, "sh", str(pid), str(connect_to)])
     return ""

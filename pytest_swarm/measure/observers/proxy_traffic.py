@@ -19,6 +19,7 @@ from pytest_swarm.analysis.connection_tracking import parse_track
 from pytest_swarm.analysis.reachability import PacketCount
 from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.listening_ports import listening_ports
+from pytest_swarm.cluster.services.task_ports import socket_tables
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.connections import task_addresses
 from pytest_swarm.measure.observers.service_inspection import read_proc
@@ -175,8 +176,8 @@ class ArrivalCounter:
         if has_local_network(self._cluster):
             with contextlib.suppress(*engine_errors(), RuntimeError, KeyError, ValueError):
                 running = list(filter(is_running, self._service.tasks()))
-                tables = (read_proc(self._cluster, task, "net/tcp", "net/tcp6") for task in running)
-                return not running or any(map(listening_ports, tables))
+                tables = (socket_tables(self._cluster, task) for task in running)
+                return not running or any(not table or listening_ports(table) for table in tables)
         return True
 
     def _packets(self) -> Mapping[str, int] | None:

@@ -25,6 +25,7 @@ from pytest_swarm.cluster.image_names import tag_or_digest
 from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL, image_of, stop_grace_seconds, update_policy
+from pytest_swarm.cluster.services.task_ports import socket_tables
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
@@ -106,7 +107,7 @@ def add_container_facts(facts: ServiceFacts, cluster: Swarm, service: Service, p
             facts = _with_healthcheck(facts, spec, _container_config(cluster, running[0]))
             facts = _with_server(facts, _server_of_process(*_main_process(cluster, running[0])))
             if not service.published_ports:
-                ports = [listening_ports(read_proc(cluster, task, "net/tcp", "net/tcp6")) for task in running]
+                ports = [listening_ports(tables) for task in running if (tables := socket_tables(cluster, task))]
                 port = min(set().union(*ports), default=facts.target_port)
                 facts = dataclasses.replace(facts, target_port=port, listens=all(ports))
             if facts.listens:

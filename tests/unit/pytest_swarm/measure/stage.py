@@ -14,7 +14,7 @@ import pytest
 
 import pytest_swarm.load.launcher
 import pytest_swarm.measure.service_load
-import pytest_swarm.measure.service_target
+import pytest_swarm.measure.service_observers
 from pytest_swarm import LoadRun
 from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.budget import Budget
@@ -156,11 +156,11 @@ class Stage:
         mirror = SimpleNamespace(failure=None, fetch_all=lambda timeout: None, close=lambda: None)
         monkeypatch.setattr(pytest_swarm.load.launcher, "Mirror", lambda *args: mirror)
         monkeypatch.setattr(pytest_swarm.load.launcher, "archive_of", lambda *args: contextlib.nullcontext())
-        monkeypatch.setattr(pytest_swarm.measure.service_target, "LogCollector", lambda *args: self.logs)
+        monkeypatch.setattr(pytest_swarm.measure.service_observers, "LogCollector", lambda *args: self.logs)
         nothing: Any = SimpleNamespace(start=lambda: None, stop=lambda: None, tasks_of=lambda records: {})
-        monkeypatch.setattr(pytest_swarm.measure.service_target, "ConnectionFollower", lambda *args: nothing)
+        monkeypatch.setattr(pytest_swarm.measure.service_observers, "ConnectionFollower", lambda *args: nothing)
         monkeypatch.setattr(pytest_swarm.load.launcher, "ControlTarget", lambda *args: Target(self.actions))
-        self.tasks = SimpleNamespace(replicas=1, wait_until_accepting=lambda: 0.0, explain_failure=lambda **_: None)
+        self.tasks = SimpleNamespace(replicas=1, wait_until_reachable=lambda **_: 0.0, explain_failure=lambda **_: None)
         monkeypatch.setattr(pytest_swarm.measure.service_load, "FirstStart", lambda *args: self.tasks)
         config = MeasureConfig("test", results, budget or Budget(), expect_change=expect_change)
         self.target = ServiceTarget(cluster, service, "load1", None)

@@ -19,7 +19,7 @@ def line(fate: str) -> str:
 def test_the_counts_follow_the_records(tmp_path: Path) -> None:
     records = tmp_path / "requests.jsonl"
     transitions = [Transition(time.time() - 60, "a", 1, "n1", "running", "running")]
-    live = LiveStatus(RecordReader(records), lambda: transitions, lambda text: None)
+    live = LiveStatus(RecordReader(records).counts, lambda: transitions, lambda text: None)
     assert live.line().startswith("0 sent, 0 lost")
 
     last = line("answered")

@@ -69,9 +69,9 @@ def swarm_of(
     def read(command: list[str]) -> str:
         if command[-1].endswith("children"):
             return "8 "
-        return sockets if "net" in command[-1] else processes[int(command[-1].split("/")[2])]
+        return sockets if "net/tcp" in " ".join(command) else processes[int(command[-1].split("/")[2])]
 
-    node = SimpleNamespace(client=SimpleNamespace(api=container), read_command=read)
+    node = SimpleNamespace(client=SimpleNamespace(api=container), read_command=read, is_down=False)
     spec = {"Spec": {"TaskTemplate": {"ContainerSpec": {"Image": "shop:1"}}}}
     service = SimpleNamespace(tasks=lambda: [TASK], published_ports=published, inspect=lambda: spec)
     return SimpleNamespace(network="net", node_of=lambda task: node), service

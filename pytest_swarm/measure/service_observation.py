@@ -1,0 +1,130 @@
+"""Joins the requests of an ended load with what the observers of its service saw."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Sequence
+
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.release.replay import ReplayAudit
+from pytest_swarm.analysis.causes.causes import Cause, Finding, ServiceFacts, find_causes
+from pytest_swarm.analysis.causes.fixes import Form
+from pytest_swarm.analysis.causes.proxies import recognise, version_of
+from pytest_swarm.analysis.causes.stalls import migration_stalls
+from pytest_swarm.analysis.entry import ServerEvent
+from pytest_swarm.analysis.findings import Code, RunFinding
+from pytest_swarm.analysis.guards import Expectations, LoadOutput
+from pytest_swarm.analysis.ledger import Ledger, balance
+from pytest_swarm.analysis.phases import Operation, images_in_service, split_into_phases, with_first_served
+from pytest_swarm.analysis.reachability import ServiceRoute, route_findings
+from pytest_swarm.analysis.task_lifetimes import lifetimes_of
+from pytest_swarm.cluster.engines import engine_named
+from pytest_swarm.load.first_responses import diagnose
+from pytest_swarm.load.launcher import has_local_network
+from pytest_swarm.measure.observers.held_connections import add_disconnects
+from pytest_swarm.measure.observers.proxy_upstreams import finds_tasks
+from pytest_swarm.measure.observers.server_log import first_served
+from pytest_swarm.measure.observers.service_inspection import add_container_facts, program_of
+from pytest_swarm.measure.observers.stale_addresses import find_stale_addresses
+from pytest_swarm.measure.result import Observation, ServiceInfo
+from pytest_swarm.measure.service_load import ServiceLoad
+from pytest_swarm.measure.service_observers import ServiceObservers
+from pytest_swarm.runtime import clock
+
+_MAX_SERVER_HEADERS = 10
+
+
+@dataclasses.dataclass(frozen=True, kw_only=True)
+class EndedLoad:
+    """The evidence of a load. Its warm-up lasted from `began` until `warmed_up`."""
+
+    output: LoadOutput
+    events: Sequence[ServerEvent]
+    route: ServiceRoute
+    operations: list[Operation]
+    began: float
+    warmed_up: float
+
+
+def observe(
+    load: ServiceLoad, observers: ServiceObservers, ended: EndedLoad, replay: ReplayAudit | None
+) -> Observation:
+    """Only losses make this inspect the containers, for their causes."""
+    workload = load.workload
+    operations = ended.operations
+    route = ended.route
+    ledger, early_cuts = _ledger_of(load, observers, ended)
+    causes: tuple[Finding, ...] = ()
+    if ledger.lost:
+        facts = _facts_of_losses(load, observers, ended)
+        causes = find_causes(ledger, lifetimes_of(load.service.transitions), facts, replay.causes() if replay else None)
+        stale = {finding.cause for finding in causes} & {Cause.PROXY, Cause.STALE_ADDRESS}
+        lacks_virtual_ip = bool(stale) and not facts.proxy_finds_tasks and _lacks_virtual_ip(load, facts.form)
+        route = dataclasses.replace(
+            route, has_stale_address=Cause.STALE_ADDRESS in stale, lacks_virtual_ip=lacks_virtual_ip
+        )
+    findings = [*route_findings(ledger, operations, route), *load.findings, *early_cuts]
+    if ledger.lost == ledger.sent > 0:
+        failures = [entry.record for entry in ledger.entries]
+        reason = load.explain_failure() or diagnose(failures, has_locustfile=workload.locustfile is not None)
+        findings.insert(0, Code.ALL_FAILED(reason=reason))
+    expected = Expectations(
+        minimum_sent=workload.minimum_sent,
+        versions=len(images_in_service(operations)),
+        output=ended.output,
+        minimum_rate=workload.minimum_rate,
+        log_problems=observers.logs.problems,
+        is_open_ended=workload.is_open_ended,
+    )
+    deployment = load.service.deployment
+    engine = load.swarm.engine.name
+    version = load.swarm.docker_version
+    title = engine_named(engine).title_on(version)
+    info = ServiceInfo(engine, deployment.image, deployment.replicas, observers.policy, version, title)
+    audits = observers.stack.audits(ledger, ended.warmed_up, operations, observers.logs)
+    findings += migration_stalls(ledger, audits.metrics())
+    audits = audits.merged(Audits(orchestration=load.swarm.orchestration.since(observers.earlier_orchestration)))
+    return Observation(workload, ledger, operations, expected, findings, causes=causes, service=info, audits=audits)
+
+
+def _ledger_of(load: ServiceLoad, observers: ServiceObservers, ended: EndedLoad) -> tuple[Ledger, Sequence[RunFinding]]:
+    records = ended.output.records
+    started = min((record.scheduled for record in records), default=clock.now())
+    finished = max((record.finished for record in records), default=started)
+    phases = split_into_phases(started, finished, with_first_served(ended.operations, first_served(ended.events)))
+    led_to = observers.connections.tasks_of(records) if observers.connections is not None else {}
+    ledger = balance(records, ended.events, phases, ended.output.requested, led_to, load.workload.rules)
+    # The wait for the first response is latency, not downtime, unless a fault was already active.
+    untouched_until = min([ended.warmed_up, *(operation.started for operation in ended.operations)])
+    ledger = dataclasses.replace(ledger, untouched_until=untouched_until)
+    return add_disconnects(ledger, observers.held, 0.0, finished)
+
+
+def _facts_of_losses(load: ServiceLoad, observers: ServiceObservers, ended: EndedLoad) -> ServiceFacts:
+    facts = observers.facts
+    records = ended.output.records
+    if load.is_proxied:
+        servers = list(dict.fromkeys(record.server for record in records if record.server))
+        image = load.entrance.deployment.image
+        proxy = recognise(image, [program_of(load.swarm, load.entrance), *servers[:_MAX_SERVER_HEADERS]])
+        is_stale = bool(ended.route.has_stale_upstreams)
+        facts = dataclasses.replace(facts, proxy=proxy, proxy_version=version_of(image), has_stale_upstreams=is_stale)
+        proxy_finds_tasks = finds_tasks(load.swarm, load.entrance, load.service, facts)
+        facts = dataclasses.replace(facts, proxy_finds_tasks=proxy_finds_tasks)
+    has_cookies = any(record.shape and record.shape.had_cookies for record in records)
+    has_session = has_cookies or "authorization" in map(str.lower, load.workload.headers)
+    facts = dataclasses.replace(facts, has_session=has_session, stops=observers.stopped_tasks.facts())
+    # A known proxy has its own rules and advice.
+    callers = [load.service, load.entrance] if load.is_proxied and facts.proxy is None else [load.service]
+    facts = dataclasses.replace(facts, stale_addresses=find_stale_addresses(load.swarm, callers, ended.began))
+    return add_container_facts(facts, load.swarm, load.service, load.workload.path)
+
+
+def _lacks_virtual_ip(load: ServiceLoad, form: Form) -> bool:
+    """Whether the service uses DNS round robin only because this kernel has no IPVS."""
+    deployment = load.service.deployment
+    if not has_local_network(load.swarm):
+        return False
+    if form is Form.DEPLOY:
+        return deployment.lacks_ipvs
+    return deployment.endpoint_mode == "dnsrr" and load.swarm.engine.publish_mode() == "host"

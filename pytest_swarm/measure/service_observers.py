@@ -1,0 +1,79 @@
+"""Starts and stops everything that observes a service during a load."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+from pytest_swarm.analysis.entry import ServerEvent
+from pytest_swarm.analysis.guards import LoadOutput
+from pytest_swarm.cluster.services.service_spec import update_policy
+from pytest_swarm.load.launcher import has_local_network
+from pytest_swarm.measure.observers.connections import ConnectionFollower
+from pytest_swarm.measure.observers.held_connections import STREAMS, WEBSOCKETS, HeldConnections
+from pytest_swarm.measure.observers.server_log import LogCollector
+from pytest_swarm.measure.observers.service_inspection import facts_from_spec, form_of
+from pytest_swarm.measure.observers.stopped_tasks import StoppedTasks
+from pytest_swarm.measure.saved_logs import read_logs
+from pytest_swarm.measure.service_load import ServiceLoad
+from pytest_swarm.measure.stack_watch import SchemaSource, StackWatch
+from swarm_loadgen.record import ANSWERED
+
+
+class ServiceObservers:
+    """Holds the service's state before the load, and what its logs, tasks and connections show until `stop`."""
+
+    def __init__(self, load: ServiceLoad, schemas: SchemaSource | None) -> None:
+        swarm = self._swarm = load.swarm
+        service = self._service = load.service
+        self._results = load.config.results
+        self._running = contextlib.ExitStack()
+        spec = service.inspect()["Spec"]
+        self.policy = update_policy(spec)
+        facts = facts_from_spec(spec, swarm.engine, is_proxied=load.is_proxied)
+        self.facts = dataclasses.replace(facts, form=form_of(swarm, spec))
+        self.earlier_orchestration = swarm.orchestration
+        self.held = [HeldConnections(kind, self._results) for kind in (WEBSOCKETS, STREAMS)]
+        self.stopped_tasks = StoppedTasks(swarm)
+        self.logs = LogCollector(swarm.nodes if has_local_network(swarm) else (), service.id)
+        self.stack = StackWatch(swarm, service, spec, schemas)
+        # Behind a proxy, the client's connections end at the proxy.
+        ports = [] if load.is_proxied else service.published_ports
+        self.connections = ConnectionFollower(swarm, service, load.workload.port or ports[0]) if ports else None
+
+    @contextlib.contextmanager
+    def starting(self) -> Iterator[None]:
+        """Start the observers that call every node during the block, and those of the tasks' states after it."""
+        with ThreadPoolExecutor(2, "observers") as threads:
+            starts = [threads.submit(self.logs.start)]
+            if self.connections is not None:
+                self._running.callback(self.connections.stop)
+                starts.append(threads.submit(self.connections.start))
+            yield
+        for start in starts:
+            start.result()
+        self._running.enter_context(self.stack.watching())
+        self._running.enter_context(self._service.observer.follow(self.stopped_tasks.on_tasks))
+        self.stack.before_change()
+
+    def stop(self, output: LoadOutput) -> list[ServerEvent]:
+        """Return the events of the service's log."""
+        self.stack.after_change()
+        answered = [record.request_id for record in output.records if record.request_class == ANSWERED]
+        with ThreadPoolExecutor(1, "observers") as threads:
+            closing = threads.submit(self._running.close)
+            events = self.logs.finish(answered)
+            self.archive_logs()
+        closing.result()
+        return events
+
+    def discard(self) -> None:
+        """Stop without waiting for the logs."""
+        self._running.close()
+        self.logs.finish(None)
+
+    def archive_logs(self) -> None:
+        self.stack.keep_streamed(self.logs)
+        read_logs(self._swarm, self._service)
