@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.cli.arguments import Commands, add_examples
+from pytest_swarm.cluster.images.shared_programs import PROGRAMS_KIND
 from pytest_swarm.cluster.images.unpacked import VOLUME_KIND
 from pytest_swarm.cluster.lifecycle import cleanup
 from pytest_swarm.runtime.host.entry_point import with_engine
@@ -142,10 +143,10 @@ def _remove_image(host: docker.DockerClient, image: Image) -> None:
 
 
 def _volumes(host: docker.DockerClient) -> list[tuple[str, int]]:
-    """The names and sizes of the volumes with unpacked images."""
+    """The names and sizes of the volumes with unpacked images and shared programs."""
     usage = host.api.df()
     volumes = usage.get("Volumes") or (usage.get("VolumeUsage") or {}).get("Items") or []  # the latter since API 1.52
-    ours = [volume for volume in volumes if (volume.get("Labels") or {}).get(LABEL) == VOLUME_KIND]
+    ours = [volume for volume in volumes if (volume.get("Labels") or {}).get(LABEL) in (VOLUME_KIND, PROGRAMS_KIND)]
     return [(str(volume["Name"]), int((volume.get("UsageData") or {}).get("Size", 0))) for volume in ours]
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.cluster.engines import API_SOCKET, Engine
+from pytest_swarm.cluster.images.shared_programs import program_mounts
 from pytest_swarm.cluster.images.unpacked import VOLUME_MOUNT, Unpacked
 from pytest_swarm.cluster.lifecycle.link import SOCKET_NAME as SOCKET_NAME
 from pytest_swarm.cluster.lifecycle.link import Link, socket_mount
@@ -146,7 +147,10 @@ def start_node(plan: NodePlan) -> Node:
     options: dict[str, Any] = node_run_options(cluster.host)
     for mount in options["mounts"]:
         mount["VolumeOptions"]["Labels"] = cluster.owner.labels
-    options["mounts"].append(socket_mount(cluster.owner, plan.name, API_MOUNT))
+    options["mounts"] += [
+        socket_mount(cluster.owner, plan.name, API_MOUNT),
+        *program_mounts(cluster.host, cluster.image),
+    ]
     environment = {
         "SWARM_ENGINE": cluster.engine.name,
         cluster.engine.socket_variable: API_SOCKET,

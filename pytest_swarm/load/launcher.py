@@ -21,6 +21,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeGuard
 
 from pytest_swarm.cluster.images.locust import GENERATOR, GENERATOR_MOUNT, LOCUST_MOUNT
+from pytest_swarm.cluster.images.shared_programs import program_mounts
 from pytest_swarm.cluster.lifecycle.link import BROKEN, LOADS_MOUNT, LinkStall, loads_mount
 from pytest_swarm.load.container_files import archive_of
 from pytest_swarm.runtime.host.engine_client import API_TIMEOUT_SECONDS, engine_errors
@@ -324,6 +325,7 @@ def _write_config(files: Path, config: Config) -> None:
 
 def _python_container(cluster: Cluster, name: str, command: Sequence[str], **options: Any) -> Any:
     options |= {"name": cluster.owner.name_of(name), "labels": cluster.owner.labels, "network": cluster.network.name}
+    options["mounts"] = [*options.get("mounts", ()), *program_mounts(cluster.host, cluster.image)]
     # An interrupted request would still create the container, and leak it.
     with defer_interrupts():
         return cluster.host.containers.create(cluster.image, list(command), entrypoint=["python3"], **options)

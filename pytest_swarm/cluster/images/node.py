@@ -47,6 +47,8 @@ from pytest_swarm.cluster.images.locust import GENERATOR, GENERATOR_MOUNT, LOAD_
 from pytest_swarm.cluster.images.packages import LOCKED_VERSIONS, NODE_PYTHON, DownloadError, download
 from pytest_swarm.cluster.images.sample_service import ServiceImageError, build_archives
 from pytest_swarm.cluster.images.services import Progress, has_image, import_error
+from pytest_swarm.cluster.images.shared_programs import NODE_REPOSITORY as NODE_REPOSITORY
+from pytest_swarm.cluster.images.shared_programs import share_programs
 from pytest_swarm.options import DEFAULT_DOCKER
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.host.folders import cache_directory, staging_folder
@@ -59,7 +61,6 @@ from swarm_loadgen.masking import printable
 DISTRIBUTION = "pytest-swarm-rollout"
 BASE_REPOSITORY = "swarm-rollout-base"
 DEPENDENCIES_REPOSITORY = "swarm-rollout-dependencies"
-NODE_REPOSITORY = "swarm-rollout-node"
 REGISTRY_BASE = "debian:trixie-slim"
 
 SITE_PACKAGES = f"usr/local/lib/python{NODE_PYTHON}/dist-packages"
@@ -111,6 +112,7 @@ def ensure_node_image(client: docker.DockerClient, *, progress: Progress, docker
                 _remove_old_images(client)
             except OSError:  # a timeout: to remove an image, the engine waits for every busy container
                 progress("the Docker Engine is busy, so a later build removes the old node images")
+        share_programs(client, tags.node, progress)
         return tags.node
 
 

@@ -192,7 +192,7 @@ def prepare_node(node: Node, engine: Engine, cancelled: threading.Event | None =
         return result
 
     try:
-        wait_until(condition, what=f"API of {node.name}", timeout=_NODE_START_SECONDS, interval=0.2)
+        wait_until(condition, what=f"API of {node.name}", timeout=_NODE_START_SECONDS)
     except DeadlineExceeded as error:
         raise DeadlineExceeded(f"{error}; the node's log ends: {node.log_tail()}") from None
     if engine.boot_command:

@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from pytest_swarm.cluster.images.shared_programs import program_mounts
 from pytest_swarm.runtime.clock import EngineClock, following
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.host.ownership import Owner
@@ -144,7 +145,7 @@ class Link:
             self._image,
             name=owner.name_of(f"{RELAY_NAME}-{secrets.token_hex(2)}"),
             labels=owner.labels,
-            mounts=[*sockets, loads_mount(owner)],
+            mounts=[*sockets, loads_mount(owner), *program_mounts(self._host, self._image)],
             # It listens on no port. From here it sees the machine's routes, and reaches the cluster's network.
             network_mode="host",
         )
