@@ -142,6 +142,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     session_of(item.config).another_test_follows = False
+    session_of(item.config).progress.durations.test = item.nodeid
     attempts.begin_attempt(item)
     # A bad marker fails the test before a cluster boots.
     markers.marked_budget(item)

@@ -340,6 +340,15 @@ class ShutdownSummary(_Part):
     result: ShutdownAudit
 
 
+class StepSummary(_Part):
+    """One timed step, such as the boot, a deploy or a load's warm-up. Steps may overlap."""
+
+    name: str
+    test: Annotated[str, about("The full node id of the test that was running; empty in a command.")]
+    started: Annotated[Seconds, about("Since the session or the command began.")]
+    seconds: Seconds
+
+
 class Summary(_Part):
     """The results of one session. Counts are integers; durations are seconds, timestamps seconds since the epoch."""
 
@@ -354,6 +363,7 @@ class Summary(_Part):
     failures: Annotated[list[FailureSummary], about("The archives of failed tests' clusters.")]
     conclusion: Annotated[Conclusion | UnsetType, about("Only if there is nothing to release, and so no run.")] = UNSET
     shutdowns: Annotated[list[ShutdownSummary] | UnsetType, about("Omitted if there are none.")] = UNSET
+    steps: Annotated[list[StepSummary] | UnsetType, about("Where the time went; omitted if there are none.")] = UNSET
 
 
 class Overview(Struct):

@@ -26,6 +26,9 @@ _MAX_WAIT_CHARACTERS = 240
 class TimedStep:
     name: str
     seconds: float
+    started: float = 0.0
+    """Seconds since the session or the command began."""
+    test: str = ""
 
     def __str__(self) -> str:
         """Format the step as a line of pytest's `--durations`."""
@@ -37,6 +40,9 @@ class Durations:
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
+        self._began = clock()
+        self.test = ""
+        """The node id of the running test."""
         self._lock = threading.Lock()
         self._steps: list[TimedStep | None] = []
         self.running: dict[int, str] = {}
@@ -59,7 +65,7 @@ class Durations:
             yield
         finally:
             del self.running[index]
-            self._steps[index] = TimedStep(name, self._clock() - started)
+            self._steps[index] = TimedStep(name, self._clock() - started, started - self._began, self.test)
 
 
 class Progress:

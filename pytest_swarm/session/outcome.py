@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import dataclasses
 import time
 from collections.abc import Iterator, Sequence
 from typing import Any
@@ -11,7 +12,7 @@ import msgspec
 
 from pytest_swarm.analysis.scenario_names import name_with_file, short_names
 from pytest_swarm.report.github import annotations_of
-from pytest_swarm.report.model import SCHEMA_VERSION, ProcessOutcome, Summary
+from pytest_swarm.report.model import SCHEMA_VERSION, ProcessOutcome, StepSummary, Summary
 from pytest_swarm.report.summary import summarize_cluster, summarize_failure, summarize_run
 from pytest_swarm.report.terminal import entry_hints
 from pytest_swarm.session.session import Session
@@ -31,6 +32,7 @@ def summarize(session: Session) -> Summary:
         ],
         failures=[summarize_failure(archive) for archive in session.failure_archives],
         shutdowns=list(session.shutdowns) or msgspec.UNSET,
+        steps=[StepSummary(**dataclasses.asdict(step)) for step in session.progress.durations.steps] or msgspec.UNSET,
     )
 
 
@@ -86,6 +88,7 @@ def joined(outcomes: Sequence[ProcessOutcome]) -> ProcessOutcome:
         runs=[msgspec.structs.replace(run, scenario=names[run.test]) for run in runs],
         failures=[failure for outcome in outcomes for failure in outcome.summary.failures],
         shutdowns=[check for outcome in outcomes for check in outcome.summary.shutdowns or ()] or msgspec.UNSET,
+        steps=[step for outcome in outcomes for step in outcome.summary.steps or ()] or msgspec.UNSET,
     )
     lists = [name for name in ProcessOutcome.__struct_fields__ if name != "summary"]
     return ProcessOutcome(

@@ -20,7 +20,7 @@ def test_concurrent_steps_are_listed_in_start_order() -> None:
     with pytest.raises(KeyError), durations.of("boot"), durations.of("images"):
         raise KeyError
 
-    assert durations.steps == (TimedStep("boot", 3.0), TimedStep("images", 1.0))
+    assert durations.steps == (TimedStep("boot", 3.0, started=1.0), TimedStep("images", 1.0, started=2.0))
     assert str(durations.steps[0]) == "3.00s boot"
 
 

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm.options import Options
+from pytest_swarm.runtime.progress import Durations
 from pytest_swarm.session.reports import write_reports
 from pytest_swarm.session.session import has_regressed, load_baseline
 from tests.unit.pytest_swarm.rollouts import books, load_run, session_of
@@ -54,3 +55,18 @@ def test_a_baseline_of_another_version_is_compared_with_a_note(
     assert "compared with baseline main:" in lines
     assert [line for line in lines if "was measured on" in line] == [NOTE] * has_note
     assert (NOTE in step_summary.read_text()) == has_note
+
+
+def test_the_summary_lists_each_timed_step_with_its_test(tmp_path: Path) -> None:
+    ledger, update = books(3)
+    session = session_of(load_run(ledger, [update]))
+    session.options = Options(report_dir=tmp_path)
+    session.progress.durations = durations = Durations(clock=iter([100.0, 101.0, 104.0]).__next__)
+    durations.test = "test_shop.py::test_update"
+    with durations.of("boot"):
+        pass
+
+    list(write_reports(session))
+
+    steps = json.loads((tmp_path / "summary.json").read_text())["steps"]
+    assert steps == [{"name": "boot", "test": durations.test, "started": 1.0, "seconds": 3.0}]
