@@ -323,12 +323,13 @@ def _isolate(request: pytest.FixtureRequest) -> Iterator[None]:
         item = request.node
         shutdown = ShutdownAfterTest(item, cluster, before, lambda: ended_runs(item), lambda: budget_of(item))
         item.stash[SHUTDOWN_KEY] = shutdown
-        with during_test(cluster) if _is_local(cluster) else contextlib.nullcontext():
-            yield
         try:
-            shutdown.after_teardown()
+            with during_test(cluster) if _is_local(cluster) else contextlib.nullcontext():
+                yield
+                shutdown.after_teardown()
         finally:
-            _restore(item, cluster, before)
+            with session.progress.durations.of("cleanup"):
+                _restore(item, cluster, before)
 
 
 def _restore(item: pytest.Item, cluster: Cluster | ExistingSwarm, lasting: set[Service]) -> None:

@@ -19,9 +19,10 @@ CONFTEST = """
 
 
     class Fake(Cluster):
+        nodes = [None]
+
         def __init__(self):
             self._services = []
-            self.nodes = [None]
             self.managers = 1
             self.engine = SimpleNamespace(name="orchestrator")
             self.boot_times = BootTimes(1.0, 2.0, 3.0, 4.0)
