@@ -108,12 +108,14 @@ def _create(host: docker.DockerClient, options: argparse.Namespace, progress: Pr
         raise CommandError(
             f"--managers is {managers}, but there are only {options.nodes} nodes: raise --nodes or lower --managers"
         )
-    image = usable_node_image(host, progress, options.docker_version, [options.engine], progress)
+    notes: list[str] = []
+    image = usable_node_image(host, progress, options.docker_version, [options.engine], notes.append)
     samples = ensure_service_images(host, progress=progress)
     archives = as_archives(samples, host, cache_directory(), progress)
     spec = persistent.ClusterSpec(options.name, options.engine, options.nodes, managers, image, options.docker_version)
     found = persistent.create(host, spec, archives, progress, is_bare=options.bare)
     progress.clear()
+    sys.stderr.writelines(f"note: {note}\n" for note in notes)
     swarm = "in no swarm yet" if options.bare else f"{managers} of them managers"
     invocation = f"{shlex.quote(sys.executable)} -m pytest_swarm cluster"
     sys.stdout.write(

@@ -7,6 +7,23 @@ import pytest
 
 from orchestrator.admin import check
 from orchestrator.admin.check import MISSING, NOTE, OK, Finding
+from orchestrator.network.commands import run
+from orchestrator.network.kernel_features import Feature
+
+
+def test_a_missing_kernel_feature_fails_unless_it_has_a_fallback(monkeypatch: pytest.MonkeyPatch) -> None:
+    features = (
+        Feature("veth", "VETH", lambda: run("true")),
+        Feature("vxlan", "VXLAN", lambda: run("false")),
+        Feature("numgen", "NFT_NUMGEN", lambda: run("false"), "balancing is random"),
+    )
+    monkeypatch.setattr(check, "FEATURES", features)
+
+    present, required, optional = check._kernel()
+
+    assert (present.status, required.status, optional.status) == (OK, MISSING, NOTE)
+    assert required.message.startswith("the kernel lacks vxlan (CONFIG_VXLAN): load its module")
+    assert optional.message == "the kernel lacks numgen (CONFIG_NFT_NUMGEN), so balancing is random"
 
 
 def test_finding_line_format() -> None:
