@@ -22,6 +22,7 @@ from swarm_loadgen.locust_command import local_worker_arguments, locust_argument
 
 _WAIT_SECONDS = 3600.0
 _POLL_SECONDS = 0.02
+_OBJECTS_PER_COLLECTION = 10_000  # by default, a few dozen in-flight requests start a garbage collection
 _UNUSED_MODULES = ("locust.web", "locust.clients")
 """The built-in loads need neither. The first imports Flask, and the second parses all CA certificates."""
 
@@ -43,6 +44,7 @@ def main() -> None:
     from locust import main as locust
 
     gc.freeze()
+    gc.set_threshold(_OBJECTS_PER_COLLECTION)
     gc.enable()
     path = Path(sys.argv[-1])
     deadline = time.monotonic() + _WAIT_SECONDS

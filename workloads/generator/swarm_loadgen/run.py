@@ -39,7 +39,7 @@ _TIMEOUT_MARGIN = 1.0
 _NO_HTTP2 = "gRPC needs the package h2, which this load generator lacks: use `swarm-rollout watch` with the extra http2"
 
 write_csv_often()
-# Otherwise each request's greenlet keeps a copy of its parent's stack, for debugging.
+# Otherwise each request's greenlet records where it was spawned, for debugging.
 gevent.config.track_greenlet_tree = False
 
 

@@ -16,7 +16,6 @@ from pathlib import Path
 from typing import Any, ClassVar, cast
 
 import gevent
-from gevent.pool import Group
 from locust import User, events, task
 from locust.env import Environment
 from locust.exception import StopUser
@@ -68,7 +67,6 @@ class Scheduler(User):
         self._idle: list[SingleShotClient] = []
         self._idle_keep_alive: deque[SingleShotClient] = deque()
         self._keep_alive_count = 0
-        self._in_flight = Group()
 
     def on_stop(self) -> None:
         for client in (*self._idle, *self._idle_keep_alive):
@@ -80,7 +78,7 @@ class Scheduler(User):
         url_clients = _load().url_clients
         pace = Pace(Path(url_clients.rate_file) if url_clients else _load().rate)
         parent = os.getppid()
-        self._has_success = not url_clients or _send_first_request(run, self._in_flight)
+        self._has_success = not url_clients or _send_first_request(run)
         # Clients are created only now, because the first response may have determined their protocol.
         self._assets = AssetLoader(run) if _load().assets and not locustfiles.CONFIG.routes else None
         if locustfiles.CONFIG.cookies:
@@ -96,13 +94,15 @@ class Scheduler(User):
             if run.budget.in_flight > _MAX_IN_FLIGHT:
                 run.record_unsent(number, due, f"not sent: {_MAX_IN_FLIGHT} requests were in flight")
             else:
-                self._in_flight.spawn(self._send, number, due)
+                gevent.spawn_raw(self._send, number, due)
             due = run.role.next_due(due, pace.interval(run.budget.in_flight))
             due = due.after(pace.skipped(time.monotonic() - due.monotonic))
             if os.getppid() != parent:
                 # The parent process was killed, and nothing else would stop the load.
                 run.budget.close()
-        self._in_flight.join()
+        # The run's deadline bounds this wait.
+        while run.budget.in_flight:
+            gevent.sleep(_POLL_SECONDS)
         raise StopUser
 
     def _is_throttled(self) -> bool:
@@ -160,7 +160,7 @@ def _hit_idle_close(record: ClientRecord, stalled_before: float) -> bool:
     )
 
 
-def _send_first_request(run: Run, in_flight: Group) -> bool:
+def _send_first_request(run: Run) -> bool:
     """Send one request at a time until one succeeds. Return False if that takes too long or cannot happen.
 
     The first response shows how to send the others. If it is an endless stream, a few clients hold it open instead of
@@ -170,7 +170,7 @@ def _send_first_request(run: Run, in_flight: Group) -> bool:
     while time.monotonic() < deadline and (number := run.budget.take()) is not None:
         client = run.clients.new(detect_streams=True)
         retry = functools.partial(_switch_to_http2, run.clients)
-        pending = in_flight.spawn(run.send, client, number, None, retry, at_full_speed=True)
+        pending = gevent.spawn(run.send, client, number, None, retry, at_full_speed=True)
         first_byte_deadline = time.monotonic() + _FIRST_BYTE_SECONDS
         while not pending.ready() and (client.is_streaming or time.monotonic() < first_byte_deadline):
             gevent.sleep(_POLL_SECONDS)
