@@ -40,7 +40,7 @@ def _programs(rows: Sequence[Row]) -> Iterator[dict[str, str]]:
     for name, program in sorted(PROGRAMS.items()):
         own = _matching(rows, program=name)
         yield {
-            "program": f"{program.title} {program.version}{' †' if program.seen else ''}",
+            "program": f"{program.title} {program.version}{' †' * program.seen}{' ‡' * program.held_out}",
             "language": program.language,
             "truth": "loses busy clients" if program.loses_busy_clients else program.truth,
             "verdicts": _verdicts(own),

@@ -51,6 +51,8 @@ class Program:
     note: str = ""
     seen: bool = False
     """Whether the program was used in the design of the shutdown check."""
+    held_out: bool = False
+    """Whether the check was neither designed nor corrected on the program."""
     entrypoint: str = ""
     user: str = "root"
     healthcheck: bool = False
