@@ -31,7 +31,7 @@ _PREPARATION_SECONDS = 30.0
 _WITHOUT_HOLDS_SECONDS = 0.2
 """On a route of this latency, holds would only add time."""
 _REMEDIES = {
-    "port": "Publish the port that the task listens on, or set the port. A task that starts slowly needs a healthcheck.",
+    "port": "Publish the port that the task listens on, or set the port. A slow start needs a healthcheck.",
     "route": "Set the path to a route that the task serves, or expect that status.",
     "protocol": "Set the port and the scheme on which it speaks HTTP/1.1. If it has none, remove the key abandoned.",
     "limit": "Set the path to a route without a rate limit, such as the health route.",
