@@ -168,7 +168,9 @@ def test_modules_labelled_pure_are_pure() -> None:
 
 
 def test_all_of_the_analysis_is_pure() -> None:
-    names = [module_name(path) for path in (ROOT / "pytest_swarm/analysis").glob("[a-z]*.py")]
+    """Only a load's settings read the user's files."""
+    paths = (ROOT / "pytest_swarm/analysis").rglob("[a-z]*.py")
+    names = [module_name(path) for path in paths if path.parent.name != "load_settings"]
     assert [name for name in names if name not in pure_modules()] == []
 
 
