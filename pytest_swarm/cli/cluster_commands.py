@@ -15,6 +15,7 @@ from pytest_swarm.cli.arguments import Commands, add_engine_option, add_examples
 from pytest_swarm.cluster.lifecycle import cleanup, persistent
 from pytest_swarm.options import DEFAULT_DOCKER, DOCKER_VERSIONS, ENGINE_NAMES, default_managers, docker_major
 from pytest_swarm.runtime.host.entry_point import CommandError, with_engine
+from pytest_swarm.runtime.messages import counted
 from pytest_swarm.runtime.progress import Progress
 
 if TYPE_CHECKING:
@@ -119,7 +120,7 @@ def _create(host: docker.DockerClient, options: argparse.Namespace, progress: Pr
     swarm = "in no swarm yet" if options.bare else f"{managers} of them managers"
     invocation = f"{shlex.quote(sys.executable)} -m pytest_swarm cluster"
     sys.stdout.write(
-        f"cluster {found.name}: {len(found.nodes)} nodes, {swarm}, with {' and '.join(archives)} in each\n"
+        f"cluster {found.name}: {counted(len(found.nodes), 'node')}, {swarm}, with {' and '.join(archives)} in each\n"
         f'use it from here:    eval "$({invocation} env {found.name})" && docker node ls\n'
         f"enter a node:        docker exec -it {next(iter(found.nodes.values())).name} bash\n"
         f"remove it:           {invocation} rm {found.name}\n"
@@ -198,7 +199,7 @@ def _load(host: docker.DockerClient, options: argparse.Namespace, progress: Prog
     with contextlib.ExitStack() as clients:
         sockets = [lasting_socket(found, node) for node in found.nodes]
         engines = [clients.enter_context(contextlib.closing(connect_node(socket))) for socket in sockets]
-        progress(f"loading {tag} into {len(engines)} nodes")
+        progress(f"loading {tag} into {counted(len(engines), 'node')}")
         load_into_all(engines, archives)
     progress.clear()
     sys.stdout.write(f"{tag} is in {', '.join(found.nodes)}\n")

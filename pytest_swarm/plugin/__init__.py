@@ -17,6 +17,7 @@ from pytest_swarm.options import ENGINE_NAMES, Options
 from pytest_swarm.plugin import attempts, errors, failures, fixtures, locust_plugin, markers, options, workers
 from pytest_swarm.plugin.stash import SESSION_KEY, session_of
 from pytest_swarm.runtime.host.entry_point import UsageError
+from pytest_swarm.runtime.messages import counted
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session.session import Session, has_regressed, load_baseline
 
@@ -103,7 +104,8 @@ def pytest_report_header(config: pytest.Config) -> list[str]:
         return _existing_swarm(chosen)
     names = ", ".join(ENGINE_NAMES[engine] for engine in chosen.engines)
     engines = f"{'engine' if len(chosen.engines) == 1 else 'engines'} {names}"
-    return [f"swarm: {chosen.nodes} nodes, {chosen.managers} managers, {engines}, keep {chosen.keep}"]
+    size = f"{counted(chosen.nodes, 'node')}, {counted(chosen.managers, 'manager')}"
+    return [f"swarm: {size}, {engines}, keep {chosen.keep}"]
 
 
 def pytest_report_collectionfinish(config: pytest.Config) -> list[str]:

@@ -18,6 +18,7 @@ from pytest_swarm.analysis.scenario_names import short_names
 from pytest_swarm.cluster.engines import docker_named, engine_named
 from pytest_swarm.options import ENGINE_NAMES
 from pytest_swarm.report.model import ClusterSummary, FailureSummary, Overview, RunSummary, Summary
+from pytest_swarm.runtime.messages import counted
 from pytest_swarm.verdict.text import WIDTH, footnotes, problem_lines
 from swarm_loadgen.record import CLASSES, DUPLICATE, LOST_CLASSES
 
@@ -55,7 +56,8 @@ def boot_line(cluster: ClusterSummary) -> str:
     times = cluster.boot_seconds
     steps = f"containers {times.containers:.2f}, API {times.answering:.2f}, join {times.joined:.2f}"
     engine = ENGINE_NAMES[cluster.engine]
-    return f"{engine}: {cluster.nodes} nodes Ready in {times.total:.2f} s ({steps}, Ready {times.ready:.2f})"
+    nodes = counted(cluster.nodes, "node")
+    return f"{engine}: {nodes} Ready in {times.total:.2f} s ({steps}, Ready {times.ready:.2f})"
 
 
 def run_table(summary: Summary) -> str:

@@ -32,6 +32,7 @@ from pytest_swarm.runtime.host.subnets import (
     node_address,
     parse_routes,
 )
+from pytest_swarm.runtime.messages import counted
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.runtime.signals import defer_interrupts
@@ -84,7 +85,7 @@ def node_names(count: int) -> tuple[str, ...]:
 
 def boot(plan: BootPlan, progress: Progress) -> Booted:
     """Boot a cluster. Raises DeadlineExceeded, or docker.errors.APIError if an engine rejects a request."""
-    progress(f"starting {len(plan.names)} nodes")
+    progress(f"starting {counted(len(plan.names), 'node')}")
     with contextlib.ExitStack() as on_failure:
         link = Link(plan.host, plan.image, plan.owner, plan.names)
         on_failure.callback(link.close)
