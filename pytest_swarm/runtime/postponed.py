@@ -7,7 +7,10 @@ import sys
 import threading
 from collections.abc import Callable
 
-_CONTACTS = frozenset({"socket.connect", "http.client.send", "subprocess.Popen", "os.system"})
+_CONTACTS = {
+    *("socket.connect", "socket.sendto", "http.client.send"),
+    *("subprocess.Popen", "os.system", "os.fork", "_thread.start_new_thread", "_thread.start_joinable_thread"),
+}
 """The audit events with which a test reaches a cluster through an address or a client that it got earlier."""
 
 
@@ -19,7 +22,7 @@ _thread = _ThreadState()
 
 
 def postpone(wait: Callable[[], None]) -> None:
-    """Run `wait` at `finish`, or before this thread's next connection, HTTP request or subprocess."""
+    """Run `wait` at `finish`, or before this thread's next connection, HTTP request, process or thread."""
     finish()
     _install_hook()
     _thread.wait = wait
