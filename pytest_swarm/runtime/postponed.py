@@ -1,4 +1,4 @@
-"""Postpones a wait until its thread could notice the difference, which may be never. Other threads go on."""
+"""Postpones a wait until the test could notice the difference, which may be never."""
 
 from __future__ import annotations
 
@@ -6,38 +6,44 @@ import functools
 import sys
 import threading
 from collections.abc import Callable
+from typing import Any
 
-_CONTACTS = {
-    *("socket.connect", "socket.sendto", "http.client.send"),
-    *("subprocess.Popen", "os.system", "os.fork", "_thread.start_new_thread", "_thread.start_joinable_thread"),
-}
+_CONTACTS = frozenset({"socket.connect", "http.client.send", "subprocess.Popen", "os.system", "os.fork"})
 """The audit events with which a test reaches a cluster through an address or a client that it got earlier."""
-
-
-class _ThreadState(threading.local):
-    wait: Callable[[], None] | None = None
-
-
-_thread = _ThreadState()
+_waits: dict[int, Callable[[], None]] = {}
+"""By the thread that postponed them."""
+_thread = threading.local()
 
 
 def postpone(wait: Callable[[], None]) -> None:
-    """Run `wait` at `finish`, or before this thread's next connection, HTTP request, process or thread."""
+    """Run `wait` at `finish`, or before this thread's next connection, HTTP request or process.
+
+    Other threads run it before their first IP connection. The observers go on, because they use Unix sockets.
+    """
     finish()
     _install_hook()
-    _thread.wait = wait
+    _waits[threading.get_ident()] = wait
 
 
 def finish() -> None:
-    if (wait := _thread.wait) is not None:
-        cancel()
+    if wait := _waits.pop(threading.get_ident(), None):
         wait()
 
 
 def cancel() -> None:
-    _thread.wait = None
+    _waits.pop(threading.get_ident(), None)
 
 
 @functools.cache
 def _install_hook() -> None:
-    sys.addaudithook(lambda event, _: finish() if event in _CONTACTS else None)
+    sys.addaudithook(_before)
+
+
+def _before(event: str, arguments: tuple[Any, ...]) -> None:
+    if event in _CONTACTS:
+        finish()
+    if event == "socket.connect" and isinstance(arguments[1], tuple):
+        for wait in list(_waits.values()):
+            if getattr(_thread, "last_wait", None) is not wait:
+                _thread.last_wait = wait
+                wait()

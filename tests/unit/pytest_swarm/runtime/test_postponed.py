@@ -1,20 +1,23 @@
 """A postponed wait comes before anything that could reach the cluster."""
 
+import socket
 import subprocess
-import threading
+from concurrent.futures import ThreadPoolExecutor
 
 from pytest_swarm.runtime import postponed
 
 
-def test_the_wait_precedes_a_new_thread() -> None:
+def test_another_thread_waits_before_its_first_connection() -> None:
     events = []
-    thread = threading.Thread(target=events.append, args=["thread"])
     postponed.postpone(lambda: events.append("wait"))
 
-    thread.start()
-    thread.join()
+    with socket.create_server(("127.0.0.1", 0)) as server, ThreadPoolExecutor(1) as pool:
+        for _ in range(2):
+            pool.submit(socket.create_connection, server.getsockname()).result().close()
+            events.append("connected")
+    postponed.cancel()
 
-    assert events == ["wait", "thread"]
+    assert events == ["wait", "connected", "connected"]
 
 
 def test_a_cancelled_wait_never_runs() -> None:
