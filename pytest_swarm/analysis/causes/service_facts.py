@@ -53,7 +53,7 @@ def server_named(program: str) -> KnownServer | None:
 
 
 @dataclasses.dataclass(frozen=True)
-class StopFacts:
+class TaskFacts:
     """How one task was checked and stopped. Its version may differ in all of this from the one that runs at the end."""
 
     image: str = ""
@@ -114,7 +114,7 @@ class ServiceFacts:
     speaks_http: bool = True
     has_session: bool = False
     """Whether the requests carry a session."""
-    stops: Mapping[str, StopFacts] = dataclasses.field(default_factory=dict)
+    stops: Mapping[str, TaskFacts] = dataclasses.field(default_factory=dict)
     """The tasks that ran during the load, by id."""
     stale_addresses: Sequence[StaleAddress] = ()
 

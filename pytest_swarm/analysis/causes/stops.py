@@ -8,7 +8,7 @@ import math
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
-from pytest_swarm.analysis.causes.service_facts import StopFacts
+from pytest_swarm.analysis.causes.service_facts import TaskFacts
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 
@@ -29,12 +29,12 @@ class Ending(enum.Enum):
 class Stop:
     """`facts` and `ending` are those of the task that lost the most requests, and `images` those of all that did."""
 
-    facts: StopFacts = dataclasses.field(default_factory=StopFacts)
+    facts: TaskFacts = dataclasses.field(default_factory=TaskFacts)
     ending: Ending = Ending.UNKNOWN
     images: tuple[str, ...] = ()
 
 
-def stop_behind(losses: Sequence[Entry], tasks: Sequence[TaskLifetime], stops: Mapping[str, StopFacts]) -> Stop:
+def stop_behind(losses: Sequence[Entry], tasks: Sequence[TaskLifetime], stops: Mapping[str, TaskFacts]) -> Stop:
     """Describe the stop that lost these requests."""
     stopped = {task.task: task for task in tasks if task.task in stops and task.left_service < math.inf}
     if not stopped:
@@ -54,7 +54,7 @@ def _task_of(entry: Entry, stopped: Mapping[str, TaskLifetime]) -> str:
     return min(candidates, key=lambda task_id: abs(stopped[task_id].finished - entry.record.finished))
 
 
-def _ending(task: TaskLifetime, facts: StopFacts, losses: Sequence[Entry]) -> Ending:
+def _ending(task: TaskLifetime, facts: TaskFacts, losses: Sequence[Entry]) -> Ending:
     if facts.exit_code is None:
         return Ending.UNKNOWN
     # A task that runs out of memory has the same exit code.

@@ -18,7 +18,7 @@ from pytest_swarm.analysis.causes.service_facts import (
     SHELLS,
     KnownServer,
     ServiceFacts,
-    StopFacts,
+    TaskFacts,
     server_named,
 )
 from pytest_swarm.cluster.image_names import tag_or_digest
@@ -121,10 +121,10 @@ def _with_server(facts: ServiceFacts, server: KnownServer | None) -> ServiceFact
     return dataclasses.replace(facts, speaks_http=server is not PHP_FPM)  # PHP-FPM speaks FastCGI.
 
 
-def declared_stop(task: Mapping[str, Any], image: Mapping[str, Any]) -> StopFacts:
+def declared_stop(task: Mapping[str, Any], image: Mapping[str, Any]) -> TaskFacts:
     """Return how a task is stopped, according to its specification and the configuration of its image."""
     container = task["Spec"]["ContainerSpec"]
-    return StopFacts(
+    return TaskFacts(
         image=tag_or_digest(container["Image"]),
         signal=signal_name(container.get("StopSignal") or image.get("StopSignal") or "SIGTERM"),
         grace_seconds=stop_grace_seconds({"TaskTemplate": task["Spec"]}),
@@ -133,7 +133,7 @@ def declared_stop(task: Mapping[str, Any], image: Mapping[str, Any]) -> StopFact
     )
 
 
-def inspected_stop(cluster: Cluster, task: Mapping[str, Any]) -> StopFacts:
+def inspected_stop(cluster: Cluster, task: Mapping[str, Any]) -> TaskFacts:
     """Return how a running task is stopped, according to its container and its main process."""
     program, caught = _main_process(cluster, task)
     facts = declared_stop(task, _container_config(cluster, task))

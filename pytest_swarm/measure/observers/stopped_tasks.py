@@ -12,7 +12,7 @@ import json
 import threading
 from collections.abc import Sequence
 
-from pytest_swarm.analysis.causes.service_facts import StopFacts
+from pytest_swarm.analysis.causes.service_facts import TaskFacts
 from pytest_swarm.cluster.services.conditions import ApiObject, is_running, state_of
 from pytest_swarm.cluster.services.service_spec import image_of
 from pytest_swarm.cluster.swarm import Swarm
@@ -32,7 +32,7 @@ class StoppedTasks:
         self._ran: dict[str, ApiObject] = {}
         """The latest state of each task that was seen running, oldest task first."""
         self._inspections: dict[str, threading.Thread] = {}
-        self._versions: dict[str, StopFacts] = {}
+        self._versions: dict[str, TaskFacts] = {}
 
     def on_tasks(self, tasks: Sequence[ApiObject]) -> None:
         for task in tasks:
@@ -42,7 +42,7 @@ class StoppedTasks:
             if not is_running(task) and (version := _version_of(task)) not in self._inspections:
                 self._start_inspection(version)
 
-    def facts(self) -> dict[str, StopFacts]:
+    def facts(self) -> dict[str, TaskFacts]:
         """Return the facts of each task that ran, by id. One that was deleted at once may never be seen stopping."""
         for inspection in list(self._inspections.values()):
             inspection.join(_INSPECTION_SECONDS)
@@ -82,7 +82,7 @@ class StoppedTasks:
                 return int(node.client.api.inspect_container(status["ContainerID"])["State"]["ExitCode"])
         return None
 
-    def _declared(self, task: ApiObject) -> StopFacts:
+    def _declared(self, task: ApiObject) -> TaskFacts:
         image = {}
         with contextlib.suppress(*engine_errors(), KeyError):
             image = self._swarm.api.inspect_image(image_of({"TaskTemplate": task["Spec"]}))["Config"]

@@ -12,7 +12,7 @@ from pytest_swarm.analysis.causes.advice import Cause, advice_for_cause
 from pytest_swarm.analysis.causes.causes import Finding
 from pytest_swarm.analysis.causes.fixes import Form
 from pytest_swarm.analysis.causes.proxies import TRAEFIK
-from pytest_swarm.analysis.causes.service_facts import ServiceFacts, StopFacts, server_named
+from pytest_swarm.analysis.causes.service_facts import ServiceFacts, TaskFacts, server_named
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.causes.stops import Ending, Stop
 
@@ -21,7 +21,7 @@ DEPLOYED = dataclasses.replace(FACTS, form=Form.DEPLOY)
 
 
 def shutdown_advice(
-    task: StopFacts, ending: Ending = Ending.EXITED, slowest: float = 2.0, facts: ServiceFacts = FACTS
+    task: TaskFacts, ending: Ending = Ending.EXITED, slowest: float = 2.0, facts: ServiceFacts = FACTS
 ) -> tuple[str, str]:
     return advice_for_cause(Cause.STOPPED_BUSY, facts, slowest, stop=Stop(task, ending))
 
@@ -61,7 +61,7 @@ def test_a_loss_from_version_skew_has_the_wording_of_the_catalogue() -> None:
 def test_a_longer_grace_period_is_advised_only_for_a_task_that_was_killed_while_finishing(
     ending: Ending, exit_code: int | None, phrase: str, lines: str
 ) -> None:
-    advice, advised = shutdown_advice(StopFacts(exit_code=exit_code), ending, slowest=11.0)
+    advice, advised = shutdown_advice(TaskFacts(exit_code=exit_code), ending, slowest=11.0)
 
     assert phrase in advice
     assert advised == lines
@@ -91,7 +91,7 @@ def test_a_longer_grace_period_is_advised_only_for_a_task_that_was_killed_while_
 def test_a_server_is_advised_its_graceful_shutdown_signal(
     program: str, stop_signal: str, advised: dict[str, str] | None
 ) -> None:
-    advice, lines = shutdown_advice(StopFacts(server=server_named(program), signal=stop_signal), slowest=8.0)
+    advice, lines = shutdown_advice(TaskFacts(server=server_named(program), signal=stop_signal), slowest=8.0)
 
     assert yaml.safe_load(lines) == advised
     assert (advised or {"stop_signal": stop_signal})["stop_signal"] in advice
@@ -100,23 +100,23 @@ def test_a_server_is_advised_its_graceful_shutdown_signal(
 @pytest.mark.parametrize("stop_signal", ["SIGTERM", "SIGQUIT"])
 def test_php_fpm_needs_a_setting_beside_the_signal(stop_signal: str) -> None:
     """Without it, its workers get SIGTERM right after SIGQUIT."""
-    advice, _ = shutdown_advice(StopFacts(server=server_named("php-fpm"), signal=stop_signal))
+    advice, _ = shutdown_advice(TaskFacts(server=server_named("php-fpm"), signal=stop_signal))
 
     assert "`process_control_timeout = 4s` under [global]" in advice
 
 
 def test_a_service_behind_a_shell_never_receives_sigterm() -> None:
-    advice, lines = shutdown_advice(StopFacts(is_behind_shell=True, exit_code=137), Ending.KILLED_SERVING)
+    advice, lines = shutdown_advice(TaskFacts(is_behind_shell=True, exit_code=137), Ending.KILLED_SERVING)
 
     assert advice.endswith("A shell starts the service and does not forward SIGTERM: use `exec` there.")
     assert not lines
 
 
 def test_a_service_from_deploy_gets_keywords() -> None:
-    _, lines = shutdown_advice(StopFacts(exit_code=137), Ending.KILLED_FINISHING, 10.0, DEPLOYED)
+    _, lines = shutdown_advice(TaskFacts(exit_code=137), Ending.KILLED_FINISHING, 10.0, DEPLOYED)
     assert lines == "# in swarm.deploy()\nstop_grace_period=20"
 
-    _, lines = shutdown_advice(StopFacts(server=server_named("apache2")), facts=DEPLOYED)
+    _, lines = shutdown_advice(TaskFacts(server=server_named("apache2")), facts=DEPLOYED)
     assert lines == '# in swarm.deploy()\nstop_signal="SIGWINCH"'
 
 

@@ -13,7 +13,7 @@ import pytest
 from pytest_swarm.analysis.causes import cause_rules, circumstances
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.causes.proxies import NGINX, TRAEFIK
-from pytest_swarm.analysis.causes.service_facts import StaleAddress, StopFacts
+from pytest_swarm.analysis.causes.service_facts import StaleAddress, TaskFacts
 from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
@@ -225,7 +225,7 @@ rule(
     earlier={"at": 21.0},
     error={"outcome": 503, "cause": Cause.NOT_READY},
     healthcheck={"has_healthcheck": True, "cause": Cause.HEALTHY_TOO_EARLY},
-    only_old_healthcheck={"has_healthcheck": True, "stops": {"new": StopFacts()}, "cause": Cause.NOT_LISTENING},
+    only_old_healthcheck={"has_healthcheck": True, "stops": {"new": TaskFacts()}, "cause": Cause.NOT_LISTENING},
 )
 rule(
     "logged_request_cut",

@@ -8,7 +8,7 @@ import math
 import pytest
 
 from pytest_swarm.analysis.causes.causes import Cause, ServiceFacts, find_causes
-from pytest_swarm.analysis.causes.service_facts import StopFacts
+from pytest_swarm.analysis.causes.service_facts import TaskFacts
 from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.ledger import ClientRecord, balance
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
@@ -166,18 +166,18 @@ def test_losses_are_grouped_not_listed() -> None:
 @pytest.mark.parametrize(
     ("fate", "at", "old", "difference"),
     [
-        ("refused", 27.0, StopFacts(healthcheck=("CMD", "true")), "only the old version has a healthcheck"),
-        ("refused", 27.0, StopFacts(signal="SIGINT"), ""),
-        ("reset", 24.8, StopFacts(signal="SIGINT"), "the old version stops on SIGINT, and the new one on SIGTERM"),
-        ("reset", 24.8, StopFacts(healthcheck=("CMD", "true")), ""),
+        ("refused", 27.0, TaskFacts(healthcheck=("CMD", "true")), "only the old version has a healthcheck"),
+        ("refused", 27.0, TaskFacts(signal="SIGINT"), ""),
+        ("reset", 24.8, TaskFacts(signal="SIGINT"), "the old version stops on SIGINT, and the new one on SIGTERM"),
+        ("reset", 24.8, TaskFacts(healthcheck=("CMD", "true")), ""),
     ],
 )
 def test_a_difference_of_the_versions_is_named_if_it_bears_on_the_cause(
-    fate: str, at: float, old: StopFacts, difference: str
+    fate: str, at: float, old: TaskFacts, difference: str
 ) -> None:
     lives = [dataclasses.replace(OLD, task="old"), dataclasses.replace(NEW, task="new"), OTHER]
     ledger = balance([lost(fate, at)], [], split_into_phases(0.0, 61.0, [UPDATE]), 1)
 
-    (finding,) = find_causes(ledger, lives, dataclasses.replace(TWO, stops={"old": old, "new": StopFacts()}))
+    (finding,) = find_causes(ledger, lives, dataclasses.replace(TWO, stops={"old": old, "new": TaskFacts()}))
 
     assert finding.difference == difference

@@ -10,7 +10,7 @@ import pytest
 
 from pytest_swarm.analysis.causes.causes import Cause, find_causes
 from pytest_swarm.analysis.causes.fixes import Form
-from pytest_swarm.analysis.causes.service_facts import StopFacts
+from pytest_swarm.analysis.causes.service_facts import TaskFacts
 from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import split_into_phases
@@ -98,21 +98,21 @@ def test_a_transition_that_is_observed_late_may_have_happened_earlier() -> None:
 @pytest.mark.parametrize(
     ("task", "seconds", "is_too_short"),
     [
-        (StopFacts("shop:1", exit_code=137), 10.5, True),
-        (StopFacts("shop:1", exit_code=137), 3.0, False),
-        (StopFacts("shop:1", exit_code=137, is_behind_shell=True), 10.5, False),
-        (StopFacts("shop:1", exit_code=137, grace_seconds=60.0), 61.0, False),
-        (StopFacts("shop:1", exit_code=0), 10.5, False),
+        (TaskFacts("shop:1", exit_code=137), 10.5, True),
+        (TaskFacts("shop:1", exit_code=137), 3.0, False),
+        (TaskFacts("shop:1", exit_code=137, is_behind_shell=True), 10.5, False),
+        (TaskFacts("shop:1", exit_code=137, grace_seconds=60.0), 61.0, False),
+        (TaskFacts("shop:1", exit_code=0), 10.5, False),
     ],
     ids=["finishing", "accepted after the signal", "a shell", "out of memory", "exited"],
 )
-def test_the_task_that_stopped_decides_the_advice(task: StopFacts, seconds: float, is_too_short: bool) -> None:
+def test_the_task_that_stopped_decides_the_advice(task: TaskFacts, seconds: float, is_too_short: bool) -> None:
     """The rollback stops a task of the other version, which loses nothing."""
     lives = [
         TaskLifetime(1, -60.0, 33.0, stop_requested=21.0, task="old"),
         TaskLifetime(1, 34.0, 39.0, stop_requested=37.0, task="new"),
     ]
-    stops = {"old": task, "new": StopFacts("shop:2", exit_code=0)}
+    stops = {"old": task, "new": TaskFacts("shop:2", exit_code=0)}
     loss = dataclasses.replace(record(1, "closed-early", at=33.0 - seconds, seconds=seconds), stage="head")
     ledger = balance([loss], [], split_into_phases(-30.0, 50.0, [UPDATE]), 1)
 
