@@ -26,8 +26,8 @@ def test_a_change_that_is_measured_again_replaces_only_its_own_rows(tmp_path: Pa
 
     lines = [[cell.strip() for cell in line.split("|")[1:-1]] for line in text.splitlines() if line.startswith("| ")]
     assert [line[:3] for line in lines[1:]] == [
-        ["traefik", FIRST, "orchestrator"],
-        ["traefik", FIRST, "docker"],
+        ["traefik", FIRST, "swarmd"],
+        ["", "", "docker"],
         ["traefik", SECOND, "docker"],
         ["nginx", FIRST, "docker"],
     ]
