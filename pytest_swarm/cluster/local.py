@@ -45,7 +45,7 @@ from pytest_swarm.cluster.services.service_options import (
 )
 from pytest_swarm.cluster.services.service_spec import Deployment, EndpointMode, Replicas, service_spec
 from pytest_swarm.cluster.services.submission import api_errors, create_from_spec
-from pytest_swarm.cluster.services.task_ports import DEFAULT_PORT, exposed_port, listens_on_default_port
+from pytest_swarm.cluster.services.task_ports import DEFAULT_PORT, expected_port, exposed_ports, observed_port
 from pytest_swarm.cluster.swarm import Swarm, Task, node_named, try_all
 from pytest_swarm.runtime import clock, postponed
 from pytest_swarm.runtime.arguments import reads_arguments
@@ -183,7 +183,7 @@ class Cluster(Swarm, FaultMethods):
         **settings: Unpack[ServiceOptions],
     ) -> Service:
         """Create a service, and wait until all replicas are running. `publish` maps published to target TCP ports
-        (`{}` for none). By default, 8080 leads to the image's only exposed port, or else to 8080.
+        (`{}` for none). By default, 8080 leads to 8080, or else to the lowest exposed port that speaks HTTP.
         `endpoint_mode` is `"vip"`, or `"dnsrr"` for Docker without IPVS.
 
         Raises BadArgument, docker.errors.APIError if the swarm rejects the service, and DeadlineExceeded after
@@ -192,7 +192,8 @@ class Cluster(Swarm, FaultMethods):
         options = read_options("deploy", settings, ("image", "name", "replicas", "publish", "endpoint_mode", "timeout"))
         options = {keyword: value for keyword, value in options.items() if value is not None}
         name = _read_name(name or self._free_name())
-        ports = {DEFAULT_PORT: exposed_port(self, image)} if publish is None else cast(Mapping[int, int], publish)
+        exposed = exposed_ports(self, image) if publish is None else []
+        ports = {DEFAULT_PORT: expected_port(exposed)} if publish is None else cast(Mapping[int, int], publish)
         fields = {keyword: value for keyword, value in options.items() if keyword in Deployment.__annotations__}
         if (
             endpoint_mode is None
@@ -207,13 +208,12 @@ class Cluster(Swarm, FaultMethods):
         deployment = Deployment(image, name, replicas, ports, mode, endpoint_mode=endpoint_mode or "vip", **fields)
         with self.progress.durations.of(f"deploying {name}"):
             service = self._create(deployment, options)
-            is_guessed = publish is None and replicas > 0 and ports[DEFAULT_PORT] != DEFAULT_PORT
-            if is_guessed and listens_on_default_port(self, service, ports[DEFAULT_PORT], timeout or CONVERGE_SECONDS):
-                self.progress(
-                    f"{name} listens on port {DEFAULT_PORT}, which its image does not expose: deploying it again"
-                )
-                service.remove()
-                service = self._create(dataclasses.replace(deployment, publish={DEFAULT_PORT: DEFAULT_PORT}), options)
+            if exposed and DEFAULT_PORT not in exposed and replicas > 0:
+                port = observed_port(self, service, exposed, timeout or CONVERGE_SECONDS)
+                if port != ports[DEFAULT_PORT]:
+                    self.progress(f"{name} serves on port {port}, not on {ports[DEFAULT_PORT]}: deploying it again")
+                    service.remove()
+                    service = self._create(dataclasses.replace(deployment, publish={DEFAULT_PORT: port}), options)
             service.wait_converged(timeout=timeout)
             return service
 

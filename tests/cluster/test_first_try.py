@@ -24,13 +24,15 @@ def start(swarm: Cluster) -> Start:
     return deploy
 
 
-@pytest.mark.parametrize("port", [80, 8080], ids=["as exposed", "on the default port"])
+@pytest.mark.parametrize(
+    ("exposed", "port"), [("80", 80), ("80", 8080), ("443 80", 80)], ids=["as exposed", "default port", "one of two"]
+)
 def test_the_published_port_leads_to_where_the_image_listens(
-    swarm: Cluster, start: Start, load: Load, port: int
+    swarm: Cluster, start: Start, load: Load, exposed: str, port: int
 ) -> None:
     for node in swarm.nodes:
         container = node.client.containers.create(f"{IMAGE}:1", COMMAND)
-        container.commit("exposing", "1", changes="EXPOSE 80")
+        container.commit("exposing", "1", changes=f"EXPOSE {exposed}")
         container.remove()
     web = start("at-once", port, "exposing:1")
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import functools
+from collections.abc import Callable, Sequence, Set
 from typing import cast
 
 from pytest_swarm.cluster.node import Node
@@ -18,22 +20,74 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_un
 
 DEFAULT_PORT = 8080
 _LISTEN_SECONDS = 10.0
-"""How long a running task may take to show that it listens on the default port after all."""
+"""How long a running task may take to open its ports."""
 _TABLES = "cat /proc/$1/net/tcp && { cat /proc/$1/net/tcp6 || true; }"
 _CONNECT = 'timeout 1 nsenter --net --target $1 bash -c "</dev/tcp/127.0.0.1/$2" 2>/dev/null; '
+_HEAD = r'exec 3<>/dev/tcp/127.0.0.1/$0 && printf "HEAD / HTTP/1.0\r\n\r\n" >&3 && head -c 5 <&3'
+_RESPONSE_START = 'timeout 2 nsenter --net --target $1 bash -c "$3" $2 2>/dev/null; echo .'
 
 
-def exposed_port(cluster: Swarm, image: str) -> int:
-    """Return the image's only exposed TCP port, or else the default."""
-    ports = []
+def exposed_ports(cluster: Swarm, image: str) -> list[int]:
+    """Return the image's exposed TCP ports, lowest first."""
+    names = []
     with contextlib.suppress(*engine_errors()):  # the tasks report a missing image
         exposed = (cluster.api.inspect_image(image).get("Config") or {}).get("ExposedPorts") or {}
-        ports = [name.removesuffix("/tcp") for name in exposed if not name.endswith(("/udp", "/sctp"))]
-    return int(ports[0]) if len(ports) == 1 and ports[0].isdecimal() else DEFAULT_PORT
+        names = [name.removesuffix("/tcp") for name in exposed]
+    return sorted(int(name) for name in names if name.isdecimal())
+
+
+def expected_port(exposed: Sequence[int]) -> int:
+    """Return the port to publish before any task has run."""
+    return exposed[0] if len(exposed) == 1 else DEFAULT_PORT
+
+
+def serving_port(
+    exposed: Sequence[int], listening: Set[int], speaks_http: Callable[[int], bool], *, is_starting: bool
+) -> int | None:
+    """Return the port to publish for a running task, or None while a lower exposed port may still open."""
+    if len(exposed) == 1:
+        return None if is_starting and exposed[0] not in listening else exposed[0]
+    for port in exposed:
+        if port in listening and speaks_http(port):
+            return port
+        if port not in listening and is_starting:
+            return None
+    return DEFAULT_PORT
+
+
+def observed_port(cluster: Swarm, service: Service, exposed: Sequence[int], timeout: float) -> int:
+    """Return where a new service serves. The default port wins: an image may inherit `exposed` from its base."""
+
+    def observed() -> Done[int] | NotYet:
+        tasks = service.tasks()
+        if any(not is_live(task) or task["Status"].get("Err") for task in tasks):
+            return Done(expected_port(exposed))
+        for task in [task for task in tasks if state_of(task) in ("starting", "running")][:1]:
+            listening = listening_ports(socket_tables(cluster, task))
+            if DEFAULT_PORT in listening:
+                return Done(DEFAULT_PORT)
+            is_starting = clock.now() < changed_at(task) + _LISTEN_SECONDS
+            speaks_http = functools.partial(_speaks_http, cluster, task)
+            if is_running(task) and (port := serving_port(exposed, listening, speaks_http, is_starting=is_starting)):
+                return Done(port)
+        return NotYet(f"no running task listens on port {exposed[0]} or {DEFAULT_PORT}")
+
+    with contextlib.suppress(DeadlineExceeded, *engine_errors()):
+        return wait_until(observed, what=f"service {service.name} to listen", timeout=timeout, interval=0.3)
+    return expected_port(exposed)
 
 
 def socket_tables(cluster: Swarm, task: ApiObject, *, connect_to: int = 0) -> str:
     """Return the task's socket tables, or "" if it has no process. `connect_to` first gets an empty connection."""
+    return _run_script(cluster, task, _CONNECT + _TABLES if connect_to else _TABLES, str(connect_to))
+
+
+def _speaks_http(cluster: Swarm, task: ApiObject, port: int) -> bool:
+    return _run_script(cluster, task, _RESPONSE_START, str(port), _HEAD).startswith("HTTP/")
+
+
+def _run_script(cluster: Swarm, task: ApiObject, script: str, *arguments: str) -> str:
+    """Run a script on the task's node, with the task's PID as $1. Return its output, or "" if it fails."""
     with contextlib.suppress(*engine_errors(), LookupError, RuntimeError, ValueError):
         node = cast(Node, cluster.node_of(task))
         if node.is_down:
@@ -42,26 +96,5 @@ def socket_tables(cluster: Swarm, task: ApiObject, *, connect_to: int = 0) -> st
         if not pid:  # the status of a task that is still starting may lack its container
             container = node.client.api.containers(filters={"label": f"com.docker.swarm.task.id={task['ID']}"})[0]
             pid = node.client.api.inspect_container(container["Id"])["State"]["Pid"]
-        script = _CONNECT + _TABLES if connect_to else _TABLES
-        return node.read_command(["sh", "-c", script, "sh", str(pid), str(connect_to)])
+        return node.read_command(["sh", "-c", script, "sh", str(pid), *arguments])
     return ""
-
-
-def listens_on_default_port(cluster: Swarm, service: Service, exposed: int, timeout: float) -> bool:
-    """Whether a new service contradicts its image, which may have inherited the `exposed` port from its base."""
-
-    def observed() -> Done[bool] | NotYet:
-        tasks = service.tasks()
-        if any(not is_live(task) or task["Status"].get("Err") for task in tasks):
-            return Done(False)
-        for task in [task for task in tasks if state_of(task) in ("starting", "running")][:1]:
-            ports = listening_ports(socket_tables(cluster, task))
-            if DEFAULT_PORT in ports:
-                return Done(True)
-            if is_running(task) and (exposed in ports or clock.now() > changed_at(task) + _LISTEN_SECONDS):
-                return Done(False)
-        return NotYet(f"no running task listens on port {exposed} or {DEFAULT_PORT}")
-
-    with contextlib.suppress(DeadlineExceeded, *engine_errors()):
-        return wait_until(observed, what=f"service {service.name} to listen", timeout=timeout, interval=0.3)
-    return False

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_swarm.cluster.services.listening_ports import accepting_ports
-from pytest_swarm.cluster.services.task_ports import exposed_port
+from pytest_swarm.cluster.services.task_ports import expected_port, exposed_ports, serving_port
 from pytest_swarm.load import first_responses
 from swarm_loadgen.record import ClientRecord
 from swarm_loadgen.request import Request
@@ -96,4 +96,21 @@ def test_another_protocol_is_named() -> None:
 def test_only_a_single_exposed_port_replaces_the_default(exposed: list[str], port: int) -> None:
     api = SimpleNamespace(inspect_image=lambda _: {"Config": {"ExposedPorts": dict.fromkeys(exposed) or None}})
 
-    assert exposed_port(SimpleNamespace(api=api), "app:1") == port
+    assert expected_port(exposed_ports(SimpleNamespace(api=api), "app:1")) == port
+
+
+@pytest.mark.parametrize(
+    ("exposed", "listening", "is_starting", "port"),
+    [
+        pytest.param([22, 3000], {22, 3000}, True, 3000, id="the lowest that speaks HTTP"),
+        pytest.param([3000, 9090], {3000}, True, 3000, id="a higher one is not awaited"),
+        pytest.param([3000, 9090], {9090}, True, None, id="metrics open first"),
+        pytest.param([22, 3000], {3000}, False, 3000, id="a lower one never opens"),
+        pytest.param([22, 25], {22, 25}, True, 8080, id="none speaks HTTP"),
+        pytest.param([22], {22}, True, 22, id="the only one, whatever it speaks"),
+        pytest.param([80], set(), True, None, id="the only one is awaited"),
+        pytest.param([80], set(), False, 80, id="the only one never opens"),
+    ],
+)
+def test_the_port_of_a_running_task(exposed: list[int], listening: set[int], is_starting: bool, port: int) -> None:
+    assert serving_port(exposed, listening, lambda candidate: candidate > 25, is_starting=is_starting) == port
