@@ -17,24 +17,27 @@ Start = Callable[..., Service]
 
 @pytest.fixture
 def start(swarm: Cluster) -> Start:
-    def deploy(way: str, port: int = 8080, image: str = f"{IMAGE}:1") -> Service:
+    def deploy(way: str, port: int = 8080) -> Service:
         command = [*command_of("starting_server.py"), way, str(port)]
-        return swarm.deploy(image, name="web", command=command, replicas=2, labels={"swarm.readiness": "off"})
+        return swarm.deploy(f"{IMAGE}:1", name="web", command=command, replicas=2, labels={"swarm.readiness": "off"})
 
     return deploy
 
 
 @pytest.mark.parametrize(
-    ("exposed", "port"), [("80", 80), ("80", 8080), ("443 80", 80)], ids=["as exposed", "default port", "one of two"]
+    ("exposed", "port"),
+    [("80", 80), ("80", 8080), ("443 80", 80), ("22 80", 80)],
+    ids=["as exposed", "default port", "lower of two", "higher of two"],
 )
 def test_the_published_port_leads_to_where_the_image_listens(
-    swarm: Cluster, start: Start, load: Load, exposed: str, port: int
+    swarm: Cluster, load: Load, exposed: str, port: int
 ) -> None:
     for node in swarm.nodes:
         container = node.client.containers.create(f"{IMAGE}:1", COMMAND)
         container.commit("exposing", "1", changes=f"EXPOSE {exposed}")
         container.remove()
-    web = start("at-once", port, "exposing:1")
+    # swarmd's readiness gate stays on: it waits for the port that was published first.
+    web = swarm.deploy("exposing:1", command=[*command_of("starting_server.py"), "at-once", str(port)], replicas=1)
 
     with load(web, users=1, requests=4) as run:
         pass

@@ -38,21 +38,19 @@ def exposed_ports(cluster: Swarm, image: str) -> list[int]:
 
 def expected_port(exposed: Sequence[int]) -> int:
     """Return the port to publish before any task has run."""
-    return exposed[0] if len(exposed) == 1 else DEFAULT_PORT
+    return exposed[0] if exposed and DEFAULT_PORT not in exposed else DEFAULT_PORT
 
 
 def serving_port(
     exposed: Sequence[int], listening: Set[int], speaks_http: Callable[[int], bool], *, is_starting: bool
 ) -> int | None:
     """Return the port to publish for a running task, or None while a lower exposed port may still open."""
-    if len(exposed) == 1:
-        return None if is_starting and exposed[0] not in listening else exposed[0]
     for port in exposed:
-        if port in listening and speaks_http(port):
+        if port in listening and (len(exposed) == 1 or speaks_http(port)):
             return port
         if port not in listening and is_starting:
             return None
-    return DEFAULT_PORT
+    return exposed[0]
 
 
 def observed_port(cluster: Swarm, service: Service, exposed: Sequence[int], timeout: float) -> int:
@@ -60,7 +58,8 @@ def observed_port(cluster: Swarm, service: Service, exposed: Sequence[int], time
 
     def observed() -> Done[int] | NotYet:
         tasks = service.tasks()
-        if any(not is_live(task) or task["Status"].get("Err") for task in tasks):
+        # A running task's error only names a published port on which it does not listen.
+        if any(not is_live(task) or (task["Status"].get("Err") and not is_running(task)) for task in tasks):
             return Done(expected_port(exposed))
         for task in [task for task in tasks if state_of(task) in ("starting", "running")][:1]:
             listening = listening_ports(socket_tables(cluster, task))

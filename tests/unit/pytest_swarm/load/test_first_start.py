@@ -91,9 +91,9 @@ def test_another_protocol_is_named() -> None:
 
 @pytest.mark.parametrize(
     ("exposed", "port"),
-    [(["80/tcp"], 80), (["80/tcp", "53/udp"], 80), (["80/tcp", "443/tcp"], 8080), (["53/udp"], 8080), ([], 8080)],
+    [(["80/tcp", "53/udp"], 80), (["443/tcp", "80/tcp"], 80), (["80/tcp", "8080/tcp"], 8080), (["53/udp"], 8080)],
 )
-def test_only_a_single_exposed_port_replaces_the_default(exposed: list[str], port: int) -> None:
+def test_the_lowest_exposed_port_is_expected_unless_the_default_is_exposed(exposed: list[str], port: int) -> None:
     api = SimpleNamespace(inspect_image=lambda _: {"Config": {"ExposedPorts": dict.fromkeys(exposed) or None}})
 
     assert expected_port(exposed_ports(SimpleNamespace(api=api), "app:1")) == port
@@ -106,7 +106,7 @@ def test_only_a_single_exposed_port_replaces_the_default(exposed: list[str], por
         pytest.param([3000, 9090], {3000}, True, 3000, id="a higher one is not awaited"),
         pytest.param([3000, 9090], {9090}, True, None, id="metrics open first"),
         pytest.param([22, 3000], {3000}, False, 3000, id="a lower one never opens"),
-        pytest.param([22, 25], {22, 25}, True, 8080, id="none speaks HTTP"),
+        pytest.param([22, 25], {22, 25}, True, 22, id="none speaks HTTP"),
         pytest.param([22], {22}, True, 22, id="the only one, whatever it speaks"),
         pytest.param([80], set(), True, None, id="the only one is awaited"),
         pytest.param([80], set(), False, 80, id="the only one never opens"),
