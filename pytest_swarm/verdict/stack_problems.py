@@ -30,9 +30,10 @@ _AFTER_A_FAILED_STEP = {
         Cause.NOT_LISTENING,
         Cause.NOT_READY,
         Cause.PROXY,
+        Cause.PROXY_DOWN,
     )
 }
-_OF_A_CRASH = {Cause.OWN_FAILURE.code, Cause.UNEXPLAINED.code}
+_OF_A_CRASH = {Cause.OWN_FAILURE.code, Cause.UNEXPLAINED.code, Cause.PROXY_DOWN.code}
 
 
 class ServicesExplainer(Explainer):

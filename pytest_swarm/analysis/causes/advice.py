@@ -227,6 +227,13 @@ class Cause(Enum):
         "the proxy sent requests to a stopped task",
         _for_proxy,
     )
+    PROXY_DOWN = (
+        "the proxy itself refused connections",
+        "proxy-down",
+        "the proxy itself refused connections",
+        "If the proxy was updated too, give it the order start-first. If it was restarted, read its log, and keep its"
+        " healthcheck independent of the service behind it.",
+    )
     STALE_ADDRESS = (
         "a caller kept the address of a stopped task",
         "stale-address",

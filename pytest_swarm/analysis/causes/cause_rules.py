@@ -102,11 +102,14 @@ def backlog_full(loss: Loss) -> Cause | None:
     return Cause.BACKLOG_FULL if loss.began < min(service_ends, default=-math.inf) else None
 
 
+def proxy_refused(loss: Loss) -> Cause | None:
+    """The client connects to the proxy, so the state of the service's tasks cannot explain a refusal."""
+    return Cause.PROXY_DOWN if loss.facts.is_proxied and loss.entry.request_class == REFUSED else None
+
+
 def behind_proxy(loss: Loss) -> Cause | None:
     """The proxy got no response: the state of the tasks explains that, or else the proxy itself."""
-    if loss.facts.is_proxied and loss.entry.request_class != REFUSED:
-        return _first_cause(PROXY_RULES, loss)
-    return None
+    return _first_cause(PROXY_RULES, loss) if loss.facts.is_proxied else None
 
 
 def nothing_changed(loss: Loss) -> Cause | None:
@@ -212,6 +215,7 @@ RULES: Sequence[Rule] = (
     injected_fault,
     during_migration,
     backlog_full,
+    proxy_refused,
     behind_proxy,
     nothing_changed,
     no_replica_ready,

@@ -161,12 +161,13 @@ rule(
     before_any_task={"task": "", "at": 21.0, "tasks": [NEW]},
 )
 rule(
-    "behind_proxy",
-    {"is_proxied": True, "has_stale_upstreams": True},
-    Cause.PROXY,
+    "proxy_refused",
+    REFUSED | {"is_proxied": True},
+    Cause.PROXY_DOWN,
     direct={"is_proxied": False},
-    refused_by_proxy=REFUSED,
+    proxy_is_busy={"outcome": "timed-out"},
 )
+rule("behind_proxy", {"is_proxied": True, "has_stale_upstreams": True}, Cause.PROXY, direct={"is_proxied": False})
 rule(
     "nothing_changed",
     {"operations": []},
