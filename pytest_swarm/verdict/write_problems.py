@@ -38,7 +38,34 @@ _ONLY_ACCEPTED = Message(
 
 class WritesExplainer(Explainer):
     def symptoms(self, run: ExplainedRun) -> Iterator[Draft]:
-        return write_drafts(run)
+        writes = run.audits.writes
+        if writes is None or not (headline := writes.headline()):
+            return
+        draft = Draft(
+            Rank.DATA,
+            WRITES_LOST if writes.lost else WRITES_DISTURBED,
+            f"Stored data is wrong: {headline}",
+            _DELIVERY_FIX,
+        )
+        draft.steps = {Step.ROLLOUT}
+        draft.keys = {key for key, count in writes.metrics().items() if count}
+        if writes.lost_between is not None:
+            never = writes.lost - writes.vanished
+            first, last = writes.lost_between
+            how = {"never appeared": never, "had been read before": writes.vanished}
+            fates = " and ".join(f"{count} {text}" for text, count in how.items() if count)
+            draft.add("lost", f"{fates}, such as {', '.join(writes.lost_markers)}")
+            draft.add("when", f"sent {first:+.1f} s to {last:+.1f} s from the start of the change")
+            is_of_jobs = writes.is_asynchronous and never > writes.vanished
+            if not is_of_jobs:
+                draft.fix = _STORAGE_FIX
+            elif _replaced_no_worker(run):
+                draft.title = f"Background work was dropped: {headline}"
+                draft.fix = _BACKGROUND_FIX
+            else:
+                draft.fix = _JOB_FIX
+                draft.config = _JOB_SETTINGS
+        yield draft
 
     def facts(self, run: ExplainedRun) -> Iterator[str]:
         if run.audits.writes:
@@ -47,37 +74,6 @@ class WritesExplainer(Explainer):
     def notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
         if run.audits.writes and run.audits.writes.may_show_only_acceptance:
             yield _ONLY_ACCEPTED.render(dialect)
-
-
-def write_drafts(run: Measured) -> Iterator[Draft]:
-    writes = run.audits.writes
-    if writes is None or not (headline := writes.headline()):
-        return
-    draft = Draft(
-        Rank.DATA,
-        WRITES_LOST if writes.lost else WRITES_DISTURBED,
-        f"Stored data is wrong: {headline}",
-        _DELIVERY_FIX,
-    )
-    draft.steps = {Step.ROLLOUT}
-    draft.keys = {key for key, count in writes.metrics().items() if count}
-    if writes.lost_between is not None:
-        never = writes.lost - writes.vanished
-        first, last = writes.lost_between
-        how = {"never appeared": never, "had been read before": writes.vanished}
-        fates = " and ".join(f"{count} {text}" for text, count in how.items() if count)
-        draft.add("lost", f"{fates}, such as {', '.join(writes.lost_markers)}")
-        draft.add("when", f"sent {first:+.1f} s to {last:+.1f} s from the start of the change")
-        is_of_jobs = writes.is_asynchronous and never > writes.vanished
-        if not is_of_jobs:
-            draft.fix = _STORAGE_FIX
-        elif _replaced_no_worker(run):
-            draft.title = f"Background work was dropped: {headline}"
-            draft.fix = _BACKGROUND_FIX
-        else:
-            draft.fix = _JOB_FIX
-            draft.config = _JOB_SETTINGS
-    yield draft
 
 
 def _replaced_no_worker(run: Measured) -> bool:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping
 
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.entry import Entry
@@ -15,7 +15,7 @@ from pytest_swarm.verdict.drafts import Draft, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
 from pytest_swarm.verdict.outcome import SURVIVED, Measured, Status, Undo
 from pytest_swarm.verdict.wording import capitalized
-from pytest_swarm.watch.outage import Outage, outage_of
+from pytest_swarm.watch.outage import outage_of
 from pytest_swarm.watch.url_findings import is_still_old_version
 
 NAME_THE_VERSION = "let --undo name the version to restore, such as kubectl rollout undo --to-revision=N"
@@ -40,7 +40,22 @@ class DeployExplainer(Explainer):
         return run.service is None and run.measures_update and bool(run.operations)
 
     def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
-        return with_deploy_details(run, drafts)
+        """Add the failures of the command and its undo, the downtime, and the fixes that only `watch` has."""
+        losing = sorted((draft for draft in drafts if draft.losses), key=lambda draft: -len(draft.losses))
+        if losing:
+            losing[0].add("down", _downtime(run))
+        for draft in losing:
+            if draft.code == Cause.FILE_UNKNOWN.code:
+                draft.add("assets", *broken_asset_lines(_assets(run)))
+        fixes = {finding.code: _fix(finding.kind, run.ledger) for finding in run.findings if finding.kind in _FIXES}
+        for draft in drafts:
+            draft.fix = fixes.get(draft.code, draft.fix)
+        found = [*_command_drafts(run), *drafts]
+        if run.change.undo and not found:
+            # A limit that broke while the deploy ran may hold for the whole run, as a percentile does.
+            found = [Draft(Rank.LIMIT, "undone", "The budget broke during the deploy, so the deploy was undone")]
+            found[0].add("limit", *map(str, run.change.undo.broken))
+        return found
 
     def subject(self, run: ExplainedRun) -> str:
         text = run.address
@@ -86,25 +101,6 @@ class DeployExplainer(Explainer):
             yield "; ".join(filter(None, ["one deploy is one sample", resolution_line(run.ledger)]))
 
 
-def with_deploy_details(run: Measured, drafts: Sequence[Draft]) -> list[Draft]:
-    """Add the failures of the command and its undo, the downtime, and the fixes that only `watch` has."""
-    losing = sorted((draft for draft in drafts if draft.losses), key=lambda draft: -len(draft.losses))
-    if losing:
-        losing[0].add("down", _downtime(run))
-    for draft in losing:
-        if draft.code == Cause.FILE_UNKNOWN.code:
-            draft.add("assets", *broken_asset_lines(_assets(run)))
-    fixes = {finding.code: _fix(finding.kind, run.ledger) for finding in run.findings if finding.kind in _FIXES}
-    for draft in drafts:
-        draft.fix = fixes.get(draft.code, draft.fix)
-    found = [*_command_drafts(run), *drafts]
-    if run.change.undo and not found:
-        # A limit that broke while the deploy ran may hold for the whole run, as a percentile does.
-        found = [Draft(Rank.LIMIT, "undone", "The budget broke during the deploy, so the deploy was undone")]
-        found[0].add("limit", *map(str, run.change.undo.broken))
-    return found
-
-
 def _fix(kind: FindingKind, ledger: Ledger) -> str:
     if kind is not Code.NO_CHANGE_SEEN:
         return f"{_FIXES[kind]}."
@@ -127,12 +123,8 @@ def _command_drafts(run: Measured) -> Iterator[Draft]:
         yield Draft(Rank.URGENT, "command-failed", title, "Read the command's output above.")
 
 
-def _outage(run: Measured) -> Outage:
-    return outage_of(run.ledger, run.operations[0].started)
-
-
 def _downtime(run: Measured, *, only_long: bool = False) -> str:
-    outage = _outage(run)
+    outage = outage_of(run.ledger, run.operations[0].started)
     if outage.is_open:
         last = max((entry.record for entry in run.ledger.entries), key=lambda record: record.scheduled)
         what = "down" if last.status is None else "failing"

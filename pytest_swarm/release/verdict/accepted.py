@@ -31,23 +31,19 @@ class AcceptanceExplainer(Explainer):
         return drafts
 
     def acceptance(self, run: ExplainedRun) -> Iterator[str]:
-        return acceptance_lines(run.audits)
+        if (audit := run.audits.acceptance) is None:
+            return
+        for accepted in audit.accepted:
+            others = listed(name for name in accepted.covers if name != accepted.entry.name)
+            yield f"accepted: {accepted.entry}: {accepted.entry.reason}" + (f" (covers {others})" if others else "")
+        if audit.unused:
+            yield f"note: accepted in the settings, but not found in this run: {', '.join(map(str, audit.unused))}"
 
 
 def _can_be_accepted(draft: Draft, run: ExplainedRun) -> bool:
     """Offer no line that would leave the problem failing, by a crash or by the losses of a measured update."""
     has_crash = draft.keys - _ACCEPTABLE and draft.code != "restart"
     return not (draft.has_failed_step or has_crash or (draft.losses and run.measures_update))
-
-
-def acceptance_lines(audits: Audits) -> Iterator[str]:
-    if (audit := audits.acceptance) is None:
-        return
-    for accepted in audit.accepted:
-        others = listed(name for name in accepted.covers if name != accepted.entry.name)
-        yield f"accepted: {accepted.entry}: {accepted.entry.reason}" + (f" (covers {others})" if others else "")
-    if audit.unused:
-        yield f"note: accepted in the settings, but not found in this run: {', '.join(map(str, audit.unused))}"
 
 
 def has_accepted(step: Step, audits: Audits) -> bool:

@@ -78,8 +78,11 @@ class SkewExplainer(Explainer):
 class ChangedRoutesExplainer(Explainer):
     topic = Topic.RESPONSES
 
-    def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterable[str]:
-        return changed_routes(run.audits.replay) if run.audits.replay else ()
+    def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
+        routes = run.audits.replay.routes if run.audits.replay else ()
+        if changed := [route for route in routes if route.change]:
+            first = changed[0]
+            yield f"changed for clients: {first.method} {first.route} {first.change}{_more(len(changed))}"
 
 
 def summary_without_update(run: Measured, titles: Sequence[str], dialect: Dialect, if_passed: str) -> str:
@@ -130,12 +133,6 @@ def untested_routes(replay: ReplayAudit) -> Iterator[str]:
     if replay.excluded:
         excluded = replay.excluded[0]
         yield f"excluded: on old, {excluded.method} {excluded.route} {excluded.reason}{_more(len(replay.excluded))}"
-
-
-def changed_routes(replay: ReplayAudit) -> Iterator[str]:
-    if changed := [route for route in replay.routes if route.change]:
-        first = changed[0]
-        yield f"changed for clients: {first.method} {first.route} {first.change}{_more(len(changed))}"
 
 
 def _more(count: int) -> str:

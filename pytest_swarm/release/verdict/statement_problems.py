@@ -29,7 +29,32 @@ class StatementsExplainer(Explainer):
         return run.audits.statements is not None
 
     def symptoms(self, run: ExplainedRun) -> Iterator[Draft]:
-        return statement_drafts(run.audits.statements)
+        audit = run.audits.statements
+        groups: dict[object, list[FailedStatement]] = {}
+        for failure in audit.failures if audit else ():
+            groups.setdefault(failure.change or failure.error, []).append(failure)
+        for failures in sorted(groups.values(), key=len, reverse=True):
+            failures.sort(key=lambda failure: len(failure.statement))
+            first = failures[0]
+            statements = list(dict.fromkeys(failure.statement for failure in failures))
+            title = f"The migration breaks the old version's SQL: {first.change or first.error}"
+            draft = Draft(Rank.RELEASE, "migration", title, _FIX, age="old", steps=set(Step), keys={KEY})
+            draft.known_changes = [first.change] if first.change else []
+            draft.accept = [first.entry.key]
+            draft.logged.append(LoggedLine(first.service, first.error))
+            if first.statement == ON_ROWS:
+                draft.title = "The migration fails on the rows that the old tests wrote"
+                draft.fix = "Make the migration succeed on the data that the old version has written."
+                yield draft
+                continue
+            draft.add("fails", f"{counted(len(statements), 'statement')} of the old tests, on the new schema only")
+            column = first.change.column if first.change else ""
+            abridged = [_abridged(statement, f"{column} {first.error}") for statement in statements[:_QUOTED]]
+            draft.add("sql", *dict.fromkeys(abridged))
+            are_inserts = all(statement.upper().startswith("INSERT") for statement in statements)
+            if are_inserts and first.change and first.change.kind == "column-dropped":
+                draft.add("note", _FIXTURES)
+            yield draft
 
     def summary(self, run: ExplainedRun, titles: Sequence[str], dialect: Dialect) -> str:
         if_passed = "the old tests' SQL works on the new schema"
@@ -42,34 +67,6 @@ class StatementsExplainer(Explainer):
 
     def notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
         yield ONLY_SQL
-
-
-def statement_drafts(audit: StatementsAudit | None) -> Iterator[Draft]:
-    groups: dict[object, list[FailedStatement]] = {}
-    for failure in audit.failures if audit else ():
-        groups.setdefault(failure.change or failure.error, []).append(failure)
-    for failures in sorted(groups.values(), key=len, reverse=True):
-        failures.sort(key=lambda failure: len(failure.statement))
-        first = failures[0]
-        statements = list(dict.fromkeys(failure.statement for failure in failures))
-        title = f"The migration breaks the old version's SQL: {first.change or first.error}"
-        draft = Draft(Rank.RELEASE, "migration", title, _FIX, age="old", steps=set(Step), keys={KEY})
-        draft.known_changes = [first.change] if first.change else []
-        draft.accept = [first.entry.key]
-        draft.logged.append(LoggedLine(first.service, first.error))
-        if first.statement == ON_ROWS:
-            draft.title = "The migration fails on the rows that the old tests wrote"
-            draft.fix = "Make the migration succeed on the data that the old version has written."
-            yield draft
-            continue
-        draft.add("fails", f"{counted(len(statements), 'statement')} of the old tests, on the new schema only")
-        column = first.change.column if first.change else ""
-        abridged = [_abridged(statement, f"{column} {first.error}") for statement in statements[:_QUOTED]]
-        draft.add("sql", *dict.fromkeys(abridged))
-        are_inserts = all(statement.upper().startswith("INSERT") for statement in statements)
-        if are_inserts and first.change and first.change.kind == "column-dropped":
-            draft.add("note", _FIXTURES)
-        yield draft
 
 
 def replayed(audit: StatementsAudit) -> str:
