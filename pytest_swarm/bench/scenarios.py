@@ -29,10 +29,6 @@ class Event(StrEnum):
     ENGINE_KILLED = "engine killed"
 
     @property
-    def is_planned(self) -> bool:
-        return "killed" not in self
-
-    @property
     def kills_leader(self) -> bool:
         return self in (Event.FAILOVER, Event.LEADER_KILLED)
 

@@ -24,7 +24,7 @@ pytestmark = [
 ]
 
 FORM = os.environ.get("BENCH")
-SELECTED = [each for each in MATRIX.values() if each.event.is_planned or FORM != "planned"]
+SELECTED = [each for each in MATRIX.values() if "killed" not in each.event or FORM != "planned"]
 RUNS = int(os.environ.get("BENCH_RUNS", "3" if FORM == "full" else "1"))
 
 

@@ -117,7 +117,7 @@ class Ingress(RuleTable):
 
     async def passes_firewall(self) -> bool:
         """Whether the machine's firewall still lets balanced connections pass. Raises `OSError`."""
-        return await _has_firewall_rules(http=self._has_http)
+        return all([await _succeeds("--check", *rule) for rule in _rules(http=self._has_http)])
 
     async def remove(self) -> None:
         """Remove the rules. Idempotent. Raises `OSError`."""
@@ -142,11 +142,6 @@ async def _add_firewall_rules(*, http: bool) -> None:
             if rule is _FORWARDED and not await _succeeds("--list-rules", _USER_CHAIN):
                 await run(*_IPTABLES, "--new-chain", _USER_CHAIN)
             await run(*_IPTABLES, "--insert", *rule)
-
-
-async def _has_firewall_rules(*, http: bool) -> bool:
-    """Whether all firewall rules are present. Raises `OSError`."""
-    return all([await _succeeds("--check", *rule) for rule in _rules(http=http)])
 
 
 async def uses_nftables() -> bool:

@@ -22,7 +22,6 @@ from pytest_swarm.cluster.images.services import Source, has_image
 from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS, record_paths, record_stack, with_stack_labels
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.runtime.errors import is_expected
-from pytest_swarm.runtime.progress import Progress
 from swarm_loadgen.masking import Mask, printable
 
 if TYPE_CHECKING:
@@ -62,7 +61,6 @@ exit $status
 class StackCluster(ClusterAccess, Protocol):
     """A cluster that a stack can be deployed on."""
 
-    progress: Progress
     directory: Path
     host: docker.DockerClient
     given_images: set[str]

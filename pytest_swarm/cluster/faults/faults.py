@@ -161,7 +161,6 @@ class Faults:
 
         def undo() -> None:
             wait_until(is_back, what=f"{process.name} of {target.name}", timeout=_PROCESS_SECONDS, interval=0.05)
-            target.open_socket_to_owner()
 
         inject = functools.partial(target.run_command, ["kill", f"-{signal}", before])
         return self.begin(Kind.PROCESS, f"{process.name} of {target.name} {action}", [target], inject, undo, limit)

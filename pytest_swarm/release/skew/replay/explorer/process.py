@@ -31,11 +31,6 @@ _ASK_PLAYWRIGHT = (
 )
 
 
-def require_browser() -> None:
-    """Raise an ExpectedError with an instruction if Playwright or Chromium is missing."""
-    _find_browser()
-
-
 def explore(
     base_url: str, start: str, login: Login | None, scope: Scope, seconds: float, progress: Callable[[str], None]
 ) -> Exploration:
@@ -45,7 +40,7 @@ def explore(
     ExpectedError if the browser fails before it has opened a page.
     """
     deadline = time.monotonic() + seconds
-    job = Job(base_url.rstrip("/"), start, login, scope, _find_browser())
+    job = Job(base_url.rstrip("/"), start, login, scope, require_browser())
     result = Exploration(login_failure="the time ran out before the login had finished" if login else "")
     shown_at = 0.0
     with _browser_process(job) as (output, log):
@@ -80,7 +75,8 @@ def _is_running(process: psutil.Process) -> bool:
         return False
 
 
-def _find_browser() -> str:
+def require_browser() -> str:
+    """Return Chromium's path. Raises an ExpectedError with an instruction if it or Playwright is missing."""
     if importlib.util.find_spec("playwright") is None:
         raise ExpectedError("exploring needs Playwright: install the extra `browser`, or `pip install playwright`")
     if path := next(filter(None, map(shutil.which, BROWSERS)), None) or _playwrights_browser():
