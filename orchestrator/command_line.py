@@ -17,7 +17,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from orchestrator import __version__
-from orchestrator.admin.subcommands import add_subcommands, run_subcommand
+from orchestrator.admin.subcommands import add_subcommands, fail, run_subcommand
 from orchestrator.api.held_sockets import reject_all_queued_clients
 from orchestrator.config import from_environment
 from orchestrator.model.errors import ClusterError, InvalidArgument
@@ -60,7 +60,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     try:
         config = from_environment()
     except InvalidArgument as error:
-        return _fail(str(error), 2)
+        return fail(str(error), 2)
     if args.run is not None:
         return run_subcommand(config, args)
     try:
@@ -68,18 +68,18 @@ def main(arguments: Sequence[str] | None = None) -> int:
     except ClusterError as error:
         # Clients that wait on a socket held by the service manager would otherwise wait forever.
         reject_all_queued_clients(config.inherited_sockets, f"swarmd failed to start: {error}")
-        return _fail(str(error))
+        return fail(str(error))
     try:
         lock = lock_state(config.state_directory)
     except (ClusterError, OSError) as error:
-        return _fail(str(error))
+        return fail(str(error))
     try:
         with loading():
             import uvloop
 
             from orchestrator.daemon import run
     except ModuleNotFoundError as error:
-        return _fail(f"the Python package {error.name} is missing: install pytest-swarm-rollout[node]")
+        return fail(f"the Python package {error.name} is missing: install pytest-swarm-rollout[node]")
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(LineFormatter())
     logging.basicConfig(level=config.log_level, handlers=[handler])
@@ -89,14 +89,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return uvloop.run(run(config))
     except (ClusterError, OSError, ValueError) as error:
         logging.getLogger(__name__).debug("traceback of the failure", exc_info=True)
-        return _fail(str(error))
+        return fail(str(error))
     finally:
         os.close(lock)
-
-
-def _fail(reason: str, code: int = 1) -> int:
-    sys.stderr.write(f"swarmd: {reason}\n")
-    return code
 
 
 @contextmanager

@@ -54,20 +54,20 @@ def add_subcommands(parser: argparse.ArgumentParser) -> None:
 def run_subcommand(config: Config, arguments: argparse.Namespace) -> int:
     """Run the command; returns the exit code."""
     if os.geteuid() != 0:
-        return _fail("only root can use this command")
+        return fail("only root can use this command")
     signals.exit_on_termination()
     try:
         return int(arguments.run(config, arguments))
     except OSError as error:
         # Format it like other Unix commands, without Python's "[Errno 2]".
-        return _fail(f"{error.filename}: {error.strerror}" if error.filename else str(error))
+        return fail(f"{error.filename}: {error.strerror}" if error.filename else str(error))
     except ClusterError as error:
-        return _fail(str(error))
+        return fail(str(error))
 
 
-def _fail(reason: str) -> int:
+def fail(reason: str, code: int = 1) -> int:
     sys.stderr.write(f"swarmd: {reason}\n")
-    return 1
+    return code
 
 
 def _check(config: Config, arguments: argparse.Namespace) -> int:

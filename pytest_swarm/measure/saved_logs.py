@@ -10,10 +10,10 @@ from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER, LogArchive
 from pytest_swarm.cluster.logs.swarm_logs import LoggedService, keep_logs
 from pytest_swarm.cluster.services.conditions import ApiObject
 from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.service_copy import COPY_LABEL
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import has_local_network
-from pytest_swarm.measure.observers.stack_tasks import COPY_LABEL
 
 
 class LogsFinding(FindingKind):

@@ -21,6 +21,7 @@ from pytest_swarm.cluster.image_names import tag_or_digest
 from pytest_swarm.cluster.logs.swarm_logs import source_of
 from pytest_swarm.cluster.logs.task_logs import healthcheck_output, read_task_log
 from pytest_swarm.cluster.services.conditions import ApiObject, is_running, may_exit, state_of
+from pytest_swarm.cluster.services.service_copy import COPY_LABEL
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.services.task_failures import changed_at
 from pytest_swarm.cluster.swarm import Swarm
@@ -28,7 +29,6 @@ from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.one_line import one_line
 
-COPY_LABEL = "pytest-swarm.replay-copy"
 _POLL_SECONDS = 2.0  # a poll costs the managers ten milliseconds, which must not show in the latency of an update
 _STABLE_SECONDS = 30.0
 _FINISH_SECONDS = 10.0

@@ -10,6 +10,7 @@ from pathlib import Path
 from pytest_swarm.analysis.audits.release.release import KeptService, VersionNames
 from pytest_swarm.cluster.compose.hooks import owner_of
 from pytest_swarm.cluster.compose.translation import BadStack
+from pytest_swarm.cluster.image_names import tag_or_digest
 from pytest_swarm.runtime.arguments import read_command
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.values import BadArgument
@@ -157,8 +158,10 @@ def left_behind(members: Mapping[str, Member], images: Mapping[str, str], change
     ]
 
     def is_behind(member: Member, other: Member, new_image: str) -> bool:
-        lags = member.is_one_shot and are_related(member, other) and _tag_of(member.image) != _tag_of(new_image)
-        return lags or _tag_of(member.image) == _tag_of(other.image)
+        # Services that were deployed at different times may have one tag with and without a digest.
+        tag = tag_or_digest(member.image)
+        lags = member.is_one_shot and are_related(member, other) and tag != tag_or_digest(new_image)
+        return lags or tag == tag_or_digest(other.image)
 
     unchanged = [name for name in members if name not in changed]
     return [name for name in unchanged if any(is_behind(members[name], *change) for change in replaced)]
@@ -172,12 +175,6 @@ def have_one_build(first: Member, second: Member) -> bool:
 def are_related(first: Member, second: Member) -> bool:
     """Whether both run a version of one application."""
     return repository_of(first.image) == repository_of(second.image) or have_one_build(first, second)
-
-
-def _tag_of(image: str) -> str:
-    # Services that were deployed at different times may have one tag with and without a digest.
-    name = image.partition("@")[0]
-    return name if ":" in name.rpartition("/")[2] else image
 
 
 def dependencies_of(names: Collection[str], members: Mapping[str, Member]) -> set[str]:
