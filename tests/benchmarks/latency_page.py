@@ -12,15 +12,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from pytest_swarm.options import ENGINE_NAMES
-from tests.benchmarks.results import (
-    PAGE,
-    cost_table,
-    docker_of,
-    read_rows,
-    replace_section,
-    system_named,
-    table_of,
-)
+from tests.benchmarks.markdown import replace_section, table_of
+from tests.benchmarks.results import PAGE, cost_table, docker_of, read_rows, system_named
 
 TITLE = "Latency during an update"
 

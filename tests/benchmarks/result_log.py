@@ -13,6 +13,8 @@ import pytest
 from pytest_swarm.plugin.stash import session_of
 
 FILE_NAME = "rows.jsonl"
+ENGINES = ("orchestrator", "docker")
+Row = Mapping[str, Any]
 DEFAULT_DIRECTORY = Path("bench-report")
 
 

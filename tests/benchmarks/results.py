@@ -6,8 +6,6 @@ python -m tests.benchmarks.results bench-report [--write docs/benchmarks/results
 from __future__ import annotations
 
 import argparse
-import html
-import itertools
 import json
 import os
 import platform
@@ -19,17 +17,15 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from tabulate import tabulate
-
 from pytest_swarm.cluster.engines import docker_named
 from pytest_swarm.options import ENGINE_NAMES
-from tests.benchmarks.result_log import FILE_NAME
+from tests.benchmarks.heat_map import heat_map
+from tests.benchmarks.markdown import narrow_table_of, replace_section, spread, with_failures
+from tests.benchmarks.result_log import ENGINES, FILE_NAME, Row
 
 SCHEMA_FILE = Path(__file__).with_name("results.schema.json")
 PAGES = Path(__file__).parents[2] / "docs" / "benchmarks"
 PAGE = PAGES / "results.md"
-ENGINES = ("orchestrator", "docker")
-Row = Mapping[str, Any]
 
 
 def read_rows(directory: Path) -> list[dict[str, Any]]:
@@ -81,16 +77,6 @@ def _cells(engine: str, runs: Sequence[Row]) -> dict[str, str]:
     lost = spread([run["lost"] for run in measured], "{:g}") + f" of {measured[0]['sent']}{invalid}"
     figures = [spread([run[key] for run in measured if run[key] is not None], "{:.2f}") for key in ("gap", "change")]
     return dict(zip(keys, [with_failures(lost, classes), *figures], strict=True))
-
-
-def with_failures(lost: str, failures: Counter[str]) -> str:
-    """Append how the requests failed to a cell that counts them."""
-    counts = (+failures).most_common()
-    if not counts:
-        return lost
-    if len(counts) == 1:
-        return f"{lost}: {counts[0][0]}"
-    return f"{lost}: " + ", ".join(f"{count} {name}" for name, count in counts)
 
 
 def latency_differences(rows: Sequence[Row]) -> list[str]:
@@ -167,49 +153,6 @@ _NAMES = {
     "warning s": ("shortest_warning", "{:.2f}"),
     "settled s": ("settled", "{:.2f}"),
 }
-
-
-def table_of(lines: Sequence[Mapping[str, str]]) -> str:
-    """Format the lines as a Markdown table."""
-    if lines and "engine" in lines[0]:
-        lines = _paired(lines)
-    return tabulate(lines, headers={"engine": "orchestrator"}, tablefmt="github", disable_numparse=True)
-
-
-def _paired(lines: Sequence[Mapping[str, str]]) -> list[dict[str, str]]:
-    """Put the lines of each case together, and name it once. The columns before `engine` are its name."""
-    heads = list(itertools.takewhile(lambda head: head != "engine", lines[0]))
-    cases: dict[tuple[str, ...], list[dict[str, str]]] = defaultdict(list)
-    for line in lines:
-        case = cases[tuple(line[head] for head in heads)]
-        repeated = dict.fromkeys(heads, "") if case else {}
-        case.append({**line, **repeated, "engine": ENGINE_NAMES[line["engine"]]})
-    return [line for case in cases.values() for line in case]
-
-
-def narrow_table_of(lines: Sequence[Mapping[str, str]]) -> str:
-    """Format the lines as a table. A column with the same value in every line is stated once, below it."""
-    if len(lines) < 2:
-        return table_of(lines)
-    constant = {head: cell for head, cell in lines[0].items() if all(line[head] == cell for line in lines)}
-    constant.pop("engine", None)
-    table = table_of([{head: cell for head, cell in line.items() if head not in constant} for line in lines])
-    if not constant:
-        return table
-    return (
-        f"{table}\n\nConstant columns are omitted: "
-        + ", ".join(f"`{head}` {cell}" for head, cell in constant.items())
-        + "."
-    )
-
-
-def spread(values: Sequence[float], form: str) -> str:
-    """Format a single value, or several as "min/median/max"."""
-    if not values:
-        return "-"
-    if len(set(values)) == 1:
-        return form.format(values[0])
-    return "/".join(form.format(value) for value in (min(values), statistics.median(values), max(values)))
 
 
 def reasons(rows: Sequence[Row]) -> list[str]:
@@ -304,13 +247,6 @@ def markdown(results: Mapping[str, Any]) -> str:
     return "\n".join(text).rstrip() + "\n"
 
 
-def replace_section(page: str, title: str, content: str) -> str:
-    """Replace the content under this heading. A new heading is appended."""
-    before, heading, rest = page.partition(f"\n## {title}\n")
-    _, next_heading, others = rest.partition("\n## ")
-    return f"{before if heading else before.rstrip() + chr(10)}\n## {title}\n\n{content}{next_heading}{others}"
-
-
 def _merged_into(page: str, text: str) -> str:
     """Replace the page's introduction and the sections in `text`. Keep the rest, which other commands wrote."""
     _, heading, others = page.partition("\n## ")
@@ -358,41 +294,6 @@ three times, interleaved. CPU is the total of the client and all four nodes."""
 _SHARED_EXPLAINED = """\
 Some servers handle the idle connections of `swarm.ingress.reuse=safe` badly. Ten clients sent them requests of 5 ms for
 5 s. Cells count the responses."""
-
-
-def heat_map(rows: Sequence[Row]) -> str:
-    """Render a self-contained page of scenarios by engines, coloured by the share of lost requests."""
-    cells = [row for row in rows if row["table"] == "matrix" and "sent" in row]
-    worst: dict[tuple[str, str], Row] = {}
-    for row in cells:
-        key = (row["scenario"], row["engine"])
-        if key not in worst or row["lost"] > worst[key]["lost"]:
-            worst[key] = row
-    engines = [engine for engine in ENGINES if any(row["engine"] == engine for row in cells)]
-    head = "".join(f"<th>{ENGINE_NAMES[engine]}</th>" for engine in engines)
-    lines = []
-    for scenario in dict.fromkeys(row["scenario"] for row in cells):
-        line = "".join(_cell(worst.get((scenario, engine))) for engine in engines)
-        lines.append(f"<tr><th>{html.escape(scenario)}</th>{line}</tr>")
-    return f"""\
-<!doctype html>
-<meta charset="utf-8">
-<title>Requests lost</title>
-<style>td, th {{ padding: 0.2em 0.8em; text-align: left }} td {{ color: #000 }} body {{ font: 15px sans-serif }}</style>
-<h1>Requests lost, the worst run of each cell</h1>
-<table><tr><th></th>{head}</tr>
-{chr(10).join(lines)}
-</table>
-"""
-
-
-def _cell(row: Row | None) -> str:
-    """Colour a cell green for no loss, and yellow to red for losses of up to 10 % or more."""
-    if row is None:
-        return "<td></td>"
-    share = row["lost"] / max(row["sent"], 1)
-    hue = 120 if not row["lost"] else 60 - 60 * min(10 * share, 1)
-    return f'<td style="background: hsl({hue:.0f} 70% 65%)">{row["lost"]} of {row["sent"]}, {share:.2%}</td>'
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

@@ -14,7 +14,8 @@ import msgspec
 
 from pytest_swarm.bench.table import ScenarioRow, cells
 from pytest_swarm.cli.bench import FILE_NAME
-from tests.benchmarks.results import PAGE, replace_section, table_of
+from tests.benchmarks.markdown import replace_section, table_of
+from tests.benchmarks.results import PAGE
 
 TITLE = "The benchmark suite"
 

@@ -34,8 +34,8 @@ from orchestrator.state.actions import Action, AddNode, Batch, CreateNetwork
 from orchestrator.state.codec import encode_batch
 from pytest_swarm.plugin.stash import session_of
 from tests.benchmarks import measured_manager
+from tests.benchmarks.markdown import table_of
 from tests.benchmarks.result_log import DEFAULT_DIRECTORY, print_uncaptured
-from tests.benchmarks.results import table_of
 from tests.consistency.process_manager import (
     BOOTSTRAP_FILE,
     CLUSTER_FILE,

@@ -28,8 +28,9 @@ from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import AT_REST, OperationFailed, is_running
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
+from tests.benchmarks.markdown import table_of
 from tests.benchmarks.result_log import ResultLog, print_uncaptured
-from tests.benchmarks.results import fault_table, table_of
+from tests.benchmarks.results import fault_table
 from tests.cluster.conftest import COMMAND, IMAGE, swarm_images
 from tests.cluster.orchestrator.faults.tasks import mesh_addresses, mesh_rules
 

@@ -20,8 +20,9 @@ from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
+from tests.benchmarks.markdown import table_of
 from tests.benchmarks.result_log import ResultLog, print_uncaptured
-from tests.benchmarks.results import names_table, table_of
+from tests.benchmarks.results import names_table
 from tests.cluster.conftest import IMAGE, overlay_network
 
 pytestmark = [

@@ -24,8 +24,8 @@ from orchestrator.model.service import PortConfig, Service
 from orchestrator.model.task import TaskState, TaskStatus
 from orchestrator.state.actions import Action, CreateNetwork, RemoveService, ReportTaskStatus, UpdateService
 from pytest_swarm.plugin.stash import session_of
+from tests.benchmarks.markdown import table_of
 from tests.benchmarks.result_log import DEFAULT_DIRECTORY, print_uncaptured
-from tests.benchmarks.results import table_of
 from tests.builders import Scene, make_node, make_spec
 
 pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(1800)]

@@ -13,7 +13,8 @@ from pathlib import Path
 
 from tabulate import tabulate
 
-from tests.benchmarks.results import PAGES, docker_of, spread
+from tests.benchmarks.markdown import spread
+from tests.benchmarks.results import PAGES, docker_of
 from tests.benchmarks.watched import Row
 
 FOLDER = Path(__file__).parent

@@ -14,22 +14,10 @@ from pathlib import Path
 
 from pytest_swarm.options import ENGINE_NAMES
 from tests.benchmarks.latency_page import latency_table
+from tests.benchmarks.markdown import narrow_table_of, replace_section, spread, table_of
 from tests.benchmarks.mesh.guest import KERNEL
-from tests.benchmarks.result_log import FILE_NAME
-from tests.benchmarks.results import (
-    PAGES,
-    Row,
-    cost_table,
-    docker_of,
-    matrix_table,
-    names_table,
-    narrow_table_of,
-    read_rows,
-    reasons,
-    replace_section,
-    spread,
-    table_of,
-)
+from tests.benchmarks.result_log import FILE_NAME, Row
+from tests.benchmarks.results import PAGES, cost_table, docker_of, matrix_table, names_table, read_rows, reasons
 from tests.cluster.proxies.page import all_rows, changes_table
 from tests.cluster.proxies.page import read_rows as read_proxies
 

@@ -8,11 +8,11 @@ from collections.abc import Mapping, Sequence
 
 from tabulate import tabulate
 
+from tests.benchmarks.markdown import spread
 from tests.benchmarks.releases.machines import describe_machines
 from tests.benchmarks.releases.pairs import PAIRS, Pair
 from tests.benchmarks.releases.results import Check, Measured
 from tests.benchmarks.releases.scoring import Score, score
-from tests.benchmarks.results import spread
 
 ENGINES = {"compose": "`skew`", "orchestrator": "`check`", "docker": "`check --engine docker`"}
 Mode = tuple[str, bool]

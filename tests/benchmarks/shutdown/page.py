@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
-from tests.benchmarks.results import table_of
+from tests.benchmarks.markdown import table_of
 from tests.benchmarks.shutdown.cases import CASES, VARIANTS
 from tests.benchmarks.shutdown.programs import PROGRAMS
 

@@ -12,8 +12,10 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
+from tests.benchmarks.markdown import replace_section, spread, table_of, with_failures
 from tests.benchmarks.releases.machines import describe_machines
-from tests.benchmarks.results import ENGINES, PAGE, docker_of, replace_section, spread, table_of, with_failures
+from tests.benchmarks.result_log import ENGINES
+from tests.benchmarks.results import PAGE, docker_of
 from tests.benchmarks.watched import Row
 
 TITLE = "Behind a real proxy"

@@ -9,6 +9,7 @@ from typing import Any
 import jsonschema
 import pytest
 
+from tests.benchmarks.markdown import narrow_table_of, spread, table_of
 from tests.benchmarks.result_log import ResultLog
 from tests.benchmarks.results import (
     SCHEMA_FILE,
@@ -20,13 +21,10 @@ from tests.benchmarks.results import (
     markdown,
     matrix_table,
     names_table,
-    narrow_table_of,
     ports_table,
     read_rows,
     reasons,
     shared_table,
-    spread,
-    table_of,
 )
 
 CELL: dict[str, Any] = {

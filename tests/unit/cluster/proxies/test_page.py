@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.benchmarks.results import replace_section
+from tests.benchmarks.markdown import replace_section
 from tests.benchmarks.watched import Row
 from tests.cluster.proxies.page import CHANGES, TITLE, read_rows, section_of, write_rows
 
