@@ -135,14 +135,14 @@ def test_interrupted_backup_restarts_the_manager_and_leaves_no_keys(
 
     def fake_systemctl(command: Sequence[str], **_: float) -> None:
         if command[1] == at:
-            os.kill(os.getpid(), number)
+            signal.raise_signal(number)
         service.append(command[1])
 
     def copy(self: tarfile.TarFile, *args: object, **kwargs: object) -> None:
         if at == "copy":
             # The user sends the signal twice.
-            os.kill(os.getpid(), number)
-            os.kill(os.getpid(), number)
+            signal.raise_signal(number)
+            signal.raise_signal(number)
         add(self, *args, **kwargs)
 
     monkeypatch.setattr(module, "run", fake_systemctl)
