@@ -5,6 +5,7 @@ from __future__ import annotations
 import collections
 import contextlib
 import dataclasses
+import errno
 import socket
 import struct
 from collections.abc import Iterator
@@ -23,6 +24,7 @@ _REPLY_BYTES = 32 * 1024
 _ALL_STATES = 0xFFFFFFFF
 _NO_COOKIE = b"\xff" * 8
 _HEADER = struct.Struct("=IHHII")
+_ERROR = struct.Struct("=i")
 _QUERY = struct.Struct("=BBxxI")
 _ENDPOINTS = struct.Struct("!HH16s16s4x8s")
 _ENDPOINTS_OFFSET = 4
@@ -75,7 +77,7 @@ class SocketLookup:
         return end is not None and end.inode != 0 and end.unread == 0
 
     def count_listeners(self, port: int) -> int:
-        """Count the listening sockets of a port. With SO_REUSEPORT, each worker has its own."""
+        """Count the listening sockets of a port. With SO_REUSEPORT, each worker has its own. Raises OSError."""
         count = 0
         for family in (socket.AF_INET, socket.AF_INET6):
             self._send(_QUERY.pack(family, socket.IPPROTO_TCP, 1 << _LISTEN) + bytes(_ENDPOINTS.size), _NLM_F_DUMP)
@@ -92,6 +94,9 @@ class SocketLookup:
             while data:
                 length, kind = _HEADER.unpack_from(data)[:2]
                 if kind != _SOCK_DIAG_BY_FAMILY:
+                    # Both an error and the end of a dump begin with an error number.
+                    if _ERROR.unpack_from(data, _HEADER.size)[0] == -errno.ENOENT:
+                        raise OSError(errno.ENOENT, "the engine's kernel lacks CONFIG_INET_DIAG or its modules")
                     return
                 yield data[_HEADER.size : length]
                 data = data[length:]
