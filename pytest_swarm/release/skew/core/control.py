@@ -28,7 +28,7 @@ from pytest_swarm.release.skew.core.traffic import ServedExchange
 from pytest_swarm.release.skew.core.trials import Effort, Trial, Trials
 from pytest_swarm.release.skew.replay import as_load, asset_check
 from pytest_swarm.release.skew.replay.comparison import Judgement
-from pytest_swarm.release.skew.replay.control import MAX_STEP_SECONDS
+from pytest_swarm.release.skew.replay.control import MAX_STEP_SECONDS, around_writes
 from pytest_swarm.release.skew.replay.destructive import deleted_path, is_destructive
 from pytest_swarm.release.skew.replay.json_fields import fields_in
 from pytest_swarm.release.skew.replay.matrix import notice
@@ -36,14 +36,7 @@ from pytest_swarm.release.skew.replay.messages import Request
 from pytest_swarm.release.skew.replay.proxy import serving
 from pytest_swarm.release.skew.replay.recording import NothingRecorded, Recorder, Sources, visit
 from pytest_swarm.release.skew.replay.replayer import Attempt, Replayer, Routing, Send
-from pytest_swarm.release.skew.replay.steps import (
-    MAX_ROUTES,
-    ReplayStep,
-    around_writes,
-    is_logged_in,
-    secrets_of,
-    steps_of,
-)
+from pytest_swarm.release.skew.replay.steps import MAX_ROUTES, ReplayStep, is_logged_in, secrets_of, steps_of
 from pytest_swarm.release.skew.replay.suite import Suite, SuiteRun
 from pytest_swarm.release.skew.replay.versions import Probe
 from pytest_swarm.runtime import clock

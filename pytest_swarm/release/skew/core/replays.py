@@ -17,13 +17,13 @@ from pytest_swarm.release.skew.core.plan import needs_copy
 from pytest_swarm.release.skew.core.stable_reads import Read
 from pytest_swarm.release.skew.core.stages import Pair, Stages
 from pytest_swarm.release.skew.core.tally import Tally
-from pytest_swarm.release.skew.replay.control import establish_control
+from pytest_swarm.release.skew.replay.control import around_writes, establish_control
 from pytest_swarm.release.skew.replay.matrix import Matrix, control_problem, notice
 from pytest_swarm.release.skew.replay.messages import Request
 from pytest_swarm.release.skew.replay.recording import NothingRecorded
 from pytest_swarm.release.skew.replay.replayer import Attempt, Replayer, Routing, Send, in_time
 from pytest_swarm.release.skew.replay.statuses import UNKNOWN_ADDRESS
-from pytest_swarm.release.skew.replay.steps import ReplayStep, around_writes
+from pytest_swarm.release.skew.replay.steps import ReplayStep
 from pytest_swarm.release.skew.replay.versions import ServiceLine, Version
 from pytest_swarm.runtime import clock
 

@@ -5,13 +5,12 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Sequence
 from http import HTTPStatus
-from typing import Protocol, TypeVar
 
 from pytest_swarm.release.skew.replay.bindings import MARKER, UUID
 from pytest_swarm.release.skew.replay.destructive import words
 from pytest_swarm.release.skew.replay.fields import Field, fields_of
-from pytest_swarm.release.skew.replay.messages import Request, Response
 from pytest_swarm.release.skew.replay.statuses import is_login
+from pytest_swarm.release.skew.replay.steps import ReplayStep
 from swarm_loadgen.masking import is_secret_name
 
 _UNIQUE_FIELD = re.compile(r"name|title|slug|e-?mail|login|label|sku|^(?:id|uuid|key|code|user|tag)$", re.IGNORECASE)
@@ -24,24 +23,14 @@ _CREATION = re.compile(r"\b(?:create|add|new)\b|(?<!ing)(?<!s)s$")
 _SESSION = re.compile(r"\b(?:sessions?|tokens?)\b")
 
 
-class _Exchange(Protocol):
-    @property
-    def request(self) -> Request: ...
-    @property
-    def response(self) -> Response: ...
-
-
-S = TypeVar("S", bound=_Exchange)
-
-
-def names_in(step: _Exchange) -> Iterator[str]:
+def names_in(step: ReplayStep) -> Iterator[str]:
     """Yield the values that may have to be unique."""
     return (field.value for field in fields_of(step.request) if _is_text(field) and _UNIQUE_FIELD.search(field.name))
 
 
-def made_up(steps: Sequence[S]) -> dict[S, list[Field]]:
+def made_up(steps: Sequence[ReplayStep]) -> dict[ReplayStep, list[Field]]:
     """Return the values that an accepted write was the first to know, and that seem to name what it created."""
-    found: dict[S, list[Field]] = {}
+    found: dict[ReplayStep, list[Field]] = {}
     earlier: list[str] = []
     for step in steps:
         request = step.request
@@ -83,7 +72,7 @@ def _may_be_made_up(field: Field, *, creates: bool) -> bool:
     return creates and bool(_NAME_FIELD.search(field.name))
 
 
-def _creates(step: _Exchange) -> bool:
+def _creates(step: ReplayStep) -> bool:
     """An update must keep its names: they may be those of the account that the tests log in with."""
     request = step.request
     operation = words(request.path, request.operation)

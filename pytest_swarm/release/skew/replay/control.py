@@ -7,12 +7,13 @@ from collections.abc import Mapping, Sequence
 from http import HTTPStatus
 
 from pytest_swarm.analysis.audits.release.replay import Outcome
-from pytest_swarm.release.skew.replay.bindings import key_of_name, keys_in
+from pytest_swarm.release.skew.replay.bindings import Bindings, key_of_name, keys_in
 from pytest_swarm.release.skew.replay.client_values import is_reference, made_up, names_in
 from pytest_swarm.release.skew.replay.comparison import Judgement, record_of
 from pytest_swarm.release.skew.replay.fields import Field
+from pytest_swarm.release.skew.replay.issued import Issued
 from pytest_swarm.release.skew.replay.replayer import Attempt, Replayer, Routing, Send, Strategy
-from pytest_swarm.release.skew.replay.steps import ReplayStep
+from pytest_swarm.release.skew.replay.steps import ReplayStep, with_dependencies
 from pytest_swarm.release.skew.replay.values import Ownership, values_of
 
 MAX_STEP_SECONDS = 10.0
@@ -64,6 +65,25 @@ def establish_control(replayer: Replayer, steps: Sequence[ReplayStep], old: Send
         attempts = replayer.replay([attempt.step for attempt in good], routing)
     replayer.stable = {attempt.step: stable[attempt.step] for attempt in good}
     return ReplayControl(good, excluded)
+
+
+def around_writes(steps: Sequence[ReplayStep]) -> list[ReplayStep]:
+    """Return the writes, the step after each, the reads of what they created, and all that these depend on."""
+    created = Bindings()
+    named = Bindings()
+    kept = set()
+    names = made_up(steps)
+    for previous, step in zip([None, *steps], steps, strict=False):
+        for field in names.get(step, ()):
+            named.bind(key_of_name(field.value), field.value)
+        if named.used_by(step.request):  # this includes whatever a new user does in its session
+            kept.add(step)
+            named.learn(step.issued, step.issued)
+        if step.is_write or (previous and previous.is_write) or created.used_by(step.request):
+            kept.add(step)
+        ids = [*(issued for issued in step.issued if issued.resource), *(Issued((), marker) for marker in step.markers)]
+        created.learn(ids, ids)
+    return with_dependencies(steps, kept)
 
 
 def _renew(replayer: Replayer, attempts: list[Attempt], routing: Routing) -> list[Attempt]:

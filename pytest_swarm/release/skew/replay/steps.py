@@ -8,16 +8,7 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 
-from pytest_swarm.release.skew.replay.bindings import (
-    IDEMPOTENCY_NAME,
-    MARKER,
-    Bindings,
-    Key,
-    key_of,
-    key_of_name,
-    keys_in,
-)
-from pytest_swarm.release.skew.replay.client_values import made_up
+from pytest_swarm.release.skew.replay.bindings import IDEMPOTENCY_NAME, MARKER, Bindings, Key, key_of, keys_in
 from pytest_swarm.release.skew.replay.fields import fields_of
 from pytest_swarm.release.skew.replay.issued import Issued, issued_by
 from pytest_swarm.release.skew.replay.messages import Request, Response
@@ -133,26 +124,7 @@ def steps_of(exchanges: Sequence[Exchange]) -> tuple[list[ReplayStep], int]:
     allowed = set(routes[:MAX_ROUTES])
     # A step that depends on a route beyond the limit sends the recorded value.
     steps = [step for step in steps if step.name in allowed]
-    return _with_dependencies(steps, _first_of_each(steps, len(allowed))), len(routes) - len(allowed)
-
-
-def around_writes(steps: Sequence[ReplayStep]) -> list[ReplayStep]:
-    """Return the writes, the step after each, the reads of what they created, and all that these depend on."""
-    created = Bindings()
-    named = Bindings()
-    kept = set()
-    names = made_up(steps)
-    for previous, step in zip([None, *steps], steps, strict=False):
-        for field in names.get(step, ()):
-            named.bind(key_of_name(field.value), field.value)
-        if named.used_by(step.request):  # this includes whatever a new user does in its session
-            kept.add(step)
-            named.learn(step.issued, step.issued)
-        if step.is_write or (previous and previous.is_write) or created.used_by(step.request):
-            kept.add(step)
-        ids = [*(issued for issued in step.issued if issued.resource), *(Issued((), marker) for marker in step.markers)]
-        created.learn(ids, ids)
-    return _with_dependencies(steps, kept)
+    return with_dependencies(steps, _first_of_each(steps, len(allowed))), len(routes) - len(allowed)
 
 
 def _all_steps(exchanges: Sequence[Exchange]) -> Iterator[ReplayStep]:
@@ -200,7 +172,7 @@ def _first_of_each(steps: Sequence[ReplayStep], routes: int) -> set[ReplayStep]:
     return set(sorted(steps, key=ranks.__getitem__)[:limit])
 
 
-def _with_dependencies(steps: Sequence[ReplayStep], kept: set[ReplayStep]) -> list[ReplayStep]:
+def with_dependencies(steps: Sequence[ReplayStep], kept: set[ReplayStep]) -> list[ReplayStep]:
     """Add the steps that issued the tokens and ids that the kept ones use."""
     issuers: dict[Key, list[int]] = {}
     everything = Bindings()

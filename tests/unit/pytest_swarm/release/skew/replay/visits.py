@@ -8,10 +8,10 @@ from collections.abc import Callable
 from typing import Any
 
 from pytest_swarm.analysis.audits.release.replay import Outcome
-from pytest_swarm.release.skew.replay.control import establish_control
+from pytest_swarm.release.skew.replay.control import around_writes, establish_control
 from pytest_swarm.release.skew.replay.messages import Request, Response
 from pytest_swarm.release.skew.replay.replayer import Attempt, Replayer, Routing, Send
-from pytest_swarm.release.skew.replay.steps import around_writes, secrets_of, steps_of
+from pytest_swarm.release.skew.replay.steps import secrets_of, steps_of
 from swarm_loadgen.masking import Mask
 
 ORIGIN = "https://shop.example"
