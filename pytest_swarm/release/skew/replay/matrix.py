@@ -76,8 +76,6 @@ class Matrix:
 
     def notices(self) -> Iterator[Notice]:
         """Yield why the matrix proves nothing, however green it is."""
-        if found := control_problem(self._control, self._mask):
-            yield found
         if not self.combinations:
             yield notice(ReplayCode.NOT_REPLAYED)
         for combination in self.combinations:
