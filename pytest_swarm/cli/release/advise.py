@@ -50,7 +50,7 @@ def candidates(replicas: int) -> Iterator[PolicyTrial]:
 def advise(deploying: Deploying, config: AdviseConfig, reporter: Reporter) -> int:
     """Try each policy once, then repeat the fastest until one passes `runs` times. Returns the exit status."""
     with deploying as deployment:
-        change = deployment.release.changes.get(deployment.name)
+        change = deployment.release.changes.get(deployment.release.main)
         if change is None:
             raise BadStack("--update names a one-shot service, which has no update policy: name a long-running one")
         images = itertools.cycle(map(pinned_image_of, [change.new_spec, change.old_spec]))
@@ -68,7 +68,7 @@ def advise(deploying: Deploying, config: AdviseConfig, reporter: Reporter) -> in
     if_not_passed = UNPROVEN if is_unproven else FAILED
     status = reporter.write(PASSED if best and deployment.is_restored else if_not_passed)
     engine = deployment.service.cluster.engine.title_on(deployment.service.cluster.docker_version)
-    unproven = f"unproven: no update showed what {deployment.name} loses"
+    unproven = f"unproven: no update showed what {deployment.release.main} loses"
     reporter.console.result([_table(trials), "", unproven if is_unproven else _advice(best, engine, reporter.session)])
     return status
 
@@ -80,7 +80,7 @@ def _allowed(deployment: DeployedStack, config: AdviseConfig, reporter: Reporter
         if is_risky and trial.parallelism >= sum(map(is_running, deployment.service.tasks())):
             reporter.console.notes(
                 f"stop-first with parallelism {trial.parallelism} is not tried, because it stops all tasks of "
-                f"{deployment.name}: --allow-downtime tries it"
+                f"{deployment.release.main}: --allow-downtime tries it"
             )
         else:
             yield trial

@@ -46,7 +46,7 @@ def _measure(deployment: DeployedStack, config: CheckConfig, reporter: Reporter)
 
 def _with_shutdown(result: Result, deployment: DeployedStack, reporter: Reporter) -> Result:
     options = reporter.session.options
-    audit = ShutdownAfterLoads(deployment.swarm, is_turned_off=options.no_shutdown_check).audit_of(
+    audit = ShutdownAfterLoads(deployment.release.swarm, is_turned_off=options.no_shutdown_check).audit_of(
         result,
         deployment.service,
         deployment.through or deployment.service,
@@ -64,7 +64,7 @@ def _change(deployment: DeployedStack, config: CheckConfig) -> Iterator[ReleaseC
         yield ReleaseChange(steps, functools.partial(steps.take_all, rollback=config.choices.rollback))
         return
     workload = deployment.workload
-    progress = deployment.swarm.progress
+    progress = deployment.release.swarm.progress
     with contextlib.closing(Stages(SwarmBackend(steps, deployment.through, workload))) as stages:
         skew, control = prepare_check(stages, config.sources, workload, config.given_rate, config.choices, progress)
         deployment.workload = control.workload

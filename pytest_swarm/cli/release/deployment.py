@@ -22,7 +22,6 @@ from pytest_swarm.cluster.lifecycle.preflight import usable_node_image
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.conditions import has_run_once
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.measure.result import ChangeOutcome, Result
 from pytest_swarm.measure.series import Series
 from pytest_swarm.measure.service_target import ServiceTarget
@@ -42,10 +41,7 @@ class DeployedStack:
     """A running stack with a prepared release. The load measures `service`, and its requests enter at `through`."""
 
     series: Series
-    swarm: Swarm
     release: Release
-    name: str
-    """The measured service, as the user calls it."""
     service: Service
     _: dataclasses.KW_ONLY
     through: Service | None
@@ -117,7 +113,7 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
         with starting():  # this waits for one-shot services that the file does not declare
             release = prepare(cluster, dict(stack), request, plan, plans.new)
         notes(*caveats_of(stack))
-        yield DeployedStack(series, cluster, release, main, service, through=through, workload=workload, hint=hint)
+        yield DeployedStack(series, release, service, through=through, workload=workload, hint=hint)
 
 
 def _reuse_hint(options: Options, name: str, boot_seconds: float) -> str:

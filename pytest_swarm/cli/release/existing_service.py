@@ -52,7 +52,7 @@ def on_existing_swarm(config: DeploymentConfig, reporter: Reporter) -> Iterator[
         series = Series(
             swarm, functools.partial(reporter.configure, f"{swarm.name}::{release.main}"), schemas=StackSchemas
         )
-        deployment = DeployedStack(series, swarm, release, release.main, service, through=through, workload=workload)
+        deployment = DeployedStack(series, release, service, through=through, workload=workload)
         try:
             with contextlib.closing(series):
                 yield deployment

@@ -64,10 +64,6 @@ class Sources:
     on_request: Callable[[], None] | None = None
     """Called for each recorded request, once the command has started."""
 
-    @property
-    def allow_writes(self) -> bool:
-        return self.scope.allow_writes
-
 
 class Recorder:
     """Collects the proxy's exchanges in memory, up to the limits."""
@@ -190,7 +186,7 @@ def _explore(sources: Sources, base_url: str, recorder: Recorder, progress: Call
     found = explorer.explore(base_url, sources.start, sources.login, sources.scope, seconds, progress)
     if found.login_failure:
         reason = Mask.of(secrets_of(*(request for request, _ in recorder.exchanges)))(found.login_failure)
-        if gate.has_blocked_login and not sources.allow_writes:
+        if gate.has_blocked_login and not sources.scope.allow_writes:
             reason = f"a request of the login was blocked: {ON_REAL_SITES}"
         raise NothingRecorded(Message("{name.login} failed: {reason}", reason=reason))
     if found.failures:

@@ -69,10 +69,6 @@ class Pages:
                 return Outcome.FAILED, ", which is not the same page"
         return Outcome.FAILED, ", which keeps redirecting"
 
-    def source_of(self, step: ReplayStep) -> Source | None:
-        """Return the response in which the recorded client found the step's address."""
-        return self._sources.get(step)
-
     def new_address(self, request: Request, source: Request, response: Response, label: Label = LOCATION) -> str:
         """Return the address that a response has in place of the request's; "" if it is the same or not harmless."""
         found = addresses_in(source, response, self._origin)
@@ -87,7 +83,8 @@ class Pages:
         return [place_of(page.request.target) for page in earlier if _is_page(page)]
 
     @functools.cached_property
-    def _sources(self) -> dict[ReplayStep, Source]:
+    def sources(self) -> dict[ReplayStep, Source]:
+        """The response in which the recorded client found each step's address."""
         return sources_of(self._steps, self._origin)
 
     def _target(self, request: Request, response: Response) -> str:

@@ -207,7 +207,7 @@ class Replayer:
         if routing.writes == routing.reads or not attempt.is_good or attempt.request.method != "GET":
             return None
         sources = [] if step.response.redirect else [(attempt, LOCATION)]
-        if (source := self._pages.source_of(step)) and source.step in earlier:
+        if (source := self._pages.sources.get(step)) and source.step in earlier:
             sources.append((earlier[source.step], source.label))
         for issuer, label in sources:
             target = self._pages.new_address(attempt.request, issuer.request, issuer.response, label)

@@ -47,8 +47,8 @@ def run(outcome: Callable[[Policy, int], Result]) -> tuple[int, list[str]]:
     cluster = SimpleNamespace(engine=DockerSwarm(), docker_version="26.1.5+dfsg1")
     service = SimpleNamespace(deployment=SimpleNamespace(replicas=4), cluster=cluster, reconfigure=reconfigure)
     old, new = ({"TaskTemplate": {"ContainerSpec": {"Image": image}}} for image in ("shop:1", "shop:2"))
-    release = SimpleNamespace(changes={"web": SimpleNamespace(old_spec=old, new_spec=new)})
-    deployed: Any = SimpleNamespace(service=service, name="web", release=release, measure=measure, is_restored=True)
+    release = SimpleNamespace(main="web", changes={"web": SimpleNamespace(old_spec=old, new_spec=new)})
+    deployed: Any = SimpleNamespace(service=service, release=release, measure=measure, is_restored=True)
     config, options = advise_config(arguments(command="advise"))
     reporter = Reporter("advise", dataclasses.replace(options, report_dir=None), Console(Progress(None)))
     return advise(contextlib.nullcontext(deployed), config, reporter), images

@@ -67,8 +67,8 @@ def run_check(outcome: Result | Exception, *options: str) -> tuple[int, Reporter
     config, session_options = check_config(args)
     reporter = Reporter("check", session_options, Console(Progress(None)), args.junitxml, args.dialect)
     service = mock.Mock(kept_connections=lambda since: "", transitions=())
-    deployed: Any = SimpleNamespace(service=service, measure=measure, release=None, hint="", is_restored=True)
-    deployed.swarm, deployed.through = SimpleNamespace(services=()), None
+    deployed: Any = SimpleNamespace(service=service, measure=measure, through=None, hint="", is_restored=True)
+    deployed.release = SimpleNamespace(swarm=SimpleNamespace(services=()))
     return check(contextlib.nullcontext(deployed), config, reporter), reporter
 
 
