@@ -91,7 +91,7 @@ def plan_release(
     migrations = [PlannedMigration(name, needs(name)) for name in in_dependency_order(images.keys() - lasting, members)]
     if command:
         migrations.append(PlannedMigration(main, needs(main), command))
-    behind = left_behind(running, images, images)
+    behind = left_behind(running, images)
     kept = [KeptService(name, running[name].image, running[name].is_one_shot) for name in behind]
     return ReleasePlan(migrations, lasting, kept)
 
@@ -148,7 +148,7 @@ def new_images(request: ReleaseRequest, members: Mapping[str, Member]) -> dict[s
     return images
 
 
-def left_behind(members: Mapping[str, Member], images: Mapping[str, str], changed: Collection[str]) -> list[str]:
+def left_behind(members: Mapping[str, Member], images: Mapping[str, str]) -> list[str]:
     """Return the unchanged services that run an image which the release replaces in another service.
 
     A one-shot service need only have the same repository or build: its tag often lags behind.
@@ -163,7 +163,7 @@ def left_behind(members: Mapping[str, Member], images: Mapping[str, str], change
         lags = member.is_one_shot and are_related(member, other) and tag != tag_or_digest(new_image)
         return lags or tag == tag_or_digest(other.image)
 
-    unchanged = [name for name in members if name not in changed]
+    unchanged = [name for name in members if name not in images]
     return [name for name in unchanged if any(is_behind(members[name], *change) for change in replaced)]
 
 

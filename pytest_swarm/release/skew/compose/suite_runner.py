@@ -32,11 +32,7 @@ class SuiteRunner:
     """Tests run in a container of the service `run_in`, or else on this machine. The caller closes the runner."""
 
     def __init__(
-        self,
-        stack: ComposeStack,
-        entrance: Entrance | None = None,
-        run_in: str = "",
-        warn: Callable[[str], None] = lambda _: None,
+        self, stack: ComposeStack, entrance: Entrance | None, run_in: str, warn: Callable[[str], None]
     ) -> None:
         self._stack = stack
         self._entrance = entrance
@@ -48,7 +44,7 @@ class SuiteRunner:
         self._tunnels = [self._tunnel]
         self._router_port = 0
 
-    def run(self, suite: Suite, base_url: str = "") -> SuiteRun:
+    def run(self, suite: Suite, base_url: str) -> SuiteRun:
         """The version router listens at `base_url`, if there is an entrance. Raises BadStack and OperationFailed."""
         base_url = base_url if self._entrance else ""
         if not self._run_in:

@@ -68,8 +68,8 @@ def test_an_image_without_a_clear_service_is_rejected(request_: ReleaseRequest, 
 
 
 def test_services_that_keep_a_replaced_image_are_found() -> None:
-    assert left_behind(MEMBERS, {"web": "shop:2"}, ["web", "fill"]) == ["migrate", "mailer"]
-    assert left_behind(MEMBERS, {"web": "shop:1"}, ["web"]) == []
+    assert left_behind(MEMBERS, {"web": "shop:2", "fill": "shop:2"}) == ["migrate", "mailer"]
+    assert left_behind(MEMBERS, {"web": "shop:1"}) == []
 
 
 @pytest.mark.parametrize(
@@ -85,7 +85,7 @@ def test_services_that_keep_a_replaced_image_are_found() -> None:
 def test_a_one_shot_service_is_compared_by_repository_and_build(other: Member, is_behind: bool) -> None:
     members = {"web": Member("shop:2", build="."), "other": other}
 
-    assert bool(left_behind(members, {"web": "shop:3"}, ["web"])) == is_behind
+    assert bool(left_behind(members, {"web": "shop:3"})) == is_behind
 
 
 def test_one_shots_follow_their_indirect_dependencies() -> None:
