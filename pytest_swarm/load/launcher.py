@@ -29,6 +29,7 @@ from pytest_swarm.runtime.host.relay.mirror import Mirror
 from pytest_swarm.runtime.host.relay.program import FILES, RESULTS
 from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.program import terminate_all
 from pytest_swarm.runtime.signals import defer_interrupts
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from swarm_loadgen.config import Config
@@ -42,7 +43,6 @@ _CONTROL_MODULE = "swarm_loadgen.control_target"
 _CONTROL_PORT = 8080
 _OUTPUT_LINES = 5000
 _OUTPUT_BYTES = 1_000_000
-_STOP_SECONDS = 5.0
 _LOOPBACK = "127.0.0.1"
 
 
@@ -241,15 +241,7 @@ class ProcessLauncher:
         if timeout and self._locust is not None:
             with contextlib.suppress(subprocess.TimeoutExpired):
                 self._locust.wait(timeout)
-        processes = [process for process in (self._locust, self._control) if process is not None]
-        for process in processes:
-            process.terminate()
-        for process in processes:
-            try:
-                process.wait(_STOP_SECONDS)
-            except subprocess.TimeoutExpired:
-                process.kill()
-                process.wait()
+        terminate_all([process for process in (self._locust, self._control) if process is not None])
         self._locust = self._control = None
 
     def _run_locust(self, arguments: Sequence[str], environment: Mapping[str, str]) -> None:

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from pytest_swarm.analysis.phases import Replacement
+from pytest_swarm.runtime.program import terminate_all
 
 _SOCKETS = ("/var/run/docker.sock", "~/.docker/run/docker.sock")
 _FILTERS = ("--filter", "type=container", "--filter", "event=start", "--filter", "event=die")
@@ -62,12 +63,7 @@ class ContainerEvents:
         self._process = None
         if process is None:
             return []
-        process.terminate()
-        try:
-            process.wait(_TIMEOUT)
-        except subprocess.TimeoutExpired:
-            process.kill()
-            process.wait()
+        terminate_all([process])
         # A container that both started and stopped during the update was not a server.
         relevant = self._before | self._container_ids()
         events = _json_lines(self._file.read_text(encoding="utf-8", errors="replace"))

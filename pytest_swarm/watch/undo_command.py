@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import re
 import shlex
-import subprocess
-from collections.abc import Sequence
 
 from pytest_swarm.measure import process
 from pytest_swarm.measure.process import (
@@ -15,6 +13,7 @@ from pytest_swarm.measure.process import (
     has_terminal,
     require_command,
 )
+from pytest_swarm.runtime.program import run_program
 
 TIMEOUT_SECONDS = 600.0
 _CHECK_SECONDS = 10.0
@@ -28,12 +27,12 @@ _VERSION = re.compile(r"\s--(?:to|revision|version)\b|^\s+(?:[^-\s]\S*\s+)?[\"']
 
 def require_shell_command(text: str) -> None:
     """Raise CannotRun for a syntax error or a missing program: during a rollback, it is too late to find out."""
-    if _run_shell(["-n", "-c", text]).returncode:
+    if _shell_fails("-n", "-c", text):
         # The shell's own message may quote the whole line, with its secrets.
         raise CannotRun("--undo: the shell reports a syntax error; check the command with sh -n -c", NOT_FOUND)
     first = text.split()[:1]
     # A word that the shell has to expand cannot be looked up.
-    if first and _LITERAL.issuperset(first[0]) and _run_shell(["-c", 'command -v -- "$1"', "sh", first[0]]).returncode:
+    if first and _LITERAL.issuperset(first[0]) and _shell_fails("-c", 'command -v -- "$1"', "sh", first[0]):
         raise CannotRun(f"--undo: {first[0]}: command not found", NOT_FOUND)
     # In some shells, `command -v` also succeeds for a file that is not executable.
     if first and _LITERAL.issuperset(first[0]) and "/" in first[0]:
@@ -59,13 +58,5 @@ def display_name(text: str) -> str:
         return "--undo"
 
 
-def _run_shell(arguments: Sequence[str]) -> subprocess.CompletedProcess[str]:
-    return subprocess.run(
-        ["sh", *arguments],
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        errors="replace",
-        timeout=_CHECK_SECONDS,
-        check=False,
-    )
+def _shell_fails(*arguments: str) -> bool:
+    return run_program(["sh", *arguments], _CHECK_SECONDS).returncode != 0

@@ -25,6 +25,8 @@ from requests.adapters import HTTPAdapter
 from urllib3.connection import HTTPConnection
 from urllib3.util import create_urllib3_context
 
+from pytest_swarm.runtime.program import terminate_all
+
 _LOGIN_SECONDS = 30
 _EXIT_SECONDS = 5.0
 _OpenSocket = Callable[[Any], socket.socket]
@@ -160,13 +162,6 @@ class SshAdapter(ClosingAdapter):
 
     def close(self) -> None:
         super().close()
-        for process in self._processes:
-            process.terminate()
-        for process in self._processes:
-            try:
-                process.wait(_EXIT_SECONDS)
-            except subprocess.TimeoutExpired:
-                process.kill()
-                process.wait()
+        terminate_all(self._processes)
         self._processes = []
         self._stderr.close()
