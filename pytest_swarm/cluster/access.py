@@ -1,4 +1,4 @@
-"""The interfaces through which services, faults and observers use a swarm."""
+"""The interfaces through which services, faults and observers use a swarm and its services."""
 
 from __future__ import annotations
 
@@ -54,6 +54,20 @@ class SwarmAccess(Protocol):
     def _configuring(self, spec: Spec, options: Mapping[str, Any]) -> Callable[[Spec], Spec]: ...
 
     def _check_shutdown(self, service: Any, request: Mapping[str, Any]) -> ShutdownAudit: ...
+
+
+class ServiceAccess(Protocol):
+    """A deployed service. `Service` implements and documents the members."""
+
+    name: str
+    cluster: SwarmAccess
+    has_hold_policy: bool
+
+    def inspect(self) -> dict[str, Any]: ...
+
+    def tasks(self) -> list[dict[str, Any]]: ...
+
+    def reconfigure(self, change: Callable[[Spec], Spec], *, timeout: float) -> None: ...
 
 
 class ClusterAccess(SwarmAccess, Protocol):

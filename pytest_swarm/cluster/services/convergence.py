@@ -5,9 +5,8 @@ from __future__ import annotations
 import math
 import time
 from collections.abc import Collection, Sequence
-from typing import Protocol
 
-from pytest_swarm.cluster.access import SwarmAccess
+from pytest_swarm.cluster.access import ServiceAccess
 from pytest_swarm.cluster.confidential import OutputFilter
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services import conditions
@@ -26,23 +25,12 @@ _LONG_SECONDS = 5.0  # a shorter wait never prints its reason, so it needs no no
 _UNPLACED_SECONDS = 3.0  # the scheduler takes a moment to use a node that has become free
 
 
-class PolledService(Protocol):
-    """`Service` implements and documents the members."""
-
-    name: str
-    cluster: SwarmAccess
-
-    def inspect(self) -> ApiObject: ...
-
-    def tasks(self) -> Sequence[ApiObject]: ...
-
-
 class Convergence:
     """The condition of `Service.wait_converged`, which documents the arguments and the errors."""
 
     def __init__(
         self,
-        service: PolledService,
+        service: ServiceAccess,
         image: str | None,
         superseded: Collection[str],
         *,

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from typing import Any, Protocol
 
+from pytest_swarm.cluster.access import ServiceAccess
 from pytest_swarm.cluster.services.conditions import half_updated, is_running
 from pytest_swarm.cluster.services.service_spec import Spec, with_policy
 from pytest_swarm.runtime.errors import is_expected
@@ -14,24 +14,11 @@ __tracebackhide__ = is_expected
 _POLL_SECONDS = 0.2
 
 
-class HeldService(Protocol):
-    """`Service` implements and documents the members."""
-
-    name: str
-    has_hold_policy: bool
-
-    def inspect(self) -> dict[str, Any]: ...
-
-    def tasks(self) -> list[dict[str, Any]]: ...
-
-    def reconfigure(self, change: Callable[[Spec], Spec], *, timeout: float) -> None: ...
-
-
 class Hold:
     """The steps of one `change` to `image`. `superseded` are the tasks to replace although they run that image."""
 
     def __init__(
-        self, service: HeldService, change: Callable[[Spec], Spec], image: str, superseded: Collection[str] = ()
+        self, service: ServiceAccess, change: Callable[[Spec], Spec], image: str, superseded: Collection[str] = ()
     ) -> None:
         self.tasks = sum(map(is_running, service.tasks()))
         self.half = self.tasks // 2
