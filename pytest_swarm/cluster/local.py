@@ -97,7 +97,7 @@ class Cluster(Swarm, FaultMethods):
         self.names_of_others: frozenset[str] = frozenset()
         """On a reused cluster, the names of the services that no test deployed."""
         self.faults = Faults(self)
-        self._resources = CreatedResources(self.directory)
+        self._resources = CreatedResources(self.directory, lambda: self._before_test is not None)
         self.given_images: set[str] = set()
         """The images that the user supplied to the nodes."""
         self._link = booted.link
@@ -363,8 +363,7 @@ def during_test(cluster: Cluster) -> Iterator[None]:
     """In this context, new services, networks, secrets, configs and volumes belong to the test, for `reset`."""
     cluster._before_test = cluster.services
     try:
-        with cluster._resources.during_test():
-            yield
+        yield
     finally:
         cluster._before_test = None
         postponed.cancel()

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import contextlib
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
@@ -25,23 +24,15 @@ _TEST_LABEL = f"{LABEL}.test"
 class CreatedResources:
     """Labels what a test creates. What fixtures with a wider scope create lasts as long as the cluster's session."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, is_in_test: Callable[[], bool]) -> None:
         self._directory = directory
-        self._is_in_test = False
+        self._is_in_test = is_in_test
         self._may_exist = False
-
-    @contextlib.contextmanager
-    def during_test(self) -> Iterator[None]:
-        self._is_in_test = True
-        try:
-            yield
-        finally:
-            self._is_in_test = False
 
     def labels(self) -> dict[str, str]:
         """Return the labels for a resource that is about to be created."""
         record_stack(self._directory, {})  # so that the next session on a reused cluster looks for it
-        if not self._is_in_test:
+        if not self._is_in_test():
             return dict(STACK_LABELS)
         self._may_exist = True
         return {**STACK_LABELS, _TEST_LABEL: "true"}
