@@ -9,6 +9,7 @@ from typing import Any
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.load_settings.validation import read_statuses
+from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.cluster.services.conditions import is_running, parse_timestamp
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.swarm import Swarm
@@ -19,7 +20,7 @@ from pytest_swarm.runtime.host.short_lived import output_of
 
 DISCOVERY_SECONDS = 30.0
 """How long a proxy may take to discover a change: Traefik polls every 15 s."""
-NOT_STARTED = frozenset({502, 503, 504})
+NOT_STARTED = frozenset(GATEWAY_STATUSES)
 NO_ROUTE = NOT_STARTED | {404}
 
 

@@ -15,6 +15,7 @@ from pytest_swarm.cluster.faults.network_rules import Cut, rule_set, usable_mana
 from pytest_swarm.cluster.lifecycle.boot import prepare_node
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import no_stale_tasks
+from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
@@ -195,12 +196,10 @@ class Faults:
         return next((result for result in results if isinstance(result, NotYet)), Done(None))
 
     def _no_stale_tasks(self) -> Done[None] | NotYet:
-        from docker.errors import DockerException
-
         try:
             tasks = self.cluster.api.tasks()
             ids = self.cluster.node_ids()
-        except (DockerException, OSError) as error:
+        except api_errors() as error:
             return NotYet(str(error))
         results = (no_stale_tasks(tasks, ids[name], started) for name, started in self._restarted_at.items())
         return next((result for result in results if isinstance(result, NotYet)), Done(None))

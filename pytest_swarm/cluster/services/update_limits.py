@@ -9,12 +9,12 @@ from typing import Any
 import durationpy
 
 from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.cluster.services.service_options import NANOSECONDS
 from pytest_swarm.cluster.services.service_spec import stop_grace_seconds, update_policy
 
 BASE_SECONDS = 120.0  # for everything that the specification does not state, such as loading images
 _DEFAULT_DRAIN_SECONDS = 60.0  # how long our orchestrator keeps an old task for its open connections
-_NANOSECONDS = 1e9
-_HEALTHCHECK_DEFAULTS = {"StartPeriod": 0, "Interval": 30 * _NANOSECONDS, "Timeout": 30 * _NANOSECONDS, "Retries": 3}
+_HEALTHCHECK_DEFAULTS = {"StartPeriod": 0, "Interval": 30 * NANOSECONDS, "Timeout": 30 * NANOSECONDS, "Retries": 3}
 
 
 def longest_start(spec: Mapping[str, Any]) -> float:
@@ -68,7 +68,7 @@ def _healthcheck_seconds(spec: Mapping[str, Any]) -> float:
     if not given or given.get("Test") == ["NONE"]:
         return 0.0
     check = {key: given.get(key) or default for key, default in _HEALTHCHECK_DEFAULTS.items()}
-    return float(check["StartPeriod"] + check["Retries"] * (check["Interval"] + check["Timeout"])) / _NANOSECONDS
+    return float(check["StartPeriod"] + check["Retries"] * (check["Interval"] + check["Timeout"])) / NANOSECONDS
 
 
 def _drain_timeout(spec: Mapping[str, Any]) -> float:

@@ -28,7 +28,6 @@ from swarm_loadgen.record import ClientRecord
 # Limits on the file size (in 512-byte blocks) and on the time end the recording even if this process dies.
 _LIMITS = f"ulimit -f 200000; timeout {int(MAX_LOAD_SECONDS) + 600}"
 _EVENT_DELAY_SECONDS = 0.3  # how long to wait for the last conntrack events
-_ERRORS: tuple[type[Exception], ...] = (OSError, RuntimeError, ValueError)
 
 
 class ConnectionFollower:
@@ -115,6 +114,6 @@ def task_addresses(task: Mapping[str, Any]) -> frozenset[str]:
 
 
 def _run(node: Node, script: str) -> str:
-    with contextlib.suppress(*_ERRORS, *engine_errors()):
+    with contextlib.suppress(*engine_errors(), RuntimeError):
         return node.run_command(["sh", "-c", script])
     return ""
