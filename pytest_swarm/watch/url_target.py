@@ -111,7 +111,6 @@ class UrlTarget:
         """Return the limits that are exceeded whatever happens next. Requests after `counted_until` count, too."""
         if self._monitor is None:
             self._monitor = undo.BudgetMonitor(self._config.budget, self._began, self.workload.rules)
-            self._monitored = 0
         new = self.generator.reader.records(self._monitored)
         deploy = self.deploy
         self._monitored += len(new)

@@ -98,19 +98,16 @@ def _plugin_version(docker: str) -> tuple[int, ...]:
     """Return the version of the user's `docker compose`; empty if it is not installed."""
     try:
         result = run_program([docker, "compose", "version", "--short"], _VERSION_SECONDS)
+        if result.stdout.strip() == b"dev" and _has_newest_option(docker):  # as conda-forge's build reports
+            return OLDEST
     except (OSError, subprocess.TimeoutExpired):
         return ()
-    if result.stdout.strip() == b"dev" and _has_newest_option(docker):  # as conda-forge's build reports
-        return OLDEST
     found = re.match(rb"v?(\d+)\.(\d+)\.(\d+)", result.stdout) if result.returncode == 0 else None
     return tuple(map(int, found.groups())) if found else ()
 
 
 def _has_newest_option(docker: str) -> bool:
-    try:
-        return b"--no-env-resolution" in run_program([docker, "compose", "config", "--help"], _VERSION_SECONDS).stdout
-    except (OSError, subprocess.TimeoutExpired):
-        return False
+    return b"--no-env-resolution" in run_program([docker, "compose", "config", "--help"], _VERSION_SECONDS).stdout
 
 
 def _installed() -> list[Path]:

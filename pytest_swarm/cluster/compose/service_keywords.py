@@ -52,8 +52,6 @@ class Translation:
 def translate_options(swarm: Swarm, spec: Spec, options: Mapping[str, Any], labels: Mapping[str, str]) -> Translation:
     """Provide what the options of the service `spec` need, with these labels. Raises BadArgument."""
     given = {name: value for name, value in options.items() if name in COMPOSE_FIELDS and value}
-    if not given:
-        return Translation({})
     cluster = cast(StackCluster, swarm)
     name = spec["Name"]
     try:

@@ -173,11 +173,10 @@ class ArrivalCounter:
 
     def _listens(self) -> bool:
         """Return False only if it is certain that no task accepts connections."""
-        if has_local_network(self._cluster):
-            with contextlib.suppress(*engine_errors(), RuntimeError, KeyError, ValueError):
-                running = list(filter(is_running, self._service.tasks()))
-                tables = (socket_tables(self._cluster, task) for task in running)
-                return not running or any(not table or listening_ports(table) for table in tables)
+        with contextlib.suppress(*engine_errors(), RuntimeError, KeyError, ValueError):
+            running = list(filter(is_running, self._service.tasks()))
+            tables = (socket_tables(self._cluster, task) for task in running)
+            return not running or any(not table or listening_ports(table) for table in tables)
         return True
 
     def _packets(self) -> Mapping[str, int] | None:
