@@ -8,12 +8,12 @@ import operator
 import statistics
 from array import array
 from collections import defaultdict
-from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from pytest_swarm.analysis.kinds import MISSING_ASSET, NOT_JUDGED
 from pytest_swarm.analysis.responses.differences import FACTOR, Difference, DifferenceCode, ResponseBaseline, difference
-from pytest_swarm.analysis.responses.json_values import changed_values
+from pytest_swarm.analysis.responses.json_values import changed_values, document_of
 from pytest_swarm.analysis.responses.rejections import with_rejections
 from pytest_swarm.analysis.responses.significance import is_significant
 from pytest_swarm.runtime.messages import counted
@@ -121,20 +121,14 @@ class _EndpointResponses:
         count = len(positions)
         return count >= _MIN_COUNT and is_significant(count, positions[-1] - positions[0] + 1, comparable)
 
-    def _changed_values(self) -> Mapping[Hashable, Difference]:
-        """Return the differences in JSON values, by document. Equal documents are compared only once."""
-        examples = {_document(record): record for record in self.after if record.values}
-        found = changed_values(self.before, list(examples.values()))
-        return {key: found[example.request_id] for key, example in examples.items() if example.request_id in found}
-
     def changes(self, ended: float) -> Iterator[Change]:
         """Yield the significant differences that are not losses. `ended` is the end of the last operation."""
         after = self.after
-        by_value = self._changed_values()
+        by_value = changed_values(self.before, after)
         found: dict[Difference, array[int]] = defaultdict(lambda: array("L"))
         for position, new in enumerate(self._differences):
             if new is None and by_value:
-                new = by_value.get(_document(after[position]))
+                new = by_value.get(document_of(after[position]))
             if new and not new.error:
                 found[new].append(position)
         settled = bisect.bisect_left(after, min(ended, after[-1].scheduled), key=_scheduled)
@@ -202,10 +196,6 @@ def _by_endpoint(records: Iterable[ClientRecord]) -> Mapping[Endpoint, Records]:
         if record.shape is not None and record.error not in (*MISSING_ASSET, NOT_JUDGED):
             by_endpoint[endpoint_of(record)].append(record)
     return by_endpoint
-
-
-def _document(record: ClientRecord) -> Hashable:
-    return record.request_class, record.values, record.shape and record.shape.keys
 
 
 def _if_slower(before: Records, final: Records) -> Records:

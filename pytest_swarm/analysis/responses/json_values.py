@@ -17,16 +17,17 @@ Document = tuple[tuple[str, ...], str]
 """The keys of a response, and its `values`."""
 
 
-def changed_values(before: Sequence[ClientRecord], after: Sequence[ClientRecord]) -> Mapping[str, Difference]:
-    """Return the differences of the responses after the change, by request id."""
-    baseline = [set(_items(document)) for document in set(_documents(before).values())]
+def changed_values(
+    before: Iterable[ClientRecord], after: Iterable[ClientRecord]
+) -> Mapping[Document | None, Difference]:
+    """Return the differences of the responses after the change, by their `document_of`."""
+    baseline = [set(_items(document)) for document in _documents(before)]
     constants = {key: value for key, value in (set.intersection(*baseline) if baseline else ()) if value}
     if not constants:
         return {}
-    later = _documents(after)
     changed = {
         document: {key: value for key, value in _items(document) if value and constants.get(key, value) != value}
-        for document in set(later.values())
+        for document in _documents(after)
     }
     hashes = defaultdict(set)
     for changed_values in changed.values():
@@ -35,21 +36,23 @@ def changed_values(before: Sequence[ClientRecord], after: Sequence[ClientRecord]
                 hashes[key].add(value)
     # A deploy changes a value once. A hashed value that keeps changing is a slow clock or counter, and is ignored.
     ticking = {key for key, values in hashes.items() if len(values) > 1}
-    differences = {
+    return {
         document: _difference(keys, values, constants)
         for document, values in changed.items()
         if (keys := sorted(values.keys() - ticking))
     }
-    return {request_id: differences[document] for request_id, document in later.items() if document in differences}
 
 
-def _documents(records: Iterable[ClientRecord]) -> Mapping[str, Document]:
-    good = (record for record in records if record.request_class == ANSWERED)
-    return {
-        record.request_id: (record.shape.keys, record.values)
-        for record in good
-        if record.values and record.shape and record.shape.keys
-    }
+def document_of(record: ClientRecord) -> Document | None:
+    """Return None unless the response is successful, and has JSON values."""
+    if record.request_class == ANSWERED and record.values and record.shape and record.shape.keys:
+        return record.shape.keys, record.values
+    return None
+
+
+def _documents(records: Iterable[ClientRecord]) -> set[Document]:
+    """Equal documents are compared only once."""
+    return set(filter(None, map(document_of, records)))
 
 
 def _items(document: Document) -> Iterator[tuple[str, str]]:
