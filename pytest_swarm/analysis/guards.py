@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from pytest_swarm.analysis.findings import Code, RunFinding, Severity
 from pytest_swarm.analysis.kinds import NOT_JUDGED
 from pytest_swarm.analysis.ledger import Ledger
-from pytest_swarm.analysis.phases import AFTER, BEFORE, MIGRATION, ROLLBACK, Operation, Phase, is_named
+from pytest_swarm.analysis.phases import AFTER, BEFORE, MIGRATION, ROLLBACK, Operation, Phase, is_named, operations_in
 from pytest_swarm.analysis.responses.denials import reports_quota
 from pytest_swarm.runtime.messages import Message
 from swarm_loadgen.record import ANSWERED, UNSENT, ClientRecord
@@ -160,9 +160,7 @@ def verdict(ledger: Ledger, findings: Sequence[RunFinding] = ()) -> Message:
 
 def _all_lost_afterwards(ledger: Ledger) -> bool:
     """Whether every request was lost after the last change, or just before a rollback: a version may be missing."""
-    rollbacks = {
-        operation.started for phase in ledger.phases for operation in phase.operations if is_named(operation, ROLLBACK)
-    }
+    rollbacks = {operation.started for operation in operations_in(ledger.phases) if is_named(operation, ROLLBACK)}
     periods = [[entry for entry in ledger.entries if entry.phase.name == AFTER]]
     for started in rollbacks:
         earlier = (entry for entry in ledger.entries if entry.record.scheduled < started)
@@ -183,7 +181,7 @@ def _why_unsent(ledger: Ledger) -> Message | str:
 def _empty_phases(ledger: Ledger) -> list[str]:
     edges = [phase for phase in ledger.phases if phase.name in (BEFORE, AFTER)]
     empty = [phase.name for phase in edges if not any(entry.phase is phase for entry in ledger.entries)]
-    operations = dict.fromkeys(operation for phase in ledger.phases for operation in phase.operations)
+    operations = operations_in(ledger.phases)
     pauses = [
         phase
         for phase in ledger.phases

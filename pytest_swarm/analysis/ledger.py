@@ -19,7 +19,7 @@ from pytest_swarm.analysis.entry import Entry, ServerEvent
 from pytest_swarm.analysis.held_connections import WebSockets
 from pytest_swarm.analysis.kinds import NOT_JUDGED, format_kinds
 from pytest_swarm.analysis.log_join import join
-from pytest_swarm.analysis.phases import MIGRATION, ROLLBACK, Phase, is_named
+from pytest_swarm.analysis.phases import MIGRATION, ROLLBACK, Phase, is_named, operations_in
 from pytest_swarm.analysis.responses.changes import Change
 from pytest_swarm.analysis.responses.classification import DEFAULT_RULES, Rules, classify
 from pytest_swarm.analysis.responses.rejections import rejection_notes
@@ -119,7 +119,7 @@ class Ledger:
 
         Requests that ended around a node failure do not count: the node's last log lines may be lost.
         """
-        deaths = {operation.started for phase in self.phases for operation in phase.operations if operation.killed}
+        deaths = {operation.started for operation in operations_in(self.phases) if operation.killed}
         return sum(
             not entry.finished and not any(abs(entry.record.finished - death) < _LOG_LAG_SECONDS for death in deaths)
             for entry in self._successes
@@ -253,7 +253,7 @@ class Ledger:
 
     def _sample_size(self) -> str:
         """Losses cluster around changes, so the sample size is the number of changes, not of requests."""
-        done = dict.fromkeys(operation for phase in self.phases for operation in phase.operations)
+        done = operations_in(self.phases)
         changes = [operation for operation in done if not operation.is_fault]
         if not done:
             return "with no recorded operation"
@@ -305,7 +305,7 @@ def balance(
 
     `led_to` maps request ids to the tasks that their connections were routed to.
     """
-    operations = [operation for phase in phases for operation in phase.operations]
+    operations = operations_in(phases)
     began = min((operation.started for operation in operations), default=math.inf)
     ended = max((operation.finished for operation in operations), default=math.inf)
     counted, changes, broken_links = classify(records, began, ended, rules, strict_versions=strict_versions)

@@ -125,6 +125,11 @@ def _only_faults(phase: Phase) -> bool:
     return all(operation.is_fault for operation in phase.operations)
 
 
+def operations_in(phases: Iterable[Phase]) -> list[Operation]:
+    """Return the operations and faults of these phases. One that spans several phases is listed once."""
+    return list(dict.fromkeys(operation for phase in phases for operation in phase.operations))
+
+
 def phase_at(phases: Sequence[Phase], moment: float) -> Phase:
     """Return the phase that contains this time. A time outside the run belongs to the first or the last phase."""
     for phase in phases:

@@ -10,6 +10,7 @@ import operator
 from collections.abc import Iterable
 
 from pytest_swarm.analysis.ledger import Ledger
+from pytest_swarm.analysis.phases import operations_in
 from swarm_loadgen.record import UNSENT
 
 _MISS_PROBABILITY = 0.05
@@ -25,7 +26,7 @@ def resolution_line(ledger: Ledger) -> str:
 
 def shortest_gap_seen(ledger: Ledger) -> float | None:
     """Return the shortest downtime during the changes that is detected with 95 % probability, if there is one."""
-    changes = [operation for phase in ledger.phases for operation in phase.operations if not operation.is_fault]
+    changes = [operation for operation in operations_in(ledger.phases) if not operation.is_fault]
     if not changes:
         return None
     # A request on a keep-alive connection cannot be refused.

@@ -13,7 +13,7 @@ from pytest_swarm.analysis.causes.service_facts import ServiceFacts
 from pytest_swarm.analysis.causes.version_skew import is_migration
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
-from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.analysis.phases import Operation, operations_in
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 from swarm_loadgen.record import ANSWERED, HTTP_ERROR
@@ -35,8 +35,7 @@ class Circumstances:
 
     @functools.cached_property
     def change_started(self) -> float:
-        starts = (operation.started for phase in self.ledger.phases for operation in phase.operations)
-        return min(starts, default=math.inf)
+        return min((operation.started for operation in operations_in(self.ledger.phases)), default=math.inf)
 
     @functools.cached_property
     def successes(self) -> list[Entry]:

@@ -11,7 +11,7 @@ from statistics import median
 from pytest_swarm.analysis.budget import LOCK_KEY, LOCK_SECONDS
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.ledger import Ledger, nearest_rank
-from pytest_swarm.analysis.phases import MIGRATION, Operation, is_named
+from pytest_swarm.analysis.phases import MIGRATION, Operation, is_named, operations_in
 from pytest_swarm.analysis.responses.changes import Endpoint
 from swarm_loadgen.record import ANSWERED, ClientRecord
 
@@ -24,9 +24,7 @@ def migration_stalls(
     ledger: Ledger, audited: Mapping[str, float] | None = None, event: str = "the migration ran"
 ) -> Iterator[RunFinding]:
     """Yield one finding that names the longest stall, unless the `audited` metrics make a problem of it."""
-    migrations = [
-        *{operation for phase in ledger.phases for operation in phase.operations if is_named(operation, MIGRATION)}
-    ]
+    migrations = [operation for operation in operations_in(ledger.phases) if is_named(operation, MIGRATION)]
     if not migrations or (audited or {}).get(LOCK_KEY, 0) > LOCK_SECONDS:
         return
     began = min(migration.started for migration in migrations)

@@ -20,7 +20,7 @@ from pytest_swarm.analysis.causes.service_facts import ServiceFacts
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.kinds import MISSING_ASSET
 from pytest_swarm.analysis.ledger import Ledger
-from pytest_swarm.analysis.phases import Operation
+from pytest_swarm.analysis.phases import Operation, operations_in
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 from swarm_loadgen.ids import path_without_ids
@@ -76,7 +76,7 @@ class _Hypothesis(NamedTuple):
 
 def skew_causes(ledger: Ledger, tasks: Sequence[TaskLifetime], facts: ServiceFacts) -> Mapping[str, Cause]:
     """Return the causes of the losses that the service's own responses explain, by request id."""
-    if any(operation.images for phase in ledger.phases for operation in phase.operations):
+    if any(operation.images for operation in operations_in(ledger.phases)):
         signed_out = Cause.SESSION_UNKNOWN if facts.has_session else Cause.LOGIN_ASKED
     else:
         signed_out = Cause.SESSION_GONE if facts.has_session else Cause.UNEXPLAINED
@@ -100,14 +100,9 @@ def is_migration(operation: Operation) -> bool:
 
 def version_changes(ledger: Ledger, tasks: Sequence[TaskLifetime]) -> Iterator[VersionChange]:
     """Yield each image change that started new tasks or followed a migration, in order."""
-    distinct = {
-        operation
-        for phase in ledger.phases
-        for operation in phase.operations
-        if operation.images or is_migration(operation)
-    }
+    relevant = [operation for operation in operations_in(ledger.phases) if operation.images or is_migration(operation)]
     steps: list[list[Operation]] = []
-    for operation in sorted(distinct, key=lambda operation: operation.started):
+    for operation in sorted(relevant, key=lambda operation: operation.started):
         if steps and is_migration(steps[-1][-1]):
             steps[-1].append(operation)
         else:
