@@ -20,7 +20,7 @@ from swarm_loadgen.config import ReadBack, Route
 from swarm_loadgen.http_client import SingleShotClient
 from swarm_loadgen.read_rules import FIELD, MISSING_STATUSES, Evidence, control_path, read_path
 from swarm_loadgen.record import ANSWERED, ClientRecord
-from swarm_loadgen.record_files import abort
+from swarm_loadgen.record_files import write_atomically
 from swarm_loadgen.write_reader import Reading, WriteReader, read_headers, text_of
 from swarm_loadgen.write_record import Trial, WriteRecord
 
@@ -208,11 +208,4 @@ class ReadBackRun:
         Pool(_READERS).map(read, writes)
 
     def _save(self, name: str, records: Sequence[Trial | WriteRecord]) -> None:
-        # Written atomically, because the plugin reads the file as soon as it exists.
-        path = self._results / name
-        partial = path.with_suffix(".partial")
-        try:
-            partial.write_text("".join(f"{json.dumps(vars(record))}\n" for record in records), encoding="utf-8")
-            partial.rename(path)
-        except OSError as error:
-            abort(f"cannot write {path}: {error.strerror or error}")
+        write_atomically(self._results / name, "".join(f"{json.dumps(vars(record))}\n" for record in records))

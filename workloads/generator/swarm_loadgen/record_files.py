@@ -97,9 +97,11 @@ class RecordFile:
 
 def write_summary(results: Path, summary: Mapping[str, object]) -> None:
     """Write the summary, whose `requested` is the number of records. A run without this file ended prematurely."""
-    path = results / SUMMARY_FILE
-    text = json.dumps(summary)
-    # Written atomically, because the plugin reads the file as soon as it exists.
+    write_atomically(results / SUMMARY_FILE, json.dumps(summary))
+
+
+def write_atomically(path: Path, text: str) -> None:
+    """Write a file that the plugin reads as soon as it exists. A write error ends the process."""
     partial = path.with_suffix(".partial")
     _or_abort(path, lambda: partial.write_text(text, encoding="utf-8"))
     _or_abort(path, lambda: partial.rename(path))
