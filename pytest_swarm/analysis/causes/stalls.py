@@ -12,7 +12,7 @@ from pytest_swarm.analysis.budget import LOCK_KEY, LOCK_SECONDS
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.ledger import Ledger, nearest_rank
 from pytest_swarm.analysis.phases import MIGRATION, Operation, is_named, operations_in
-from pytest_swarm.analysis.responses.changes import Endpoint
+from pytest_swarm.runtime.messages import counted
 from swarm_loadgen.record import ANSWERED, ClientRecord
 
 _SLOWDOWN = 5.0
@@ -29,11 +29,8 @@ def migration_stalls(
         return
     began = min(migration.started for migration in migrations)
     records = [entry.record for entry in ledger.entries if entry.request_class == ANSWERED and entry.record.timed]
-    routes: dict[Endpoint, list[ClientRecord]] = {}
-    for record in records:
-        routes.setdefault((record.method, record.path), []).append(record)
     stalls = []
-    for route, own in routes.items():
+    for route, own in _by_route(records).items():
         waiting = [record for record in own if _overlap(record, migrations) >= _STALL_SECONDS / 2]
         # A locustfile may send a route for the first time during the migration.
         earlier = [record for record in own if record.finished <= began]
@@ -44,17 +41,16 @@ def migration_stalls(
             typical = median(latencies)
             limit = max(_SLOWDOWN * typical, (nearest_rank(latencies, 90) or 0.0) + _STALL_SECONDS)
             if longest.seconds - _own_pauses(longest, records) >= limit:
-                stalls.append((longest.seconds, " ".join(route), typical))
+                stalls.append((longest.seconds, route, typical))
     if stalls:
         seconds, name, typical = max(stalls)
         more = len(stalls) - 1
-        noun = "routes" if more > 1 else "route"
         yield Code.STALLED_DURING_MIGRATION(
             route=name,
             event=event,
             seconds=seconds,
             usual=f"{typical:.1f} s" if typical >= 1 else f"{max(1000 * typical, 1):.0f} ms",
-            others=f", and {more} more {noun} stalled" if more else "",
+            others=f", and {counted(more, 'more route')} stalled" if more else "",
         )
 
 
@@ -62,16 +58,20 @@ def delays_between(ledger: Ledger, started: float, finished: float) -> dict[str,
     """Return the longest time that a request of each route spent in a period, beyond the route's usual latency."""
     period = [Operation(MIGRATION, started, finished)]
     records = [entry.record for entry in ledger.entries if entry.record.timed]
-    routes: dict[str, list[ClientRecord]] = {}
-    for record in records:
-        routes.setdefault(f"{record.method} {record.path}", []).append(record)
     delays = {}
-    for route, own in routes.items():
+    for route, own in _by_route(records).items():
         longest = max(own, key=lambda record: _overlap(record, period))
         if inside := _overlap(longest, period):
             usual = median([record.seconds for record in own if not _overlap(record, period)] or [0.0])
             delays[route] = min(inside, longest.seconds - usual - _own_pauses(longest, records))
     return delays
+
+
+def _by_route(records: Sequence[ClientRecord]) -> Mapping[str, Sequence[ClientRecord]]:
+    routes: dict[str, list[ClientRecord]] = {}
+    for record in records:
+        routes.setdefault(f"{record.method} {record.path}", []).append(record)
+    return routes
 
 
 def _overlap(record: ClientRecord, migrations: Sequence[Operation]) -> float:
