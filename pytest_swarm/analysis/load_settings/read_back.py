@@ -6,7 +6,7 @@ from typing import Any
 
 from pytest_swarm.analysis.load_settings.validation import check_path, check_text
 from pytest_swarm.runtime.messages import Message
-from pytest_swarm.runtime.values import invalid, read_seconds, unexpected
+from pytest_swarm.runtime.values import invalid, unexpected
 from swarm_loadgen import write_record
 from swarm_loadgen.markers import PLACEHOLDER
 from swarm_loadgen.read_rules import FIELD
@@ -30,9 +30,7 @@ _PROBLEMS = {
 
 
 def read_keywords(values: dict[str, Any]) -> None:
-    """Validate and normalise the keywords, after those of the request. Raises ValueError."""
-    for name in [name for name in values if name.startswith("read_back") and values[name] is None]:
-        del values[name]
+    """Validate the parsed keywords, after those of the request. Raises ValueError."""
     if "read_back" not in values:
         if extra := next((name for name in values if name.startswith("read_back")), None):
             raise invalid(extra, "needs {use.read_back}")
@@ -47,7 +45,7 @@ def read_keywords(values: dict[str, Any]) -> None:
     if "read_back_contains" in values:
         check_text("read_back_contains", values["read_back_contains"])
     if "read_back_timeout" in values:
-        values["read_back_timeout"] = _timeout(values["read_back_timeout"])
+        _check_timeout(values["read_back_timeout"])
     _require_marker(values)
 
 
@@ -58,11 +56,9 @@ def trial_failure(trial: Trial, template: str, timeout: float) -> Message:
     return Message("writes cannot be read back: {problem}", problem=problem)
 
 
-def _timeout(value: object) -> float:
-    seconds = read_seconds("read_back_timeout", value)
+def _check_timeout(seconds: float) -> None:
     if not _MIN_SECONDS <= seconds <= _MAX_SECONDS:
-        raise unexpected("read_back_timeout", value, f"{_MIN_SECONDS:g} to {_MAX_SECONDS:g} seconds")
-    return seconds
+        raise unexpected("read_back_timeout", seconds, f"{_MIN_SECONDS:g} to {_MAX_SECONDS:g} seconds")
 
 
 def _require_marker(values: dict[str, Any]) -> None:
