@@ -73,11 +73,11 @@ class ClientFactory:
         from swarm_loadgen.http2_client import Http2Client, SharedConnections
 
         if not is_shared:
-            return Http2Client(name, settings, settings.host_header)
+            return Http2Client(name, settings)
         # The first clients open the shared connections, and later ones use them in turn.
         is_first = len(self._shared) < _SHARED_CONNECTIONS
         self._shared.append(SharedConnections(name) if is_first else self._shared[-_SHARED_CONNECTIONS])
-        return Http2Client(name, settings, settings.host_header, self._shared[-1])
+        return Http2Client(name, settings, self._shared[-1])
 
     def _settings(self, number: int) -> Settings:
         config = self._config

@@ -34,13 +34,13 @@ class SharedConnections:
 class Http2Client(SingleShotClient):
     """Sends one request at a time, each as a stream on a `shared` connection or on a new one."""
 
-    def __init__(self, name: str, settings: Settings, authority: str, shared: SharedConnections | None = None) -> None:
+    def __init__(self, name: str, settings: Settings, shared: SharedConnections | None = None) -> None:
         # Endless responses are detected only in HTTP/1.1.
         settings = dataclasses.replace(
             settings, protocols=(ALPN_PROTOCOL,), allows_endless_response=False, reads_only_start=False
         )
         super().__init__(name, settings)
-        self._authority = authority
+        self._authority = settings.host_header
         self._shared = shared
 
     def send(self, *args: Any, headers: Mapping[str, str] | None = None, **kwargs: Any) -> ClientRecord:

@@ -15,11 +15,12 @@ from typing import Any
 from locust.exception import CatchResponseError
 
 from swarm_loadgen.assessment import held_seconds
+from swarm_loadgen.content import Body
 from swarm_loadgen.failures import classify, error_name
 from swarm_loadgen.masking import Mask, printable
 from swarm_loadgen.placeholders import redact_url, redact_urls
 from swarm_loadgen.record import ANSWERED, CLOSED_EARLY, HTTP_ERROR, REFUSED, TIMED_OUT, TRUNCATED, ClientRecord, Shape
-from swarm_loadgen.shapes import shape_of
+from swarm_loadgen.shapes import describe
 
 _CAUSE_ATTRIBUTES = ("__cause__", "__context__", "reason", "original")
 """urllib3 and geventhttpclient keep the error that they wrap in the last two."""
@@ -95,7 +96,7 @@ def _shape_of(response: object, mask: Mask, *, is_good: bool) -> Shape | None:
     # The clients follow redirects, and the last redirect has the final location.
     redirects = getattr(response, "history", None) or [response]
     location = str(redirects[-1].headers.get("Location") or "")
-    return shape_of(str(headers.get("Content-Type") or ""), "", location, body, is_good=is_good, mask=mask)
+    return describe(Body(body, str(headers.get("Content-Type") or "")), location, is_good=is_good, mask=mask).shape
 
 
 def _transport_error(response: object) -> BaseException | None:

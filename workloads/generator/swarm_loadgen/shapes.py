@@ -45,13 +45,6 @@ class Description:
 _CACHE = BodyCache[Description]()
 
 
-def shape_of(
-    media_type: str, encoding: str, location: str, body: bytes, *, is_good: bool = True, mask: Mask = _NO_MASK
-) -> Shape:
-    """Return the shape of a response, from its Content-Type, Content-Encoding and Location, and its body."""
-    return describe(Body(body, media_type, encoding), location, is_good=is_good, mask=mask).shape
-
-
 def describe(
     body: Body, location: str, replaced: tuple[str, ...] = (), *, is_good: bool, had_cookies: bool = False, mask: Mask
 ) -> Description:

@@ -10,9 +10,11 @@ from collections.abc import Sequence
 from pytest_swarm.analysis.ledger import Ledger, balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
 from swarm_loadgen.assessment import Response, assess, assess_head
+from swarm_loadgen.content import Body
 from swarm_loadgen.masking import Mask
-from swarm_loadgen.record import ClientRecord
+from swarm_loadgen.record import ClientRecord, Shape
 from swarm_loadgen.request import Request
+from swarm_loadgen.shapes import describe
 
 COUNT = 20
 """Responses before the deploy, and after it."""
@@ -40,6 +42,10 @@ def message_of(lines: Sequence[str]) -> http.client.HTTPMessage:
         name, _, value = line.partition(": ")
         headers[name] = value
     return headers
+
+
+def shape_of(media_type: str, encoding: str, location: str, body: bytes, *, is_good: bool = True) -> Shape:
+    return describe(Body(body, media_type, encoding), location, is_good=is_good, mask=Mask()).shape
 
 
 def record_of(

@@ -6,8 +6,15 @@ import json
 
 import pytest
 
-from swarm_loadgen.shapes import shape_of
-from tests.unit.workloads.generator.swarm_loadgen.deploys import COUNT, Reply, deploy, document, page, record_of
+from tests.unit.workloads.generator.swarm_loadgen.deploys import (
+    COUNT,
+    Reply,
+    deploy,
+    document,
+    page,
+    record_of,
+    shape_of,
+)
 
 SECRET = "OpenSesameQuietly"
 SHOP = page("<title>Shop</title>")

@@ -9,7 +9,7 @@ import time
 import pytest
 
 from swarm_loadgen.record import ClientRecord, Shape
-from swarm_loadgen.shapes import shape_of
+from tests.unit.workloads.generator.swarm_loadgen.deploys import shape_of
 
 PAGE = b"<html><TITLE lang=en> Log&nbsp;in \n &amp; go</title><input name=x type='password'></html>"
 
