@@ -38,7 +38,7 @@ from orchestrator.model.session import (
 from orchestrator.model.task import TaskStatus
 from orchestrator.state.codec import decode_message, encode_message
 from orchestrator.state.levels import MAX_FEATURE_LEVEL
-from orchestrator.supervision import cancel_and_wait, first_completed, wait_set
+from orchestrator.supervision import Backoff, cancel_and_wait, first_completed, wait_set
 
 logger = logging.getLogger(__name__)
 
@@ -143,7 +143,7 @@ class Session:
 
     async def run(self) -> None:
         """Run sessions, reconnecting after each, until cancelled."""
-        backoff = FIRST_BACKOFF_S
+        backoff = Backoff(FIRST_BACKOFF_S, MAX_BACKOFF_S)
         timeout = aiohttp.ClientTimeout(total=None, sock_connect=CONNECT_TIMEOUT_S)
         async with aiohttp.ClientSession(timeout=timeout) as http:
             while True:
@@ -151,10 +151,9 @@ class Session:
                 while (address := self._candidate(tried)) is not None:
                     tried[address] = None
                     if await self._try_manager(http, address):
-                        backoff = FIRST_BACKOFF_S
+                        backoff.reset()
                         break
-                await asyncio.sleep(backoff)
-                backoff = min(2 * backoff, MAX_BACKOFF_S)
+                await asyncio.sleep(backoff.next())
 
     def _candidate(self, tried: Mapping[str, None]) -> str | None:
         """Pick the next manager: first the leader from a redirect, last the manager whose session just ended."""

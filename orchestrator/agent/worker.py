@@ -114,8 +114,7 @@ class Worker:
         running = self._running.pop(task_id)
 
         async def remove() -> None:
-            running.cancel()
-            await asyncio.gather(running, return_exceptions=True)
+            await cancel_and_wait(running)
             await self._retry_removal(runner.remove, task_id)
 
         self._track_removal(task_id, remove)

@@ -8,6 +8,7 @@ from orchestrator.api.backend import ClusterBackend
 from orchestrator.model.replacing import replace
 from orchestrator.model.session import LogFrame, LogRequest
 from orchestrator.model.task import Task, TaskState
+from orchestrator.supervision import cancel_and_wait
 
 QUEUE_FRAMES = 64
 """A full queue applies backpressure to the nodes that send the logs, so a slow client cannot exhaust memory."""
@@ -53,10 +54,7 @@ class LogTailer:
                     self._open_logs(replace(self._options, tail="all"))
         finally:
             unsubscribe()
-            pumps = list(self._pumps)
-            for pump in pumps:
-                pump.cancel()
-            await asyncio.gather(*pumps, return_exceptions=True)
+            await cancel_and_wait(*self._pumps)
 
     def _on_state_change(self) -> None:
         self._may_have_new_tasks = True

@@ -1,10 +1,9 @@
 """Networks: requests for the cluster's networks are handled here; all others go to the node's engine."""
 
-import asyncio
 import json
 import logging
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from http import HTTPStatus
 from typing import Any
@@ -27,6 +26,7 @@ from orchestrator.model.docker import LABEL_NETWORK_ID, PREDEFINED_NETWORKS
 from orchestrator.model.errors import ClusterError, FailedPrecondition, Forbidden, NoLeader, Unavailable
 from orchestrator.model.network import Network
 from orchestrator.state.actions import CreateNetwork, RemoveNetwork
+from orchestrator.supervision import wait_until
 
 NAME_RELEASE_TIMEOUT_S = 20.0
 SUBNET_RELEASE_TIMEOUT_S = 30.0
@@ -187,32 +187,16 @@ async def _wait_for_removed(cluster: ClusterBackend, requested: Network) -> None
     if the old network outlasts the timeout, the new one gets a different name there. The subnet has no such fallback.
     """
 
-    def is_name_reserved() -> bool:
-        return any(network.removing and network.name == requested.name for network in cluster.state.networks.values())
+    def is_name_free() -> bool:
+        return not any(each.removing and each.name == requested.name for each in cluster.state.networks.values())
 
-    def is_subnet_reserved() -> bool:
+    def is_subnet_free() -> bool:
         cluster_object = cluster.state.cluster
-        return cluster_object is not None and is_subnet_pending_release(cluster.state, cluster_object, requested)
+        return cluster_object is None or not is_subnet_pending_release(cluster.state, cluster_object, requested)
 
-    await _wait_while(cluster, is_name_reserved, NAME_RELEASE_TIMEOUT_S)
-    await _wait_while(cluster, is_subnet_reserved, SUBNET_RELEASE_TIMEOUT_S)
-
-
-async def _wait_while(cluster: ClusterBackend, is_reserved: Callable[[], bool], timeout_s: float) -> None:
-    """Wait until `is_reserved` returns False or the timeout expires."""
-    if not is_reserved():
-        return
-    changed = asyncio.Event()
-    unsubscribe = cluster.subscribe(changed.set)
-    try:
-        async with asyncio.timeout(timeout_s):
-            while is_reserved():
-                changed.clear()
-                await changed.wait()
-    except TimeoutError:
-        _logger.warning("a removed network still has tasks")
-    finally:
-        unsubscribe()
+    for is_free, timeout_s in ((is_name_free, NAME_RELEASE_TIMEOUT_S), (is_subnet_free, SUBNET_RELEASE_TIMEOUT_S)):
+        if not await wait_until(is_free, cluster.subscribe, timeout_s):
+            _logger.warning("a removed network still has tasks")
 
 
 async def _prune_cluster(known: KnownNetworks, cluster: ClusterBackend, filters: Filters) -> Sequence[str]:

@@ -18,6 +18,7 @@ from orchestrator.model.task import Task
 from orchestrator.network.dns import messages
 from orchestrator.network.dns.dns_rules import Outcome, RecentResponses, ZoneTable
 from orchestrator.network.dns.forwarding import DNS_PORT, ConcurrencyLimiter, Forwarder
+from orchestrator.supervision import cancel_and_wait
 
 logger = logging.getLogger(__name__)
 
@@ -94,9 +95,7 @@ class NameServer:
             listener.close()
         self._listeners.clear()
         pending = [*self._forwarding, *self._connections.tasks, *([self._retry] if self._retry else [])]
-        for task in pending:
-            task.cancel()
-        await asyncio.gather(*pending, return_exceptions=True)
+        await cancel_and_wait(*pending)
 
     def is_recently_resolved(self, addresses: Collection[str]) -> bool:
         """Whether a client may still use a response with one of these addresses of a withdrawn task."""
