@@ -1,17 +1,13 @@
 """Converts the cluster object and its spec between Docker's JSON and the model."""
 
-import base64
-from functools import lru_cache
-
-from cryptography import x509
-from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
-
+from orchestrator.api.convert.node import trust_to_wire
 from orchestrator.api.convert.units import cluster_object, convert_struct, labels, seconds
 from orchestrator.api.errors import BadRequest
 from orchestrator.api.wire import swarm as wire
-from orchestrator.api.wire.common import JSONObject, docker_object
+from orchestrator.api.wire.common import JSONObject
 from orchestrator.model.cluster import Cluster, ClusterSpec
 from orchestrator.model.errors import NotSupported
+from orchestrator.pki.roots import desired_trust
 
 
 def spec_from_wire(spec: wire.SwarmSpec) -> ClusterSpec:
@@ -80,15 +76,8 @@ def _spec_to_wire(spec: ClusterSpec) -> wire.SwarmSpec:
     )
 
 
-@lru_cache(maxsize=8)
 def tls_info(ca_certificate: str, issuer_certificate: str) -> JSONObject:
     """Docker's `TLSInfo`: the root certificate as PEM, and the issuer's subject and public key as base64 DER."""
     if not ca_certificate:
         return {}
-    certificate = x509.load_pem_x509_certificate(issuer_certificate.encode())
-    public_key = certificate.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
-    return docker_object(
-        trust_root=ca_certificate,
-        cert_issuer_subject=base64.b64encode(certificate.subject.public_bytes()).decode(),
-        cert_issuer_public_key=base64.b64encode(public_key).decode(),
-    )
+    return trust_to_wire(desired_trust(ca_certificate, issuer_certificate))
