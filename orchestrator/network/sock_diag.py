@@ -9,7 +9,6 @@ import os
 import struct
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from ipaddress import IPv4Address, IPv6Address
 from pathlib import Path
 from socket import AF_INET, AF_INET6, IPPROTO_TCP, IPPROTO_UDP
 from typing import TypeVar
@@ -62,13 +61,9 @@ def listeners(protocol: str) -> frozenset[Listener]:
 
 def _parse_listener(protocol: str, body: bytes) -> Listener | None:
     family, _, port, _, packed, _ = _SOCKET.unpack_from(body)
-    if family == AF_INET:
-        return Listener(protocol, port, str(IPv4Address(packed[:4])))
-    address = IPv6Address(packed)
-    if address.is_unspecified:
-        # A wildcard IPv6 socket is nearly always dual-stack.
-        return Listener(protocol, port, "0.0.0.0")
-    return Listener(protocol, port, str(address.ipv4_mapped)) if address.ipv4_mapped else None
+    # A wildcard IPv6 socket is nearly always dual-stack.
+    address = unmap_address(packed[:4] if family == AF_INET else packed)
+    return Listener(protocol, port, str(address)) if address.version == 4 else None
 
 
 def read_sockets(netns: Path) -> list[TcpSocket]:

@@ -5,6 +5,7 @@ import ipaddress
 from collections.abc import Sequence
 
 from orchestrator.model.errors import InvalidArgument
+from orchestrator.model.network import is_ipv4
 from orchestrator.model.node import MANAGEMENT_PORT
 from orchestrator.network.rtnetlink import BRIDGE, VXLAN, Address, Link, addresses, links
 
@@ -41,11 +42,7 @@ def without_container_networks(interfaces: Sequence[Link]) -> list[Link]:
 
 def is_address(requested: str) -> bool:
     """Whether `requested` is an address, with or without a port, rather than an interface."""
-    try:
-        ipaddress.IPv4Address(requested.rsplit(":", 1)[0])
-    except ValueError:
-        return False
-    return True
+    return is_ipv4(requested.rsplit(":", 1)[0])
 
 
 def advertised(requested: str, local_addresses: Sequence[tuple[str, str]]) -> str:
@@ -53,12 +50,14 @@ def advertised(requested: str, local_addresses: Sequence[tuple[str, str]]) -> st
 
     Raises `InvalidArgument` with Docker's message if there is no candidate, or more than one.
     """
-    host = requested.rsplit(":", 1)[0] if ":" in requested else requested
+    host = requested.rsplit(":", 1)[0]
     if host:
         by_interface = [address for name, address in local_addresses if name == host]
         if by_interface:
             return by_interface[0]
-        return _parse_address(host)
+        if not is_ipv4(host) or ipaddress.IPv4Address(host).is_unspecified:
+            raise InvalidArgument(_NOT_ADVERTISABLE)
+        return host
     candidates = [address for _, address in local_addresses if not ipaddress.IPv4Address(address).is_loopback]
     if len(candidates) == 1:
         return candidates[0]
@@ -135,13 +134,3 @@ def management_port(listen_address: str, advertise_address: str) -> int:
 
 def _is_port(text: str) -> bool:
     return text.isdecimal() and int(text) <= _MAX_PORT
-
-
-def _parse_address(host: str) -> str:
-    try:
-        address = ipaddress.IPv4Address(host)
-    except ValueError:
-        raise InvalidArgument(_NOT_ADVERTISABLE) from None
-    if address.is_unspecified:
-        raise InvalidArgument(_NOT_ADVERTISABLE)
-    return str(address)
