@@ -33,8 +33,7 @@ def write(directory: Path = DIRECTORY) -> None:
 def delete(directory: Path = DIRECTORY) -> None:
     """Remove the files, and reload systemd. Raises `OSError`."""
     for name in _FILES:
-        if (directory / name).exists():
-            remove(directory / name)
+        remove(directory / name)
     drop_in_directory = directory / "docker.socket.d"
     if drop_in_directory.exists() and not any(drop_in_directory.iterdir()):
         drop_in_directory.rmdir()

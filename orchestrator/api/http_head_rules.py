@@ -102,8 +102,6 @@ def _fields(headers: bytes) -> dict[bytes, list[bytes]]:
 
 def _body_bytes(fields: Mapping[bytes, Sequence[bytes]], without_length: int | None) -> int | None:
     """The declared body length; None if the body is framed otherwise, or the connection is not keep-alive."""
-    if not fields:
-        return without_length
     lengths = fields.get(b"content-length", ())
     is_keep_alive = all(value.lower() == b"keep-alive" for value in fields.get(b"connection", ()))
     if not is_keep_alive or fields.keys() - {b"connection", b"content-length"}:

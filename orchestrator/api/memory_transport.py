@@ -5,8 +5,6 @@ a change would be sent only after every component had reacted to it.
 """
 
 import asyncio
-from collections.abc import Iterable
-from typing import Any
 
 
 class _MemoryTransport(asyncio.Transport):
@@ -23,9 +21,6 @@ class _MemoryTransport(asyncio.Transport):
         if not self._is_closing:
             self.other.protocol.data_received(bytes(data))
 
-    def writelines(self, list_of_data: Iterable[bytes | bytearray | memoryview]) -> None:
-        self.write(b"".join(list_of_data))
-
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
         """Do nothing: this transport has no buffer."""
 
@@ -41,9 +36,6 @@ class _MemoryTransport(asyncio.Transport):
         if self._has_paused:
             self._has_paused = False
             self.other.protocol.resume_writing()
-
-    def get_extra_info(self, name: str, default: Any = None) -> Any:
-        return default
 
     def is_closing(self) -> bool:
         return self._is_closing

@@ -21,11 +21,8 @@ class AttachmentBroker:
     `send` sends a message on a node's session, and returns False if the node has none.
     """
 
-    def __init__(
-        self, send: Callable[[str, ManagerMessage], Awaitable[bool]], *, timeout_s: float = RESPONSE_TIMEOUT_S
-    ) -> None:
+    def __init__(self, send: Callable[[str, ManagerMessage], Awaitable[bool]]) -> None:
         self._send = send
-        self._timeout_s = timeout_s
         self._pending: dict[int, tuple[str, asyncio.Future[Mapping[str, str]]]] = {}
         """By request id: the node id, and the future for its response."""
         self._last_request_id = 0
@@ -37,7 +34,7 @@ class AttachmentBroker:
         response: asyncio.Future[Mapping[str, str]] = asyncio.get_running_loop().create_future()
         self._pending[request_id] = (node_id, response)
         try:
-            async with asyncio.timeout(self._timeout_s):
+            async with asyncio.timeout(RESPONSE_TIMEOUT_S):
                 # After a leader change, the agent has to reopen its session first.
                 while not await self._send(node_id, StandaloneContainersRequest(request_id)):
                     await asyncio.sleep(SEND_INTERVAL_S)
