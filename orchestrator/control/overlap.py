@@ -54,9 +54,7 @@ def _is_persistent(mount: Mount) -> bool:
 
 def may_still_run(state: ClusterState, task: Task) -> bool:
     """Whether the task's container may be running, by the last report of a node that is not down."""
-    if task.status.state < TaskState.ASSIGNED or (
-        task.status.state.is_terminal and not task.status.is_running_unhealthy
-    ):
+    if not task.status.is_active_on_node:
         return False
     node = state.nodes.get(task.node_id)
     return node is not None and node.state is not NodeState.DOWN

@@ -1,6 +1,6 @@
 """The input and output types of a controller."""
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TypeVar
 
 from msgspec import Struct
@@ -8,7 +8,8 @@ from msgspec import Struct
 from orchestrator.model.node import Node
 from orchestrator.model.service import Service
 from orchestrator.model.session import NodeObservation
-from orchestrator.state.actions import Action
+from orchestrator.model.task import Task
+from orchestrator.state.actions import Action, SetPendingReason
 from orchestrator.state.cluster_state import ClusterState
 
 
@@ -88,6 +89,12 @@ def planned(actions: Iterable[Action]) -> Plan:
     """A plan with these actions."""
     found = tuple(actions)
     return Plan(found) if found else EMPTY_PLAN
+
+
+def set_pending_reason(task: Task, error: str) -> Iterator[Action]:
+    """Report why the task is pending, unless its status already has that reason."""
+    if task.status.error != error:
+        yield SetPendingReason(task.id, error)
 
 
 Controller = Callable[[ReconcileContext], Plan]

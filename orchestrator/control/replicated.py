@@ -4,6 +4,7 @@ This module only counts slots. `restart` replaces terminated tasks, and `rolling
 """
 
 from collections.abc import Iterator
+from itertools import count, islice
 
 from orchestrator.control.overlap import blocked_slots
 from orchestrator.control.placement import may_stay
@@ -39,13 +40,10 @@ def _reconcile_service(context: ReconcileContext, service: Service) -> Iterator[
 
 def _fill(context: ReconcileContext, service: Service, slots: list[Slot], missing: int) -> Iterator[Action]:
     taken, blocked = {slot.key for slot in slots}, blocked_slots(context.state, service)
-    number = 0
-    while missing:
-        number += 1
-        if number not in taken:
-            missing -= 1
-            desired = TaskState.READY if number in blocked else TaskState.RUNNING
-            yield CreateTask(new_task(service, number, context.new_id, desired))
+    free = (number for number in count(1) if number not in taken)
+    for number in islice(free, missing):
+        desired = TaskState.READY if number in blocked else TaskState.RUNNING
+        yield CreateTask(new_task(service, number, context.new_id, desired))
 
 
 def _by_priority(slots: list[Slot]) -> list[Slot]:

@@ -188,7 +188,8 @@ def _start_new(context: ReconcileContext, update: Update, progress: Progress) ->
         return Plan()
     if progress.new.not_before > context.now:
         return Plan(wake_at=progress.new.not_before)
-    return Plan((SetDesiredState(progress.new.id, TaskState.RUNNING), *_stop_non_serving(progress)))
+    start = Plan((SetDesiredState(progress.new.id, TaskState.RUNNING),))
+    return merged((start, _stop_non_serving_old(context, update, progress)))
 
 
 def _stop_blocking_old(context: ReconcileContext, update: Update, progress: Progress) -> Plan:
@@ -201,15 +202,11 @@ def _stop_blocking_old(context: ReconcileContext, update: Update, progress: Prog
         leaving = frozenset(task.id for task in progress.old)
         if would_fit(context, new, without=leaving):
             return _stop_old(context, update, progress)
-    return Plan(tuple(_stop_non_serving(progress)))
+    return _stop_non_serving_old(context, update, progress)
 
 
 def _stop_non_serving_old(context: ReconcileContext, update: Update, progress: Progress) -> Plan:
-    return Plan(tuple(_stop_non_serving(progress)))
-
-
-def _stop_non_serving(progress: Progress) -> list[Action]:
-    return [SetDesiredState(task.id, TaskState.SHUTDOWN) for task in progress.old if not is_serving(task)]
+    return Plan(tuple(SetDesiredState(task.id, TaskState.SHUTDOWN) for task in progress.old if not is_serving(task)))
 
 
 def _keep_one_old(context: ReconcileContext, update: Update, progress: Progress) -> Plan:

@@ -14,12 +14,12 @@ from orchestrator.control.allocator.networks import (
     subnets_of_nodes,
 )
 from orchestrator.control.allocator.ports import allocated_ports
-from orchestrator.control.plan import EMPTY_PLAN, Plan, ReconcileContext
+from orchestrator.control.plan import EMPTY_PLAN, Plan, ReconcileContext, set_pending_reason
 from orchestrator.model.network import Network
 from orchestrator.model.replacing import replace
 from orchestrator.model.service import EndpointMode, PortConfig, PublishMode, Service
 from orchestrator.model.task import NetworkAttachment, Task, TaskState
-from orchestrator.state.actions import Action, AllocateService, AllocateTask, SetPendingReason
+from orchestrator.state.actions import Action, AllocateService, AllocateTask
 from orchestrator.state.cluster_state import ClusterState
 
 RETRY_S = 60.0
@@ -165,7 +165,7 @@ def _allocate_task(pools: Pools, task: Task) -> Iterator[Action]:
         if address is None:
             _release(pools, attachments)
             problem = "could not find an available IP address" if pools.of(network_id) else "network not found"
-            yield from _set_pending_reason(task, f"{problem} while allocating network {network_id}")
+            yield from set_pending_reason(task, f"{problem} while allocating network {network_id}")
             return
         virtual_ip = vips.get(network_id, "").partition("/")[0]
         attachments.append(NetworkAttachment(network_id, address, aliases, virtual_ip))
@@ -177,8 +177,3 @@ def _release(pools: Pools, attachments: list[NetworkAttachment]) -> None:
         pool = pools.of(attachment.network_id)
         if pool is not None:
             pool.release(attachment.address)
-
-
-def _set_pending_reason(task: Task, error: str) -> Iterator[Action]:
-    if task.status.error != error:
-        yield SetPendingReason(task.id, error)

@@ -6,13 +6,13 @@ differ only in how many tasks they have, so they are examined in that order, and
 
 from collections.abc import Iterable, Iterator
 
-from orchestrator.control.plan import EMPTY_PLAN, Plan, ReconcileContext, planned
+from orchestrator.control.plan import EMPTY_PLAN, Plan, ReconcileContext, planned, set_pending_reason
 from orchestrator.control.scheduler.filters import explain, first_failing_filter
 from orchestrator.control.scheduler.node_load import NodeLoad, load_of
 from orchestrator.control.scheduler.node_loads import NodeLoads
 from orchestrator.control.scheduler.ranking import Candidates, branches_of, least_loaded_branch
 from orchestrator.model.task import Task, TaskState
-from orchestrator.state.actions import Action, AssignTask, SetPendingReason
+from orchestrator.state.actions import Action, AssignTask
 
 
 def reconcile(context: ReconcileContext) -> Plan:
@@ -71,13 +71,13 @@ def _place_preassigned(loads: NodeLoads, task: Task) -> Iterator[Action]:
     """
     load = loads.of(task.node_id)
     if load is None:
-        yield from _set_pending_reason(explain((), task), task)
+        yield from set_pending_reason(task, explain((), task))
         return
     failed = first_failing_filter(load, task)
     if failed is None:
         yield loads.place(task, task.node_id)
     else:
-        yield from _set_pending_reason(failed.explain(1), task)
+        yield from set_pending_reason(task, failed.explain(1))
 
 
 def _place_group(loads: NodeLoads, tasks: list[Task], nodes_of_service: Iterable[str], now: float) -> Iterator[Action]:
@@ -92,7 +92,7 @@ def _place_group(loads: NodeLoads, tasks: list[Task], nodes_of_service: Iterable
         candidates = next(candidate_sets, None)
         if candidates is None:
             error = explain(loads.all(), first) if error is None else error
-            yield from _set_pending_reason(error, task)
+            yield from set_pending_reason(task, error)
             continue
         yield loads.place(task, candidates.best.node.id)
         load = loads.latest(candidates.best)
@@ -130,8 +130,3 @@ def _spread_over_nodes(
 
 def _eligible(loads: Iterable[NodeLoad], task: Task) -> Iterator[NodeLoad]:
     return (load for load in loads if first_failing_filter(load, task) is None)
-
-
-def _set_pending_reason(error: str, task: Task) -> Iterator[Action]:
-    if error != task.status.error:
-        yield SetPendingReason(task.id, error)
