@@ -93,17 +93,14 @@ class MemoryTaskFiles(TaskFiles):
     def write(self, task: Task, payloads: Mapping[str, FilePayload]) -> None:
         try:
             files = files_of(task)
-        except InvalidArgument as error:
-            raise TaskRejected(str(error)) from error
-        missing = [f"{file.kind} {file.object_name}" for file in files if file.object_id not in payloads]
-        if missing:
-            raise TaskRejected(f"not available on this node: {', '.join(missing)}")
-        if not files:
-            return
-        try:
+            missing = [f"{file.kind} {file.object_name}" for file in files if file.object_id not in payloads]
+            if missing:
+                raise TaskRejected(f"not available on this node: {', '.join(missing)}")
             contents = [expand_payload(payloads[file.object_id], task, self._node(), payloads) for file in files]
         except InvalidArgument as error:
             raise TaskRejected(str(error)) from error
+        if not files:
+            return
         try:
             self._write(task.id, files, contents)
         except OSError as error:

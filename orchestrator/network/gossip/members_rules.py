@@ -174,13 +174,15 @@ class MemberList:
         if update.member == self.own_id:
             return self._refute(update)
         member = self.by_id.get(update.member)
-        if member is None or not self._takes_precedence(update, member):
+        if member is None:
             return False
         if self._is_confirmation(update, member):
             if member.suspicion is None or not member.suspicion.confirm(update.suspected_by):
                 return False
-        else:
+        elif (update.incarnation, update.state) > (member.incarnation, member.state):
             self._set(member, update, time)
+        else:
+            return False
         self.broadcasts.add(update)
         return True
 
@@ -215,11 +217,6 @@ class MemberList:
         self.incarnation = update.incarnation + 1
         self.broadcasts.add(Update(self.own_id, MemberState.ALIVE, self.incarnation))
         return True
-
-    def _takes_precedence(self, update: Update, member: Member) -> bool:
-        if self._is_confirmation(update, member):
-            return True
-        return (update.incarnation, update.state) > (member.incarnation, member.state)
 
     def _is_confirmation(self, update: Update, member: Member) -> bool:
         is_suspected = update.state is member.state is MemberState.SUSPECT
