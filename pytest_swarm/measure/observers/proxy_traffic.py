@@ -99,15 +99,21 @@ def _wait_until_unused(cluster: Cluster, stale: Set[str], traffic: LoadGenerator
     with ThreadPoolExecutor(len(nodes)) as pool:
         first = sample()
         deadline = first.moment + STALE_TIMEOUT
+        was_used = False
         while True:
             time.sleep(_PAUSE_SECONDS)
             last = sample()
             if traffic.has_ended():
                 return None  # the load may have been over for the whole pause
             is_used = is_used_between(first, last)
-            if is_used is False or last.moment >= deadline or is_lasting_outage(first, last):
-                return is_used
+            if is_used is False:
+                return False
+            if last.moment >= deadline or is_lasting_outage(first, last):
+                # Requests to an address that is no longer served fail, and leave no redirected connection.
+                has_failed_since_use = was_used and last.losses > first.losses
+                return True if is_used or has_failed_since_use else None
             if is_used:
+                was_used = True
                 first = last
 
 

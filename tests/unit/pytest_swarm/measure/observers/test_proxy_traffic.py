@@ -154,6 +154,16 @@ def test_a_proxy_that_fails_all_requests_may_return_to_its_stale_upstreams(
     assert (load.wait(), load.now) == (expected, seconds)
 
 
+def test_a_proxy_that_fails_once_its_stale_upstreams_expire_still_has_them(monkeypatch: pytest.MonkeyPatch) -> None:
+    used = line("ESTABLISHED", "10.0.1.2", "10.0.1.5", "10.0.1.8", seconds=431999)
+    load = Load(monkeypatch, 20.0, lambda now: used if now <= 30 else "")
+    load.traffic.reader.counts = lambda: Counter(
+        {"answered": 20 * min(load.now, 30), "http-error": 20 * max(load.now - 30, 0)}
+    )
+
+    assert load.wait() is True
+
+
 def test_a_node_without_data_is_no_proof_that_the_proxy_stopped_sending(monkeypatch: pytest.MonkeyPatch) -> None:
     def conntrack_output(now: float) -> str:
         raise RuntimeError("the node's shell is gone")
