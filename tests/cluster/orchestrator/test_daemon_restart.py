@@ -52,6 +52,8 @@ def test_requests_and_mounted_sockets_survive_a_daemon_restart(swarm: Cluster) -
     try:
         before = process(node, "-f", "^python3 -m orchestrator$")
         node.run_command(["kill", "-KILL", before])
+        # Idle connections end with the daemon, and the relay reports that a moment later.
+        node.client.api.close()
         client.start()
         # Use the socket that was mounted before the restart.
         assert read(node, "docker", "exec", container, "python3", "-c", GET_INFO).split()[1] == "200"
