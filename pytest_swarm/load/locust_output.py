@@ -8,6 +8,8 @@ from swarm_loadgen.placeholders import redact_urls
 
 _TRACEBACK = "Traceback (most recent call last):"
 _FRAME = re.compile(r'\s+File "([^"]+)", line (\d+)')
+_INSTALLED = re.compile(r"\b(site|dist)-packages/|\blib/python3")
+"""The user's folder may contain the Python environment."""
 _CHAINED = (
     "During handling of the above exception, another exception occurred:",
     "The above exception was the direct cause of the following exception:",
@@ -27,7 +29,8 @@ def exit_reason(output: str, folder: str) -> str:
     """Return the error of the last traceback, or else the last line."""
     if errors := _errors(output, folder):
         return errors[-1][0]
-    lines = output.strip().splitlines()
+    # After an unknown option, as in locust.conf, Locust suggests a similar one.
+    lines = [line for line in output.splitlines() if line.strip() and not line.startswith("Did you mean ")]
     return redact_urls(lines[-1].strip())[:_MAX_LENGTH] if lines else "no output"
 
 
@@ -46,7 +49,7 @@ def _errors(output: str, folder: str) -> list[tuple[str, bool]]:
             del errors[-1:]
         elif in_traceback and (frame := _FRAME.match(line)):
             last_frame = f"{frame[1].rpartition('/')[2]}:{frame[2]}"
-            if frame[1].startswith(folder):
+            if frame[1].startswith(folder) and not _INSTALLED.search(frame[1].removeprefix(folder)):
                 user_frame = f"{frame[1].removeprefix(folder)}:{frame[2]}"
         elif in_traceback and line and not line[0].isspace():
             in_traceback = False

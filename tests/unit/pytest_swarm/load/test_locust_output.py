@@ -63,3 +63,17 @@ ValueError: I/O operation on closed file.
 
     assert user_errors(output, "/opt/user") == []
     assert exit_reason(output, "/opt/user") == "stats.py:1190: ValueError: I/O operation on closed file."
+
+
+def test_an_environment_within_the_project_is_not_the_user_s_code() -> None:
+    output = """Traceback (most recent call last):
+  File "/shop/visitors.py", line 3, in <module>
+  File "/shop/.venv/lib/python3.13/site-packages/faker/proxy.py", line 9, in __init__
+ValueError: no locale
+"""
+
+    assert exit_reason(output, "/shop") == "visitors.py:3: ValueError: no locale"
+
+
+def test_a_suggestion_does_not_hide_the_unknown_option() -> None:
+    assert exit_reason("unrecognized arguments: --one\nDid you mean '--otel'?\n", "/u").endswith("--one")
