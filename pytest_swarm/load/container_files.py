@@ -1,34 +1,28 @@
-"""Packs the folders that the load's container needs: the load generator, and that of the user's Locust file."""
+"""Packs the files that the load's container needs."""
 
 from __future__ import annotations
 
 import contextlib
-import os
 import tarfile
 import tempfile
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import IO
 
-from pytest_swarm.analysis.load_settings.settings import BadLoad
-
-MAX_MEGABYTES = 500
-_SKIPPED = frozenset({".git", "node_modules", "__pycache__"})
-_SKIPPED_WITH = ("pyvenv.cfg", "conda-meta", "CACHEDIR.TAG")
-"""These mark Python environments and caches."""
+FILES_LINK = "/opt/load"
+RESULTS_LINK = "/results"
+HOME = "/tmp"
 
 
 @contextlib.contextmanager
-def archive_of(folders: Mapping[str, Path], links: Mapping[str, str]) -> Iterator[IO[bytes]]:
-    """Yield a tar file with the folders and symbolic links, by their paths in the container. Raises BadLoad."""
+def archive_of(files: Mapping[str, Path], links: Mapping[str, str]) -> Iterator[IO[bytes]]:
+    """Yield a tar file with the files and then the symbolic links, by their paths in the container."""
     with tempfile.TemporaryFile() as file:
-        with tarfile.open(fileobj=file, mode="w") as archive:
-            for target, folder in folders.items():
-                for path in _contents(folder):
-                    # An unreadable or vanishing file matters only if Locust opens it, which then says so.
-                    with contextlib.suppress(PermissionError, FileNotFoundError):
-                        name = Path(target, path.relative_to(folder))
-                        archive.add(path, str(name), recursive=False, filter=_owned_by_root)
+        with tarfile.open(fileobj=file, mode="w", dereference=True, format=tarfile.GNU_FORMAT) as archive:
+            for name in sorted(files.keys() - {"/"}):
+                # An unreadable or vanishing file matters only if Locust opens it, which then says so.
+                with contextlib.suppress(PermissionError, FileNotFoundError, NotADirectoryError):
+                    archive.add(files[name], name, recursive=False, filter=_owned_by_root)
             for path_in_container, target in links.items():
                 link = tarfile.TarInfo(path_in_container.lstrip("/"))
                 link.type = tarfile.SYMTYPE
@@ -36,28 +30,6 @@ def archive_of(folders: Mapping[str, Path], links: Mapping[str, str]) -> Iterato
                 archive.addfile(link)
         file.seek(0)
         yield file
-
-
-def _contents(folder: Path) -> list[Path]:
-    paths = []
-    size = 0
-    for parent, subfolders, files in os.walk(folder):
-        subfolders[:] = [name for name in subfolders if not _is_skipped(Path(parent, name))]
-        for name in (*subfolders, *files):
-            path = Path(parent, name)
-            with contextlib.suppress(OSError):
-                size += path.lstat().st_size
-                paths.append(path)
-        if size > MAX_MEGABYTES * 1e6:
-            raise BadLoad(
-                f"{folder} has more than {MAX_MEGABYTES} MB, too much to copy to the load's container: move the "
-                "locustfile, with the files that it needs, to a folder of its own"
-            )
-    return paths
-
-
-def _is_skipped(folder: Path) -> bool:
-    return folder.name in _SKIPPED or any(os.path.exists(folder / marker) for marker in _SKIPPED_WITH)
 
 
 def _owned_by_root(member: tarfile.TarInfo) -> tarfile.TarInfo:

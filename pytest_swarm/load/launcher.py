@@ -20,10 +20,16 @@ from concurrent.futures import Future, ThreadPoolExecutor, wait
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeGuard
 
-from pytest_swarm.cluster.images.locust import GENERATOR, GENERATOR_MOUNT, LOCUST_MOUNT
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.cluster.confidential import secret_values
+from pytest_swarm.cluster.images.locust import GENERATOR, GENERATOR_MOUNT, LOCUST_MOUNT, generator_files
 from pytest_swarm.cluster.images.shared_programs import program_mounts
 from pytest_swarm.cluster.lifecycle.link import BROKEN, LOADS_MOUNT, LinkStall, loads_mount
-from pytest_swarm.load.container_files import archive_of
+from pytest_swarm.load.container_files import FILES_LINK, HOME, RESULTS_LINK, archive_of
+from pytest_swarm.load.project.container_copy import ContainerCopy
+from pytest_swarm.load.project.remedies import Gaps, remedy_for
+from pytest_swarm.load.project.scan import Project, scan_project
+from pytest_swarm.load.project.search_path import python_path
 from pytest_swarm.runtime.host.engine_client import API_TIMEOUT_SECONDS, engine_errors
 from pytest_swarm.runtime.host.relay.mirror import Mirror
 from pytest_swarm.runtime.host.relay.program import FILES, RESULTS
@@ -54,15 +60,17 @@ def has_local_network(cluster: Swarm) -> TypeGuard[Cluster]:
 class ContainerLauncher:
     """Runs one container for the generator and one for the control target.
 
-    `files` (input), `results` and `user` (the user's Locust file) are the folders as the generator sees them. The
+    `files` (input), `results`, `user` (the user's own files) and `locustfile` are paths as the generator sees them. The
     first two are links into a volume, which is mirrored to and from this machine.
     """
 
-    files = "/opt/load"
-    results = "/results"
-    user = "/opt/user"
+    files = FILES_LINK
+    results = RESULTS_LINK
 
-    def __init__(self, cluster: Cluster, name: str, files: Path, results: Path) -> None:
+    def __init__(self, cluster: Cluster, name: str, files: Path, results: Path, project: Project | None = None) -> None:
+        self._copy = ContainerCopy(project) if project else None
+        self.user = self._copy.place(self._copy.project.folder) if self._copy else self.files
+        self.locustfile = self._copy.place(self._copy.project.file) if self._copy else ""
         self._cluster = cluster
         # Unique, because a broken connection may have left the containers of an earlier load.
         self._name = f"{name}-{secrets.token_hex(2)}"
@@ -86,7 +94,7 @@ class ContainerLauncher:
         self._control_start = self._threads.submit(self._control.start)
         # A user's file needs its folder and its environment before Locust starts.
         if not has_locustfile:
-            self._locust_start = self._threads.submit(self._run, _command(self.files, preload=True), {}, None)
+            self._locust_start = self._threads.submit(self._run_builtin)
 
     def start_control(self) -> str:
         """Return HOST:PORT of the control target, once it has started."""
@@ -94,15 +102,14 @@ class ContainerLauncher:
         self._control_start.result()
         return self._control.address
 
-    def start(self, config: Config, environment: Mapping[str, str], user: Path | None) -> None:
-        """Start the load. `user` is the folder of the user's Locust file."""
+    def start(self, config: Config, environment: Mapping[str, str]) -> None:
         link = self._cluster._link
         link.check()
         self._earlier_interruptions = len(link.interruptions)
         _write_config(self._files, config)
         self._mirror = Mirror(link.connect(("load", self._folder)), self._files, self._results)
         if self._locust_start is None:
-            self._run(_command(self.files), environment, user)
+            self._run_project(environment)
         else:
             self._locust_start.result()
 
@@ -147,6 +154,10 @@ class ContainerLauncher:
         printed: bytes = self._container.logs(tail=_OUTPUT_LINES)
         return printed.decode(errors="replace")
 
+    def with_remedy(self, error: str) -> str:
+        """Append the remedy to an error (`Type: message`) that is about a missing module, file or variable."""
+        return _joined(error, self._copy.remedy(error) if self._copy else "")
+
     def stop(self, timeout: float = 0.0) -> None:
         """Remove both containers, after waiting up to `timeout` for Locust to exit. Idempotent."""
         if self._has_stopped:
@@ -175,17 +186,28 @@ class ContainerLauncher:
     def _exited(self) -> Done[None] | NotYet:
         return NotYet("Locust is running") if self.is_running() else Done(None)
 
-    def _run(self, command: Sequence[str], environment: Mapping[str, str], user: Path | None) -> None:
-        folders = {f"{GENERATOR_MOUNT}/{GENERATOR.name}": GENERATOR}
-        path = [LOCUST_MOUNT, GENERATOR_MOUNT]
-        if user is not None:
-            folders[self.user] = user
-            path.append(self.user)
-        links = {self.files: f"{self._folder}/{FILES}", self.results: f"{self._folder}/{RESULTS}"}
-        variables = {**environment, "PYTHONDONTWRITEBYTECODE": "1", "HOME": "/tmp", "PYTHONPATH": ":".join(path)}
-        options = {"environment": variables, "working_dir": "/tmp", "mounts": [loads_mount(self._cluster.owner)]}
-        with archive_of(folders, links) as archive:
-            self._container = _python_container(self._cluster, self._name, command, **options)
+    def _run_builtin(self) -> None:
+        self._create(_builtin_command(self.files), {"PYTHONDONTWRITEBYTECODE": "1"}, HOME, [])
+        self._fill_and_start({}, {})
+
+    def _run_project(self, environment: Mapping[str, str]) -> None:
+        copy = self._copy
+        assert copy is not None
+        command = _project_command(self.files, [copy.place(folder) for folder in copy.project.search_path])
+        path = [copy.place(folder) for folder in python_path() if folder in copy.project.search_path]
+        self._create(command, {**copy.variables, **environment}, copy.place(copy.project.working_directory), path)
+        links = copy.install_packages(self._container, self._cluster.host.version()["Arch"], self._cluster.progress)
+        self._cluster.progress.clear()
+        self._fill_and_start(copy.files(), links)
+
+    def _create(self, command: list[str], environment: Mapping[str, str], directory: str, path: list[str]) -> None:
+        variables = {**environment, "HOME": HOME, "PYTHONPATH": ":".join([LOCUST_MOUNT, GENERATOR_MOUNT, *path])}
+        options = {"environment": variables, "working_dir": directory, "mounts": [loads_mount(self._cluster.owner)]}
+        self._container = _python_container(self._cluster, self._name, command, **options)
+
+    def _fill_and_start(self, files: dict[str, Path], links: dict[str, str]) -> None:
+        mirrored = {self.files: f"{self._folder}/{FILES}", self.results: f"{self._folder}/{RESULTS}"}
+        with archive_of(generator_files() | files, mirrored | links) as archive:
             self._container.put_archive("/", archive)
         self._container.start()
 
@@ -193,10 +215,12 @@ class ContainerLauncher:
 class ProcessLauncher:
     """Runs local processes, with the Locust that is installed with the plugin. It has ContainerLauncher's interface."""
 
-    def __init__(self, files: Path, results: Path, user: Path | None) -> None:
+    def __init__(self, files: Path, results: Path, project: Project | None) -> None:
         self.files = str(files)
         self.results = str(results)
-        self.user = str(user or files)
+        self.user = str(project.folder if project else files)
+        self.locustfile = str(project.file) if project else ""
+        self._project = project
         # The log contains whatever a user's file prints, so it stays out of the results, which get shared.
         self._log = files / "locust.log"
         self._locust: subprocess.Popen[bytes] | None = None
@@ -206,18 +230,19 @@ class ProcessLauncher:
         _create_empty(Path(self.files))
         Path(self.files, GENERATOR.name).symlink_to(GENERATOR)
         if not has_locustfile:
-            self._run_locust(_command(self.files, preload=True), {})
+            self._run_locust(_builtin_command(self.files), {})
 
     def start_control(self) -> str:
         with socket.create_server((_LOOPBACK, 0)) as free:
             port = free.getsockname()[1]
-        self._control = self._run(["-m", _CONTROL_MODULE, str(port), _LOOPBACK], {}, subprocess.DEVNULL)
+        self._control = self._run(["-P", "-m", _CONTROL_MODULE, str(port), _LOOPBACK], {}, subprocess.DEVNULL)
         return f"{_LOOPBACK}:{port}"
 
-    def start(self, config: Config, environment: Mapping[str, str], user: Path | None) -> None:
+    def start(self, config: Config, environment: Mapping[str, str]) -> None:
         _write_config(Path(self.files), config)
-        if self._locust is None:
-            self._run_locust(_command(self.files), environment)
+        if self._project is not None:
+            search_path = [str(folder) for folder in self._project.search_path]
+            self._run_locust(_project_command(self.files, search_path), environment)
 
     def now(self) -> float:
         return time.time()
@@ -237,6 +262,9 @@ class ProcessLauncher:
     def output(self) -> str:
         return self._log.read_bytes()[-_OUTPUT_BYTES:].decode(errors="replace")
 
+    def with_remedy(self, error: str) -> str:
+        return _joined(error, remedy_for(error, Gaps()))
+
     def stop(self, timeout: float = 0.0) -> None:
         if timeout and self._locust is not None:
             with contextlib.suppress(subprocess.TimeoutExpired):
@@ -249,11 +277,12 @@ class ProcessLauncher:
             self._locust = self._run(arguments, environment, log)
 
     def _run(self, arguments: Sequence[str], environment: Mapping[str, str], output: Any) -> subprocess.Popen[bytes]:
+        inherited = python_path() if self._project else []
         # Bytecode caching stays on: compiling Locust takes longer than importing it.
         return subprocess.Popen(
             [sys.executable, *arguments],
-            env={**os.environ, **environment, "PYTHONPATH": os.pathsep.join([self.files, self.user])},
-            cwd=self.results,
+            env={**os.environ, **environment, "PYTHONPATH": os.pathsep.join([self.files, *map(str, inherited)])},
+            cwd=self._project.working_directory if self._project else self.results,
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=subprocess.STDOUT,
@@ -265,10 +294,15 @@ class ProcessLauncher:
 Launcher = ContainerLauncher | ProcessLauncher
 
 
-def launcher_for(cluster: Swarm, name: str, files: Path, results: Path, user: Path | None) -> Launcher:
+def launcher_for(cluster: Swarm, name: str, files: Path, results: Path, settings: LoadSettings) -> Launcher:
+    """Return the launcher of a load, and have the cluster mask the secrets that its Locust file inherits."""
+    project = None
+    if settings.locustfile is not None:
+        project = scan_project(settings.locustfile, settings.options, settings.env)
+        cluster.confidential.update(secret_values(project.variables.items()))
     if has_local_network(cluster):
-        return ContainerLauncher(cluster, name, files, results)
-    return ProcessLauncher(files, results, user)
+        return ContainerLauncher(cluster, name, files, results, project)
+    return ProcessLauncher(files, results, project)
 
 
 class ControlTarget:
@@ -306,8 +340,18 @@ def _create_empty(folder: Path) -> None:
     folder.mkdir(parents=True)
 
 
-def _command(files: str, *, preload: bool = False) -> list[str]:
-    return ["-m", "swarm_loadgen.launch", *(["--preload"] if preload else []), f"{files}/{CONFIG_FILE}"]
+def _builtin_command(files: str) -> list[str]:
+    return ["-m", "swarm_loadgen.launch", "--preload", f"{files}/{CONFIG_FILE}"]
+
+
+def _project_command(files: str, search_path: list[str]) -> list[str]:
+    # The project must not shadow Locust's imports: -P omits the working directory, and its other folders come last.
+    source = f"import sys; sys.path += {search_path!a}; from swarm_loadgen.launch import main; main()"
+    return ["-P", "-c", source, f"{files}/{CONFIG_FILE}"]
+
+
+def _joined(error: str, remedy: str) -> str:
+    return f"{error.rstrip(':. ')}; {remedy}" if remedy else error
 
 
 def _write_config(files: Path, config: Config) -> None:

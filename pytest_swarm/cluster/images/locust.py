@@ -17,3 +17,8 @@ LOCUST_MOUNT = "/opt/locust"
 """Its folder in the node image. `swarmd` does not import from there."""
 GENERATOR_PACKAGES = ("lxml", "webencodings")  # what the load generator imports, and Locust does not install
 LOAD_PACKAGES = ("locust", *GENERATOR_PACKAGES)
+
+
+def generator_files() -> dict[str, Path]:
+    """Return the generator's source files by their paths in the container."""
+    return {f"{GENERATOR_MOUNT}/{path.relative_to(GENERATOR.parent)}": path for path in GENERATOR.rglob("*.py")}

@@ -1,4 +1,4 @@
-"""The folder of a Locust file is copied without what a project keeps beside its code."""
+"""The archive has all that the load's container needs."""
 
 from __future__ import annotations
 
@@ -7,41 +7,29 @@ import sys
 import tarfile
 from pathlib import Path
 
-import pytest
-
-from pytest_swarm.analysis.load_settings.settings import BadLoad
-from pytest_swarm.cluster.images.locust import GENERATOR
-from pytest_swarm.load import container_files
+from pytest_swarm.cluster.images.locust import GENERATOR_MOUNT, generator_files
 from pytest_swarm.load.container_files import archive_of
 from tests.archives import extract
 
 
-def test_environments_and_history_are_left_out(tmp_path: Path) -> None:
-    for name in ("visitors.py", "data/users.csv", ".env", ".git/HEAD", "any-name/pyvenv.cfg", "node_modules/x.js"):
-        (tmp_path / name).parent.mkdir(exist_ok=True)
-        (tmp_path / name).touch()
+def test_links_are_followed_and_missing_files_left_out(tmp_path: Path) -> None:
+    (tmp_path / "link").symlink_to(__file__)
+    files = {"/user/link": tmp_path / "link", "/user/gone": tmp_path / "gone"}
 
-    with archive_of({"/user": tmp_path}, {"/results": "/volume"}) as file, tarfile.open(fileobj=file) as archive:
-        names = set(archive.getnames())
+    with archive_of(files, {"/results": "/volume"}) as file, tarfile.open(fileobj=file) as archive:
+        members = [(member.name, member.isfile()) for member in archive]
 
-    assert names == {"user/visitors.py", "user/data", "user/data/users.csv", "user/.env", "results"}
-
-
-def test_a_huge_folder_is_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(container_files, "MAX_MEGABYTES", 0)
-    (tmp_path / "dump.sql").write_text("x")
-
-    with pytest.raises(BadLoad, match="move the locustfile"), archive_of({"/user": tmp_path}, {}):
-        pass
+    assert members == [("user/link", True), ("results", False)]
 
 
 def test_the_container_s_code_needs_nothing_else_of_the_plugin(tmp_path: Path) -> None:
-    with archive_of({GENERATOR.name: GENERATOR}, {}) as file:
+    with archive_of(generator_files(), {}) as file:
         extract(file.read(), tmp_path)
     source = "import swarm_loadgen.record as it; print(it.ClientRecord('1', 'n1:80', 0.0, 0.0).request_class)"
     # Without site-packages, where the plugin is installed.
     command = [sys.executable, "-S", "-c", source]
+    folder = f"{tmp_path}{GENERATOR_MOUNT}"
 
-    printed = subprocess.run(command, cwd=tmp_path, env={}, capture_output=True, text=True, timeout=60, check=True)
+    printed = subprocess.run(command, cwd=folder, env={}, capture_output=True, text=True, timeout=60, check=True)
 
     assert printed.stdout == "unsent\n"

@@ -1,0 +1,1 @@
+"""Provides what a Locust file uses on this machine: modules, data, installed packages and environment variables."""
