@@ -74,11 +74,6 @@ class TargetSource(Protocol):
         """Stop updating the file. Safe to call without `start`."""
 
 
-def user_folder(settings: LoadSettings) -> Path | None:
-    """Return the folder of the user's Locust file, if there is one."""
-    return settings.locustfile.resolve().parent if settings.locustfile is not None else None
-
-
 def cooldown_for(records: Sequence[ClientRecord], after: float) -> float:
     """Return how long to keep sending after the change: `after`, or more if pauses between requests are longer."""
     starts = sorted(record.scheduled for record in records)[-_RECENT_REQUESTS:]
@@ -137,7 +132,7 @@ class LoadGenerator:
         self.prepare()
         control = self._launcher.start_control()
         self._targets.start(self._files)
-        self._launcher.start(self._config(control), self._settings.env, user_folder(self._settings))
+        self._launcher.start(self._config(control), self._settings.env)
         timeout = START_SECONDS + self._warm_up / (self._settings.rate or math.inf)
         if failure := wait_until(self._warmed_up, what="the first responses under load", timeout=timeout):
             raise failure
@@ -272,7 +267,7 @@ class LoadGenerator:
         run = (self._run_id, control, launcher.files, launcher.results)
         if settings.locustfile is None:
             return build_config(settings, builtin_workload(settings, self._url_clients), *run)
-        path = f"{launcher.user}/{settings.locustfile.name}"
+        path = launcher.locustfile
         workload = user_workload(settings, path, self._targets.current[0], follows_tasks=self._follows_tasks)
         return build_config(settings, workload, *run)
 
@@ -336,7 +331,8 @@ class LoadGenerator:
         reason = self._full_disk()
         if not reason and self._launcher.exit_code() in _KILLED_EXIT_CODES:
             reason = "it was killed (SIGKILL), which the kernel does when memory runs out"
-        return LoadFailed(f"Locust ended early: {reason or exit_reason(self._launcher.output(), self._launcher.user)}")
+        reason = reason or self._launcher.with_remedy(exit_reason(self._launcher.output(), self._launcher.user))
+        return LoadFailed(f"Locust ended early: {reason}")
 
     def _lost_workers(self) -> str:
         """Return what happened to the workers that died, once the load has ended."""

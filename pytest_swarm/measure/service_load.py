@@ -14,7 +14,7 @@ from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load import first_responses
 from pytest_swarm.load.first_start import START_SECONDS, FirstStart
-from pytest_swarm.load.generator import LoadGenerator, Overloaded, user_folder
+from pytest_swarm.load.generator import LoadGenerator, Overloaded
 from pytest_swarm.load.launcher import Launcher, files_of, launcher_for
 from pytest_swarm.load.node_targets import NodeTargets
 from pytest_swarm.measure.live_status import LiveStatus
@@ -172,5 +172,5 @@ class ServiceLoad:
         results = self.config.results
         files = files_of(self.swarm, name)
         targets = NodeTargets(self.swarm, self.entrance, settings.targets, settings.port)
-        launcher = prepared or launcher_for(self.swarm, name, files, results, user_folder(settings))
+        launcher = prepared or launcher_for(self.swarm, name, files, results, settings)
         return LoadGenerator(targets, launcher, files, settings, run_id, results, is_prepared=prepared is not None)

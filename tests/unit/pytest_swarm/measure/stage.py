@@ -131,7 +131,7 @@ class Stage:
             operations=[],
             owner=owner,
             directory=results / "cluster",
-            host=SimpleNamespace(containers=self.container),
+            host=SimpleNamespace(containers=self.container, version=lambda: {"Arch": "amd64"}),
             _link=self.link,
             image="node:1",
             network=SimpleNamespace(name="network"),
@@ -156,6 +156,7 @@ class Stage:
         mirror = SimpleNamespace(failure=None, fetch_all=lambda timeout: None, close=lambda: None)
         monkeypatch.setattr(pytest_swarm.load.launcher, "Mirror", lambda *args: mirror)
         monkeypatch.setattr(pytest_swarm.load.launcher, "archive_of", lambda *args: contextlib.nullcontext())
+        monkeypatch.setattr("pytest_swarm.load.project.container_copy.site_folders", list)
         monkeypatch.setattr(pytest_swarm.measure.service_observers, "LogCollector", lambda *args: self.logs)
         nothing: Any = SimpleNamespace(start=lambda: None, stop=lambda: None, tasks_of=lambda records: {})
         monkeypatch.setattr(pytest_swarm.measure.service_observers, "ConnectionFollower", lambda *args: nothing)

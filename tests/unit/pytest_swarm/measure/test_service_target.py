@@ -97,7 +97,7 @@ def test_a_locust_file_that_fails_is_reported_with_its_own_line(
     stage = Stage(tmp_path, monkeypatch, settings=parse_settings({"locustfile": file, "duration": 30}))
     stage.container.status = status
     stage.container.output = (
-        b"Traceback (most recent call last):\n  File \"/opt/user/visitors.py\", line 3, in on_start\nKeyError: 'SHOP'\n"
+        f"Traceback (most recent call last):\n  File \"{file}\", line 3, in on_start\nKeyError: 'SHOP'\n".encode()
     )
 
     with pytest.raises(LoadFailed, match=r": visitors\.py:3: KeyError: 'SHOP'$"), stage.run:
