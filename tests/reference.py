@@ -109,7 +109,7 @@ def _section(cls: type) -> Iterator[str]:
 
 def _settings_table(rows: Mapping[str, str], defaults: object) -> str:
     def keyword(name: str) -> str:
-        default = getattr(defaults, name)
+        default = getattr(defaults, name, None)  # `json` becomes `body`
         return f"{name}={default!r}" if default and isinstance(default, str | int | float) else name
 
     return _table((_codes(map(keyword, names.split())), text) for names, text in rows.items())

@@ -17,7 +17,7 @@ MEMBERS: dict[type, str] = {
     pytest_swarm.Service: "update rollback scale reconfigure check_shutdown remove tasks nodes logs inspect",
     pytest_swarm.Load: "load",
     pytest_swarm.LoadRun: """lost duplicates versions longest_gap update_seconds writes unproven_reasons not_checked
-        ledger result explain""",
+        causes ledger result explain""",
     pytest_swarm.Watch: "watch",
     pytest_swarm.Stack: "release prepare_release rollback remove",
     pytest_swarm.Release: "migrate update rollback",
@@ -54,13 +54,13 @@ NOTES: dict[type, str] = {
 
 SHARED_SETTINGS = {
     "rate": "Requests per second, on a fixed schedule: an open load.",
-    "method headers body": "The request; a body makes POST the default.",
+    "method headers body json": "The request. A body makes POST the default; only `json` also sets a Content-Type.",
     "body_bytes body_seconds": "The size of a generated body; the duration of its upload.",
     "expect": 'Successful statuses, such as `(200, 404)` (default: 2xx; `watch`: `"200-399"`).',
     "contains until": "Text that a response must contain, or end with.",
     "status_only": "Infer no losses from content.",
     "cookies assets": "Keep cookies; request the page's assets.",
-    "connect_to insecure cacert": "As in curl; `cacert` is the PEM text.",
+    "connect_to insecure cacert": "As in curl; `cacert` is the `Path` of a PEM file, or its text.",
     "read_back read_back_contains read_back_timeout": "[Read each write back](writes.md).",
     "websocket websocket_message websocket_heartbeat": "[Hold WebSockets open](services.md).",
     "workers remote_workers master_address": "[Share the load among processes](workers.md).",
@@ -70,7 +70,7 @@ SHARED_SETTINGS = {
 LOAD_SETTINGS = {
     "users requests": "A closed load's clients, and their total; `requests=None` outlasts the block.",
     "deadline failure_pause first_source_port": "Its time limit, pause after a failure, and first client port.",
-    "duration": "The length of an open load or Locust file (default: outlast the block).",
+    "duration": "How long a load with `rate`, `users` or `locustfile` lasts.",
     "late_after minimum_rate": "The run is invalid if an open load is this late, or any load this slow.",
     "url": "The URL as users request it.",
     "scheme port path": "Instead of `url` (default: the first published port), with any certificate.",
@@ -79,7 +79,7 @@ LOAD_SETTINGS = {
     "longest_request": "How long a request must survive [the stop of a task](shutdown.md#longer-requests).",
     "keep_alive": "Reuse connections (default: one for each request).",
     "stream": "Hold event streams open at this path.",
-    "locustfile env options tags exclude_tags": "[Run a Locust file](loads.md#custom-locust-files).",
+    "locustfile env options tags exclude_tags": "[Run a Locust file](locust-files.md).",
 }
 """The keywords that `watch` lacks."""
 

@@ -72,6 +72,7 @@ AUDIT_KEYS = {
     **{f"writes_{fate}": "no write was read back" for fate in ("lost", "late", "duplicated")},
     **{f"dns_{fault}": "no DNS watch ended during the load" for fault in ("wrong", "stale", "incomplete", "gaps")},
     "failover": "no leader failover was timed during the load",
+    **dict.fromkeys(("task_errors", "routes_rejected"), "the load ran no Locust file"),
 }
 """The keys that audits measure, each with the reason why a run may lack it."""
 _NO_LOG = "the service does not log its requests"
@@ -99,7 +100,7 @@ _METRICS: Mapping[str, _Metric] = {
 }
 _IMPLIED = dict.fromkeys(
     ("routes_failed", "tests_failed", "errors_logged", "assets_missing", "services_failed", "writes_lost"), 0
-) | {"statements_failed": 0, LOCK_KEY: LOCK_SECONDS}
+) | {"statements_failed": 0, "task_errors": 0, "routes_rejected": 0, LOCK_KEY: LOCK_SECONDS}
 """Limits that every budget includes, unless it is empty or names the key. They apply only if the run exceeds them."""
 
 

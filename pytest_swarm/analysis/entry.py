@@ -58,6 +58,8 @@ class Entry(msgspec.Struct, frozen=True, gc=False):
     """Whether the service logged any request of the run. If not, missing log lines mean nothing."""
     led_to: TaskPlace | None = None
     """The task that the connection was routed to, if connection tracking shows it."""
+    fails_anyway: bool = False
+    """Whether this route of a Locust file already failed in the same way before the change."""
 
     @property
     def is_lost(self) -> bool:

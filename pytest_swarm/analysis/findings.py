@@ -53,6 +53,12 @@ class Code(FindingKind):
     LOG_INCOMPLETE = _INVALID, "{missing} of {total} successful requests are missing from the service's log{reason}"
     LOG_UNREADABLE = _INVALID, "the service's log could not be read{reason}"
     RATE_MISSED_PHASE = _INVALID, "no request in phase {phase!r}: raise the request rate"
+    USERS_MISSED_PHASE = _INVALID, "no request in phase {phase!r}: add users, or shorten their waits"
+    USERS_ENDED_EARLY = (
+        _INVALID,
+        "no request in phase {phase!r}: the locustfile's users had already ended; let their tasks, its load shape or "
+        "the duration outlast the change",
+    )
     LOAD_MISSED_PHASE = (
         _INVALID,
         "no request in phase {phase!r}: the load was too light or too short; with {use.requests:None} it lasts as "
@@ -119,13 +125,12 @@ class Code(FindingKind):
     ALL_FAILED = _NOTE, "no request succeeded: {reason}"
     REDIRECT_FOLLOWED = _NOTE, "/ redirects, so the requests went to {path}: choose another page with {use.path}"
     LOCUSTFILE_ERROR = _NOTE, "a task of the locustfile failed, so its later requests were not sent: {error}"
-    # tests/benchmarks/test_ruler.py measures what these two clients hide.
+    # tests/benchmarks/test_ruler.py measures what Locust's clients hide.
     CLIENT_RETRIES = (
         _NOTE,
         "FastHttpUser retries a request if the connection closes before the response begins: a loss is not seen if "
         "the retry succeeds",
     )
-    CLIENT_NEVER_TIMES_OUT = _NOTE, "HttpUser has no default timeout: a request that hangs is never counted"
     CLIENT_UNKNOWN = _NOTE, "it is unknown which failures the client of {client} hides from Locust"
     NO_REQUEST_IDS = _NOTE, "the locustfile's requests have no id: duplicates cannot be detected"
     ERRORS_ACCEPTED = _NOTE, "the locustfile counts {count} {noun} with a 5xx status as successful"

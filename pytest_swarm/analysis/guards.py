@@ -6,18 +6,19 @@ import dataclasses
 import heapq
 from collections.abc import Iterable, Iterator, Sequence
 
+from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.findings import Code, RunFinding, Severity
 from pytest_swarm.analysis.kinds import NOT_JUDGED
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import AFTER, BEFORE, MIGRATION, ROLLBACK, Operation, Phase, is_named, operations_in
 from pytest_swarm.analysis.responses.denials import reports_quota
 from pytest_swarm.runtime.messages import Message
-from swarm_loadgen.record import ANSWERED, UNSENT, ClientRecord
+from swarm_loadgen.record import ANSWERED, TIMED_OUT, UNSENT, ClientRecord
+from swarm_loadgen.user_file.reports import Read, TaskError
 
 PAUSE_SECONDS = 1.0
 """A pause between two operations, or a migration, must contain a request if it lasts this long."""
 _LAST_LOST = 3  # the requests before a rollback that show whether the new version served any
-_KNOWN_CLIENTS = {"FastHttpUser": Code.CLIENT_RETRIES, "HttpUser": Code.CLIENT_NEVER_TIMES_OUT}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -61,6 +62,13 @@ class LoadOutput:
     errors: tuple[str, ...] = ()
     lost_workers: tuple[str, ...] = ()
     """For any kind of load, what happened to each worker that did not report its end."""
+    task_errors: tuple[TaskError, ...] = ()
+    reads: tuple[Read, ...] = ()
+    users: int = 0
+    """The number of users when the change began."""
+    users_started: float | None = None
+    ended_early: bool = False
+    """Whether the users ended before they were stopped."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -106,6 +114,8 @@ def violations(ledger: Ledger, expected: Expectations) -> Iterator[RunFinding]:
     elif not ledger.is_logged and reason:
         yield Code.LOG_UNREADABLE(reason=reason)
     missed = Code.RATE_MISSED_PHASE if expected.is_open_ended else Code.LOAD_MISSED_PHASE
+    if output.clients:
+        missed = Code.USERS_ENDED_EARLY if output.ended_early else Code.USERS_MISSED_PHASE
     yield from (missed(phase=name) for name in _empty_phases(ledger))
 
 
@@ -141,8 +151,13 @@ def not_judged(ledger: Ledger) -> Iterator[RunFinding]:
 
 def hidden_by(clients: Iterable[str]) -> list[RunFinding]:
     """Return the notes on which losses the clients of a custom locustfile hide."""
-    known = [_KNOWN_CLIENTS.get(client, Code.CLIENT_UNKNOWN)(client=client) for client in clients]
-    return [*known, Code.NO_REQUEST_IDS()]
+    notes = []
+    for client in clients:
+        if client == "FastHttpUser":
+            notes.append(Code.CLIENT_RETRIES())
+        elif client != "HttpUser":
+            notes.append(Code.CLIENT_UNKNOWN(client=client))
+    return [*notes, Code.NO_REQUEST_IDS()]
 
 
 def verdict(ledger: Ledger, findings: Sequence[RunFinding] = ()) -> Message:
@@ -161,7 +176,7 @@ def verdict(ledger: Ledger, findings: Sequence[RunFinding] = ()) -> Message:
 def _all_lost_afterwards(ledger: Ledger) -> bool:
     """Whether every request was lost after the last change, or just before a rollback: a version may be missing."""
     rollbacks = {operation.started for operation in operations_in(ledger.phases) if is_named(operation, ROLLBACK)}
-    periods = [[entry for entry in ledger.entries if entry.phase.name == AFTER]]
+    periods = [[entry for entry in ledger.entries if _shows(entry, AFTER)]]
     for started in rollbacks:
         earlier = (entry for entry in ledger.entries if entry.record.scheduled < started)
         periods.append(heapq.nlargest(_LAST_LOST, earlier, key=lambda entry: entry.record.scheduled))
@@ -178,9 +193,14 @@ def _why_unsent(ledger: Ledger) -> Message | str:
     return Message(" (first: {detail})" + ("" if first.error else ": use a lower {use.rate}"), detail=first.detail)
 
 
+def _shows(entry: Entry, phase: str) -> bool:
+    """Whether a request is evidence of a phase. While all users hang, none sends another."""
+    return entry.phase.name == phase or (entry.request_class == TIMED_OUT and entry.ended_in.name == phase)
+
+
 def _empty_phases(ledger: Ledger) -> list[str]:
     edges = [phase for phase in ledger.phases if phase.name in (BEFORE, AFTER)]
-    empty = [phase.name for phase in edges if not any(entry.phase is phase for entry in ledger.entries)]
+    empty = [phase.name for phase in edges if not any(_shows(entry, phase.name) for entry in ledger.entries)]
     operations = operations_in(ledger.phases)
     pauses = [
         phase

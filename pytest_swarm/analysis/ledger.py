@@ -10,10 +10,10 @@ import dataclasses
 import functools
 import itertools
 import math
-import operator
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 
+from pytest_swarm.analysis import downtime
 from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.entry import Entry, ServerEvent
 from pytest_swarm.analysis.held_connections import WebSockets
@@ -25,12 +25,10 @@ from pytest_swarm.analysis.responses.classification import DEFAULT_RULES, Rules,
 from pytest_swarm.analysis.responses.rejections import rejection_notes
 from pytest_swarm.runtime.messages import counted
 from swarm_loadgen.reading_limits import limit_caveats
-from swarm_loadgen.record import ANSWERED, CLASSES, DUPLICATE, LOST_CLASSES, UNSENT, ClientRecord, Instant
+from swarm_loadgen.record import ANSWERED, CLASSES, DUPLICATE, LOST_CLASSES, UNSENT, ClientRecord
 
 _LOG_LAG_SECONDS = 2.0  # how late a log line may arrive on a busy machine
 _CHANGES_SHOWN = 20
-_scheduled = operator.attrgetter("scheduled")
-_finished = operator.attrgetter("finished")
 
 
 class LedgerError(Exception):
@@ -72,6 +70,8 @@ class Ledger:
     """When the change could first begin, in seconds since the epoch; earlier downtime is ignored."""
     caveats: tuple[str, ...] = ()
     """Notes on response parts that were left unchecked, and on what browsers already rejected before the change."""
+    users_started: float | None = None
+    """When the users of a Locust file had started, in seconds since the epoch; None for a built-in load."""
 
     @functools.cached_property
     def began(self) -> float:
@@ -175,22 +175,13 @@ class Ledger:
         """The longest downtime in seconds, and when it began."""
         if not self.entries:
             return 0.0, 0.0
-        records = [entry.record for entry in self.entries]
-        successes = sorted([entry.record for entry in self._successes], key=_finished)
-        start = Instant(self.began, min(records, key=_finished).end.stalled)
-        last = successes[-1].end if successes else start
-        # A request that was sent before the last response and hangs beyond it is not downtime: no more were sent.
-        end = max((record.end for record in records if record.scheduled >= last.time), default=last)
-        # Nor is the wait for slow responses after the load has ended.
-        last_due = max(map(_scheduled, records))
-        edges = [(start, successes[0].end), (last, end)] if successes else [(start, end)]
-        longest = (-math.inf, end.time)
-        # Stalls only shorten a gap, so most gaps need no closer look.
-        inner = ((a.end, b.end) for a, b in itertools.pairwise(successes) if b.finished - a.finished >= longest[0])
-        for earlier, later in itertools.chain(edges, inner):
-            if earlier.time <= last_due and later.time > self.untouched_until:
-                longest = max(longest, (later.since(earlier), earlier.time))
-        return max(longest[0], 0.0), longest[1]
+        if self.users_started is not None:
+            return downtime.while_requesting(self.entries, self.untouched_until)
+        return downtime.between_successes(self.entries, self.untouched_until)
+
+    def is_in_start(self, record: ClientRecord) -> bool:
+        """Whether the request belongs to the start of a Locust file's users, which latency figures leave out."""
+        return self.users_started is not None and (bool(record.in_start) or record.scheduled < self.users_started)
 
     @property
     def operations_seconds(self) -> float:
@@ -221,7 +212,7 @@ class Ledger:
         """
         if phase is None:
             return _at_rank(self._latencies, percent)
-        return latency_percentile((entry.record for entry in self._successes if entry.phase.name == phase), percent)
+        return latency_percentile((entry.record for entry in self._after_start if entry.phase.name == phase), percent)
 
     def sum_line(self) -> str:
         """Format the counts by class, such as `sent 500 = 492 answered + 8 reset`. Empty classes are omitted."""
@@ -246,6 +237,8 @@ class Ledger:
         """Format the number of lost requests. If it is zero, add how many changes were measured."""
         if not self.sent:
             return "nothing was sent, so nothing is proved"
+        if steady := sum(entry.fails_anyway for entry in self.losses):
+            return f"{self.lost} of {self.sent} lost, {steady} of them to failures that began before the change"
         if self.lost:
             before = f", {self.lost_before} of them before the change began" if self.lost_before else ""
             return f"{self.lost} of {self.sent} lost{before}"
@@ -272,8 +265,15 @@ class Ledger:
         return tuple(entry for entry in self.entries if entry.request_class == ANSWERED)
 
     @functools.cached_property
+    def _after_start(self) -> Sequence[Entry]:
+        if self.users_started is None:
+            return self._successes
+        # A file may send all of its requests from `on_start`.
+        return [entry for entry in self._successes if not self.is_in_start(entry.record)] or self._successes
+
+    @functools.cached_property
     def _latencies(self) -> Sequence[float]:
-        return sorted(entry.record.seconds for entry in self._successes if entry.record.timed)
+        return sorted(entry.record.seconds for entry in self._after_start if entry.record.timed)
 
     @functools.cached_property
     def _named_versions(self) -> frozenset[str]:

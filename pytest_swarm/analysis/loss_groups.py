@@ -41,18 +41,18 @@ class LossGroup:
 
 
 def group_losses(losses: Iterable[Entry]) -> tuple[LossGroup, ...]:
-    """Return the groups, largest first."""
+    """Return the groups, largest first. Those that also fail without the change come last."""
     return tuple(group for group, _ in groups_with_entries(losses))
 
 
 def groups_with_entries(losses: Iterable[Entry]) -> list[tuple[LossGroup, Sequence[Entry]]]:
-    """Return the groups, largest first, each with its requests in the order in which they ended."""
+    """Return the groups, in that order, each with its requests in the order in which they ended."""
     similar = defaultdict(list)
     for entry in sorted(losses, key=lambda entry: entry.record.finished):
         record = entry.record
         similar[record.method, path_without_ids(record.path), entry.kind, _ID.sub("", _evidence(record))].append(entry)
     groups = [(_group(entries), entries) for entries in similar.values()]
-    return sorted(groups, key=lambda ranked: (-ranked[0].count, ranked[0].first))
+    return sorted(groups, key=lambda ranked: (ranked[1][-1].fails_anyway, -ranked[0].count, ranked[0].first))
 
 
 def _group(entries: Sequence[Entry]) -> LossGroup:

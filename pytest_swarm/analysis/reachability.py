@@ -68,7 +68,7 @@ def route_findings(ledger: Ledger, operations: Iterable[Operation], route: Servi
         yield Code.STALE_UPSTREAMS(service=service)
     if route.proxy and route.lacks_virtual_ip and ledger.lost:
         yield Code.NO_IPVS(service=service)
-    if ledger.lost_before >= ledger.lost > 0:
+    if ledger.lost_before >= ledger.lost > 0 and not all(entry.fails_anyway for entry in ledger.losses):
         yield Code.LOST_ONLY_BEFORE()
     if reached is None:
         yield Code.REACH_UNKNOWN(service=service, proxy=route.proxy)

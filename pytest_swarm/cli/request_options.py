@@ -15,8 +15,11 @@ from pytest_swarm.analysis.load_settings.workers import DEFAULT_PORT
 from pytest_swarm.cli.arguments import duration
 from pytest_swarm.runtime.host.entry_point import UsageError
 from swarm_loadgen.config import LOOPBACK, is_grpc
+from swarm_loadgen.user_file.accepted import ANY_ROUTE
 
 _FORM = "application/x-www-form-urlencoded"
+_JSON = "application/json"
+_DEFAULT_STATUSES = "200-399"
 _GRPC = "application/grpc"
 _SPEED = re.compile(r"([0-9]{1,12}(?:\.[0-9]+)?)([kmg]?)", re.IGNORECASE)
 _UNITS = {"": 1, "k": 1024, "m": 1024**2, "g": 1024**3}
@@ -47,8 +50,12 @@ def add_request_options(command: argparse.ArgumentParser, *, has_url: bool = Fal
     )
     add("--method", choices=METHODS, help="request method (default: GET, or POST with --data)")
     add("-d", "--data", dest="body", action="append", metavar="TEXT", help="request body; @FILE reads it from a file")
+    add("--json", metavar="TEXT", help="JSON request body, with its Content-Type; @FILE reads it from a file")
     add("--limit-rate", type=_speed, metavar="SPEED", help="upload each request body at this speed, such as 100k")
-    add("--expect", default="200-399", metavar="STATUSES", help="statuses that count as success (default: %(default)s)")
+    text = f"statuses that count as success (default: {_DEFAULT_STATUSES})"
+    if not has_url:
+        text += "; with --locustfile also by route, such as 'POST /orders=409', which may be repeated"
+    add("--expect", action="append", default=[], metavar="STATUSES", help=text)
     add("--contains", metavar="TEXT", help="text that a successful response must contain")
     add("--until", metavar="TEXT", help="text that a response must end with, such as the last event of a stream")
     add("--status-only", action="store_true", help="do not infer losses from content, such as a maintenance page")
@@ -80,6 +87,14 @@ def request_keywords(args: argparse.Namespace) -> dict[str, Any]:
     if is_grpc(headers) and importlib.util.find_spec("h2") is None:
         raise UsageError("gRPC needs HTTP/2: install the extra http2 of pytest-swarm-rollout, or `pip install h2`")
     body = _body(keywords.pop("body", ()), is_binary=is_binary)
+    default_type = _FORM
+    if "json" in keywords:
+        if body is not None:
+            raise UsageError("--json already sets the body: remove --data")
+        body = _body_part(keywords.pop("json"), is_binary=True)
+        default_type = _JSON
+    if "expect" in keywords:
+        keywords["expect"] = _expected(keywords["expect"])
     if body is None and is_binary:
         # Every gRPC call has a message, which may be empty.
         body = b""
@@ -88,12 +103,21 @@ def request_keywords(args: argparse.Namespace) -> dict[str, Any]:
     if body is not None:
         keywords["body"] = body
         if content_type is None:
-            headers["Content-Type"] = _FORM
+            headers["Content-Type"] = default_type
     if headers:
         keywords["headers"] = headers
     if "cacert" in keywords:
         keywords["cacert"] = _read(keywords["cacert"]).decode(errors="replace")
     return keywords
+
+
+def _expected(values: Sequence[str]) -> str | dict[str, str]:
+    """Parse [ROUTE=]STATUSES. For each route, the last value wins."""
+    by_route = {ANY_ROUTE: _DEFAULT_STATUSES}
+    for value in values:
+        route, _, statuses = value.rpartition("=")
+        by_route[route or ANY_ROUTE] = statuses
+    return by_route if len(by_route) > 1 else by_route[ANY_ROUTE]
 
 
 def _speed(text: str) -> float:

@@ -731,7 +731,10 @@ RENAMED = {
         "classify": "swarm_loadgen.failures",
     },
     "swarm_loadgen.locustfiles.open_load": {"MOST_IN_FLIGHT": "_MAX_IN_FLIGHT", "Timetable": "Scheduler"},
-    "swarm_loadgen.locustfiles.recorder": {"Observer": "Recorder", "fate_of": "swarm_loadgen.locust_events:outcome_of"},
+    "swarm_loadgen.locustfiles.recorder": {
+        "Observer": "Recorder",
+        "fate_of": "swarm_loadgen.user_file.events:outcome_of",
+    },
     "swarm_loadgen.record_files": {"write_account": "write_summary"},
     "swarm_loadgen.targets": {"parse_targets": "parse_target"},
     "workloads.blocking.server": {

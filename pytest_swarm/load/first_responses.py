@@ -31,6 +31,7 @@ from swarm_loadgen.request import Request
 STARTUP_SECONDS = 10.0
 _REJECTED_SECONDS = 3.0
 _PERMANENT_ERRORS = (ONLY_HTTP2, HEADERS_TOO_LARGE)
+_WRONG_HOST_STATUSES = (400, 404, 421)
 _ADVICE_BY_STATUS = {
     400: "{use.headers} and {use.body}, or {use.scheme:'https'} if the service uses TLS",
     **dict.fromkeys((401, 403, 406), "{use.headers}"),
@@ -74,6 +75,11 @@ def is_unserved(record: ClientRecord) -> bool:
 def began_unserved(records: Sequence[ClientRecord], replicas: int) -> bool:
     """Whether the first request of some replica may have failed. Requests go to the replicas in turn."""
     return any(map(is_unserved, sorted(records, key=lambda record: record.scheduled)[:replicas]))
+
+
+def lacks_route(records: Iterable[ClientRecord]) -> bool:
+    """Whether the responses may come from a proxy that has not discovered the service yet."""
+    return all(record.status == 404 and record.request_class == HTTP_ERROR for record in records)
 
 
 def all_replicas_serve(records: Sequence[ClientRecord], replicas: int) -> bool:
@@ -166,8 +172,13 @@ def diagnose(records: Iterable[ClientRecord], *, has_locustfile: bool) -> Messag
 
 def _diagnose_one(record: ClientRecord, has_locustfile: bool) -> Message:
     symptom, advice = _templates(record, has_locustfile)
+    advice = "check the requests of the locustfile" if has_locustfile else f"use {advice}"
+    if has_locustfile and record.status in _WRONG_HOST_STATUSES:
+        advice += ", or name the site with {use.url}"
+    elif has_locustfile and record.error == BAD_CERTIFICATE:
+        advice = "use {use.insecure:True} or {use.cacert}"
     return Message(
-        f"{symptom}; check the requests of the locustfile" if has_locustfile else f"{symptom}; use {advice}",
+        f"{symptom}; {advice}",
         request=record.path if record.method == "GET" else f"{record.method} {record.path}",
         request_class=record.request_class,
         target=record.target,

@@ -17,9 +17,9 @@ from pytest_swarm.analysis.guards import Control, LoadOutput
 from pytest_swarm.analysis.load_settings.read_back import trial_failure
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.load.first_responses import diagnose, has_success, warm_up_timeout
-from pytest_swarm.load.generator_config import END_FILE, STOP_FILE, build_config, builtin_workload, user_workload
+from pytest_swarm.load.generator_config import END_FILE, STOP_FILE, build_config, builtin_workload
 from pytest_swarm.load.launcher import CONFIG_FILE, Launcher
-from pytest_swarm.load.locust_output import exit_reason, user_errors
+from pytest_swarm.load.locust_output import exit_reason
 from pytest_swarm.load.node_targets import NodeTargets, stale_targets_reason
 from pytest_swarm.load.overload import DECISION_SECONDS, Capacity, Overload, assess
 from pytest_swarm.load.record_reader import RecordReader
@@ -39,13 +39,10 @@ _SILENCE_SECONDS = 15.0
 """The generator is stuck if it records nothing, even for the control target, for the read timeout plus this long."""
 _REPORT_SECONDS = 15.0
 """How long Locust may take to write its reports."""
-_FILE_SECONDS = 3.0
-"""How long a user's Locust file may raise errors without sending a request."""
 _MIN_FREE_BYTES = 64 * 1024
 _KILLED_EXIT_CODES = (-signal.SIGKILL, 128 + signal.SIGKILL)
 """How a process and a container, respectively, report SIGKILL."""
 _RECENT_REQUESTS = 100
-_MAX_ERRORS = 5
 
 
 class InvalidRun(SwarmError):
@@ -165,9 +162,7 @@ class LoadGenerator:
     def drain(self) -> None:
         """Stop sending, and wait for the in-flight requests, so that the service has no backlog left."""
         self.stop_sending()
-        wait_until(
-            self._ended, what="the end of the load", timeout=self._settings.request_timeout + _END_MARGIN_SECONDS
-        )
+        wait_until(self._ended, what="the end of the load", timeout=self._drain_seconds)
 
     def has_ended(self) -> bool:
         return self.has_output or not self._launcher.is_running()
@@ -199,7 +194,7 @@ class LoadGenerator:
 
     def finish(self, after: float = AFTER_SECONDS) -> LoadOutput:
         """Wait until every request has ended. An open-ended load first runs `after` more seconds. Raises LoadFailed."""
-        timeout = self._settings.request_timeout + _END_MARGIN_SECONDS
+        timeout = self._drain_seconds
         if self._settings.is_open_ended:
             time.sleep(cooldown_for(self.reader.records(), after))
             self.stop_sending()
@@ -242,8 +237,6 @@ class LoadGenerator:
             in_flight=summary["in_flight"],
             control=Control.of(self._control.records()),
             clients=tuple(summary.get("clients", ())),
-            exit_code=self._launcher.exit_code() if self._has_user_file else 0,
-            errors=tuple(self._user_errors()[:_MAX_ERRORS]),
             lost_workers=tuple(summary.get("lost_workers", ())),
         )
 
@@ -261,15 +254,14 @@ class LoadGenerator:
         finally:
             shutil.rmtree(self._files, ignore_errors=True)
 
+    @property
+    def _drain_seconds(self) -> float:
+        return self._settings.request_timeout + _END_MARGIN_SECONDS
+
     def _config(self, control: str) -> Config:
-        settings = self._settings
+        workload = builtin_workload(self._settings, self._url_clients)
         launcher = self._launcher
-        run = (self._run_id, control, launcher.files, launcher.results)
-        if settings.locustfile is None:
-            return build_config(settings, builtin_workload(settings, self._url_clients), *run)
-        path = launcher.locustfile
-        workload = user_workload(settings, path, self._targets.current[0], follows_tasks=self._follows_tasks)
-        return build_config(settings, workload, *run)
+        return build_config(self._settings, workload, self._run_id, control, launcher.files, launcher.results)
 
     def _warmed_up(self) -> Done[Exception | None] | NotYet:
         """Return Done(None) after the first responses, or Done(error) if there will be none."""
@@ -278,11 +270,14 @@ class LoadGenerator:
             # The generator has read the file. It may hold credentials, and would remain if this process were killed.
             (self._files / CONFIG_FILE).unlink(missing_ok=True)
         if len(records) < self._warm_up:
-            if lost := self._lost_workers():
-                return Done(InvalidRun(f"{lost} before the first responses"))
-            failure = self._early_exit() or self._user_file_failure()
+            failure = self._start_failure()
             return Done(failure) if failure else NotYet(f"{len(records)} requests have ended")
         return Done(None)
+
+    def _start_failure(self) -> LoadFailed | InvalidRun | None:
+        if lost := self._lost_workers():
+            return InvalidRun(f"{lost} before the first responses")
+        return self._early_exit()
 
     def _has_succeeded(self) -> Done[bool] | NotYet:
         records = self.reader.records()
@@ -346,15 +341,6 @@ class LoadGenerator:
                 if shutil.disk_usage(folder).free < _MIN_FREE_BYTES:
                     return f"no space left on the disk of {folder}"
         return ""
-
-    def _user_file_failure(self) -> LoadFailed | None:
-        # One Locust user may fail while others send, so the first error is not yet a failure.
-        if (errors := self._user_errors()) and self._has_failed_for(_FILE_SECONDS):
-            return LoadFailed(f"the locustfile sends no requests: {errors[-1]}")
-        return None
-
-    def _user_errors(self) -> list[str]:
-        return user_errors(self._launcher.output(), self._launcher.user) if self._has_user_file else []
 
     def _has_failed_for(self, seconds: float) -> bool:
         self._failing_since = self._failing_since or time.monotonic()

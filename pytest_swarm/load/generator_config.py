@@ -6,9 +6,20 @@ import importlib.metadata
 
 from pytest_swarm.analysis.load_settings.routes import distinct_routes
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
+from pytest_swarm.analysis.load_settings.url import read_url
 from pytest_swarm.analysis.load_settings.workers import read_workers
 from pytest_swarm.load.node_targets import FILE_NAME
-from swarm_loadgen.config import ClosedLoad, Config, HeldClients, OpenLoad, ReadBack, Route, UrlClients, UserLocustfile
+from swarm_loadgen.config import (
+    ClosedLoad,
+    Config,
+    HeldClients,
+    OpenLoad,
+    PublishedPorts,
+    ReadBack,
+    Route,
+    UrlClients,
+    UserLocustfile,
+)
 
 STOP_FILE = "stop"
 END_FILE = "change-ended"
@@ -20,12 +31,30 @@ def builtin_workload(settings: LoadSettings, url_clients: UrlClients | None = No
     return OpenLoad(settings.rate, settings.late_after, settings.assets, url_clients)
 
 
-def user_workload(settings: LoadSettings, path: str, target: str, *, follows_tasks: bool = False) -> UserLocustfile:
+def user_workload(
+    settings: LoadSettings, path: str, target: str, *, follows_tasks: bool = False, ports: PublishedPorts | None = None
+) -> UserLocustfile:
     """Describe the user's Locust file. `path` is as the generator sees it, and `target` is HOST:PORT."""
     tags = ["--tags", *settings.tags] if settings.tags else []
     excluded = ["--exclude-tags", *settings.exclude_tags] if settings.exclude_tags else []
-    arguments = [*settings.options, *tags, *excluded]
-    return UserLocustfile(path, settings.users, f"{settings.scheme}://{target}", arguments, follows_tasks)
+    return UserLocustfile(
+        path=path,
+        users=None if "users" in settings.left_to_file else settings.users,
+        host=f"{settings.scheme}://{target}",
+        arguments=[*settings.options, *tags, *excluded],
+        follows_tasks=follows_tasks,
+        ports=ports or PublishedPorts(),
+        url=_as_host(settings.url) if settings.url else "",
+        headers=settings.headers,
+        insecure=settings.insecure,
+        accepted=settings.accepted,
+    )
+
+
+def _as_host(url: str) -> str:
+    """Locust appends each request's path to its host."""
+    parts = read_url(url)
+    return f"{parts.scheme}://{parts.host_header}{parts.path.partition('?')[0].rstrip('/')}"
 
 
 def build_config(

@@ -38,7 +38,11 @@ class NodeTargets:
     `entrance` is the service that receives the requests: the service under test, or a proxy in front of it.
     """
 
-    def __init__(self, cluster: Swarm, entrance: Service, selection: Targets, port: int | None = None) -> None:
+    def __init__(
+        self, cluster: Swarm, entrance: Service, selection: Targets, port: int | None = None, file_name: str = FILE_NAME
+    ) -> None:
+        self._file_name = file_name
+        self.published_ports = entrance.published_ports
         self._port = published_port(entrance, port)
         self._cluster = cluster
         self._entrance = entrance
@@ -60,7 +64,7 @@ class NodeTargets:
             names = list(self._selection)
         elif self._selection == "one-node":
             names = names[:1]
-        self._path = directory / FILE_NAME
+        self._path = directory / self._file_name
         self._write(names)
         if self.follows_tasks:
             self._subscription.enter_context(self._entrance.observer.follow(self._on_tasks))
@@ -86,6 +90,16 @@ class NodeTargets:
             if self._path is not None and targets != self.current:
                 write_atomically(self._path, ",".join(targets))
                 self.current = targets
+
+
+def other_targets(cluster: Swarm, entrance: Service, selection: Targets) -> dict[int, NodeTargets]:
+    """Return the targets of the ports that the test's other services publish."""
+    return {
+        port: NodeTargets(cluster, service, selection, port, f"{FILE_NAME}-{port}")
+        for service in cluster.services
+        for port in service.published_ports
+        if port and port not in entrance.published_ports
+    }
 
 
 def stale_targets_reason(records: Sequence[ClientRecord], stalls: Sequence[LinkStall]) -> str:

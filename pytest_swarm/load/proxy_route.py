@@ -29,9 +29,16 @@ def discovery_left(changes: Iterable[float], now: float) -> float:
     return min(max(max(changes, default=0.0) + DISCOVERY_SECONDS - now, 0.0), DISCOVERY_SECONDS)
 
 
+def discovery_seconds(service: Service, entrance: Service) -> float:
+    """Return for how many more seconds the proxy `entrance` may lack a route to the service."""
+    if entrance is service:
+        return 0.0
+    return discovery_left([*_changes(service), *_changes(entrance)], clock.now())
+
+
 def wait_for_route(cluster: Swarm, service: Service, entrance: Service, settings: LoadSettings) -> None:
     """Probe the proxy `entrance` until it has a route or its discovery time is up. The load reports a failure."""
-    if entrance is not service and (seconds := discovery_left([*_changes(service), *_changes(entrance)], clock.now())):
+    if seconds := discovery_seconds(service, entrance):
         probe_ports(cluster, [settings.port or entrance.published_ports[0]], settings, seconds, NO_ROUTE)
 
 
@@ -39,6 +46,9 @@ def probe_ports(
     cluster: Swarm, ports: Sequence[int], settings: LoadSettings, seconds: float, retry_on: frozenset[int]
 ) -> dict[int, probe.Result]:
     """Run the probe where the load will run: in a container on the cluster's network, or else in this process."""
+    if settings.locustfile is not None:
+        # Only the file knows its host and its paths, so its own first requests show whether a route is missing.
+        retry_on &= NOT_STARTED
     arguments: dict[str, Any] = {
         "addresses": [node.address for node in cluster.nodes],
         "ports": list(ports),

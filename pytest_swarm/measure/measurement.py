@@ -17,8 +17,14 @@ from pytest_swarm.analysis.scenario_names import folder_name
 from pytest_swarm.cluster.logs.log_archive import LOGS_FOLDER
 from pytest_swarm.measure.result import ChangeOutcome, MeasureConfig, Observation, Result, evaluate
 from pytest_swarm.measure.writes import with_writes
-from swarm_loadgen.config import STREAMS_FILE, WEBSOCKETS_FILE
+from swarm_loadgen.config import CONTROL_FILE, REQUESTS_FILE, STREAMS_FILE, SUMMARY_FILE, WEBSOCKETS_FILE
+from swarm_loadgen.user_file.reports import READS_FILE, TASK_ERRORS_FILE, USERS_FILE
 from swarm_loadgen.write_record import TRIAL_FILE, WRITES_FILE
+
+_RECORD_FILES = (
+    *(REQUESTS_FILE, CONTROL_FILE, SUMMARY_FILE, TRIAL_FILE, WRITES_FILE, WEBSOCKETS_FILE, STREAMS_FILE),
+    *(USERS_FILE, TASK_ERRORS_FILE, READS_FILE),
+)
 
 
 class Target(Protocol):
@@ -82,6 +88,6 @@ def results_directory(root: Path, scenario: str, name: str) -> Path:
 def clear_results(directory: Path) -> None:
     """Remove the records and the logs of an earlier run."""
     directory.mkdir(parents=True, exist_ok=True)
-    for name in ("requests.jsonl", "control.jsonl", "end.json", TRIAL_FILE, WRITES_FILE, WEBSOCKETS_FILE, STREAMS_FILE):
+    for name in _RECORD_FILES:
         (directory / name).unlink(missing_ok=True)
     shutil.rmtree(directory / LOGS_FOLDER, ignore_errors=True)

@@ -30,6 +30,7 @@ from pytest_swarm.verdict.outcome import Status as Status
 from pytest_swarm.verdict.outcome import Undo as Undo
 from pytest_swarm.verdict.problems import titles_beyond_losses
 from pytest_swarm.verdict.text import explanation
+from swarm_loadgen.user_file.reports import Read
 
 Location = tuple[str, int]
 """The file of a test, and its line counted from 1."""
@@ -94,6 +95,8 @@ class Result:
     """The further checks, each None if it did not run. `shutdown` is added once the test has ended."""
     measures_update: bool = True
     """False for `swarm-rollout skew`, whose ledger has only the requests during the migration."""
+    reads: tuple[Read, ...] = ()
+    """A successful GET request of each route of a Locust file, with its credentials."""
 
     @property
     def status(self) -> Status:
@@ -173,6 +176,7 @@ def evaluate(observed: Observation, config: MeasureConfig, change: ChangeOutcome
         ledger=ledger,
         operations=tuple(observed.operations),
         control=expected.output.control if expected else Control(0, 0, 0.0),
+        reads=expected.output.reads if expected else (),
         measures_update=expected is not None,
         verdicts=verdicts,
         findings=tuple(findings),

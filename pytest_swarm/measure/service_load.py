@@ -15,8 +15,10 @@ from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load import first_responses
 from pytest_swarm.load.first_start import START_SECONDS, FirstStart
 from pytest_swarm.load.generator import LoadGenerator, Overloaded
-from pytest_swarm.load.launcher import Launcher, files_of, launcher_for
-from pytest_swarm.load.node_targets import NodeTargets
+from pytest_swarm.load.launcher import Launcher, files_of, has_local_network, launcher_for
+from pytest_swarm.load.node_targets import NodeTargets, other_targets
+from pytest_swarm.load.proxy_route import discovery_seconds
+from pytest_swarm.load.user_file import UserFileGenerator
 from pytest_swarm.measure.live_status import LiveStatus
 from pytest_swarm.measure.measurement import clear_results
 from pytest_swarm.measure.result import MeasureConfig
@@ -25,6 +27,7 @@ from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
 
 __tracebackhide__ = is_expected
+_ROUTE_SECONDS = 1.0
 _MAX_REDIRECTS = 3
 _MAX_LOWERINGS = 3
 
@@ -70,11 +73,16 @@ class ServiceLoad:
     def start(self) -> None:
         """Return when the change may begin. Raises InvalidRun and LoadFailed."""
         self.generator.begin()
+        if self.workload.locustfile is not None:
+            self._wait_for_route()
         self._leave_out_first_start()
         self._follow_redirects()
         self.generator.require_success(self.explain_failure)
         if self.workload.on_overload != "continue" and self.workload.rate is not None and self.workload.is_open_ended:
             self._avoid_overload()
+        if isinstance(self.generator, UserFileGenerator):
+            self.swarm.progress.update(f"{self.config.name}: starting the users, and measuring the old version")
+            self.findings += self.generator.measure_baseline()
 
     def stop_in_background(self) -> None:
         """Locust takes seconds to write its own reports, and the verdict needs none of them."""
@@ -88,6 +96,17 @@ class ServiceLoad:
         self._stopping = None
         if stopping is not None:
             stopping.result()
+
+    def _wait_for_route(self) -> None:
+        """Start a Locust file again until its proxy has a route, because its users log in only once."""
+        deadline = time.monotonic() + discovery_seconds(self.service, self.entrance)
+        while time.monotonic() < deadline and first_responses.lacks_route(self.generator.reader.records()[:1]):
+            self.swarm.progress.update(f"waiting for {self.entrance.name} to route to {self.service.name}")
+            time.sleep(_ROUTE_SECONDS)
+            has_route = not first_responses.lacks_route(self.generator.reader.records())
+            self._restart(self.workload)
+            if has_route:
+                return
 
     def _leave_out_first_start(self) -> None:
         """If a replica began with failures, wait until all serve. Failures that go on recur in the next start."""
@@ -173,4 +192,8 @@ class ServiceLoad:
         files = files_of(self.swarm, name)
         targets = NodeTargets(self.swarm, self.entrance, settings.targets, settings.port)
         launcher = prepared or launcher_for(self.swarm, name, files, results, settings)
+        if settings.locustfile is not None:
+            # On an existing swarm, a port that the file expects on this machine must not lead to another service.
+            others = other_targets(self.swarm, self.entrance, settings.targets) if has_local_network(self.swarm) else {}
+            return UserFileGenerator(targets, launcher, files, settings, run_id, results, others=others)
         return LoadGenerator(targets, launcher, files, settings, run_id, results, is_prepared=prepared is not None)

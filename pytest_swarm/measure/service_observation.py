@@ -18,6 +18,8 @@ from pytest_swarm.analysis.ledger import Ledger, balance
 from pytest_swarm.analysis.phases import Operation, images_in_service, split_into_phases, with_first_served
 from pytest_swarm.analysis.reachability import ServiceRoute, route_findings
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
+from pytest_swarm.analysis.user_file.audit import audit_locustfile
+from pytest_swarm.analysis.user_file.steady_failures import with_steady_failures
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.load.first_responses import diagnose
 from pytest_swarm.load.launcher import has_local_network
@@ -84,7 +86,26 @@ def observe(
     audits = observers.stack.audits(ledger, ended.warmed_up, operations, observers.logs)
     findings += migration_stalls(ledger, audits.metrics())
     audits = audits.merged(Audits(orchestration=load.swarm.orchestration.since(observers.earlier_orchestration)))
-    return Observation(workload, ledger, operations, expected, findings, causes=causes, service=info, audits=audits)
+    observed = Observation(workload, ledger, operations, expected, findings, causes=causes, service=info, audits=audits)
+    return observed if workload.locustfile is None else _with_users(observed, expected)
+
+
+def _with_users(observed: Observation, expected: Expectations) -> Observation:
+    """Add what the users of a Locust file did."""
+    output = expected.output
+    audit = audit_locustfile(observed.ledger, output.task_errors)
+    # An exception that is a problem needs no warning.
+    reported = [f"{task.location}: " for task in audit.failing_tasks]
+    errors = tuple(error for error in output.errors if not any(location in error for location in reported))
+    settings = observed.settings
+    if "users" in settings.left_to_file and output.users >= settings.workers + settings.remote_workers:
+        settings = dataclasses.replace(settings, users=output.users)
+    return dataclasses.replace(
+        observed,
+        settings=settings,
+        expected=dataclasses.replace(expected, output=dataclasses.replace(output, errors=errors)),
+        audits=observed.audits.merged(Audits(locustfile=audit)),
+    )
 
 
 def _ledger_of(load: ServiceLoad, observers: ServiceObservers, ended: EndedLoad) -> tuple[Ledger, Sequence[RunFinding]]:
@@ -96,7 +117,9 @@ def _ledger_of(load: ServiceLoad, observers: ServiceObservers, ended: EndedLoad)
     ledger = balance(records, ended.events, phases, ended.output.requested, led_to, load.workload.rules)
     # The wait for the first response is latency, not downtime, unless a fault was already active.
     untouched_until = min([ended.warmed_up, *(operation.started for operation in ended.operations)])
-    ledger = dataclasses.replace(ledger, untouched_until=untouched_until)
+    ledger = dataclasses.replace(ledger, untouched_until=untouched_until, users_started=ended.output.users_started)
+    if load.workload.locustfile is not None:
+        ledger = with_steady_failures(ledger)
     return add_disconnects(ledger, observers.held, 0.0, finished)
 
 

@@ -29,6 +29,7 @@ from pytest_swarm.measure.service_observation import EndedLoad, observe
 from pytest_swarm.measure.service_observers import ServiceObservers
 from pytest_swarm.measure.stack_watch import SchemaSource, StackWatch
 from pytest_swarm.runtime import clock
+from swarm_loadgen.masking import request_values
 
 _MIN_COOLDOWN_SECONDS = 1.0
 
@@ -141,6 +142,8 @@ class ServiceTarget:
         except BaseException as error:
             self._discard(error)
             raise
+        for read in output.reads:
+            self.swarm.confidential.update(request_values(read.headers, None, read.path))
         unfinished = self._unfinished_updates(output)
         with self._timed("reading logs"):
             load.stop_in_background()

@@ -20,6 +20,7 @@ from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_spec import UpdatePolicy
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.generator import InvalidRun
+from pytest_swarm.load.keyword_files import with_files_read
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import Location
 from pytest_swarm.measure.series import Series
@@ -97,7 +98,7 @@ class Load:
         """Prepare a load on a service or its name, sent `through` a proxy if one is given. Under a loss budget, the
         run is unproven if nothing changes, unless `expect_change` is false. Raises BadLoad for bad settings.
         """
-        workload = parse_settings(settings)
+        workload = parse_settings(with_files_read(settings))
         if workload.reads_root and settings.get("expect") is None:
             workload = dataclasses.replace(workload, follows_redirects=True)
         measured = self._series.swarm.service(service) if isinstance(service, str) else service

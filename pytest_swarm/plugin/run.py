@@ -100,7 +100,7 @@ class Run:
 
     @property
     def causes(self) -> tuple[Finding, ...]:
-        """Why requests were lost, and how to prevent it."""
+        """Why requests were lost. Each cause has a stable `code`, a `count`, its `losses`, and `advice`."""
         return self.result.causes if self.has_ended else ()
 
     @property

@@ -15,6 +15,7 @@ from pytest_swarm.analysis.load_settings.keywords import LoadOptions
 from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.load.keyword_files import with_files_read
 from pytest_swarm.plugin.load import Load, LoadRun
 from pytest_swarm.plugin.markers import CONTROL, HAS_PASSED_KEY, LAST_REQUESTS_KEY, VERSION_SKEW
 from pytest_swarm.release.skew.core.control import Visit, recording
@@ -46,7 +47,9 @@ class Recording:
         self._release = release
         self._through = through
         self._rate = settings.get("rate")
-        self._workload = parse_settings({"targets": "all-nodes", **settings, "rate": self._rate or _DEFAULT_RATE})
+        self._workload = parse_settings(
+            {"targets": "all-nodes", **with_files_read(settings), "rate": self._rate or _DEFAULT_RATE}
+        )
         self._steps = ReleaseSteps(release)
         self._stages = Stages(SwarmBackend(self._steps, through, self._workload))
         self._recorder = Recorder(Scope(allow_writes or isinstance(release.swarm, Cluster)))
@@ -118,7 +121,7 @@ class VersionSwitch:
 
         Those that say how to reach the site apply, such as `url`, `port`, `scheme` and `headers`. No load runs.
         """
-        workload = parse_settings(settings)
+        workload = parse_settings(with_files_read(settings))
         switch = Switch(SwarmBackend(ReleaseSteps(release), through, workload), tuple(workload.headers.items()))
         self._switch = self._cleanup.enter_context(contextlib.closing(switch))
         return switch.base_url

@@ -9,6 +9,7 @@ from typing import Any, Unpack
 
 from pytest_swarm.analysis.load_settings.keywords import SharedOptions
 from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings
+from pytest_swarm.load.keyword_files import with_files_read
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import MeasureConfig, Status
 from pytest_swarm.plugin.run import Run
@@ -45,7 +46,7 @@ class Watch:
         """
         __tracebackhide__ = True
         try:
-            options, workload = _parse(url, dict(settings))
+            options, workload = _parse(url, with_files_read(settings))
         except (BadLoad, ValueError) as error:
             raise BadLoad(*error.args) from None
         target = self._cleanup.enter_context(contextlib.closing(UrlTarget(options, self._console)))

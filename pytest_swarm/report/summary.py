@@ -69,6 +69,7 @@ def summarize_run(
     ledger = run.ledger
     config = run.config
     violations = run.messages(Severity.INVALID)
+    losses = sorted(ledger.losses, key=lambda entry: entry.fails_anyway)
     groups = group_losses(ledger.losses)[:_GROUPS_LISTED]
     conclusion, problems = verdict_of(run, dialect, has_regressed=has_regressed)
     return RunSummary(
@@ -112,7 +113,7 @@ def summarize_run(
         budget=[_limit(verdict) for verdict in run.verdicts],
         balance=ledger.sum_line(),
         verdict=run.verdict(),
-        losses=[_loss(entry) for entry in ledger.losses[:_LOSSES_LISTED]],
+        losses=[_loss(entry) for entry in losses[:_LOSSES_LISTED]],
         held=_held(ledger),
         websockets=_websockets(ledger.websockets),
         streams=_websockets(ledger.streams),

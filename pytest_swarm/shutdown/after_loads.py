@@ -85,6 +85,7 @@ class ShutdownAfterLoads:
             f"{self.swarm.nodes[0].address}:{port}",
             result.ledger.percentile(100) or 0.0,
             is_measured=service is measured,
+            reads=result.reads,
         )
         subject = CheckedVersion(
             service,

@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Mapping
-from typing import Any
+from collections.abc import Mapping, Sequence
+from typing import Any, cast
 
-from pytest_swarm.analysis.load_settings.keywords import RequestOptions
+from pytest_swarm.analysis.load_settings.keywords import RequestOptions, Scheme
+from pytest_swarm.analysis.load_settings.routes import RouteSettings
 from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings, parse_settings
 from pytest_swarm.runtime.arguments import read_keywords
 from pytest_swarm.runtime.values import BadArgument
 from swarm_loadgen.config import METHODS_WITH_BODY, SAFE_METHODS, Route
 from swarm_loadgen.markers import PLACEHOLDER
-from swarm_loadgen.request import Request
+from swarm_loadgen.request import SUCCESS_STATUSES, Request
+from swarm_loadgen.user_file.accepted import ANY_ROUTE
+from swarm_loadgen.user_file.reports import Read
 
 _USER_AGENT = "swarm-rollout"
 _MAX_BODY_BYTES = 64 * 1024
 _TIMEOUT_MARGIN = 2.0
+_MAX_READS = 5
 
 
 @dataclasses.dataclass(frozen=True)
@@ -57,25 +61,37 @@ def traffic_of_keywords(keywords: Mapping[str, Any], publish: Mapping[int, int],
 
 
 def traffic_of_load(
-    settings: LoadSettings, publish: Mapping[int, int] | None, address: str, slowest: float, *, is_measured: bool
+    settings: LoadSettings,
+    publish: Mapping[int, int] | None,
+    address: str,
+    slowest: float,
+    *,
+    is_measured: bool,
+    reads: Sequence[Read] = (),
 ) -> CandidateRequests:
     """Return the load's request if it is a read, and `GET /` as the fallback: a write would change the data.
 
-    `publish` is None if the load did not go straight to the service. `slowest` is the load's longest latency.
+    `publish` is None if the load did not go straight to the service. `slowest` is the load's longest latency. `reads`
+    are those of a Locust file.
     """
-    read = _slowest_read(settings) if is_measured else None
+    if reads and is_measured:
+        reads = _preferred_reads(reads, settings)
+        settings = dataclasses.replace(settings, scheme=cast(Scheme, reads[0].scheme), port=reads[0].port)
+        address = Request(headers=reads[0].headers).host_header
+    own = _own_reads(settings, reads) if is_measured else []
     headers = settings.request.headers if is_measured else {}
-    root = Route("GET", "/", Request(headers=headers), 0, 0.0)
+    accepted = set(settings.accepted.get(ANY_ROUTE, ()))
+    root = Route("GET", "/", Request(headers=headers, expect=SUCCESS_STATUSES | accepted), 0, 0.0)
     # Behind a proxy, the load's scheme says nothing about the task's.
     schemes = ("http", "https") if publish is None else (settings.scheme,)
     routes = [
         dataclasses.replace(route, request=dataclasses.replace(_addressed(route.request, address), scheme=scheme))
-        for route in filter(None, (read, root))
+        for route in (*own, root)
         for scheme in schemes
     ]
     return CandidateRequests(
         tuple(routes),
-        own=len(schemes) if read else 0,
+        own=len(schemes) * len(own),
         port=None if publish is None else _container_port(settings.port, publish),
         timeout=2 * slowest + _TIMEOUT_MARGIN,
         accepts_any_status=True,
@@ -84,15 +100,31 @@ def traffic_of_load(
     )
 
 
-def _slowest_read(settings: LoadSettings) -> Route | None:
-    if settings.locustfile is not None:
-        return None
+def _preferred_reads(reads: Sequence[Read], settings: LoadSettings) -> list[Read]:
+    """Return the read that `path` names, or else the slowest ones: a proxy may serve some, and a login may expire."""
+    by_latency = sorted(reads, key=lambda read: -read.seconds)
+    if "path" in settings.left_to_file:
+        return by_latency[:_MAX_READS]
+    for read in by_latency:
+        if settings.path in (read.name, read.path, read.path.partition("?")[0]):
+            return [read]
+    # The request with the most headers is the likeliest to have the login.
+    model = max(reads, key=lambda read: len(read.headers))
+    return [dataclasses.replace(model, name=settings.shown_path, path=settings.path)]
+
+
+def _own_reads(settings: LoadSettings, reads: Sequence[Read]) -> list[Route]:
+    if reads:
+        sent = [RouteSettings(path=read.path, headers=read.headers, name=read.name) for read in reads]
+        return [route.as_route(settings.request) for route in sent]
+    if "path" in settings.left_to_file:
+        return []
     by_latency = sorted(settings.routes, key=lambda route: -(route.seconds or 0.0))
     routes = [route.as_route(settings.request) for route in by_latency]
     for route in routes or [Route(settings.method, settings.path, settings.request, 0, 0.0)]:
         if route.method in SAFE_METHODS and PLACEHOLDER not in route.path and route.request.body is None:
-            return route
-    return None
+            return [route]
+    return []
 
 
 def _container_port(port: int | None, publish: Mapping[int, int]) -> int | None:

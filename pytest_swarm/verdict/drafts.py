@@ -31,6 +31,8 @@ class Rank(enum.IntEnum):
     """The versions are incompatible, or one of them fails."""
     STEP = enum.auto()
     LOSSES = enum.auto()
+    STEADY = enum.auto()
+    """It also fails without the change."""
     LIMIT = enum.auto()
 
 

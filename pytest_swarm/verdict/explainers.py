@@ -11,6 +11,7 @@ from pytest_swarm.runtime.messages import Dialect, counted
 from pytest_swarm.verdict import clients
 from pytest_swarm.verdict.drafts import Draft
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
+from pytest_swarm.verdict.locustfile_problems import LocustfileExplainer
 from pytest_swarm.verdict.loss_problems import loss_drafts
 from pytest_swarm.verdict.outcome import Measured, Status
 from pytest_swarm.verdict.shutdown_problems import ShutdownExplainer
@@ -67,6 +68,7 @@ class ConnectionsExplainer(Explainer):
 
 _CORE = (
     LossesExplainer(),
+    LocustfileExplainer(),
     ServicesExplainer(),
     WritesExplainer(),
     OrchestrationExplainer(),

@@ -52,6 +52,8 @@ _OF_A_REPLACEMENT = {
 
 def draft_of_cause(cause: Cause) -> Draft:
     rank = Rank.RELEASE if cause in VERSION_SKEW_CAUSES else Rank.LOSSES
+    if cause is Cause.FAILS_ANYWAY:
+        rank = Rank.STEADY
     advice = cause.advice if isinstance(cause.advice, str) else ""
     return Draft(rank, cause.code, capitalized(cause.message), advice, age=cause.skew.version if cause.skew else "")
 
@@ -62,7 +64,7 @@ def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:
     # NO_IPVS itself follows from the causes.
     doubts = [finding.kind for finding in run.findings if finding.severity is Severity.UNPROVEN]
     is_diagnosed = run.change.failure or all(isinstance(kind, ReleaseCode) or kind is Code.NO_IPVS for kind in doubts)
-    causes = run.causes if is_diagnosed else ()
+    causes = run.causes if is_diagnosed else [found for found in run.causes if found.cause is Cause.FAILS_ANYWAY]
     drafts = [draft for finding in causes for draft in _of_finding(finding)]
     _add_first_warm_up(drafts, run)
     explained = {id(entry) for draft in drafts for entry in draft.losses}
@@ -72,6 +74,8 @@ def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:
         (operation.started for operation in run.operations if is_named(operation, ROLLBACK)), default=float("inf")
     )
     for draft in drafts:
+        if draft.rank is Rank.STEADY:
+            continue
         # A rollback ends the failures of the new version, though not at once.
         for entry in draft.losses:
             is_of_rollback = entry.record.finished >= rolled_back and draft.age != "new"
@@ -104,7 +108,7 @@ def _add_first_warm_up(drafts: Sequence[Draft], run: Measured) -> None:
         if draft.code in _NOT_READY:
             kinds = {entry.kind for entry in draft.losses}
             early = [entry for entry in run.ledger.losses if entry.was_lost_before and entry.kind in kinds]
-            draft.losses = [*early, *draft.losses]
+            draft.losses = [*(entry for entry in early if not entry.fails_anyway), *draft.losses]
             return
 
 

@@ -7,11 +7,15 @@ from pytest_swarm.verdict.outcome import Measured
 from swarm_loadgen.config import SAFE_METHODS
 from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.masking import is_secret_name
-from swarm_loadgen.record import UNSENT
+from swarm_loadgen.record import ACCEPTED, ANONYMOUS, UNSENT, WITH_COOKIES, WITH_TOKEN
 
 
 def tested_by_load(run: Measured) -> str:
-    return f"Tested {format_coverage(*_of_load(run))}."
+    routes, writes, is_logged_in = _of_load(run)
+    if is_logged_in is None and WITH_COOKIES in _credentials(run):
+        # A cookie may hold a login, or only a cart.
+        return f"Tested {counted(routes, 'route')}, {counted(writes, 'write')}, with cookies."
+    return f"Tested {format_coverage(routes, writes, is_logged_in)}."
 
 
 def reads_one_page(run: Measured) -> bool:
@@ -31,7 +35,7 @@ def _login(is_logged_in: bool | None) -> str:
 
 
 def _of_load(run: Measured) -> tuple[int, int, bool | None]:
-    """Return the routes, the writes, and whether it was logged in. A Locust file does not show its credentials."""
+    """Return the routes, the writes, and whether it was logged in, if that is known."""
     records = [entry.record for entry in run.ledger.entries if entry.request_class != UNSENT]
     writes = sum(record.method.upper() not in SAFE_METHODS for record in records)
     has_credentials = any(map(is_secret_name, run.settings.headers))
@@ -42,4 +46,13 @@ def _of_load(run: Measured) -> tuple[int, int, bool | None]:
         # The built-in load has one route: its other requests load that page's assets, or read a write back.
         return min(len(records), 1), writes, is_logged_in
     routes = {(record.method, path_without_ids(record.path.partition("?")[0])) for record in records}
-    return len(routes), writes, is_logged_in or None
+    credentials = _credentials(run)
+    if is_logged_in or WITH_TOKEN in credentials:
+        return len(routes), writes, True
+    return len(routes), writes, False if credentials == {ANONYMOUS} else None
+
+
+def _credentials(run: Measured) -> set[str | None]:
+    """Return what the successful requests of a Locust file carried."""
+    records = (entry.record for entry in run.ledger.entries if not entry.is_lost)
+    return {record.credentials for record in records if record.error != ACCEPTED}

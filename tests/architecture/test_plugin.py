@@ -16,6 +16,7 @@ PLUGIN_LAYERS = (
     ("runtime",),
     ("analysis",),
     ("analysis.audits", "analysis.load_settings"),
+    ("analysis.user_file",),
     ("options", "runtime.host"),
     ("cluster.images",),
     ("cluster",),

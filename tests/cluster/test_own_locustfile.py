@@ -23,4 +23,4 @@ def test_custom_locustfile_loses_nothing_in_an_update(deploy: Callable[..., Serv
 
     assert run.versions == {"1", "2"}
     assert run.ledger.sent > 50
-    assert run.unproven[0].startswith("HttpUser has no default timeout")
+    assert run.not_checked == ["the locustfile's requests have no id: duplicates cannot be detected"]

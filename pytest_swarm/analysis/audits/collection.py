@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from msgspec import Struct, structs
 
 from pytest_swarm.analysis.audits.base import Audit
+from pytest_swarm.analysis.audits.locustfile import LocustfileAudit
 from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.audits.release.acceptance import AcceptanceAudit
 from pytest_swarm.analysis.audits.release.proof import missing_evidence, missing_of_release
@@ -34,6 +35,7 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
     schema: SchemaAudit | None = None
     orchestration: OrchestrationAudit | None = None
     shutdown: ShutdownAudit | None = None
+    locustfile: LocustfileAudit | None = None
 
     def present(self) -> dict[str, Audit]:
         """Return the audits that ran, by name."""

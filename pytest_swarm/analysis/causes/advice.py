@@ -331,6 +331,26 @@ class Cause(Enum):
         "Keep more tasks serving, with the order start-first or a lower parallelism. If database connections ran out,"
         " reserve some for the additional tasks.",
     )
+    FAILS_ANYWAY = (
+        "the route also fails without the update",
+        "fails-without-update",
+        "a route also fails without the update",
+        "The update is not the cause. Repair the route or the Locust file, or leave the task out by its tag.",
+    )
+    REJECTED = (
+        "the application rejected requests",
+        "rejected-by-application",
+        "the application rejected requests with a 4xx status",
+        "These are more frequent than before the change: check whether the new version still serves the route, and"
+        " knows the users' sessions and data.",
+    )
+    HANGS = (
+        "a route stopped responding",
+        "route-hangs",
+        "a route stopped responding",
+        "The service accepted the connections, but no later request of the route succeeded. Read its log for what the"
+        " handler waits for, such as a lock or another service.",
+    )
     OWN_FAILURE = (
         "the service failed by itself",
         "service-failure",

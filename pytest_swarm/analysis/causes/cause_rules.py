@@ -9,9 +9,10 @@ import math
 from collections.abc import Callable, Sequence
 from http import HTTPStatus
 
-from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.advice import VERSION_SKEW_CAUSES, Cause
 from pytest_swarm.analysis.causes.circumstances import EXIT_LAG_SECONDS, MAX_STARTUP_SECONDS, Loss
-from pytest_swarm.analysis.causes.proxies import NGINX
+from pytest_swarm.analysis.causes.proxies import NGINX, TRAEFIK
+from pytest_swarm.analysis.responses.changes import endpoint_of
 from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS
 from swarm_loadgen.record import HTTP_ERROR, REFUSED, TIMED_OUT
 
@@ -28,6 +29,17 @@ def cause_of(loss: Loss) -> Cause:
 
 def _first_cause(rules: Sequence[Rule], loss: Loss) -> Cause | None:
     return next(filter(None, (rule(loss) for rule in rules)), None)
+
+
+def rejected_by_application(loss: Loss) -> Cause | None:
+    """A Locust file's requests depend on its users' state, so a 4xx is no sign of a start or a stop."""
+    if loss.run.ledger.users_started is None or loss.entry.request_class != HTTP_ERROR:
+        return None
+    # Traefik responds with 404 while a service has no task.
+    may_be_of_proxy = loss.facts.proxy is TRAEFIK and _excerpt(loss) == "404 page not found"
+    if loss.record.status not in range(400, 500) or may_be_of_proxy:
+        return None
+    return loss.skew_cause if loss.skew_cause in VERSION_SKEW_CAUSES else Cause.REJECTED
 
 
 def node_died(loss: Loss) -> Cause | None:
@@ -151,6 +163,14 @@ def task_stopped(loss: Loss) -> Cause | None:
     return Cause.CLOSED_IDLE if was_idle else Cause.STOPPED_BUSY
 
 
+def route_hangs(loss: Loss) -> Cause | None:
+    """A task that is only starting would serve the route later."""
+    if loss.entry.request_class != TIMED_OUT or loss.was_refused or loss.facts.is_proxied or _met_a_stop(loss):
+        return None
+    last_success = loss.run.last_successes.get(endpoint_of(loss.record), -math.inf)
+    return Cause.HANGS if last_success < loss.ended else None
+
+
 def task_starting(loss: Loss) -> Cause | None:
     return _not_ready(loss) if loss.starting_tasks else None
 
@@ -206,6 +226,7 @@ def stale_upstream(loss: Loss) -> Cause | None:
 
 
 RULES: Sequence[Rule] = (
+    rejected_by_application,
     node_died,
     stale_address,
     errors_until_first_success,
@@ -217,6 +238,7 @@ RULES: Sequence[Rule] = (
     backlog_full,
     proxy_refused,
     behind_proxy,
+    route_hangs,
     nothing_changed,
     no_replica_ready,
     old_task_not_ready,
@@ -239,6 +261,10 @@ def _met_a_stop(loss: Loss) -> bool:
     has_exited = any(since <= task.finished <= loss.ended + task.near for task in loss.possible_tasks)
     # Managers may learn of the exit late.
     return has_exited or any(task.stop_requested <= loss.ended + task.near for task in loss.known_tasks)
+
+
+def _excerpt(loss: Loss) -> str:
+    return loss.record.shape.first_words if loss.record.shape else ""
 
 
 def _is_error_of_task(loss: Loss) -> bool:

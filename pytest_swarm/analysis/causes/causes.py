@@ -69,8 +69,13 @@ def find_causes(
 ) -> tuple[Finding, ...]:
     """Group lost requests by cause, most frequent first. Losses before the change are omitted: it did not cause any.
 
+    What a Locust file loses anyway comes last.
     `replayed` has the causes that a replay has established, by method, route and status.
     """
+    steady = [entry for entry in ledger.losses if entry.fails_anyway]
+    if steady:
+        # As evidence, they would make healthy tasks look faulty.
+        ledger = dataclasses.replace(ledger, entries=tuple(entry for entry in ledger.entries if not entry.fails_anyway))
     run = Circumstances(ledger, lives, facts, skew_causes(ledger, lives, facts))
     losses: dict[Cause, list[Entry]] = defaultdict(list)
     for entry in ledger.losses:
@@ -78,9 +83,13 @@ def find_causes(
             known = (replayed or {}).get((entry.record.method, entry.record.path, entry.record.status))
             losses[known or cause_of(Loss(entry, run))].append(entry)
     ranked = sorted(losses.items(), key=lambda item: -len(item[1]))
-    return tuple(
-        _finding(cause, entries, run, replayed=cause in (replayed or {}).values()) for cause, entries in ranked
-    )
+    findings = [_finding(cause, entries, run, replayed=cause in (replayed or {}).values()) for cause, entries in ranked]
+    if steady:
+        examples = tuple(entry.record.request_id for entry in steady[:_EXAMPLES])
+        findings.append(
+            Finding(Cause.FAILS_ANYWAY, len(steady), examples, str(Cause.FAILS_ANYWAY.advice), losses=steady)
+        )
+    return tuple(findings)
 
 
 def _finding(cause: Cause, entries: Sequence[Entry], run: Circumstances, *, replayed: bool) -> Finding:

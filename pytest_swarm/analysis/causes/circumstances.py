@@ -15,6 +15,7 @@ from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation, operations_in
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
+from pytest_swarm.analysis.responses.changes import Endpoint, endpoint_of
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 from swarm_loadgen.record import ANSWERED, HTTP_ERROR
 
@@ -47,6 +48,11 @@ class Circumstances:
     def first_successes(self) -> Mapping[str, float]:
         """When the first successful request of each task was sent."""
         return {task_id: _sent(entry) for entry in reversed(self.successes) for task_id in entry.task_ids}
+
+    @functools.cached_property
+    def last_successes(self) -> Mapping[Endpoint, float]:
+        """When the last successful request of each route was sent."""
+        return {endpoint_of(entry.record): _sent(entry) for entry in self.successes}
 
     @functools.cached_property
     def failing_before(self) -> set[str]:

@@ -25,6 +25,7 @@ class SlowCause(NamedTuple):
 def cause_of_slow_requests(ledger: Ledger, operations: Sequence[Operation], limit: float) -> SlowCause | None:
     """Return why successful requests took longer than `limit` seconds, if any did."""
     served = [entry for entry in ledger.entries if entry.record.status is not None and not entry.is_lost]
+    served = [entry for entry in served if not ledger.is_in_start(entry.record)]
     served.sort(key=lambda entry: entry.record.scheduled)
     slow = [entry for entry in served if entry.record.seconds > limit]
     if not slow:

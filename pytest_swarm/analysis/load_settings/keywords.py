@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
-from typing import Annotated, Literal, TypedDict, cast
+from typing import Annotated, Any, Literal, TypedDict, cast
 
 from pytest_swarm.analysis.load_settings.workers import MAX_WORKERS
 from pytest_swarm.runtime.arguments import read
@@ -23,6 +23,7 @@ from swarm_loadgen.config import Method
 Targets = Literal["one-node", "all-nodes", "task-nodes"] | tuple[str, ...]
 TARGET_CHOICES = ("one-node", "all-nodes", "task-nodes")
 Scheme = Literal["http", "https"]
+Statuses = int | str | Iterable[int]
 
 
 def _read_targets(name: str, value: object) -> Targets:
@@ -46,7 +47,8 @@ class RequestOptions(TypedDict, total=False):
     method: Method
     headers: Mapping[str, str]
     body: str | bytes
-    expect: int | str | Iterable[int]
+    json: Any
+    expect: Statuses
     read_timeout: Duration
     longest_request: Duration
 
@@ -58,14 +60,15 @@ class SharedOptions(TypedDict, total=False):
     method: Method
     headers: Mapping[str, str]
     body: str | bytes | None
+    json: Any
     body_bytes: Annotated[int, integer_between(0, 2**31)]
     body_seconds: Duration
     cookies: bool
     assets: bool
     connect_to: str | Sequence[str]
     insecure: bool
-    cacert: str | None
-    expect: int | str | Iterable[int]
+    cacert: str | Path | None
+    expect: Statuses | Mapping[str, Statuses]
     contains: str | None
     until: str | None
     status_only: bool

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Literal
 
-from pytest_swarm.analysis.load_settings import read_back, validation, workers
+from pytest_swarm.analysis.load_settings import locustfile, read_back, validation, workers
 from pytest_swarm.analysis.load_settings.keywords import LoadOptions, Scheme, Targets
 from pytest_swarm.analysis.load_settings.routes import RouteSettings, check_routes, distinct_routes
 from pytest_swarm.analysis.load_settings.url import Destination, destination, read_connect_to, read_url
@@ -20,7 +20,7 @@ from pytest_swarm.runtime.values import (
     invalid,
     unexpected,
 )
-from swarm_loadgen.config import METHODS_WITH_BODY, READABLE_ENCODINGS, Method
+from swarm_loadgen.config import DEFAULT_USERS, METHODS_WITH_BODY, READABLE_ENCODINGS, Method
 from swarm_loadgen.request import SUCCESS_STATUSES, Request
 
 MAX_LOAD_SECONDS = 3600.0
@@ -31,16 +31,9 @@ MAX_STOP_SECONDS = 600.0
 
 _CLOSED_ONLY = ("users", "requests", "failure_pause", "first_source_port", "deadline")
 _OPEN_ONLY = ("rate", "duration", "late_after")
-_LOCUSTFILE_ONLY = ("env", "options", "tags", "exclude_tags")
-_WITH_LOCUSTFILE = (
-    *("locustfile", "users", "duration", "targets", "port", "scheme", "read_timeout", "minimum_rate", "status_only"),
-    "longest_request",
-    *_LOCUSTFILE_ONLY,
-    *workers.KEYWORDS,
-)
 _READ_LATER = (
-    *("path", "url", "connect_to", "cacert", "headers", "body", "expect", "contains", "until"),
-    *_LOCUSTFILE_ONLY,
+    *("path", "url", "connect_to", "cacert", "headers", "body", "json", "expect", "contains", "until"),
+    *locustfile.OWN_KEYWORDS,
 )
 """These are parsed only where they apply, so that no error asks to correct a keyword that must be removed."""
 _HELD = ("websocket", "stream")
@@ -55,7 +48,7 @@ class LoadSettings:
     """The settings of a load. Times are seconds.
 
     A closed load has `users`. Each sends its next request when the previous one has ended, or `failure_pause` after it
-    has failed, until all together have sent `requests`. Nothing is sent after `deadline`.
+    has failed, until all together have sent `requests`, or for a `duration`. Nothing is sent after `deadline`.
 
     An open load sends `rate` requests a second for a `duration`. Latency counts from when a request was due. A request
     that is more than `late_after` overdue is not sent, which makes the run invalid.
@@ -63,11 +56,12 @@ class LoadSettings:
     A load with `requests=None`, or with a `rate` or `locustfile` but no `duration`, is open-ended: it lasts until five
     seconds after the `with` block, at most an hour. A run that averages less than `minimum_rate` is invalid.
 
-    `locustfile` runs your Locust file unchanged, with `users` for a `duration`; its users then have `read_timeout` to
-    finish. `env` sets its environment variables; `options`, `tags` and `exclude_tags` go to Locust's command line.
+    `locustfile` runs your Locust file unchanged, with `users` for a `duration` from the start of the `with` block.
+    `env` sets its environment variables; `options`, `tags` and `exclude_tags` go to Locust's command line. `url`
+    replaces its host, `expect` accepts error statuses, also by route, and `path` names the shutdown check's request.
 
-    Requests go to `port`, by default the first that the service publishes, with `headers` and a `body`. A `body` makes
-    POST the default method. A POST, PUT or PATCH without one sends `body_bytes` of filler. The upload takes
+    Requests go to `port`, by default the first that the service publishes, with `headers` and a `body` or `json`, which
+    make POST the default method. A POST, PUT or PATCH without one sends `body_bytes` of filler. The upload takes
     `body_seconds`.
 
     `expect` lists the successful statuses, by default 2xx: 307, (200, 404), range(200, 400) or "200-399". Without it, a
@@ -83,7 +77,7 @@ class LoadSettings:
 
     `url` sets the scheme, the host name and the path, as a proxy in front of the service sees them. Requests go to the
     URL's port if it is published. `connect_to` redirects them, as in curl: "shop.example:443::8443". Unless `insecure`
-    is set, the certificate must be valid for the host name; `cacert` is the text of a PEM file with the trusted CAs.
+    is set, the certificate must be valid for the host name; `cacert` is the Path or the text of a PEM file with CAs.
     `scheme="https"` without a URL accepts any certificate.
 
     With `cookies`, each client has a cookie jar. With `assets`, an open load also requests the scripts, styles and
@@ -102,7 +96,7 @@ class LoadSettings:
     at `master_address`.
     """
 
-    users: int = 10
+    users: int = DEFAULT_USERS
     requests: int | None = 500
     rate: float | None = None
     duration: float | None = None
@@ -158,6 +152,10 @@ class LoadSettings:
     """What an open-ended load does if its rate overloads a service before the change. Not a keyword either."""
     follows_redirects: bool = dataclasses.field(default=False, repr=False)
     """Whether the load moves to the page to which its first requests are redirected. Not a keyword either."""
+    accepted: Mapping[str, Sequence[int]] = dataclasses.field(default_factory=dict, repr=False)
+    """The error statuses that `expect` accepts from a Locust file, by route. Not a keyword either."""
+    left_to_file: frozenset[str] = dataclasses.field(default=frozenset(), repr=False)
+    """Which of `users`, `port` and `path` the test leaves to its Locust file. Not a keyword either."""
 
     def __post_init__(self) -> None:
         check_routes(self.routes)
@@ -240,25 +238,34 @@ def _parse(keywords: Mapping[str, Any]) -> LoadSettings:
     if "requests" in keywords and not has_locustfile:
         given["requests"] = keywords["requests"]
     values = read_keywords("a load", given, annotations)
-    if has_locustfile and (extra := [name for name in values if name not in _WITH_LOCUSTFILE]):
+    if has_locustfile and (extra := [name for name in values if name not in locustfile.KEYWORDS]):
         raise invalid("locustfile", "defines its own requests: remove {extra}", extra=_names(extra))
-    _read_request(values)
     if not 0 < values.get("longest_request", 1) <= MAX_STOP_SECONDS:
         raise unexpected("longest_request", keywords["longest_request"], "a time of up to 10 minutes, such as '30s'")
     if has_locustfile:
         return _locustfile_load(values)
-    if extra := [name for name in _LOCUSTFILE_ONLY if values.get(name)]:
+    _read_request(values)
+    if extra := [name for name in locustfile.OWN_KEYWORDS if values.get(name)]:
         raise invalid("locustfile", "is missing: add {use.locustfile}, or remove {extra}", extra=_names(extra))
-    for name in _LOCUSTFILE_ONLY:
+    for name in locustfile.OWN_KEYWORDS:
         values.pop(name, None)
     has_body = values.get("body") is not None or values.get("method") in METHODS_WITH_BODY
     if not has_body and (extra := [name for name in ("body_bytes", "body_seconds") if values.get(name)]):
         raise invalid("body", "is missing: add it or {use.method:'POST'}, or remove {extra}", extra=_names(extra))
+    if {"users", "duration"} <= values.keys() and not {"rate", "late_after"} & values.keys():
+        return _timed_closed_load(values)
     if any(values.get(name) is not None for name in _OPEN_ONLY):
         return _open_load(values)
     if values.get("requests", 0) is None:
         values.setdefault("deadline", MAX_LOAD_SECONDS)
     return LoadSettings(**values)
+
+
+def _timed_closed_load(values: Mapping[str, Any]) -> LoadSettings:
+    if extra := [name for name in ("requests", "deadline") if values.get(name) is not None]:
+        raise invalid("duration", "already ends the load: remove it, or {extra}", extra=_names(extra))
+    _check_duration(values["duration"])
+    return dataclasses.replace(LoadSettings(**values), requests=None, deadline=values["duration"])
 
 
 def _open_load(values: Mapping[str, Any]) -> LoadSettings:
@@ -282,9 +289,9 @@ def _open_load(values: Mapping[str, Any]) -> LoadSettings:
 
 def _locustfile_load(values: dict[str, Any]) -> LoadSettings:
     _check_duration(values.get("duration"))
-    values["env"] = validation.read_environment(values.get("env") or {})
-    values["options"] = validation.read_options(values.get("options") or ())
-    values |= {name: validation.read_tags(name, values[name]) for name in ("tags", "exclude_tags") if values.get(name)}
+    own = locustfile.take_settings(values)
+    _read_request(values)
+    values |= own
     # The number of requests is known only at the end, and must be at least 1.
     return LoadSettings(**values, requests=1, deadline=values.get("duration") or MAX_LOAD_SECONDS)
 
@@ -296,6 +303,8 @@ def _check_duration(duration: float | None) -> None:
 
 def _read_request(values: dict[str, Any]) -> None:
     """Validate and normalise the keywords that describe a request."""
+    if "json" in values:
+        _read_json(values)
     if values.get("body") is not None:
         if values.get("body_bytes"):
             raise invalid("body", "and {name.body_bytes} both set the body: remove {name.body_bytes}")
@@ -326,6 +335,15 @@ def _read_request(values: dict[str, Any]) -> None:
         raise invalid("websocket_message", "and {name.websocket_heartbeat} need {use.websocket}")
     if values.get("scheme") == "https" and values.get("first_source_port") is not None:
         raise invalid("first_source_port", "does not work with TLS: remove it, or use {use.scheme:'http'}")
+
+
+def _read_json(values: dict[str, Any]) -> None:
+    if extra := [name for name in ("body", "body_bytes") if name in values]:
+        raise invalid("json", "already sets the body: remove {extra}", extra=_names(extra))
+    values["body"] = validation.encode_json(values.pop("json"))
+    headers = validation.read_headers(values.get("headers") or {})
+    if "content-type" not in map(str.lower, headers):
+        values["headers"] = {**headers, "Content-Type": "application/json"}
 
 
 def _check_encodings(setting: str, headers: Mapping[str, str]) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import json
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, get_args
@@ -17,7 +18,7 @@ SCHEMES = ("http", "https")
 _MAX_BODY_BYTES = 16 * 1024 * 1024
 _MAX_HEADER_BYTES = 16 * 1024
 _MAX_TEXT_LENGTH = 8000
-_MAX_CERTIFICATE_BYTES = 1024 * 1024
+MAX_CERTIFICATE_BYTES = 1024 * 1024
 _MAX_ARGUMENT_BYTES = 32 * 1024
 """The total size of each of `env`, `options` and `tags`. The system limits a process's environment."""
 
@@ -39,7 +40,6 @@ _RESERVED_OPTIONS = {
     ("-u", "--users"): "use {use.users} instead",
     ("-t", "--run-time"): "use {use.duration} instead",
     ("-s", "--stop-timeout"): "use {use.read_timeout} instead",
-    ("-H", "--host"): "use {use.targets}, {use.port} and {use.scheme} instead",
     ("-T", "--tags"): "use {use.tags} instead",
     ("-E", "--exclude-tags"): "use {use.exclude_tags} instead",
     ("--master", "--worker", "--processes"): "use {use.workers} or {use.remote_workers} instead",
@@ -62,6 +62,8 @@ def check_path(path: object, *, name: str = "path") -> None:
 def read_statuses(expect: object) -> frozenset[int]:
     """Parse the expected statuses: `200`, `(200, 404)`, `range(200, 400)` or `"200-299,404"`."""
     error = unexpected("expect", expect, "statuses such as 200, (200, 307) or '200-399'")
+    if isinstance(expect, Mapping) and any(isinstance(route, str) for route in expect):
+        raise invalid("expect", "names routes, which only a Locust file has: give only statuses, such as '200,404'")
     if isinstance(expect, str):
         if len(expect) > _MAX_TEXT_LENGTH:
             raise error
@@ -82,10 +84,25 @@ def read_body(body: object) -> bytes:
     if isinstance(body, str):
         body = body.encode(errors="replace")
     if not isinstance(body, bytes):
-        raise invalid("body", "is a {kind}: expected text or bytes, for JSON json.dumps(...)", kind=type(body).__name__)
+        raise invalid("body", "is a {kind}: expected text or bytes, or use {use.json}", kind=type(body).__name__)
     if len(body) > _MAX_BODY_BYTES:
         raise invalid("body", f"has {len(body)} bytes: expected at most {_MAX_BODY_BYTES}")
     return body
+
+
+def encode_json(document: object) -> str:
+    parts = []
+    size = 0
+    try:
+        for part in json.JSONEncoder(allow_nan=False).iterencode(document):
+            parts.append(part)
+            size += len(part)
+            if size > _MAX_BODY_BYTES:
+                break
+    except (TypeError, ValueError, RecursionError) as error:
+        raise invalid("json", "cannot be encoded: {reason}", reason=str(error)) from None
+    _check_length("json", parts, _MAX_BODY_BYTES)
+    return "".join(parts)
 
 
 def read_headers(headers: object) -> Mapping[str, str]:
@@ -113,8 +130,8 @@ def read_certificates(cacert: object) -> str:
     """Return the CA certificates of a PEM text, without the comments, whose characters TLS libraries may reject."""
     import ssl
 
-    error = invalid("cacert", "has no certificate: expected the text of a PEM file, Path('ca.pem').read_text()")
-    if not isinstance(cacert, str) or len(cacert) > _MAX_CERTIFICATE_BYTES:
+    error = invalid("cacert", "has no certificate: expected a PEM file, such as Path('ca.pem'), or its text")
+    if not isinstance(cacert, str) or len(cacert) > MAX_CERTIFICATE_BYTES:
         raise error
     certificates = "\n".join(_CERTIFICATE.findall(cacert))
     try:

@@ -18,7 +18,7 @@ from pytest_swarm.analysis.responses.rejections import with_rejections
 from pytest_swarm.analysis.responses.significance import is_significant
 from pytest_swarm.runtime.messages import counted
 from swarm_loadgen.ids import path_without_ids
-from swarm_loadgen.record import ANSWERED, HTTP_ERROR, ClientRecord
+from swarm_loadgen.record import ACCEPTED, ANSWERED, HTTP_ERROR, ClientRecord
 
 _PATHS_SHOWN = 3
 _MIN_COUNT = 3
@@ -193,7 +193,7 @@ def baselines_of(records: Records, began: float) -> Mapping[Endpoint, Records]:
 def _by_endpoint(records: Iterable[ClientRecord]) -> Mapping[Endpoint, Records]:
     by_endpoint = defaultdict(list)
     for record in records:
-        if record.shape is not None and record.error not in (*MISSING_ASSET, NOT_JUDGED):
+        if record.shape is not None and record.error not in (*MISSING_ASSET, NOT_JUDGED, ACCEPTED):
             by_endpoint[endpoint_of(record)].append(record)
     return by_endpoint
 

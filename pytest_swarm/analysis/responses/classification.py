@@ -16,7 +16,7 @@ from typing import NamedTuple
 from pytest_swarm.analysis.kinds import UNVERSIONED
 from pytest_swarm.analysis.responses.changes import Change, Endpoint, compare, without_broken_links
 from pytest_swarm.analysis.responses.denials import without_denials
-from swarm_loadgen.record import ANSWERED, HTTP_ERROR, ClientRecord
+from swarm_loadgen.record import ACCEPTED, ANSWERED, HTTP_ERROR, ClientRecord
 
 
 class Rules(NamedTuple):
@@ -66,9 +66,17 @@ def _without_versions(records: Sequence[ClientRecord]) -> Sequence[ClientRecord]
 def _fail_unversioned(records: Sequence[ClientRecord]) -> Sequence[ClientRecord]:
     """Turn a response without a version into an http-error, if others from the same URL have one."""
     versioned = {(record.method, record.path) for record in records if record.version is not None}
+
+    def is_unversioned(record: ClientRecord) -> bool:
+        # An accepted status may come from a proxy's rate limit.
+        is_success = record.request_class == ANSWERED and record.error != ACCEPTED
+        return is_success and record.version is None and (record.method, record.path) in versioned
+
+    if not versioned:
+        return records
     return [
         record.altered(request_class=HTTP_ERROR, error=UNVERSIONED, detail="the response has no version")
-        if record.request_class == ANSWERED and record.version is None and (record.method, record.path) in versioned
+        if is_unversioned(record)
         else record
         for record in records
     ]

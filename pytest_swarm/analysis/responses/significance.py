@@ -3,9 +3,22 @@
 from __future__ import annotations
 
 import math
+from typing import NamedTuple
 
 STRICT_LEVEL = 0.001
 """The significance level. It is low because a run may compare a hundred endpoints, and each risks a false positive."""
+_RISE_FACTOR = 3
+
+
+class Share(NamedTuple):
+    part: int
+    total: int
+
+
+def has_risen(before: Share, after: Share) -> bool:
+    """Whether the odds of a share have multiplied, beyond chance."""
+    has_multiplied = after.part * (before.total - before.part) > _RISE_FACTOR * before.part * (after.total - after.part)
+    return has_multiplied and is_significant(after.part, after.total, before.total, before.part)
 
 
 def is_significant(count: int, span: int, baseline: int, in_baseline: int = 0, level: float = STRICT_LEVEL) -> bool:

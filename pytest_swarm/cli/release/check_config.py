@@ -190,11 +190,9 @@ def _release(args: argparse.Namespace) -> ReleaseRequest:
 
 
 def _workload(args: argparse.Namespace) -> LoadSettings:
-    request = request_keywords(args)
+    request = {**request_keywords(args), "read_timeout": args.read_timeout}
     keywords = {"rate": _DEFAULT_RATE if args.rate is None else args.rate, "targets": "all-nodes", **request}
     if args.locustfile is not None:
-        # The file defines its own paths and expected statuses.
-        request = {name: value for name, value in request.items() if name not in ("path", "expect")}
         keywords = {"locustfile": args.locustfile, "users": args.users, **request}
     require_locustfile(workload := parse_settings(keywords))
     return workload

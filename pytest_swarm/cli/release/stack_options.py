@@ -148,7 +148,9 @@ def _add_load_options(command: argparse.ArgumentParser) -> None:
     )
     add("--rate", type=float, metavar="N", help="requests per second (default: 20, or less for a slow recording)")
     add("--locustfile", type=Path, metavar="FILE", help="run this Locust file instead of the built-in load")
-    add("--users", type=count, default=10, metavar="N", help="number of users for --locustfile (default: 10)")
+    text = "number of users for --locustfile (default: as in Locust's configuration, or 10)"
+    add("--users", type=count, metavar="N", help=text)
+    add("--read-timeout", type=duration, metavar="TIME", help="time after which a request is lost (default: 30s)")
     group = command.add_argument_group("cluster")
     add = group.add_argument
     add_engine_option(group)

@@ -72,6 +72,8 @@ def discover_port(
     destination = settings.destination
     if port is None and destination is not None and (destination.has_explicit_port or destination.port in ports):
         port = port_of(destination, ports, entrance.name)
+    if port is not None:
+        settings = dataclasses.replace(settings, left_to_file=settings.left_to_file - {"port"})
     candidates = ports if port is None else [port]
     needs_route = is_proxied or settings.request.host_header
     seconds, retry_on = (DISCOVERY_SECONDS, NO_ROUTE) if needs_route else (_STARTUP_SECONDS, NOT_STARTED)
@@ -79,6 +81,8 @@ def discover_port(
     chosen, scheme = choose(results, settings.scheme if settings.url or scheme_is_given else None)
     others = " and ".join(str(candidate) for candidate in candidates if candidate != chosen)
     note = f"requests go to port {chosen} of {entrance.name}, not to {others}: change that with --port"
+    if "port" in settings.left_to_file:
+        note += " or the locustfile's host"
     return dataclasses.replace(settings, port=chosen, scheme=cast(Scheme, scheme)), note if others else ""
 
 

@@ -17,6 +17,7 @@ Method = Literal["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"]
 SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
 METHODS_WITH_BODY = ("POST", "PUT", "PATCH")
 READABLE_ENCODINGS = ("gzip", "deflate", "br", "identity")
+DEFAULT_USERS = 10
 HELD_CLIENTS = 10
 """The number of clients that hold a WebSocket or a stream open."""
 REQUESTS_FILE = "requests.jsonl"
@@ -96,16 +97,38 @@ class OpenLoad:
 
 
 @dataclasses.dataclass(frozen=True)
+class PublishedPorts:
+    """The ports that a user's Locust file can reach. The entrance is the service that receives the load."""
+
+    entrance: Sequence[int] = dataclasses.field(default_factory=list)
+    others: Sequence[int] = dataclasses.field(default_factory=list)
+    """Each has a targets file of its own, whose name ends with `-PORT`."""
+    is_target_fixed: bool = False
+    """Whether the test has chosen the entrance's port, which the file's host then cannot change."""
+    is_isolated: bool = False
+    """Whether the load has its own container, on a network without a route out."""
+
+
+@dataclasses.dataclass(frozen=True)
 class UserLocustfile:
     """A user's Locust file sends the requests, and the generator only records them."""
 
     path: str
-    users: int
+    users: int | None
+    """None leaves the number to Locust's configuration."""
     host: str
+    """The URL of the first target."""
     arguments: Sequence[str] = dataclasses.field(repr=False)
     """The user's options and tags, as Locust takes them."""
     follows_tasks: bool
     """Whether connections to `host` are redirected to the targets in the targets file."""
+    ports: PublishedPorts = dataclasses.field(default_factory=PublishedPorts)
+    url: str = ""
+    """Replaces the hosts of the file and of Locust's options."""
+    headers: Mapping[str, str] = dataclasses.field(default_factory=dict, repr=False)
+    insecure: bool = False
+    accepted: Mapping[str, Sequence[int]] = dataclasses.field(default_factory=dict)
+    """See `user_file/accepted.py`."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -178,10 +201,8 @@ class Config:
         return config
 
 
-_TYPES = {
-    kind.__name__: kind
-    for kind in (Config, Route, ClosedLoad, OpenLoad, UrlClients, HeldClients, UserLocustfile, ReadBack, Workers)
-}
+_WORKLOAD_TYPES = (ClosedLoad, OpenLoad, UrlClients, UserLocustfile, PublishedPorts)
+_TYPES = {kind.__name__: kind for kind in (Config, Route, HeldClients, ReadBack, Workers, *_WORKLOAD_TYPES)}
 
 
 def _encode(value: object) -> dict[str, Any]:

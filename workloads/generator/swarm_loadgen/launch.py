@@ -55,6 +55,8 @@ def main() -> None:
     config = Config.from_json(path.read_text(encoding="utf-8"))
     locustfiles.CONFIG = config
     locustfiles.USER_FILE = config.workload.path if isinstance(config.workload, UserLocustfile) else ""
+    if isinstance(config.workload, UserLocustfile) and config.workload.ports.is_isolated:
+        _open_local_ports(config.workload, config.targets_file)
     sys.argv = ["locust", *_take_role(config)]
     locust.main()  # type: ignore[no-untyped-call]
 
@@ -64,6 +66,14 @@ def _preload() -> None:
     # gevent looks for plugins for each module that it patches, and each lookup reads a file of every installed package.
     importlib.metadata.entry_points = importlib.metadata.entry_points().select
     import swarm_loadgen.run  # noqa: F401
+
+
+def _open_local_ports(load: UserLocustfile, targets_file: str) -> None:
+    # Imported late, because Locust must patch the standard library first.
+    from swarm_loadgen.user_file.forwarder import fork_forwarder
+    from swarm_loadgen.user_file.nodes import Nodes
+
+    fork_forwarder({*load.ports.entrance, *load.ports.others}, Nodes(load, targets_file))
 
 
 def _take_role(config: Config) -> list[str]:

@@ -13,7 +13,7 @@ _OPEN_LOAD = f"{_FOLDER}/open_load.py"
 _CLOSED_LOAD = f"{_FOLDER}/closed_load.py"
 _ATTACH = f"{_FOLDER}/attach.py"
 _ALL_ADDRESSES = "0.0.0.0"
-_ONLY_FOR_MASTER = ("--csv-full-history",)
+_STOP_MARGIN_SECONDS = 10
 
 
 def locust_arguments(config: Config) -> list[str]:
@@ -23,24 +23,27 @@ def locust_arguments(config: Config) -> list[str]:
     # The user's arguments come first, because the last occurrence of an option wins.
     arguments = [*_user_arguments(config), "-f", ",".join(_files(config))]
     if isinstance(load, UserLocustfile):
-        arguments += ["--host", load.host]
         # Locust takes only whole seconds.
         arguments += ["--run-time", f"{math.ceil(config.deadline)}s"]
-        arguments += ["--stop-timeout", f"{math.ceil(config.read_timeout)}s"]
+        # Only a backstop: `user_file/users.py` ends the users earlier.
+        arguments += ["--stop-timeout", f"{math.ceil(2 * config.read_timeout) + _STOP_MARGIN_SECONDS}s"]
     if workers is not None:
         arguments += ["--master", "--master-bind-host", workers.host, "--master-bind-port", str(workers.port)]
         arguments += ["--expect-workers", str(workers.count)]
     # An open load has one scheduler in each process that sends.
     schedulers = workers.count if workers else 1
     users = schedulers if isinstance(load, OpenLoad) else load.users
-    arguments += ["--headless", "--only-summary", "--exit-code-on-error", "0", "-u", str(users), "-r", str(users)]
+    arguments += ["--headless", "--only-summary", "--exit-code-on-error", "0"]
+    if users is not None:
+        arguments += ["-u", str(users)]
+    if not isinstance(load, UserLocustfile):
+        arguments += ["-r", str(users)]
     return [*arguments, "--html", f"{config.results}/locust.html", "--csv", f"{config.results}/locust"]
 
 
 def local_worker_arguments(config: Config, workers: Workers, port: int) -> list[str]:
-    arguments = [argument for argument in _user_arguments(config) if argument not in _ONLY_FOR_MASTER]
     host = LOOPBACK if workers.host == _ALL_ADDRESSES else workers.host
-    return [*arguments, *_worker_arguments(_files(config), host, port)]
+    return [*_user_arguments(config), *_worker_arguments(_files(config), host, port)]
 
 
 def remote_worker_arguments(host: str, port: int, user_file: str) -> list[str]:

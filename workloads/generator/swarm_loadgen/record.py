@@ -34,10 +34,16 @@ SIGNED_OUT = "signed-out"  # unlike earlier responses, this one requires a login
 BAD_CERTIFICATE = "SSLCertVerificationError"  # the client rejected the server's certificate
 ERROR_PAGE = "error-page"  # unlike earlier responses, this one shows an error despite its good status
 REJECTED = "rejected"  # unlike earlier responses, this one is rejected by browsers despite its good status
+ACCEPTED = "accepted"  # a Locust file reported the status as a failure, but the test expects it
+
+# Values of `ClientRecord.credentials`.
+WITH_TOKEN = "token"
+WITH_COOKIES = "cookies"
+ANONYMOUS = "none"
 
 _OPTIONAL_FIELDS = (
     *("held_seconds", "server", "shape", "keeps", "sent_again", "imprint", "cached", "stalled"),
-    *("values", "reading_limit", "is_baseline"),
+    *("values", "reading_limit", "is_baseline", "in_start", "credentials"),
 )
 
 
@@ -100,6 +106,8 @@ class ClientRecord:
     is_baseline: bool | None = None
     """True for the first request for an asset of the first page: it counts as before the change, even if sent later."""
     stalled: float | None = None  # the load generator's total stall seconds when this request ended; None for 0
+    in_start: bool | None = None  # True if a user of a Locust file sent the request before its first task
+    credentials: str | None = None  # what a request of a Locust file carried; None if its client does not report it
 
     @classmethod
     def from_json(cls, line: Mapping[str, Any]) -> ClientRecord:

@@ -9,7 +9,7 @@ STABLE = {
     "no-change-seen only-cached versions-still-mixed no-change-during-load",
     "caveat": "reach-unknown upstreams-unknown same-version only-bodies-changed only-reconnected rate-lowered "
     "stalled-during-migration",
-    "note": "all-failed locustfile-error client-retries client-never-times-out client-unknown no-request-ids "
+    "note": "all-failed locustfile-error client-retries client-unknown no-request-ids "
     "errors-accepted no-request-log no-version-header broken-assets not-checked",
 }
 

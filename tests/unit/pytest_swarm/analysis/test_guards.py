@@ -236,11 +236,10 @@ def test_failures_that_a_locust_client_hides_are_reported() -> None:
 
     assert [each.code for each in notes] == [
         "client-retries",
-        "client-never-times-out",
         "client-unknown",
         "no-request-ids",
     ]
-    assert str(notes[2]) == "it is unknown which failures the client of MqttUser hides from Locust"
+    assert str(notes[1]) == "it is unknown which failures the client of MqttUser hides from Locust"
 
 
 def test_a_run_that_is_not_valid_proves_nothing() -> None:

@@ -92,7 +92,7 @@ def test_a_load_that_gets_no_response_stops_before_the_change(
 def test_a_locust_file_that_fails_is_reported_with_its_own_line(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, status: str
 ) -> None:
-    monkeypatch.setattr(pytest_swarm.load.generator, "_FILE_SECONDS", 0.2)
+    monkeypatch.setattr("pytest_swarm.load.user_file._FAILING_SECONDS", 0.2)
     file = tmp_path / "visitors.py"
     stage = Stage(tmp_path, monkeypatch, settings=parse_settings({"locustfile": file, "duration": 30}))
     stage.container.status = status

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import functools
 import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, cast
 
 import gevent
-from locust import FastHttpUser, HttpUser, clients, events
+from locust import clients, events
 from locust import exception as errors
 from locust.contrib import fasthttp
 from locust.env import Environment
@@ -19,15 +20,24 @@ from swarm_loadgen import locustfiles
 from swarm_loadgen.config import REQUESTS_FILE, UserLocustfile
 from swarm_loadgen.control import ControlProbe
 from swarm_loadgen.http_client import Settings
-from swarm_loadgen.locust_events import mask_of, record_of_event
 from swarm_loadgen.masking import printable
 from swarm_loadgen.placeholders import redact_url, redact_urls
+from swarm_loadgen.record import ACCEPTED, ANSWERED
 from swarm_loadgen.record_files import FLUSH_SECONDS
-from swarm_loadgen.targets import Targets
-from swarm_loadgen.task_routing import follow_tasks
-from swarm_loadgen.user_connections import UserConnections
+from swarm_loadgen.user_file.accepted import is_accepted
+from swarm_loadgen.user_file.connections import UserConnections
+from swarm_loadgen.user_file.events import mask_of, record_of_event
+from swarm_loadgen.user_file.hosts import HTTP_USERS, assign_hosts
+from swarm_loadgen.user_file.nodes import Nodes
+from swarm_loadgen.user_file.options import control_options
+from swarm_loadgen.user_file.reads import Reads
+from swarm_loadgen.user_file.report_files import ReportFiles, send_report
+from swarm_loadgen.user_file.request_defaults import apply_request_defaults
+from swarm_loadgen.user_file.routing import redirect_connections
+from swarm_loadgen.user_file.site import Site
+from swarm_loadgen.user_file.task_errors import TaskErrors
+from swarm_loadgen.user_file.users import Users
 
-_BEFORE_KILL_SECONDS = 0.1
 _CONTROL_FLOW = (
     errors.StopUser,
     errors.InterruptTaskSet,
@@ -40,10 +50,13 @@ _CONTROL_FLOW = (
 class Recorder:
     """Numbers the requests as they end, and writes the same files as the built-in loads."""
 
-    def __init__(self, environment: Environment, connections: UserConnections) -> None:
+    def __init__(self, environment: Environment, connections: UserConnections, site: Site) -> None:
         self._environment = environment
         self._connections = connections
         self._runner = cast(Runner, environment.runner)
+        self.users = Users(self._runner)
+        self.errors = TaskErrors(locustfiles.USER_FILE)
+        self._reads = Reads(site)
         role = locustfiles.ROLE
         self._role = role
         self._records = role.open_records(Path(locustfiles.CONFIG.results, REQUESTS_FILE))
@@ -52,39 +65,49 @@ class Recorder:
         self._prefix = locustfiles.CONFIG.run_id + ("" if role.sends_requests else "-master")
         self._greenlets = [gevent.spawn(self._flush_forever)]
         self._started = time.time()
-        self._finished = self._in_flight = 0
+        self._finished = 0
         self._is_closed = False
         if locustfiles.CONFIG.stop_file and role.writes_results:
             gevent.spawn(self._quit_at_stop_file)
 
     def on_request(self, **event: Any) -> None:
-        if not self._is_closed:
-            self._finished += 1
-            request_id = f"{self._prefix}-{self._role.share.number(self._finished):06d}"
-            record = record_of_event(event, request_id, str(self._environment.host), self._started)
-            self._records.write(self._connections.complete(record))
+        if self._is_closed:
+            return
+        self._finished += 1
+        request_id = f"{self._prefix}-{self._role.share.number(self._finished):06d}"
+        record = record_of_event(event, request_id, _load().host, self._started)
+        record.in_start = self.users.is_starting(gevent.getcurrent()) or None
+        if is_accepted(record, _load().accepted):
+            record = record.altered(request_class=ANSWERED, error=ACCEPTED)
+        self.errors.on_response(record, event.get("response"))
+        # Only the shutdown check of a local cluster needs the credentials.
+        if _load().ports.is_isolated:
+            self._reads.on_response(record, event.get("response"))
+        self._records.write(self._connections.complete(record))
 
     def on_stopping(self, **_: Any) -> None:
-        """Count the remaining users just before Locust kills them: a request that is killed fires no event."""
-        delay = max((self._environment.stop_timeout or 0.0) - _BEFORE_KILL_SECONDS, 0.0)
-        self._greenlets.append(gevent.spawn_later(delay, self._count_in_flight))
+        self._greenlets.append(gevent.spawn(self.users.end_after, locustfiles.CONFIG.read_timeout))
 
     def on_stop(self, **_: Any) -> None:
         self._is_closed = True
         gevent.killall(self._greenlets)
+        if self._role.sends_requests:
+            send_report(self._runner, self.users.counts(), self.errors.take(), self._reads.of_entrance())
         self._role.wait_for_workers()
         self._records.close()
         if self._control is not None:
             self._control.stop()
         kinds = sorted({_client_kind(user_class) for user_class in self._environment.user_classes})
-        summary = {"requested": self._finished, "in_flight": self._in_flight, "clients": kinds}
+        summary = {"requested": self._finished, "in_flight": self.users.unfinished, "clients": kinds}
         self._role.report(Path(locustfiles.CONFIG.results), summary)
 
-    def _count_in_flight(self) -> None:
-        self._in_flight = len(self._runner.user_greenlets)
-
     def _quit_at_stop_file(self) -> None:
+        # Locust ignores its own time limit if the file has a load shape.
+        has_shape = self._environment.shape_class is not None
+        deadline = time.monotonic() + locustfiles.CONFIG.deadline
         while not Path(locustfiles.CONFIG.stop_file).exists():
+            if has_shape and time.monotonic() > deadline:
+                break
             gevent.sleep(FLUSH_SECONDS)
         self._runner.quit()
 
@@ -92,10 +115,16 @@ class Recorder:
         while True:
             gevent.sleep(FLUSH_SECONDS)
             self._records.flush()
+            if self._role.sends_requests:
+                send_report(self._runner, self.users.counts(), self.errors.take())
+
+
+def _load() -> UserLocustfile:
+    return cast(UserLocustfile, locustfiles.CONFIG.workload)
 
 
 def _client_kind(user_class: type) -> str:
-    return next((kind for kind in (FastHttpUser, HttpUser) if issubclass(user_class, kind)), user_class).__name__
+    return next((kind for kind in HTTP_USERS if issubclass(user_class, kind)), user_class).__name__
 
 
 def _recording_exit(original: Callable[..., bool], on_request: Callable[..., None]) -> Callable[..., bool]:
@@ -145,16 +174,39 @@ def _mask_reports(environment: Environment) -> None:
     runner.log_exception = masked_exception  # type: ignore[method-assign]
 
 
-@events.test_start.add_listener  # type: ignore[untyped-decorator]
-def start(environment: Environment, **_: Any) -> None:
-    connections = UserConnections(str(environment.host))
+@functools.cache
+def _connect_to_cluster(environment: Environment) -> tuple[UserConnections, Site]:
+    nodes = Nodes(_load(), locustfiles.CONFIG.targets_file)
+    site = assign_hosts(environment, _load(), nodes)
+    connections = UserConnections(_load().host)
     connections.observe()
-    if cast(UserLocustfile, locustfiles.CONFIG.workload).follows_tasks:
-        follow_tasks(str(environment.host), Targets(Path(locustfiles.CONFIG.targets_file)))
+    redirect_connections(site, nodes)
+    apply_request_defaults(locustfiles.CONFIG, _load(), site)
+    return connections, site
+
+
+def prepare(environment: Environment, runner: Runner, **_: Any) -> None:
+    # A remote worker receives its configuration later.
+    if hasattr(locustfiles, "CONFIG"):
+        _connect_to_cluster(environment)
+    if locustfiles.ROLE.writes_results:
+        workers = locustfiles.CONFIG.workers
+        ReportFiles(Path(locustfiles.CONFIG.results), workers.count if workers else 1).listen(runner)
+
+
+def start(environment: Environment, **_: Any) -> None:
     _mask_reports(environment)
-    recorder = Recorder(environment, connections)
+    recorder = Recorder(environment, *_connect_to_cluster(environment))
+    recorder.users.observe()
+    environment.events.user_error.add_listener(recorder.errors.on_error)  # type: ignore[no-untyped-call]
     for manager in (clients.ResponseContextManager, fasthttp.ResponseContextManager):
         manager.__exit__ = _recording_exit(manager.__exit__, recorder.on_request)  # type: ignore[method-assign]
     environment.events.request.add_listener(recorder.on_request)  # type: ignore[no-untyped-call]
     environment.events.test_stopping.add_listener(recorder.on_stopping)  # type: ignore[no-untyped-call]
     environment.events.test_stop.add_listener(recorder.on_stop)  # type: ignore[no-untyped-call]
+
+
+events.init_command_line_parser.add_listener(control_options)  # type: ignore[no-untyped-call]
+# These run before the file's own listeners, which may send requests.
+events.init._handlers.insert(0, prepare)
+events.test_start._handlers.insert(0, start)

@@ -18,6 +18,7 @@ from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
+from swarm_loadgen.record import Shape
 from tests.mutations import mutants
 from tests.unit.pytest_swarm.analysis.losses import TWO, UPDATE
 from tests.unit.pytest_swarm.books import received, record
@@ -51,6 +52,8 @@ class Scene:
     tasks: Sequence[TaskLifetime] = (OLD, NEW, OTHER)
     operations: Sequence[Operation] = (UPDATE,)
     skew: Cause | None = None
+    users_started: float | None = None
+    shape: Shape | None = None
 
 
 def loss_in(settings: dict, module: ModuleType = circumstances) -> circumstances.Loss:
@@ -66,8 +69,10 @@ def loss_in(settings: dict, module: ModuleType = circumstances) -> circumstances
         if task:
             led_to[request.request_id] = TaskPlace(f"web.1.{task}", "n1", "shop:1", frozenset(), 0.0)
     records[0] = replace(records[0], stage=scene.stage, reused=scene.reused, status=scene.status or records[0].status)
+    records[0].shape = scene.shape
     events = [received(number, task=f"web.1.{scene.task if number == 0 else 'x'}") for number in scene.log]
     ledger = balance(records, events, split_into_phases(0.0, 99.0, scene.operations), len(records), led_to)
+    ledger = replace(ledger, users_started=scene.users_started)
     lost_id = records[0].request_id
     run = module.Circumstances(ledger, scene.tasks, facts, {lost_id: scene.skew})
     return module.Loss(next(entry for entry in ledger.entries if entry.record.request_id == lost_id), run)
@@ -88,6 +93,28 @@ NEW_SERVES = [(32.0, "new", "answered")]
 BOTH_SERVE = [(1.0, "old", "answered"), *NEW_SERVES]
 
 rule("cause_of", REFUSED, Cause.NOT_LISTENING, no_rule={"at": 21.0, "cause": Cause.UNEXPLAINED})
+rule(
+    "rejected_by_application",
+    {"outcome": 404, "users_started": 0.0},
+    Cause.REJECTED,
+    built_in_load={"users_started": None},
+    server_error={"outcome": 500},
+    truncated={"outcome": "truncated", "status": 404},
+    only_new_version={"skew": Cause.NEW_VERSION_BROKEN, "cause": Cause.NEW_VERSION_BROKEN},
+    of_traefik={"proxy": TRAEFIK, "shape": Shape(first_words="404 page not found")},
+    behind_traefik={"proxy": TRAEFIK, "cause": Cause.REJECTED},
+    of_go={"shape": Shape(first_words="404 page not found"), "cause": Cause.REJECTED},
+)
+rule(
+    "route_hangs",
+    {"outcome": "timed-out", "others": [(1.0, "", "answered")]},
+    Cause.HANGS,
+    reset={"outcome": "reset"},
+    connecting={"stage": "connect"},
+    proxied={"is_proxied": True},
+    at_a_stop={"at": 24.8},
+    recovers={"others": NEW_SERVES},
+)
 rule("node_died", {"operations": [replace(FAULT, killed=("n2",))]}, Cause.NODE_DIED, alive={"operations": [FAULT]})
 rule(
     "stale_address",

@@ -38,10 +38,27 @@ def command(**keywords: Any) -> list[str]:
     return locust_arguments(config(**keywords))
 
 
+def test_json_is_posted_with_its_content_type() -> None:
+    settings = parse_settings({"json": {"order": "{id}"}})
+    own_type = parse_settings({"json": [], "headers": {"content-type": "application/ld+json"}})
+
+    assert (settings.method, settings.body) == ("POST", b'{"order": "{id}"}')
+    assert settings.headers == {"Content-Type": "application/json"}
+    assert (own_type.body, own_type.headers) == (b"[]", {"content-type": "application/ld+json"})
+
+
+def test_users_can_run_for_a_duration() -> None:
+    settings = parse_settings({"users": 5, "duration": "10s"})
+
+    assert (settings.users, settings.rate, settings.requests, settings.deadline) == (5, None, None, 10)
+    assert not settings.is_open_ended
+
+
 def test_the_type_hints_cover_every_keyword() -> None:
     settings = {field.name for field in dataclasses.fields(LoadSettings)}
 
-    assert LoadOptions.__annotations__.keys() == settings - {"routes", "masked", "on_overload", "follows_redirects"}
+    derived = {"routes", "masked", "on_overload", "follows_redirects", "accepted", "left_to_file"}
+    assert LoadOptions.__annotations__.keys() - {"json"} == settings - derived
 
 
 def test_settings_are_read_as_people_write_them() -> None:
@@ -108,8 +125,8 @@ def test_a_load_with_an_end_is_not_stopped(keywords: dict[str, Any]) -> None:
             "body is missing: add it or method='POST', or remove body_seconds",
         ),
         (
-            {"locustfile": "f.py", "duration": 9, "path": "/"},
-            "locustfile defines its own requests: remove path",
+            {"locustfile": "f.py", "method": "PUT"},
+            "locustfile defines its own requests: remove method",
         ),
         ({"locustfile": "f.py", "duration": 0}, "duration is 0: expected a number above 0, or None"),
         ({"path": "shop"}, "path is 'shop': expected at most 8000 characters that begin with '/'"),
@@ -119,7 +136,7 @@ def test_a_load_with_an_end_is_not_stopped(keywords: dict[str, Any]) -> None:
         ({"expect": "2xx"}, r"expect is '2xx': expected statuses such as 200, \(200, 307\) or '200-399'"),
         ({"expect": range(10**12)}, "expect is range"),
         ({"expect": ()}, "expect is"),
-        ({"body": {"a": 1}}, r"body is a dict: expected text or bytes, for JSON json.dumps"),
+        ({"body": {"a": 1}}, r"body is a dict: expected text or bytes, or use json="),
         ({"body": "x", "body_bytes": 9}, "both set the body: remove body_bytes"),
         ({"headers": {"A": "1\r\nB: 2"}}, "headers has a value for A that cannot be sent"),
         ({"headers": {"X-Request-ID": "7"}}, "headers has X-Request-ID: remove it, the load uses it to number"),
@@ -138,13 +155,18 @@ def test_a_load_with_an_end_is_not_stopped(keywords: dict[str, Any]) -> None:
         ({"path": "/a?b=secret word"}, r"path is '/a\?...': expected at most"),
         ({"url": "https://shop/", "path": "/orders"}, "url includes the scheme and the path: remove path"),
         ({"url": "https://shop/", "connect_to": "8443"}, "connect_to is '8443': expected HOST1:PORT1:HOST2:PORT2"),
-        ({"url": "https://shop/", "cacert": "ca.pem"}, "cacert has no certificate: expected the text of a PEM file"),
+        ({"url": "https://shop/", "cacert": "ca.pem"}, "cacert has no certificate: expected a PEM file"),
         ({"url": "http://shop/", "cacert": "ca.pem"}, "cacert applies only to an https URL"),
         ({"connect_to": "::n1:"}, "url is missing: add url=.*, or remove connect_to"),
         ({"contains": ""}, "contains is '': expected text"),
         ({"contains": "x", "method": "HEAD"}, "contains needs a body, which a response to HEAD lacks"),
         ({"contains": "x", "headers": {"Accept-Encoding": "zstd"}}, "contains cannot read pages in zstd"),
-        ({"locustfile": "f.py", "url": "http://shop/"}, "locustfile defines its own requests: remove url$"),
+        ({"locustfile": "f.py", "json": {}}, "locustfile defines its own requests: remove json$"),
+        ({"locustfile": "f.py", "expect": {409: "/book"}}, "expect has the route 409: expected one such as"),
+        ({"expect": {"/book": 409}}, "expect names routes, which only a Locust file has"),
+        ({"json": {}, "body": "a"}, "json already sets the body: remove body"),
+        ({"json": {1j}}, "json cannot be encoded: Object of type set"),
+        ({"users": 2, "duration": 3, "requests": 4}, "duration already ends the load: remove it, or requests"),
         ({"user": 3}, "a load has no setting 'user': did you mean users"),
     ],
 )
@@ -187,9 +209,9 @@ def test_a_user_s_locust_file_runs_with_the_recorder() -> None:
 
     assert parse_settings({"locustfile": "load/theirs.py"}).locustfile == Path("load/theirs.py")
     assert theirs[theirs.index("-f") + 1] == f"/user/theirs.py,{LOCUSTFILES}/recorder.py"
-    assert theirs[theirs.index("--host") + 1] == "http://n1:80"
+    assert "--host" not in theirs
     assert theirs[theirs.index("--run-time") + 1] == "13s"
-    assert theirs[theirs.index("--stop-timeout") + 1] == "4s"
+    assert theirs[theirs.index("--stop-timeout") + 1] == "18s"
 
 
 def test_the_user_s_arguments_come_first() -> None:
@@ -199,7 +221,6 @@ def test_the_user_s_arguments_come_first() -> None:
     )
 
     assert theirs[:8] == ["--shop", "7", "--tags", "smoke", "--exclude-tags", "slow", "wip", "-f"]
-    assert theirs[theirs.index("--host") + 1] == "https://n1:80"
 
 
 @pytest.mark.parametrize("name", ["a,b.py", "f.py ", "shoppers"])

@@ -15,13 +15,14 @@ from urllib.parse import urlsplit
 
 from gevent import local, socket
 
-from swarm_loadgen.record import ClientRecord
+from swarm_loadgen.record import TIMED_OUT, ClientRecord
 
 
 class _Connection(NamedTuple):
     peer: str
     local_port: int
     opened: float
+    is_established: bool
 
 
 class UserConnections:
@@ -33,7 +34,7 @@ class UserConnections:
         self._greenlet = local.local()
 
     def observe(self) -> None:
-        """Patch the sockets. Call it before `follow_tasks`, so that it sees the redirected address."""
+        """Patch the sockets. Call it before `redirect_connections`, so that it sees the redirected address."""
         for name, wrap in (("connect", self._connecting), ("send", self._sending), ("sendall", self._sending)):
             setattr(socket.socket, name, wrap(getattr(socket.socket, name)))
 
@@ -43,6 +44,8 @@ class UserConnections:
         if used is not None:
             record.local_port = used.local_port
             record.connected = used.opened
+            if not used.is_established and record.request_class == TIMED_OUT:
+                record.stage = "connect"
             # The connection may have been redirected to another node. A host name is kept.
             if (self._url.hostname or "").replace(".", "").isdecimal():
                 record.target = f"{self._url.scheme}://{used.peer}"
@@ -51,12 +54,14 @@ class UserConnections:
     def _connecting(self, connect: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
         def connect_and_remember(sock: Any, address: Any) -> Any:
             opened = time.time()
+            is_established = False
             try:
-                return connect(sock, address)
+                connect(sock, address)
+                is_established = True
             finally:
                 if sock.family == socket.AF_INET:
                     with contextlib.suppress(OSError):
-                        used = _Connection(f"{address[0]}:{address[1]}", sock.getsockname()[1], opened)
+                        used = _Connection(f"{address[0]}:{address[1]}", sock.getsockname()[1], opened, is_established)
                         self._greenlet.used = self._open[sock] = used
 
         return connect_and_remember

@@ -7,6 +7,7 @@ client hides from Locust is missing from the records, too.
 from __future__ import annotations
 
 import http.client
+import re
 import socket
 import time
 from collections.abc import Iterator, Mapping
@@ -19,7 +20,19 @@ from swarm_loadgen.content import Body
 from swarm_loadgen.failures import classify, error_name
 from swarm_loadgen.masking import Mask, printable
 from swarm_loadgen.placeholders import redact_url, redact_urls
-from swarm_loadgen.record import ANSWERED, CLOSED_EARLY, HTTP_ERROR, REFUSED, TIMED_OUT, TRUNCATED, ClientRecord, Shape
+from swarm_loadgen.record import (
+    ANONYMOUS,
+    ANSWERED,
+    CLOSED_EARLY,
+    HTTP_ERROR,
+    REFUSED,
+    TIMED_OUT,
+    TRUNCATED,
+    WITH_COOKIES,
+    WITH_TOKEN,
+    ClientRecord,
+    Shape,
+)
 from swarm_loadgen.shapes import describe
 
 _CAUSE_ATTRIBUTES = ("__cause__", "__context__", "reason", "original")
@@ -28,6 +41,7 @@ _ERROR_NAMES = {TIMED_OUT: "Timeout", CLOSED_EARLY: "HTTPConnectionClosed", TRUN
 """Request class -> a substring of the names of geventhttpclient's exceptions for it."""
 _BODY_ATTRIBUTES = ("_content", "_cached_content")
 """Where HttpUser and FastHttpUser keep the body that they have read. Their properties would read more."""
+_LOGIN_HEADER = re.compile(r"(?!.*[cx]srf).*(?:authorization|token|api-?key)", re.IGNORECASE)
 _MAX_VERSION_LENGTH = 200
 _STAGES = {REFUSED: "connect", TRUNCATED: "body", ANSWERED: "done", HTTP_ERROR: "done"}
 
@@ -50,6 +64,7 @@ def record_of_event(event: Mapping[str, Any], request_id: str, target: str, run_
     response = event.get("response")
     reported = event.get("exception")
     _record_head(record, response)
+    record.credentials = _credentials_of(response)
     # The user's file decides whether a response is good, but a request without any response is always lost.
     failure = _transport_error(response)
     record.request_class, record.error, detail = outcome_of(failure or reported)
@@ -64,11 +79,30 @@ def record_of_event(event: Mapping[str, Any], request_id: str, target: str, run_
     return record
 
 
+def headers_of(request: object) -> dict[str, str]:
+    headers = getattr(request, "headers", None)
+    if not isinstance(headers, Mapping):
+        return {}
+    return {_text(name): _text(value) for name, value in headers.items()}
+
+
+def _text(value: object) -> str:
+    return value.decode("latin-1") if isinstance(value, bytes) else str(value)
+
+
+def _credentials_of(response: object) -> str | None:
+    headers = getattr(getattr(response, "request", None), "headers", None)
+    if not isinstance(headers, Mapping):
+        return None
+    if any(_LOGIN_HEADER.fullmatch(str(name)) for name in headers):
+        return WITH_TOKEN
+    return WITH_COOKIES if "cookie" in headers else ANONYMOUS
+
+
 def mask_of(response: object) -> Mask:
     """Return a mask for the values in the response's request, which an error may repeat."""
     request = getattr(response, "request", None)
-    headers = getattr(request, "headers", None)
-    sent = {str(name): str(value) for name, value in headers.items()} if isinstance(headers, Mapping) else {}
+    sent = headers_of(request)
     body = getattr(request, "body", None) or getattr(request, "payload", None)
     body = body.encode(errors="replace") if isinstance(body, str) else body
     return Mask.of_request(sent, body if isinstance(body, bytes) else None, str(getattr(request, "url", "")))

@@ -1,0 +1,69 @@
+"""Finds the exceptions of a Locust file's tasks that the change has caused. Pure."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+
+from pytest_swarm.analysis.audits.locustfile import FailingTask
+from pytest_swarm.analysis.responses.significance import Share, has_risen
+from swarm_loadgen.record import ANSWERED, ClientRecord
+from swarm_loadgen.user_file.accepted import route_of
+from swarm_loadgen.user_file.reports import TaskError
+
+_KEYS_SHOWN = 8
+
+
+def failing_tasks(errors: Iterable[TaskError], records: Sequence[ClientRecord], began: float) -> Iterator[FailingTask]:
+    """Yield the exceptions that are new since the change `began`, or much more frequent.
+
+    One that follows a failed request is left out: the budget for lost requests already judges that.
+    """
+    by_line: dict[tuple[str, str], list[TaskError]] = defaultdict(list)
+    for error in errors:
+        if not error.follows_failure:
+            by_line[error.location, error.kind].append(error)
+    earlier = [record for record in records if record.finished < began]
+    for same in by_line.values():
+        later = [error for error in same if error.time >= began]
+        count = sum(error.count for error in later)
+        count_before = sum(error.count for error in same) - count
+        # A task may raise before it sends any request.
+        before = Share(count_before, count_before + len(earlier))
+        since = Share(count, count + len(records) - len(earlier))
+        if not count or (count_before and not has_risen(before, since)):
+            continue
+        first = later[0]
+        response = next((record for record in records if record.request_id == first.request_id), None)
+        yield FailingTask(
+            location=first.location,
+            source=first.source,
+            exception=f"{first.kind}: {first.message}".removesuffix(": "),
+            count=count,
+            count_before=count_before,
+            first_seconds=round(first.time - began, 3),
+            response=_describe(response, earlier) if response else "",
+        )
+
+
+def _describe(record: ClientRecord, earlier: Sequence[ClientRecord]) -> str:
+    """Describe a response by its shape, because its values may be secrets."""
+    route = route_of(record)
+    shape = record.shape
+    parts = [f"status {record.status}" if record.status else "succeeded"]
+    if shape and shape.keys:
+        parts.append(f"JSON with {_first_keys(shape.keys)}")
+    elif shape:
+        parts += [f"{record.body_bytes} bytes of {shape.media_type or 'an unknown type'}"]
+        parts += [f'titled "{shape.title}"'] if shape.title else []
+    text = f"{route}: {', '.join(parts)}"
+    old_shapes = {old.shape for old in earlier if old.request_class == ANSWERED and route_of(old) == route}
+    old_keys = {key for old in old_shapes if old for key in old.keys or ()}
+    if shape and shape.keys is not None and (missing := sorted(old_keys - set(shape.keys))):
+        return f"{text}; before the change, it had {_first_keys(missing)}"
+    return text
+
+
+def _first_keys(keys: Sequence[str]) -> str:
+    shown = ", ".join(f"`{key}`" for key in keys[:_KEYS_SHOWN])
+    return f"{shown} and {len(keys) - _KEYS_SHOWN} more" if len(keys) > _KEYS_SHOWN else shown

@@ -1,0 +1,180 @@
+"""Runs a user's Locust file. Its users start and measure the old version before the change may begin."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import json
+import threading
+import time
+from collections.abc import Mapping
+from pathlib import Path
+
+from pytest_swarm.analysis.audits.locustfile import LocustfileFinding
+from pytest_swarm.analysis.findings import RunFinding
+from pytest_swarm.analysis.guards import LoadOutput
+from pytest_swarm.analysis.load_settings.settings import MAX_LOAD_SECONDS, LoadSettings
+from pytest_swarm.load.generator import AFTER_SECONDS, InvalidRun, LoadFailed, LoadGenerator
+from pytest_swarm.load.generator_config import build_config, user_workload
+from pytest_swarm.load.launcher import ContainerLauncher, Launcher
+from pytest_swarm.load.locust_output import user_errors
+from pytest_swarm.load.node_targets import NodeTargets
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from swarm_loadgen.config import Config, PublishedPorts
+from swarm_loadgen.record import TIMED_OUT
+from swarm_loadgen.user_file.reports import READS_FILE, TASK_ERRORS_FILE, USERS_FILE, Read, TaskError, UserCounts
+
+USERS_START_SECONDS = 60.0
+BASELINE_SECONDS = 4.0
+_NEXT_REQUEST_SECONDS = 60.0
+_FAILING_SECONDS = 3.0
+"""How long the file may raise errors without sending a request."""
+_MAX_ERRORS = 5
+
+
+class UserFileGenerator(LoadGenerator):
+    """`others` has the targets of the ports that other services publish."""
+
+    def __init__(
+        self,
+        targets: NodeTargets,
+        launcher: Launcher,
+        files: Path,
+        settings: LoadSettings,
+        run_id: str,
+        results: Path,
+        *,
+        others: Mapping[int, NodeTargets],
+    ) -> None:
+        super().__init__(targets, launcher, files, settings, run_id, results)
+        self._others = others
+        self._ports = PublishedPorts(
+            entrance=targets.published_ports,
+            others=list(others),
+            is_target_fixed="port" not in settings.left_to_file,
+            is_isolated=isinstance(launcher, ContainerLauncher),
+        )
+        self._users_started = 0.0
+        self._users = 0
+        self._end_of_duration: threading.Timer | None = None
+
+    def begin(self) -> None:
+        __tracebackhide__ = True
+        self.prepare()
+        for targets in self._others.values():
+            targets.start(self._files)
+        super().begin()
+
+    def measure_baseline(self) -> list[RunFinding]:
+        """Wait until the users have started, and have run their tasks for a while. Raises LoadFailed and InvalidRun."""
+        __tracebackhide__ = True
+        findings = []
+        try:
+            wait_until(self._have_users_started, what="the locustfile's users to start", timeout=USERS_START_SECONDS)
+        except DeadlineExceeded:
+            state = _describe_start(self._counts())
+            findings.append(LocustfileFinding.USERS_STILL_STARTING(seconds=USERS_START_SECONDS, state=state))
+        self._users_started = self._launcher.now()
+        if not self.has_ended():
+            time.sleep(BASELINE_SECONDS)
+        if failure := self._early_exit():
+            raise failure
+        counts = self._counts()
+        self._users = counts.starting + counts.running
+        if self._have_users_ended() and (errors := self._user_errors()):
+            raise InvalidRun(f"all users of the locustfile ended before the change: {errors[-1]}")
+        if self._settings.duration is not None:
+            self._end_of_duration = threading.Timer(self._settings.duration, self.stop_sending)
+            self._end_of_duration.daemon = True
+            self._end_of_duration.start()
+        return findings
+
+    def finish(self, after: float = AFTER_SECONDS) -> LoadOutput:
+        """Users with long waits first get time for a request to the new version."""
+        change_ended = self._launcher.now()
+        known = self.reader.counts().total()
+
+        def has_later_request() -> Done[None] | NotYet:
+            for record in self.reader.records(known):
+                if record.scheduled > change_ended or record.request_class == TIMED_OUT:
+                    return Done(None)
+            return Done(None) if self._have_users_ended() else NotYet("the users are waiting")
+
+        with contextlib.suppress(DeadlineExceeded):  # a guard reports that
+            wait_until(has_later_request, what="a request after the change", timeout=_NEXT_REQUEST_SECONDS)
+        ended_early = self._have_users_ended()
+        waited = self._launcher.now() - change_ended
+        return dataclasses.replace(super().finish(max(after - waited, 0.0)), ended_early=ended_early)
+
+    def output(self) -> LoadOutput:
+        lines = self._read(TASK_ERRORS_FILE).splitlines()
+        return dataclasses.replace(
+            super().output(),
+            exit_code=self._launcher.exit_code(),
+            errors=tuple(self._user_errors()[:_MAX_ERRORS]),
+            task_errors=tuple(TaskError(**json.loads(line)) for line in lines),
+            reads=tuple(Read(**fields) for fields in json.loads(self._read(READS_FILE) or "[]")),
+            users=self._users,
+            users_started=self._users_started,
+        )
+
+    def stop(self) -> None:
+        if self._end_of_duration is not None:
+            self._end_of_duration.cancel()
+            self._end_of_duration.join()
+        for targets in self._others.values():
+            targets.stop()
+        try:
+            super().stop()
+        finally:
+            # This includes partial copies.
+            for file in self._results.glob(f"{Path(READS_FILE).stem}.*"):
+                file.unlink(missing_ok=True)
+
+    @property
+    def _drain_seconds(self) -> float:
+        """The users first get time to finish their tasks."""
+        return self._settings.read_timeout + super()._drain_seconds
+
+    def _config(self, control: str) -> Config:
+        launcher = self._launcher
+        # The duration counts from the end of the baseline, which the generator does not know.
+        settings = dataclasses.replace(self._settings, deadline=MAX_LOAD_SECONDS + (self._settings.duration or 0.0))
+        target = self._targets.current[0]
+        workload = user_workload(
+            settings, launcher.locustfile, target, follows_tasks=self._follows_tasks, ports=self._ports
+        )
+        return build_config(settings, workload, self._run_id, control, launcher.files, launcher.results)
+
+    def _start_failure(self) -> LoadFailed | InvalidRun | None:
+        if failure := super()._start_failure():
+            return failure
+        # One Locust user may fail while others send, so the first error is not yet a failure.
+        if (errors := self._user_errors()) and self._has_failed_for(_FAILING_SECONDS):
+            return LoadFailed(f"the locustfile sends no requests: {errors[-1]}")
+        return None
+
+    def _have_users_started(self) -> Done[None] | NotYet:
+        counts = self._counts()
+        return Done(None) if counts.have_started or self.has_ended() else NotYet(_describe_start(counts))
+
+    def _have_users_ended(self) -> bool:
+        counts = self._counts()
+        return self.has_ended() or (counts.have_started and not counts.running)
+
+    def _counts(self) -> UserCounts:
+        return UserCounts(**json.loads(self._read(USERS_FILE) or "{}"))
+
+    def _user_errors(self) -> list[str]:
+        return list(map(self._launcher.with_remedy, user_errors(self._launcher.output(), self._launcher.user)))
+
+    def _read(self, name: str) -> str:
+        file = self._results / name
+        return file.read_text(encoding="utf-8") if file.exists() else ""
+
+
+def _describe_start(counts: UserCounts) -> str:
+    spawned = counts.starting + counts.running
+    if counts.is_spawning:
+        return f"Locust has spawned only {spawned} of its users"
+    return f"{counts.starting} of {spawned} users are still in on_start"

@@ -1,0 +1,36 @@
+"""The error statuses that a team accepts from the routes of its Locust file. Pure."""
+
+from __future__ import annotations
+
+import fnmatch
+from collections.abc import Collection, Mapping
+
+from swarm_loadgen.ids import path_without_ids
+from swarm_loadgen.record import HTTP_ERROR, ClientRecord
+
+ANY_ROUTE = "*"
+MIN_STATUS = 400
+"""If a response with a lower status fails, the file has rejected its content. No status accepts that."""
+
+Accepted = Mapping[str, Collection[int]]
+"""Statuses by route: `POST /orders`, or `/orders` for any method. `*` matches any text."""
+
+
+def route_of(record: ClientRecord) -> str:
+    return f"{record.method} {path_without_ids(record.path)}"
+
+
+def has_error_status(record: ClientRecord) -> bool:
+    return record.request_class == HTTP_ERROR and (record.status or 0) >= MIN_STATUS
+
+
+def is_accepted(record: ClientRecord, accepted: Accepted) -> bool:
+    if not has_error_status(record):
+        return False
+    return any(record.status in statuses and _matches(route, record) for route, statuses in accepted.items())
+
+
+def _matches(route: str, record: ClientRecord) -> bool:
+    # Names such as `/items/[id]` are common, and records have no query.
+    pattern = route.partition("?")[0].replace("[", "[[]")
+    return any(fnmatch.fnmatchcase(name, pattern) for name in (record.path, f"{record.method} {record.path}"))

@@ -1,0 +1,50 @@
+"""Keeps a successful GET request of each route, for the shutdown check to repeat."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+from urllib.parse import urlsplit
+
+from requests.utils import requote_uri
+
+from swarm_loadgen.ids import path_without_ids
+from swarm_loadgen.record import ANSWERED, ClientRecord
+from swarm_loadgen.request import SUCCESS_STATUSES
+from swarm_loadgen.user_file.events import headers_of
+from swarm_loadgen.user_file.reports import Read
+from swarm_loadgen.user_file.site import Site, address_of
+
+_MAX_ROUTES = 200
+
+
+class Reads:
+    def __init__(self, site: Site) -> None:
+        self._site = site
+        self._latest: dict[str, tuple[Any, float]] = {}
+
+    def on_response(self, record: ClientRecord, response: object) -> None:
+        # A streamed response has no shape, and may never end.
+        is_complete = record.request_class == ANSWERED and record.shape is not None
+        if record.method != "GET" or record.status not in SUCCESS_STATUSES or not is_complete:
+            return
+        name = path_without_ids(record.path)
+        if name in self._latest or len(self._latest) < _MAX_ROUTES:
+            _, lowest = self._latest.get(name, (None, record.seconds))
+            # After a redirect, this is the last request.
+            self._latest[name] = (getattr(response, "request", None), min(lowest, record.seconds))
+
+    def of_entrance(self) -> Iterator[Read]:
+        for name, (request, seconds) in self._latest.items():
+            # Only `url_split` has the `params` of FastHttpUser.
+            url = str(getattr(request, "url_split", None) or getattr(request, "url", ""))
+            address = address_of(url)
+            port = self._site.published_port(address) if address else None
+            if port is None or port in self._site.ports.others:
+                continue
+            parts = urlsplit(url)
+            path = requote_uri(f"{parts.path or '/'}?{parts.query}".removesuffix("?"))
+            headers = headers_of(request)
+            if "host" not in map(str.lower, headers):
+                headers["Host"] = parts.netloc.rpartition("@")[2]
+            yield Read(name, parts.scheme, port, path, headers, seconds)

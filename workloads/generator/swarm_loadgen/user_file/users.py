@@ -1,0 +1,93 @@
+"""Follows the users of this process: whether each has left `on_start`, and whether it has a request in flight."""
+
+from __future__ import annotations
+
+import functools
+import time
+import weakref
+from collections.abc import Callable
+from typing import Any
+
+import gevent
+from locust import TaskSet, User
+from locust.clients import HttpSession
+from locust.contrib.fasthttp import FastHttpSession
+from locust.runners import Runner
+from locust.user.task import DefaultTaskSet
+
+from swarm_loadgen.user_file.hosts import HTTP_USERS
+from swarm_loadgen.user_file.reports import UserCounts
+
+_POLL_SECONDS = 0.05
+_TIMEOUT_MARGIN = 0.5
+
+
+class Users:
+    """Each user is a greenlet. Locust has no events for the start of a task or of a request, so this wraps both."""
+
+    def __init__(self, runner: Runner) -> None:
+        self.unfinished = 0
+        """The requests that were, or may have been, in flight when their users were killed. Those fire no event."""
+        self._runner = runner
+        self._running: weakref.WeakSet[Any] = weakref.WeakSet()
+        self._requesting: set[Any] = set()
+        self._is_spawning = True
+        self._is_overdue = False
+
+    def observe(self) -> None:
+        self._runner.environment.events.spawning_complete.add_listener(self._on_spawned)  # type: ignore[no-untyped-call]
+        for task_set in (TaskSet, DefaultTaskSet):
+            task_set.execute_task = self._noting_task(task_set.execute_task)  # type: ignore[method-assign]
+        for session in (HttpSession, FastHttpSession):
+            session.request = self._noting_request(session.request)  # type: ignore[method-assign]
+
+    def counts(self) -> UserCounts:
+        greenlets = self._alive()
+        starting = sum(map(self.is_starting, greenlets))
+        has_shape = self._runner.environment.shape_class is not None
+        return UserCounts(starting, len(greenlets) - starting, self._is_spawning, has_shape)
+
+    def is_starting(self, greenlet: Any) -> bool:
+        if greenlet in self._running or greenlet not in self._runner.user_greenlets:
+            return False
+        # A class with a `run` of its own has neither `on_start` nor tasks.
+        return type(greenlet.args[0]).run is User.run
+
+    def end_after(self, timeout: float) -> None:
+        """Give the stopping users this long to finish their tasks, and as long again for their in-flight requests."""
+        gevent.sleep(timeout)
+        self._is_overdue = True
+        deadline = time.monotonic() + timeout + _TIMEOUT_MARGIN
+        while self._requesting and time.monotonic() < deadline:
+            gevent.sleep(_POLL_SECONDS)
+        unknown = {greenlet for greenlet in self._alive() if not isinstance(greenlet.args[0], HTTP_USERS)}
+        self.unfinished = len(self._requesting | unknown)
+        self._runner.user_greenlets.kill(block=False)
+
+    def _alive(self) -> list[Any]:
+        return [greenlet for greenlet in self._runner.user_greenlets if not greenlet.dead]
+
+    def _on_spawned(self, **_: Any) -> None:
+        self._is_spawning = False
+
+    def _noting_task(self, execute: Callable[..., None]) -> Callable[..., None]:
+        def execute_task(task_set: TaskSet, task: object) -> None:
+            if not isinstance(task, type):  # a nested task set has its own `on_start`
+                self._running.add(gevent.getcurrent())
+            execute(task_set, task)
+
+        return execute_task
+
+    def _noting_request(self, send: Callable[..., Any]) -> Callable[..., Any]:
+        @functools.wraps(send)
+        def request(*arguments: Any, **keywords: Any) -> Any:
+            greenlet = gevent.getcurrent()
+            if self._is_overdue and greenlet in self._runner.user_greenlets:
+                raise gevent.GreenletExit
+            self._requesting.add(greenlet)
+            try:
+                return send(*arguments, **keywords)
+            finally:
+                self._requesting.discard(greenlet)
+
+        return request
