@@ -10,6 +10,7 @@ from pytest_swarm import BadLoad
 from pytest_swarm.analysis.load_settings.routes import RouteSettings
 from pytest_swarm.analysis.load_settings.settings import LoadSettings, parse_settings
 from pytest_swarm.shutdown.traffic import CandidateRequests, traffic_of_keywords, traffic_of_load
+from swarm_loadgen.user_file.reports import Read
 
 
 def of_load(settings: LoadSettings, publish: dict[int, int] | None, *, is_measured: bool = True) -> CandidateRequests:
@@ -88,3 +89,22 @@ def test_only_keep_alive_clients_of_the_task_itself_outlast_a_pause(keywords: di
 def test_a_longest_request_that_cannot_be_tested_is_refused(value: object) -> None:
     with pytest.raises(BadLoad, match="longest_request"):
         traffic_of_keywords({"longest_request": value}, {}, "n1")
+
+
+@pytest.mark.parametrize(
+    ("path", "own"), [(None, ["/cart/7?a=1", "/news"]), ("/cart/*", ["/cart/7?a=1"]), ("/slow", ["/slow"])]
+)
+def test_the_reads_of_a_locust_file_keep_their_host_and_login(path: str | None, own: list[str]) -> None:
+    login = {"Host": "shop.example", "Cookie": "id=7"}
+    reads = [
+        Read("/news", "https", 443, "/news", {"Host": "shop.example"}, 0.01),
+        Read("/cart/*", "https", 443, "/cart/7?a=1", {**login, "Connection": "keep-alive"}, 0.2),
+    ]
+    settings = parse_settings({"locustfile": "users.py", "path": path})
+
+    traffic = traffic_of_load(settings, {80: 8080, 443: 8443}, "n1:80", 0.5, is_measured=True, reads=reads)
+
+    assert requests_of(traffic) == [f"https GET {sent}" for sent in [*own, "/"]]
+    assert (traffic.own, traffic.port) == (len(own), 8443)
+    assert traffic.routes[0].request.headers == {**login, "User-Agent": "swarm-rollout"}
+    assert traffic.routes[-1].request.host_header == "shop.example"

@@ -335,7 +335,7 @@ def passes(rules: ModuleType, losses: object) -> bool:
         return all(
             getattr(rules, name)(loss) is cause for (name, _, cause), loss in zip(CASES.values(), losses, strict=True)
         )
-    except (LookupError, TypeError):
+    except (AttributeError, LookupError, TypeError):
         return False
 
 
