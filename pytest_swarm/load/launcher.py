@@ -201,7 +201,7 @@ class ContainerLauncher:
         self._fill_and_start(copy.files(), links)
 
     def _create(self, command: list[str], environment: Mapping[str, str], directory: str, path: list[str]) -> None:
-        variables = {**environment, "HOME": HOME, "PYTHONPATH": ":".join([LOCUST_MOUNT, GENERATOR_MOUNT, *path])}
+        variables = {**environment, "HOME": HOME, "PYTHONPATH": ":".join([GENERATOR_MOUNT, LOCUST_MOUNT, *path])}
         options = {"environment": variables, "working_dir": directory, "mounts": [loads_mount(self._cluster.owner)]}
         self._container = _python_container(self._cluster, self._name, command, **options)
 

@@ -8,6 +8,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import certifi
+
 from pytest_swarm.cluster.images.locust import GENERATOR_MOUNT, LOCUST_MOUNT
 from pytest_swarm.cluster.images.packages import NODE_PYTHON
 from pytest_swarm.cluster.lifecycle.link import LOADS_MOUNT
@@ -27,6 +29,9 @@ _RESERVED = (
 _OTHER_ROOT = "/opt/user"
 _USER_BASE = "/opt/packages"
 """Python's user site follows the standard library, and precedes the packages of `swarmd`."""
+_CERTIFI = f"{GENERATOR_MOUNT}/certifi"
+"""Shadows the pinned package, which is read-only, with this machine's CA bundle: a team may have added its own CA."""
+_CERTIFI_LINKS = {f"{_CERTIFI}/{name}": f"{LOCUST_MOUNT}/certifi/{name}" for name in ("__init__.py", "core.py")}
 
 
 class ContainerCopy:
@@ -47,7 +52,8 @@ class ContainerCopy:
         """Return the project's files by their paths in the container."""
         files = {self.place(path): path for path in project_files(self.project)}
         files[f"{HOME}/.locust.conf"] = Path(os.path.expanduser("~/.locust.conf"))
-        return {name: path for name, path in files.items() if not _is_reserved(name)}
+        files = {name: path for name, path in files.items() if not _is_reserved(name)}
+        return {**files, f"{_CERTIFI}/cacert.pem": Path(certifi.where())}
 
     def install_packages(self, container: Any, machine: str, progress: Callable[[str], None]) -> dict[str, str]:
         """Copy the packages to the cluster's volume, and return the links to them that the container needs."""
@@ -56,9 +62,10 @@ class ContainerCopy:
         modules = {module for distribution in installed.values() for module in distribution.modules}
         modules |= {package.name for package in self.project.packages}
         self._gaps = Gaps(packages.problems, modules, sys.stdlib_module_names, os.environ.keys() - self.variables)
-        if not packages.files:
-            return {}
-        return {f"{_USER_BASE}/lib/python{NODE_PYTHON}/site-packages": _upload(packages, container)}
+        links = dict(_CERTIFI_LINKS)
+        if packages.files:
+            links[f"{_USER_BASE}/lib/python{NODE_PYTHON}/site-packages"] = _upload(packages, container)
+        return links
 
     def remedy(self, error: str) -> str:
         file = missing_file(error).removeprefix(self._root)

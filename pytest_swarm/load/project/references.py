@@ -37,12 +37,26 @@ def references_in(tree: ast.AST) -> References:
                 found.imports.update(prefix + alias.name for alias in aliases)
             case ast.Constant(value=str(text)) if len(text) <= _MAX_STRING_LENGTH and text.isprintable():
                 found.strings.add(text)
+            case ast.Call() | ast.BinOp():
+                found.strings.add("/".join(_path_parts(node))[:_MAX_STRING_LENGTH])
             case ast.Name(id="__file__"):
                 found.uses_own_path = True
             case ast.ClassDef(body=body):
                 targets = [line.target for line in body if isinstance(line, ast.AnnAssign)]
                 found.fields.update(target.id.upper() for target in targets if isinstance(target, ast.Name))
     return found
+
+
+def _path_parts(node: ast.expr) -> list[str]:
+    """Return the constant parts of a path such as `join("..", "a.csv")` or `base / "data" / "a.csv"`."""
+    match node:
+        case ast.Constant(value=str(text)) if text.isprintable():
+            return [text]
+        case ast.BinOp(op=ast.Div()):
+            return [*_path_parts(node.left), *_path_parts(node.right)]
+        case ast.Call(func=ast.Name(id=name) | ast.Attribute(attr=name)) if name in ("join", "joinpath", "Path"):
+            return [part for argument in node.args for part in _path_parts(argument)]
+    return []
 
 
 def module_names(strings: Collection[str]) -> set[str]:

@@ -76,6 +76,7 @@ class _Scan:
         bases = {project.working_directory, module.parent}
         if found.uses_own_path:
             bases.add(module.parent.parent)
+            bases.update(parent for parent in module.parents if parent.is_relative_to(project.folder))
         named = {path for base in bases for path in _named_paths(base, strings)}
         if "sys" in _top_levels(found.imports):  # it may add these folders to `sys.path`
             self._roots.update(module.parents[:3], filter(os.path.isdir, named))

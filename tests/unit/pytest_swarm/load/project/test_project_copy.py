@@ -35,7 +35,11 @@ def write(files: Mapping[str, str]) -> None:
 
 def copied(*options: str) -> set[str]:
     files = ContainerCopy(scan_project(Path(FILE), options, {})).files()
-    return {name.removeprefix(f"{Path.cwd()}/") for name, path in files.items() if path.is_file()}
+    return {
+        name.removeprefix(f"{Path.cwd()}/")
+        for name, path in files.items()
+        if path.is_file() and path.suffix not in (".pem", ".crt")
+    }
 
 
 @pytest.mark.parametrize(
@@ -62,6 +66,16 @@ def test_of_a_large_project_only_the_needed_files_are_copied(
     write({FILE: f"{source}\nget('/media', '.', '..')", needed: "", "media/film": ""})
 
     assert copied("--config=etc/ci.conf") - {"/tmp/.locust.conf"} == {FILE, needed}
+
+
+def test_joined_paths_are_followed_above_the_file_and_the_working_directory() -> None:
+    source = "import sys, client; open(os.path.join('..', 'urls.json')); Path(__file__).parents[2] / 'the-client'"
+    write({"app/tests/load/f.py": source, "app/the-client/client.py": "import faker", "../urls.json": ""})
+
+    project = scan_project(Path("app/tests/load/f.py"), (), {})
+
+    assert "faker" in project.names
+    assert Path("../urls.json").resolve() in project.named_paths
 
 
 def test_environments_history_reports_and_loops_are_left_out() -> None:
