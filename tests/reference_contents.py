@@ -79,6 +79,7 @@ LOAD_SETTINGS = {
     "longest_request": "How long a request must survive [the stop of a task](shutdown.md#longer-requests).",
     "keep_alive": "Reuse connections (default: one for each request).",
     "stream": "Hold event streams open at this path.",
+    "before": "How long a Locust file [measures the old version](locust-files.md#phases).",
     "locustfile env options tags exclude_tags": "[Run a Locust file](locust-files.md).",
 }
 """The keywords that `watch` lacks."""

@@ -56,8 +56,8 @@ class Code(FindingKind):
     USERS_MISSED_PHASE = _INVALID, "no request in phase {phase!r}: add users, or shorten their waits"
     USERS_ENDED_EARLY = (
         _INVALID,
-        "no request in phase {phase!r}: the locustfile's users had already ended; let their tasks, its load shape or "
-        "the duration outlast the change",
+        "no request in phase {phase!r}: the locustfile's users had already ended; let their tasks and the duration "
+        "outlast the change, or begin it sooner with {use.before:0}",
     )
     LOAD_MISSED_PHASE = (
         _INVALID,

@@ -112,10 +112,12 @@ def request_keywords(args: argparse.Namespace) -> dict[str, Any]:
 
 
 def _expected(values: Sequence[str]) -> str | dict[str, str]:
-    """Parse [ROUTE=]STATUSES. For each route, the last value wins."""
+    """Parse [ROUTE=]STATUSES. A route's values add up. Without a route, the last one wins."""
     by_route = {ANY_ROUTE: _DEFAULT_STATUSES}
     for value in values:
         route, _, statuses = value.rpartition("=")
+        if route in by_route:
+            statuses = f"{by_route[route]},{statuses}"
         by_route[route or ANY_ROUTE] = statuses
     return by_route if len(by_route) > 1 else by_route[ANY_ROUTE]
 

@@ -181,7 +181,7 @@ def _diagnose_one(record: ClientRecord, has_locustfile: bool) -> Message:
         f"{symptom}; {advice}",
         request=record.path if record.method == "GET" else f"{record.method} {record.path}",
         request_class=record.request_class,
-        target=record.target,
+        target=record.target.rpartition("://")[2],  # that of a Locust file is a URL
         status=record.status,
         location=record.shape and record.shape.location,
         detail=record.detail or "no detail",

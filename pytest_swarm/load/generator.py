@@ -6,6 +6,7 @@ import contextlib
 import itertools
 import json
 import math
+import os
 import shutil
 import signal
 import time
@@ -27,6 +28,7 @@ from pytest_swarm.runtime.errors import ExpectedError, SwarmError
 from pytest_swarm.runtime.messages import Message
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from swarm_loadgen.config import CONTROL_FILE, REQUESTS_FILE, SUMMARY_FILE, Config, UrlClients
+from swarm_loadgen.masking import Mask, environment_values
 from swarm_loadgen.record import ClientRecord, Instant
 from swarm_loadgen.write_record import TRIAL_FILE, WRITES_FILE, Trial, final_read_seconds
 
@@ -326,8 +328,13 @@ class LoadGenerator:
         reason = self._full_disk()
         if not reason and self._launcher.exit_code() in _KILLED_EXIT_CODES:
             reason = "it was killed (SIGKILL), which the kernel does when memory runs out"
-        reason = reason or self._launcher.with_remedy(exit_reason(self._launcher.output(), self._launcher.user))
+        reason = reason or self._shown(exit_reason(self._launcher.output(), self._launcher.user))
         return LoadFailed(f"Locust ended early: {reason}")
+
+    def _shown(self, error: str) -> str:
+        """Return an error from Locust's output with its remedy, and without the secrets of its environment."""
+        mask = Mask.of(environment_values({**os.environ, **self._settings.env}))
+        return mask(self._launcher.with_remedy(error))
 
     def _lost_workers(self) -> str:
         """Return what happened to the workers that died, once the load has ended."""

@@ -14,6 +14,8 @@ from pytest_swarm.analysis.audits.locustfile import LocustfileFinding
 from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.analysis.guards import LoadOutput
 from pytest_swarm.analysis.load_settings.settings import MAX_LOAD_SECONDS, LoadSettings
+from pytest_swarm.analysis.responses.changes import format_paths
+from pytest_swarm.analysis.user_file.routes import frequent_routes
 from pytest_swarm.load.generator import AFTER_SECONDS, InvalidRun, LoadFailed, LoadGenerator
 from pytest_swarm.load.generator_config import build_config, user_workload
 from pytest_swarm.load.launcher import ContainerLauncher, Launcher
@@ -22,18 +24,18 @@ from pytest_swarm.load.node_targets import NodeTargets
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from swarm_loadgen.config import Config, PublishedPorts
 from swarm_loadgen.record import TIMED_OUT
+from swarm_loadgen.user_file.accepted import route_of
 from swarm_loadgen.user_file.reports import READS_FILE, TASK_ERRORS_FILE, USERS_FILE, Read, TaskError, UserCounts
 
 USERS_START_SECONDS = 60.0
-BASELINE_SECONDS = 4.0
-_NEXT_REQUEST_SECONDS = 60.0
+_ROUTES_SECONDS = 30.0
 _FAILING_SECONDS = 3.0
 """How long the file may raise errors without sending a request."""
 _MAX_ERRORS = 5
 
 
 class UserFileGenerator(LoadGenerator):
-    """`others` has the targets of the ports that other services publish."""
+    """`others` has the targets of the ports that other services publish. For `proxied`, see PublishedPorts."""
 
     def __init__(
         self,
@@ -45,17 +47,20 @@ class UserFileGenerator(LoadGenerator):
         results: Path,
         *,
         others: Mapping[int, NodeTargets],
+        proxied: list[int],
     ) -> None:
         super().__init__(targets, launcher, files, settings, run_id, results)
         self._others = others
         self._ports = PublishedPorts(
             entrance=targets.published_ports,
             others=list(others),
+            proxied=proxied,
             is_target_fixed="port" not in settings.left_to_file,
             is_isolated=isinstance(launcher, ContainerLauncher),
         )
         self._users_started = 0.0
         self._users = 0
+        self._frequent_routes: set[str] = set()
         self._end_of_duration: threading.Timer | None = None
 
     def begin(self) -> None:
@@ -76,11 +81,12 @@ class UserFileGenerator(LoadGenerator):
             findings.append(LocustfileFinding.USERS_STILL_STARTING(seconds=USERS_START_SECONDS, state=state))
         self._users_started = self._launcher.now()
         if not self.has_ended():
-            time.sleep(BASELINE_SECONDS)
+            time.sleep(self._settings.before)
         if failure := self._early_exit():
             raise failure
         counts = self._counts()
         self._users = counts.starting + counts.running
+        self._frequent_routes = frequent_routes(self.reader.records(), self._users)
         if self._have_users_ended() and (errors := self._user_errors()):
             raise InvalidRun(f"all users of the locustfile ended before the change: {errors[-1]}")
         if self._settings.duration is not None:
@@ -90,18 +96,24 @@ class UserFileGenerator(LoadGenerator):
         return findings
 
     def finish(self, after: float = AFTER_SECONDS) -> LoadOutput:
-        """Users with long waits first get time for a request to the new version."""
+        """Users with long waits or long flows first get time to request the usual routes from the new version."""
         change_ended = self._launcher.now()
         known = self.reader.counts().total()
+        requested: set[str] = set()
 
-        def has_later_request() -> Done[None] | NotYet:
-            for record in self.reader.records(known):
-                if record.scheduled > change_ended or record.request_class == TIMED_OUT:
-                    return Done(None)
-            return Done(None) if self._have_users_ended() else NotYet("the users are waiting")
+        def routes_were_requested() -> Done[None] | NotYet:
+            nonlocal known
+            records = self.reader.records(known)
+            known += len(records)
+            requested.update(route_of(record) for record in records if record.scheduled > change_ended)
+            missing = sorted(self._frequent_routes - requested)
+            hangs = any(record.request_class == TIMED_OUT for record in records)
+            if (requested and not missing) or hangs or self._have_users_ended():
+                return Done(None)
+            return NotYet(f"none yet for {format_paths(missing) or 'any route'}")
 
-        with contextlib.suppress(DeadlineExceeded):  # a guard reports that
-            wait_until(has_later_request, what="a request after the change", timeout=_NEXT_REQUEST_SECONDS)
+        with contextlib.suppress(DeadlineExceeded):  # the verdict reports what is missing
+            wait_until(routes_were_requested, what="requests after the change", timeout=_ROUTES_SECONDS)
         ended_early = self._have_users_ended()
         waited = self._launcher.now() - change_ended
         return dataclasses.replace(super().finish(max(after - waited, 0.0)), ended_early=ended_early)
@@ -166,7 +178,7 @@ class UserFileGenerator(LoadGenerator):
         return UserCounts(**json.loads(self._read(USERS_FILE) or "{}"))
 
     def _user_errors(self) -> list[str]:
-        return list(map(self._launcher.with_remedy, user_errors(self._launcher.output(), self._launcher.user)))
+        return list(map(self._shown, user_errors(self._launcher.output(), self._launcher.user)))
 
     def _read(self, name: str) -> str:
         file = self._results / name

@@ -195,5 +195,8 @@ class ServiceLoad:
         if settings.locustfile is not None:
             # On an existing swarm, a port that the file expects on this machine must not lead to another service.
             others = other_targets(self.swarm, self.entrance, settings.targets) if has_local_network(self.swarm) else {}
-            return UserFileGenerator(targets, launcher, files, settings, run_id, results, others=others)
+            proxied = self.service.published_ports if self.is_proxied else []
+            return UserFileGenerator(
+                targets, launcher, files, settings, run_id, results, others=others, proxied=proxied
+            )
         return LoadGenerator(targets, launcher, files, settings, run_id, results, is_prepared=prepared is not None)

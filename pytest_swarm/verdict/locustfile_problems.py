@@ -12,15 +12,19 @@ from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.kinds import format_times
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
-from pytest_swarm.runtime.messages import Dialect, counted
+from pytest_swarm.analysis.user_file.routes import families_of
+from pytest_swarm.runtime.messages import Dialect, Message, counted
 from pytest_swarm.verdict.clients import format_duration
 from pytest_swarm.verdict.drafts import Draft, Rank
 from pytest_swarm.verdict.explainer import ExplainedRun, Explainer
 from pytest_swarm.verdict.model import Step
-from swarm_loadgen.user_file.accepted import ANY_ROUTE, Accepted, has_error_status, route_of
+from swarm_loadgen.user_file.accepted import Accepted, has_error_status, route_of
 
-_MAX_ROUTES = 8
-"""More routes than this with one status are accepted as a whole: their paths probably contain names."""
+_TASK_ERROR = "task-error"
+_TASK_FIX = Message(
+    "Keep the response compatible with this client, or correct that line. If the task is rare, or late in a flow, "
+    "check whether the old version fails too, with {use.before:'30s'}."
+)
 
 
 class LocustfileExplainer(Explainer):
@@ -51,6 +55,9 @@ class LocustfileExplainer(Explainer):
                 accepted = _extended(accepted, losses)
                 draft.fix += " If these statuses are normal, accept them:"
                 draft.config = _as_options(accepted) if dialect.is_command else _as_keyword(accepted)
+        for draft in drafts:
+            if draft.code == _TASK_ERROR:
+                draft.fix = _TASK_FIX.render(dialect)
         return drafts
 
     def facts(self, run: ExplainedRun) -> Iterator[str]:
@@ -64,11 +71,7 @@ class LocustfileExplainer(Explainer):
 
 def _of_failing_task(task: FailingTask) -> Draft:
     title = f"The Locust file raises an exception at {task.location} since the change"
-    fix = (
-        "Clients that do the same would break too: keep the response compatible. If the difference is intended, or "
-        "the file itself is at fault, correct that line."
-    )
-    draft = Draft(Rank.RELEASE, "task-error", title, fix, steps={Step.ROLLOUT}, keys={TASK_ERRORS_KEY})
+    draft = Draft(Rank.RELEASE, _TASK_ERROR, title, steps={Step.ROLLOUT}, keys={TASK_ERRORS_KEY})
     before = format_times(task.count_before) if task.count_before else "never"
     draft.add("fails", task.source, task.exception)
     draft.add("when", f"{format_times(task.count)}, first at {task.first_seconds:.1f} s; {before} before the change")
@@ -94,8 +97,9 @@ def _extended(accepted: Accepted, losses: Sequence[Entry]) -> dict[str, list[int
         routes_by_status[entry.record.status or 0].add(route_of(entry.record))
     extended = defaultdict(set, {route: set(statuses) for route, statuses in accepted.items()})
     for status, routes in routes_by_status.items():
-        for route in routes if len(routes) <= _MAX_ROUTES else [ANY_ROUTE]:
-            extended[route].add(status)
+        families = families_of(routes)
+        for route in routes:
+            extended[families.get(route, route)].add(status)
     return {route: sorted(extended[route]) for route in sorted(extended)}
 
 

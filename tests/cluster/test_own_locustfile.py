@@ -41,6 +41,7 @@ def test_steady_conflicts_get_the_line_that_accepts_them(bookings: Service, load
     assert 'expect={"POST /bookings": 409}' in run.explain()
 
 
+@pytest.mark.gate
 @pytest.mark.shutdown_check
 @pytest.mark.loss_budget(lost=0, abandoned=0)
 def test_accepted_conflicts_pass(bookings: Service, load: Load) -> None:

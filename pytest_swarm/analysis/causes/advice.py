@@ -341,8 +341,8 @@ class Cause(Enum):
         "the application rejected requests",
         "rejected-by-application",
         "the application rejected requests with a 4xx status",
-        "These are more frequent than before the change: check whether the new version still serves the route, and"
-        " knows the users' sessions and data.",
+        "The requests before the change had fewer of these, or did not include the route. Check whether the new version"
+        " still serves it, and knows the users' sessions and data.",
     )
     HANGS = (
         "a route stopped responding",

@@ -109,3 +109,4 @@ class LoadOptions(SharedOptions, total=False):
     options: str | Sequence[str]
     tags: Sequence[str]
     exclude_tags: Sequence[str]
+    before: Duration

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.locustfile import LoadPhase, LocustfileAudit
 from pytest_swarm.analysis.entry import Entry
@@ -15,7 +15,7 @@ from swarm_loadgen.record import ACCEPTED
 from swarm_loadgen.user_file.reports import TaskError
 
 
-def audit_locustfile(ledger: Ledger, errors: Iterable[TaskError]) -> LocustfileAudit:
+def audit_locustfile(ledger: Ledger, errors: Sequence[TaskError]) -> LocustfileAudit:
     """The change counts from the end of the warm-up, because a test may make it without an operation."""
     records = [entry.record for entry in ledger.entries]
     began = ledger.untouched_until

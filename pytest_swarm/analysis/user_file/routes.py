@@ -5,8 +5,9 @@ from __future__ import annotations
 import bisect
 import itertools
 import math
-from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+import re
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from pytest_swarm.analysis.audits.locustfile import RejectedRoute
@@ -16,6 +17,7 @@ from swarm_loadgen.record import ACCEPTED, ANSWERED, ClientRecord
 from swarm_loadgen.user_file.accepted import route_of
 
 _OFTEN = 5
+_MIN_FAMILY = 9
 _MIN_REJECTIONS = 3
 
 
@@ -33,7 +35,9 @@ class RouteHistory:
         ordered = sorted(records, key=lambda record: record.scheduled)
         self._began = began
         self._times = [record.scheduled for record in ordered]
-        self._periods = _settled_periods(operations)
+        # If another client made the change, its end is unknown.
+        middle = (began + max(self._times, default=began)) / 2
+        self._periods = _settled_periods(operations) or [_Settled(middle, math.inf)]
         self._routes: dict[str, list[ClientRecord]] = defaultdict(list)
         for record in ordered:
             self._routes[route_of(record)].append(record)
@@ -54,8 +58,19 @@ class RouteHistory:
 
     def rejected(self) -> Iterator[RejectedRoute]:
         """Yield the routes whose accepted statuses have replaced their successes, wholly or in part."""
-        for route, records in self._routes.items():
+        single = list(self._rejected_among(self._routes))
+        yield from single
+        # Paths with names, such as /users/alice, are too rare to show anything alone.
+        broken = {rejected.route for rejected in single if rejected.is_broken}
+        families: dict[str, list[ClientRecord]] = defaultdict(list)
+        for route, family in families_of(self._routes.keys() - broken).items():
+            families[family] += self._routes[route]
+        yield from self._rejected_among(families)
+
+    def _rejected_among(self, routes: Mapping[str, Sequence[ClientRecord]]) -> Iterator[RejectedRoute]:
+        for route, records in sorted(routes.items()):
             served = [record for record in records if record.request_class == ANSWERED]
+            served.sort(key=lambda record: record.scheduled)
             candidates = [self._final_rejections(route, served, period) for period in self._periods]
             candidates.append(self._more_rejections(route, served))
             if found := list(filter(None, candidates)):
@@ -91,14 +106,33 @@ class RouteHistory:
         return _rejected_route(route, later, before, is_broken=False) if has_risen(before, _share(later)) else None
 
 
+def families_of(routes: Collection[str]) -> dict[str, str]:
+    """Return the longest pattern that each route shares with many others, such as `GET /users/*`, if there is one."""
+    members: dict[str, set[str]] = defaultdict(set)
+    for route in routes:
+        for slash in re.finditer("/", route):
+            members[f"{route[: slash.end()]}*"].add(route)
+    families: dict[str, str] = {}
+    for pattern in sorted(members, key=len, reverse=True):
+        remaining = [route for route in members[pattern] if route not in families]
+        if len(remaining) >= _MIN_FAMILY:
+            families |= dict.fromkeys(remaining, pattern)
+    return families
+
+
+def frequent_routes(records: Iterable[ClientRecord], users: int) -> set[str]:
+    """Return the routes that tasks requested often, or once for each of a few users."""
+    counts = Counter(route_of(record) for record in records if not record.in_start)
+    return {route for route, count in counts.items() if count > 1 and count >= min(_OFTEN, users)}
+
+
 def _settled_periods(operations: Iterable[Operation]) -> list[_Settled]:
     changes = [operation for operation in operations if not operation.is_fault and not is_named(operation, MIGRATION)]
     periods = []
     for change in changes:
         later = (other.started for other in changes if other.started >= change.finished)
         periods.append(_Settled(change.finished, min(later, default=math.inf)))
-    # Another client may have made the change, at an unknown time.
-    return periods or [_Settled(math.inf, math.inf)]
+    return periods
 
 
 def _is_rejected(record: ClientRecord) -> bool:

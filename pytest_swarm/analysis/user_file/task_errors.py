@@ -3,27 +3,36 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.locustfile import FailingTask
 from pytest_swarm.analysis.responses.significance import Share, has_risen
-from swarm_loadgen.record import ANSWERED, ClientRecord
+from swarm_loadgen.record import ACCEPTED, ANSWERED, ClientRecord
 from swarm_loadgen.user_file.accepted import route_of
 from swarm_loadgen.user_file.reports import TaskError
 
 _KEYS_SHOWN = 8
 
 
-def failing_tasks(errors: Iterable[TaskError], records: Sequence[ClientRecord], began: float) -> Iterator[FailingTask]:
+def failing_tasks(errors: Sequence[TaskError], records: Sequence[ClientRecord], began: float) -> Iterator[FailingTask]:
     """Yield the exceptions that are new since the change `began`, or much more frequent.
 
-    One that follows a failed request is left out: the budget for lost requests already judges that.
+    One that follows a lost request is left out, because the budget already judges that. So is one that follows an
+    accepted status which the old version was not seen to return: the file may never have handled it.
     """
+    if not errors:
+        return
+    wanted = {error.request_id for error in errors}
+    responses = {record.request_id: record for record in records if record.request_id in wanted}
+    earlier = [record for record in records if record.finished < began]
+    known = {(route_of(record), record.status) for record in earlier}
     by_line: dict[tuple[str, str], list[TaskError]] = defaultdict(list)
     for error in errors:
+        response = responses.get(error.request_id)
+        if response and response.error == ACCEPTED and (route_of(response), response.status) not in known:
+            continue
         if not error.follows_failure:
             by_line[error.location, error.kind].append(error)
-    earlier = [record for record in records if record.finished < began]
     for same in by_line.values():
         later = [error for error in same if error.time >= began]
         count = sum(error.count for error in later)
@@ -34,7 +43,7 @@ def failing_tasks(errors: Iterable[TaskError], records: Sequence[ClientRecord], 
         if not count or (count_before and not has_risen(before, since)):
             continue
         first = later[0]
-        response = next((record for record in records if record.request_id == first.request_id), None)
+        response = responses.get(first.request_id)
         yield FailingTask(
             location=first.location,
             source=first.source,
@@ -58,6 +67,8 @@ def _describe(record: ClientRecord, earlier: Sequence[ClientRecord]) -> str:
         parts += [f'titled "{shape.title}"'] if shape.title else []
     text = f"{route}: {', '.join(parts)}"
     old_shapes = {old.shape for old in earlier if old.request_class == ANSWERED and route_of(old) == route}
+    if not old_shapes:
+        return f"{text}; the route had no success before the change to compare with"
     old_keys = {key for old in old_shapes if old for key in old.keys or ()}
     if shape and shape.keys is not None and (missing := sorted(old_keys - set(shape.keys))):
         return f"{text}; before the change, it had {_first_keys(missing)}"

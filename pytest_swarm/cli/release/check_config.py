@@ -190,7 +190,7 @@ def _release(args: argparse.Namespace) -> ReleaseRequest:
 
 
 def _workload(args: argparse.Namespace) -> LoadSettings:
-    request = {**request_keywords(args), "read_timeout": args.read_timeout}
+    request = {**request_keywords(args), "read_timeout": args.read_timeout, "before": args.before}
     keywords = {"rate": _DEFAULT_RATE if args.rate is None else args.rate, "targets": "all-nodes", **request}
     if args.locustfile is not None:
         keywords = {"locustfile": args.locustfile, "users": args.users, **request}

@@ -150,6 +150,7 @@ def _add_load_options(command: argparse.ArgumentParser) -> None:
     add("--locustfile", type=Path, metavar="FILE", help="run this Locust file instead of the built-in load")
     text = "number of users for --locustfile (default: as in Locust's configuration, or 10)"
     add("--users", type=count, metavar="N", help=text)
+    add("--before", type=duration, metavar="TIME", help="how long --locustfile measures the old version (default: 4s)")
     add("--read-timeout", type=duration, metavar="TIME", help="time after which a request is lost (default: 30s)")
     group = command.add_argument_group("cluster")
     add = group.add_argument

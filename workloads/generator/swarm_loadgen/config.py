@@ -103,6 +103,8 @@ class PublishedPorts:
     entrance: Sequence[int] = dataclasses.field(default_factory=list)
     others: Sequence[int] = dataclasses.field(default_factory=list)
     """Each has a targets file of its own, whose name ends with `-PORT`."""
+    proxied: Sequence[int] = dataclasses.field(default_factory=list)
+    """The ports of the measured service, if the entrance is a proxy in front of it."""
     is_target_fixed: bool = False
     """Whether the test has chosen the entrance's port, which the file's host then cannot change."""
     is_isolated: bool = False

@@ -174,6 +174,11 @@ def request_values(headers: Mapping[str, str], body: bytes | None, path: str) ->
     yield from _body_values((body or b"")[:_MAX_BODY_BYTES].decode(errors="replace").strip())
 
 
+def environment_values(environment: Mapping[str, str]) -> list[str]:
+    """Return the values of a process's variables whose names suggest a secret."""
+    return [value for name, value in environment.items() if is_secret_name(name) and name not in ("PWD", "OLDPWD")]
+
+
 def secret_forms(value: str) -> tuple[str, ...]:
     """Return the values that mask a secret. With its last slash, it could pass for the start of a longer path."""
     return (value, value[:-1]) if _DIRECTORY.fullmatch(value) else (value,)

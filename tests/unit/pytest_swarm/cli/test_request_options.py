@@ -85,8 +85,8 @@ def test_json_means_the_same_as_in_a_test() -> None:
     assert load("--json", '{"item": 7}') == parse_settings({"json": {"item": 7}, "expect": "200-399"})
 
 
-def test_statuses_are_expected_by_route_and_the_last_value_wins() -> None:
-    by_route = keywords("--expect", "POST /book=409,429", "--expect", "404")
+def test_statuses_are_expected_by_route() -> None:
+    by_route = keywords("--expect", "POST /book=409", "--expect", "POST /book=429", "--expect", "404")
 
     assert parse_settings({"locustfile": "f.py", **by_route}).accepted == {"*": (404,), "POST /book": (409, 429)}
     assert load("--expect", "201", "--expect", "202").expect == {202}

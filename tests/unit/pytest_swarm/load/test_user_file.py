@@ -13,8 +13,9 @@ from tests.unit.pytest_swarm.measure.stage import Stage
 
 def running(folder: Path, monkeypatch: pytest.MonkeyPatch, **counts) -> Stage:
     monkeypatch.setattr(user_file, "USERS_START_SECONDS", 0.1)
-    monkeypatch.setattr(user_file, "BASELINE_SECONDS", 0.0)
-    stage = Stage(folder, monkeypatch, settings=parse_settings({"locustfile": folder / "f.py", "duration": 30}))
+    stage = Stage(
+        folder, monkeypatch, settings=parse_settings({"locustfile": folder / "f.py", "duration": 30, "before": 0})
+    )
     stage.end("answered")
     (folder / "end.json").unlink()
     (folder / "users.json").write_text(json.dumps(counts))

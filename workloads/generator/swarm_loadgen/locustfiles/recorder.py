@@ -29,7 +29,7 @@ from swarm_loadgen.user_file.connections import UserConnections
 from swarm_loadgen.user_file.events import mask_of, record_of_event
 from swarm_loadgen.user_file.hosts import HTTP_USERS, assign_hosts
 from swarm_loadgen.user_file.nodes import Nodes
-from swarm_loadgen.user_file.options import control_options
+from swarm_loadgen.user_file.options import control_options, hold_last_stage
 from swarm_loadgen.user_file.reads import Reads
 from swarm_loadgen.user_file.report_files import ReportFiles, send_report
 from swarm_loadgen.user_file.request_defaults import apply_request_defaults
@@ -167,7 +167,7 @@ def _mask_reports(environment: Environment) -> None:
         log_error(method, redact_url(str(name)), printable(mask_of(current.get("response"))(text)))
 
     def masked_exception(node_id: str, msg: str, formatted_tb: str) -> None:
-        log_exception(node_id, redact_urls(msg), redact_urls(formatted_tb))
+        log_exception(node_id, redact_urls(mask_of(None)(msg)), redact_urls(formatted_tb))
 
     stats.log_request = masked_request  # type: ignore[method-assign]
     stats.log_error = masked_error  # type: ignore[method-assign]
@@ -189,6 +189,8 @@ def prepare(environment: Environment, runner: Runner, **_: Any) -> None:
     # A remote worker receives its configuration later.
     if hasattr(locustfiles, "CONFIG"):
         _connect_to_cluster(environment)
+    if environment.shape_class is not None:
+        hold_last_stage(environment.shape_class)
     if locustfiles.ROLE.writes_results:
         workers = locustfiles.CONFIG.workers
         ReportFiles(Path(locustfiles.CONFIG.results), workers.count if workers else 1).listen(runner)

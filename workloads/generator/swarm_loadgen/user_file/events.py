@@ -7,6 +7,8 @@ client hides from Locust is missing from the records, too.
 from __future__ import annotations
 
 import http.client
+import itertools
+import os
 import re
 import socket
 import time
@@ -18,7 +20,7 @@ from locust.exception import CatchResponseError
 from swarm_loadgen.assessment import held_seconds
 from swarm_loadgen.content import Body
 from swarm_loadgen.failures import classify, error_name
-from swarm_loadgen.masking import Mask, printable
+from swarm_loadgen.masking import MAX_REQUEST_VALUES, Mask, environment_values, printable, request_values
 from swarm_loadgen.placeholders import redact_url, redact_urls
 from swarm_loadgen.record import (
     ANONYMOUS,
@@ -100,12 +102,13 @@ def _credentials_of(response: object) -> str | None:
 
 
 def mask_of(response: object) -> Mask:
-    """Return a mask for the values in the response's request, which an error may repeat."""
+    """Return a mask for the request's values and the environment's secrets, which an error may repeat."""
     request = getattr(response, "request", None)
     sent = headers_of(request)
     body = getattr(request, "body", None) or getattr(request, "payload", None)
     body = body.encode(errors="replace") if isinstance(body, str) else body
-    return Mask.of_request(sent, body if isinstance(body, bytes) else None, str(getattr(request, "url", "")))
+    values = request_values(sent, body if isinstance(body, bytes) else None, str(getattr(request, "url", "")))
+    return Mask.of(itertools.chain(environment_values(os.environ), values), limit=MAX_REQUEST_VALUES)
 
 
 def _record_head(record: ClientRecord, response: object) -> None:

@@ -36,3 +36,16 @@ def control_options(parser: Any) -> None:
         return options
 
     parser.parse_args = parse_and_override
+
+
+def hold_last_stage(shape: Any) -> None:
+    """The end of a load shape is its run time, which the plugin controls: the load must outlast the change."""
+    stages = iter(shape.tick, None)
+    last = None
+
+    def tick() -> object:
+        nonlocal last
+        last = next(stages, last)
+        return last
+
+    shape.tick = tick

@@ -42,7 +42,7 @@ class TaskError:
     request_id: str
     """The user's previous request; empty if it had sent none."""
     follows_failure: bool
-    """Whether that request was lost, or had an accepted error status."""
+    """Whether that request was lost."""
     count: int = 1
 
 

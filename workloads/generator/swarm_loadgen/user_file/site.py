@@ -31,6 +31,8 @@ class Site:
     hosts: Set[Address]
     target: Address
     ports: PublishedPorts
+    replaced: Set[Address] = frozenset()
+    """The hosts as the file names them, which its absolute URLs may still use."""
 
     def published_port(self, address: Address) -> int | None:
         """Return the port that receives the connections to an address; None if it is not the site's."""
@@ -38,8 +40,14 @@ class Site:
         port = address[1]
         is_published = port in self.ports.entrance or port in self.ports.others
         if (name, port) not in {*self.hosts, self.target}:
-            return port if is_published and self._is_own_name(name) else None
-        if len(self.hosts) > 1 and is_published:
+            if not self._is_own_name(name):
+                return None
+            if is_published:
+                return port
+            # A redirect to HTTPS must not lead to the real site either.
+            is_web = port in (80, 443) and name not in (*_LOCAL_NAMES, self.target[0])
+            return self.target[1] if is_web or (name, port) in self.replaced else None
+        if len(self.hosts) > 1 and is_published and port not in self.ports.proxied:
             return port
         # The test chooses the entrance of a single host, such as a proxy in front of the port that the file names.
         if port in self.ports.entrance and not self.ports.is_target_fixed:
@@ -47,10 +55,10 @@ class Site:
         return self.target[1]
 
     def _is_own_name(self, name: str) -> bool:
-        names = [host for host, _ in self.hosts]
+        names = [host for host, _ in (*self.hosts, *self.replaced)]
         if not self.ports.is_isolated:
-            # Here, a subdomain may be a real server that the file needs, such as its identity provider.
-            return name in (*names, *_LOCAL_NAMES)
+            # Here, another subdomain may be a real server that the file needs, such as its identity provider.
+            return name.removeprefix("www.") in [own.removeprefix("www.") for own in (*names, *_LOCAL_NAMES)]
         return any(name == own or name.endswith(f".{own}") for own in (*names, *_LOCAL_NAMES))
 
     def is_outside(self, name: str) -> bool:

@@ -13,7 +13,7 @@ from gevent import local
 
 from swarm_loadgen.masking import redact_text
 from swarm_loadgen.placeholders import redact_urls
-from swarm_loadgen.record import ACCEPTED, ANSWERED, ClientRecord
+from swarm_loadgen.record import ANSWERED, ClientRecord
 from swarm_loadgen.user_file.events import mask_of
 from swarm_loadgen.user_file.reports import TaskError
 
@@ -29,11 +29,11 @@ class TaskErrors:
         self._errors: dict[tuple[str, str, bool], TaskError] = {}
 
     def on_response(self, record: ClientRecord, response: object) -> None:
-        has_failed = record.request_class != ANSWERED or record.error == ACCEPTED
+        has_failed = record.request_class != ANSWERED
         self._user.previous = (record.request_id, has_failed, response)
 
     def on_error(self, exception: BaseException, tb: TracebackType | None, **_: Any) -> None:
-        # A failed request explains one exception. Later tasks may raise before they send another.
+        # A lost request explains one exception. Later tasks may raise before they send another.
         request_id, has_failed, response = getattr(self._user, "previous", ("", False, None))
         self._user.previous = (request_id, False, response)
         location, source = self._line_of(tb)

@@ -116,6 +116,24 @@ def test_an_accepted_status_may_not_replace_the_successes(is_rejected, status: s
     assert ("GET /book returned the accepted status 409" in result.explain()) == is_named
 
 
+def test_paths_with_names_are_judged_together() -> None:
+    def named(outcome):
+        return [request(tick / 10, outcome(tick), f"/users/{'x' * tick}") for tick in range(120)]
+
+    replaced = judge([*traffic(), *named(lambda tick: ACCEPTED if tick > 70 else 200)])
+    steady = judge([*traffic(lambda tick: 404), *named(lambda tick: 200 if tick % 2 else 404)])
+
+    assert "The route GET /users/* no longer succeeds" in replaced.explain()
+    assert 'expect={"GET /book": 404, "GET /users/*": 404}' in steady.explain()
+
+
+@pytest.mark.parametrize(("before", "status"), [(ACCEPTED, "over-budget"), (200, "passed")])
+def test_an_exception_after_an_accepted_status_counts_if_the_file_handled_that_before(before, status: str) -> None:
+    requests = [request(7, ACCEPTED), request(2, before), *traffic()]
+
+    assert judge(requests, [error(7.1, request_id="run-000000")]).status == status
+
+
 def test_a_rollback_does_not_hide_what_the_new_version_rejected() -> None:
     requests = traffic(lambda tick: ACCEPTED if 70 < tick < 130 else 200, until=16)
 

@@ -6,7 +6,7 @@ from swarm_loadgen.config import PublishedPorts
 from swarm_loadgen.user_file.site import Site, address_of
 
 
-def site_of(hosts: str, **settings: bool) -> Site:
+def site_of(hosts: str, **settings) -> Site:
     ports = PublishedPorts([80, 443], [8000, 5432], **{"is_isolated": True, **settings})
     return Site(set(map(address_of, hosts.split())), ("10.0.0.1", 80), ports)
 
@@ -30,6 +30,17 @@ def test_an_address_leads_to_its_published_port(hosts: str, url: str, port: int 
 
 def test_the_port_of_the_test_overrides_that_of_the_host() -> None:
     assert site_of("https://shop.example", is_target_fixed=True).published_port(("shop.example", 443)) == 80
+
+
+@pytest.mark.parametrize("url", ["https://shop.example", "http://www.shop.example", "http://old.example:81"])
+def test_no_address_of_the_site_leads_to_the_real_one(url: str) -> None:
+    site = Site({("shop.example", 80)}, ("10.0.0.1", 8080), PublishedPorts([8080]), {("old.example", 81)})
+
+    assert site.published_port(address_of(url)) == 8080
+
+
+def test_a_second_host_does_not_bypass_the_proxy() -> None:
+    assert site_of("localhost:8000 localhost:5432", proxied=[8000]).published_port(("localhost", 8000)) == 80
 
 
 def test_only_a_local_cluster_refuses_other_domains() -> None:

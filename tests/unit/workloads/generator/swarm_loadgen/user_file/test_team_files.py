@@ -72,7 +72,7 @@ def run(folder: Path, source: str, certificate: Path | None = None, **keywords):
         ports = PublishedPorts([server.server_port], is_isolated=True)
         workload = user_workload(settings, str(file), f"127.0.0.2:{server.server_port}", ports=ports)
         config = build_config(settings, workload, "load1", "", str(folder), str(folder))
-        status, output = run_locust(config, {"PORT": str(server.server_port)})
+        status, output = run_locust(config, {"PORT": str(server.server_port), **settings.env})
     assert status == 0, output
     return records_in(folder / "requests.jsonl"), server.seen
 
@@ -115,8 +115,10 @@ def test_the_certificate_is_verified_for_the_name_in_the_url(tmp_path: Path, cer
 
 
 @pytest.mark.parametrize("has_tls", [True, False])
-def test_an_https_host_uses_the_scheme_of_the_port(tmp_path: Path, certificate: Path, has_tls: bool) -> None:
+def test_an_https_host_keeps_tls_only_on_its_own_port(tmp_path: Path, certificate: Path, has_tls: bool) -> None:
     source = SHOPPER.format(base="HttpUser", host="https://shop.example")
+    if has_tls:
+        source += 'Shopper.host += ":" + os.environ["PORT"]'
 
     records, _ = run(tmp_path, source, certificate if has_tls else None, insecure=True)
 
@@ -174,6 +176,26 @@ class Visitor({base}):
 
     assert [record.request_class for record in records] == ["timed-out"] * len(seen) != []
     assert json.loads((tmp_path / "end.json").read_text())["in_flight"] == 0
+
+
+def test_a_shape_keeps_its_last_stage_and_no_report_has_a_secret_variable(tmp_path: Path) -> None:
+    source = """
+stages = [None, (1, 1)]
+class Once(LoadTestShape):
+    def tick(self):
+        return stages.pop()
+class Visitor(HttpUser):
+    wait_time = constant(0.1)
+    @task
+    def visit(self):
+        if not stages:
+            end(self)
+            raise ValueError("denied: " + os.environ["SHOP_PASSWORD"])
+"""
+    run(tmp_path, source, env={"SHOP_PASSWORD": "wombat"})
+
+    assert json.loads((tmp_path / "task-errors.jsonl").read_text())["message"] == "denied: *"
+    assert not [file for file in tmp_path.glob("*.*") if "wombat" in file.read_text()]
 
 
 @pytest.mark.parametrize("workers", [1, 2])
