@@ -137,6 +137,9 @@ def _facts_of_losses(load: ServiceLoad, observers: ServiceObservers, ended: Ende
     has_cookies = any(record.shape and record.shape.had_cookies for record in records)
     has_session = has_cookies or "authorization" in map(str.lower, load.workload.headers)
     facts = dataclasses.replace(facts, has_session=has_session, stops=observers.stopped_tasks.facts())
+    published = frozenset(port for service in load.swarm.services for port in service.published_ports)
+    own = {*load.service.published_ports, *load.entrance.published_ports}
+    facts = dataclasses.replace(facts, other_ports=published - own)
     # A known proxy has its own rules and advice.
     callers = [load.service, load.entrance] if load.is_proxied and facts.proxy is None else [load.service]
     facts = dataclasses.replace(facts, stale_addresses=find_stale_addresses(load.swarm, callers, ended.began))

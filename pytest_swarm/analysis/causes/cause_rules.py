@@ -46,6 +46,12 @@ def node_died(loss: Loss) -> Cause | None:
     return Cause.NODE_DIED if any(operation.killed for operation in loss.operations) else None
 
 
+def at_another_service(loss: Loss) -> Cause | None:
+    """A Locust file sent the request to another service's port, so this service's tasks do not explain its loss."""
+    port = loss.record.target.rpartition(":")[2]
+    return Cause.UNEXPLAINED if port in map(str, loss.facts.other_ports) else None
+
+
 def stale_address(loss: Loss) -> Cause | None:
     """The request failed in a caller while that was connecting to a stopped task."""
     if loss.faults or loss.was_refused or loss.is_from_proxy:
@@ -228,6 +234,7 @@ def stale_upstream(loss: Loss) -> Cause | None:
 RULES: Sequence[Rule] = (
     rejected_by_application,
     node_died,
+    at_another_service,
     stale_address,
     errors_until_first_success,
     version_skew,

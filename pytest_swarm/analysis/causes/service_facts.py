@@ -116,6 +116,8 @@ class ServiceFacts:
     """Whether the requests carry a session."""
     stops: Mapping[str, TaskFacts] = dataclasses.field(default_factory=dict)
     """The tasks that ran during the load, by id."""
+    other_ports: frozenset[int] = frozenset()
+    """The published ports of neither this service nor its proxy."""
     stale_addresses: Sequence[StaleAddress] = ()
 
     @property

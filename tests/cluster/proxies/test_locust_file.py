@@ -42,4 +42,5 @@ def test_the_users_start_once_the_proxy_has_their_route(swarm, deploy, load, pro
 
     assert {entry.record.path for entry in run.ledger.losses} <= {"other"}, run.explain()
     assert run.ledger.lost_before == 0
+    assert "proxy-down" not in [cause.code for cause in run.causes]
     assert run.versions == {"1", "2"}

@@ -115,6 +115,7 @@ rule(
     at_a_stop={"at": 24.8},
     recovers={"others": NEW_SERVES},
 )
+rule("at_another_service", {"other_ports": {8080}}, Cause.UNEXPLAINED, own_port={"other_ports": {80}})
 rule("node_died", {"operations": [replace(FAULT, killed=("n2",))]}, Cause.NODE_DIED, alive={"operations": [FAULT]})
 rule(
     "stale_address",
