@@ -12,6 +12,7 @@ from pytest_swarm.compat.finder import install as _install_compat
 
 if TYPE_CHECKING:
     from pytest_swarm.analysis.audits.collection import Audits as Audits
+    from pytest_swarm.analysis.audits.locustfile import LocustfileAudit as LocustfileAudit
     from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit as OrchestrationAudit
     from pytest_swarm.analysis.audits.release.acceptance import AcceptanceAudit as AcceptanceAudit
     from pytest_swarm.analysis.audits.release.release import ReleaseAudit as ReleaseAudit
@@ -26,6 +27,7 @@ if TYPE_CHECKING:
     from pytest_swarm.analysis.audits.writes import WritesAudit as WritesAudit
     from pytest_swarm.analysis.budget import BadBudget as BadBudget
     from pytest_swarm.analysis.budget import Budget as Budget
+    from pytest_swarm.analysis.causes.causes import LossCause as LossCause
     from pytest_swarm.analysis.entry import Entry as Entry
     from pytest_swarm.analysis.findings import RunFinding as RunFinding
     from pytest_swarm.analysis.ledger import Ledger as Ledger
@@ -86,8 +88,10 @@ _EXPORTS = {
     "analysis.audits.shutdown": ("ShutdownAudit", "ShutdownFault", "TaskStop"),
     "analysis.audits.release.skew": ("SkewAudit",),
     "analysis.audits.release.statements": ("StatementsAudit",),
+    "analysis.audits.locustfile": ("LocustfileAudit",),
     "analysis.audits.writes": ("WritesAudit",),
     "analysis.budget": ("BadBudget", "Budget"),
+    "analysis.causes.causes": ("LossCause",),
     "analysis.entry": ("Entry",),
     "analysis.findings": ("RunFinding",),
     "analysis.ledger": ("Ledger",),

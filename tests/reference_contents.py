@@ -42,6 +42,7 @@ BRIEF_MEMBERS: dict[type, str] = {
     pytest_swarm.DnsWatch: "ledger",
     pytest_swarm.Entry: "request_class kind story",
     pytest_swarm.ExistingSwarm: "service stack",
+    pytest_swarm.LossCause: "code count losses advice",
     pytest_swarm.Node: "name address client forward",
     pytest_swarm.Operation: "name seconds",
     pytest_swarm.RunFinding: "code",

@@ -13,7 +13,7 @@ from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.release import VersionNames
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY, Budget, Verdict
-from pytest_swarm.analysis.causes.causes import Finding
+from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.findings import Code, RunFinding, Severity
 from pytest_swarm.analysis.guards import Control, Expectations, blind_spots, not_judged, verdict, violations
 from pytest_swarm.analysis.ledger import Ledger
@@ -68,7 +68,7 @@ class Observation:
     findings: Sequence[RunFinding] = ()
     findings_if_passing: Sequence[RunFinding] = ()
     """Doubts that anything was deployed. They apply only to a run that passes: a failure itself shows a change."""
-    causes: tuple[Finding, ...] = ()
+    causes: tuple[LossCause, ...] = ()
     service: ServiceInfo | None = None
     address: str = ""
     audits: Audits = dataclasses.field(default_factory=Audits)
@@ -86,7 +86,7 @@ class Result:
     verdicts: tuple[Verdict, ...]
     findings: tuple[RunFinding, ...] = ()
     """Why the run is invalid or unproven, and what it could not check."""
-    causes: tuple[Finding, ...] = ()
+    causes: tuple[LossCause, ...] = ()
     change: ChangeOutcome = dataclasses.field(default_factory=ChangeOutcome)
     service: ServiceInfo | None = None
     address: str = ""

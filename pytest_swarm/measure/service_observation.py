@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.replay import ReplayAudit
-from pytest_swarm.analysis.causes.causes import Cause, Finding, ServiceFacts, find_causes
+from pytest_swarm.analysis.causes.causes import Cause, LossCause, ServiceFacts, find_causes
 from pytest_swarm.analysis.causes.fixes import Form
 from pytest_swarm.analysis.causes.proxies import recognise, version_of
 from pytest_swarm.analysis.causes.stalls import migration_stalls
@@ -56,7 +56,7 @@ def observe(
     operations = ended.operations
     route = ended.route
     ledger, early_cuts = _ledger_of(load, observers, ended)
-    causes: tuple[Finding, ...] = ()
+    causes: tuple[LossCause, ...] = ()
     if ledger.lost:
         facts = _facts_of_losses(load, observers, ended)
         causes = find_causes(ledger, lifetimes_of(load.service.transitions), facts, replay.causes() if replay else None)

@@ -9,7 +9,7 @@ from typing import Any, Self
 
 from pytest_swarm.analysis.audits.writes import WritesAudit
 from pytest_swarm.analysis.budget import Budget, Verdict, breach_report
-from pytest_swarm.analysis.causes.causes import Finding
+from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.findings import Severity
 from pytest_swarm.analysis.guards import Control
 from pytest_swarm.analysis.ledger import Ledger
@@ -99,7 +99,7 @@ class Run:
         return list(self.result.verdicts) if self.has_ended else []
 
     @property
-    def causes(self) -> tuple[Finding, ...]:
+    def causes(self) -> tuple[LossCause, ...]:
         """Why requests were lost. Each cause has a stable `code`, a `count`, its `losses`, and `advice`."""
         return self.result.causes if self.has_ended else ()
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from pytest_swarm.analysis.audits.release.quotes import may_have_exception
 from pytest_swarm.analysis.audits.release.release import ReleaseCode
 from pytest_swarm.analysis.causes.advice import START_CAUSES, VERSION_SKEW_CAUSES, Cause
-from pytest_swarm.analysis.causes.causes import Finding
+from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.findings import Code, Severity
 from pytest_swarm.analysis.kinds import MISSING_ASSET, format_times
@@ -84,7 +84,7 @@ def loss_drafts(run: Measured, versions: Versions) -> list[Draft]:
     return drafts
 
 
-def _of_finding(finding: Finding) -> Iterator[Draft]:
+def _of_finding(finding: LossCause) -> Iterator[Draft]:
     by_route: dict[FailedRoute | None, list[Entry]] = defaultdict(list)
     for entry in finding.losses:
         by_route[_route(entry) if finding.cause in VERSION_SKEW_CAUSES else None].append(entry)

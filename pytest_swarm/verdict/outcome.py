@@ -9,7 +9,7 @@ from typing import Protocol
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.budget import Verdict
-from pytest_swarm.analysis.causes.causes import Finding
+from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.findings import RunFinding
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
@@ -92,7 +92,7 @@ class Measured(Protocol):
     @property
     def findings(self) -> Sequence[RunFinding]: ...
     @property
-    def causes(self) -> Sequence[Finding]: ...
+    def causes(self) -> Sequence[LossCause]: ...
     @property
     def change(self) -> ChangeOutcome: ...
     @property

@@ -24,7 +24,7 @@ _EXAMPLES = 3
 
 
 @dataclasses.dataclass(frozen=True)
-class Finding:
+class LossCause:
     """The lost requests that share a cause: their count, a few ids, advice, and configuration lines."""
 
     cause: Cause
@@ -66,7 +66,7 @@ def find_causes(
     lives: Sequence[TaskLifetime],
     facts: ServiceFacts,
     replayed: Mapping[tuple[str, str, int | None], Cause] | None = None,
-) -> tuple[Finding, ...]:
+) -> tuple[LossCause, ...]:
     """Group lost requests by cause, most frequent first. Losses before the change are omitted: it did not cause any.
 
     What a Locust file loses anyway comes last.
@@ -87,12 +87,12 @@ def find_causes(
     if steady:
         examples = tuple(entry.record.request_id for entry in steady[:_EXAMPLES])
         findings.append(
-            Finding(Cause.FAILS_ANYWAY, len(steady), examples, str(Cause.FAILS_ANYWAY.advice), losses=steady)
+            LossCause(Cause.FAILS_ANYWAY, len(steady), examples, str(Cause.FAILS_ANYWAY.advice), losses=steady)
         )
     return tuple(findings)
 
 
-def _finding(cause: Cause, entries: Sequence[Entry], run: Circumstances, *, replayed: bool) -> Finding:
+def _finding(cause: Cause, entries: Sequence[Entry], run: Circumstances, *, replayed: bool) -> LossCause:
     facts = dataclasses.replace(run.facts, has_stale_upstreams=not run.reaches_new_tasks)
     # An interrupted request would have taken at least as long as it ran.
     interrupted = entries if cause is Cause.STOPPED_BUSY else ()
@@ -105,7 +105,7 @@ def _finding(cause: Cause, entries: Sequence[Entry], run: Circumstances, *, repl
     # The copies of a check start after the migration, so the time of their first clash would point to it.
     if cause in QUOTING_CAUSES and not (replayed and cause is Cause.VERSIONS_CLASH):
         first = describe_first_failure(entries, list(version_changes(run.ledger, run.tasks)))
-    return Finding(
+    return LossCause(
         cause=cause,
         count=len(entries),
         requests=tuple(entry.record.request_id for entry in entries[:_EXAMPLES]),

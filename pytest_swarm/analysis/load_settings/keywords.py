@@ -68,7 +68,7 @@ class SharedOptions(TypedDict, total=False):
     connect_to: str | Sequence[str]
     insecure: bool
     cacert: str | Path | None
-    expect: Statuses | Mapping[str, Statuses]
+    expect: Statuses | Mapping[str, object]  # mypy infers `object` for a mix of statuses and tuples
     contains: str | None
     until: str | None
     status_only: bool

@@ -11,7 +11,7 @@ from http import HTTPStatus
 
 from pytest_swarm.analysis.audits.release.acceptance import AcceptanceAudit
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.causes import Finding
+from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger, balance
 from pytest_swarm.analysis.load_settings.routes import RouteSettings
@@ -108,7 +108,7 @@ def _ledger(records: Sequence[ClientRecord], operations: Sequence[Operation]) ->
     return balance(records, (), phases, len(records), strict_versions=False)
 
 
-def causes_of(ledger: Ledger, known: dict[tuple[str, str, int | None], Cause]) -> tuple[Finding, ...]:
+def causes_of(ledger: Ledger, known: dict[tuple[str, str, int | None], Cause]) -> tuple[LossCause, ...]:
     """A loss has the cause of its route's failure in a combination, if there is one."""
     lost: dict[Cause, list[Entry]] = {}
     for entry in ledger.losses:
@@ -116,7 +116,7 @@ def causes_of(ledger: Ledger, known: dict[tuple[str, str, int | None], Cause]) -
         cause = known.get((record.method, record.path, record.status), Cause.DURING_MIGRATION)
         lost.setdefault(cause, []).append(entry)
     return tuple(
-        Finding(
+        LossCause(
             cause, len(own), tuple(entry.record.request_id for entry in own[:_EXAMPLES]), str(cause.advice), losses=own
         )
         for cause, own in lost.items()

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from pytest_swarm.analysis.baseline import compare, parse_tolerances
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.causes import Finding
+from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.report.model import BootSeconds, ClassCounts, FailureSummary, Summary
 from pytest_swarm.report.summary import summarize_run
 from pytest_swarm.report.terminal import (
@@ -114,7 +114,7 @@ def test_the_comparison_fits_the_width_and_omits_zero_classes(name: str) -> None
 
 def test_a_cause_is_shown_by_its_message() -> None:
     run = a_loss()
-    run = dataclasses.replace(run, causes=(Finding(Cause.STOPPED_BUSY, 1, (), "", losses=run.ledger.losses),))
+    run = dataclasses.replace(run, causes=(LossCause(Cause.STOPPED_BUSY, 1, (), "", losses=run.ledger.losses),))
 
     assert "1. A task was stopped with in-flight requests (1 request lost)" in run_lines(summarize_run(run))
 

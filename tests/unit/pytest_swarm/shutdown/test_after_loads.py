@@ -11,7 +11,7 @@ import pytest
 from pytest_swarm import Result, ShutdownAudit
 from pytest_swarm.analysis.audits.shutdown import ShutdownFault, TaskStop
 from pytest_swarm.analysis.budget import Budget
-from pytest_swarm.analysis.causes.causes import Cause, Finding
+from pytest_swarm.analysis.causes.causes import Cause, LossCause
 from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.shutdown import after_loads as shutdown
 from tests.unit.pytest_swarm.rollouts import STARTED, books, load_run
@@ -148,7 +148,7 @@ def test_a_changed_backend_is_tested_unless_the_measured_service_changed_too(fau
 def test_a_release_is_the_fix_if_only_the_old_version_fails(faulty: set[str], images: set, is_the_fix: bool) -> None:
     faulty |= images
     result = update({30: "closed-early"})
-    cause = Finding(
+    cause = LossCause(
         Cause.STOPPED_BUSY, 1, (), "Stop gracefully.", losses=result.ledger.losses, stopped_images=("web:1",)
     )
     web = FakeService("web", ("web:1", BEFORE), ("web:2", DURING))

@@ -14,7 +14,7 @@ from pytest_swarm.analysis.audits.release.services import LoggedException, Servi
 from pytest_swarm.analysis.audits.release.skew import LoggedError, Method, SkewAudit, SkewProblem
 from pytest_swarm.analysis.budget import Budget
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.causes import Finding
+from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.loss_groups import group_losses
 from pytest_swarm.analysis.phases import Operation, split_into_phases
@@ -49,7 +49,7 @@ def release(
     ledger = balance(records, [], split_into_phases(STARTED, STARTED + 35, operations), len(records))
     by_id = {each.record.request_id: each for each in ledger.losses}
     findings = [
-        Finding(cause, len(own), (), "Do this.", losses=[by_id[records[each].request_id] for each in own])
+        LossCause(cause, len(own), (), "Do this.", losses=[by_id[records[each].request_id] for each in own])
         for cause, own in losses
     ]
     audits = Audits(release=RELEASE).merged(audits)

@@ -16,7 +16,7 @@ from pytest_swarm.analysis.audits.release.skew import Method, SkewAudit
 from pytest_swarm.analysis.audits.writes import WritesAudit
 from pytest_swarm.analysis.budget import Budget, Verdict
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.causes import Finding
+from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.load_settings.routes import RouteSettings
@@ -199,6 +199,6 @@ def test_losses_on_many_routes_are_one_problem() -> None:
     run = run_of(UPDATE, lost=range(60, 250))
     for number, each in enumerate(run.ledger.losses):
         each.record.path = f"/{'x' * number}"
-    finding = Finding(Cause.NEW_VERSION_BROKEN, 190, (), "", losses=run.ledger.losses)
+    finding = LossCause(Cause.NEW_VERSION_BROKEN, 190, (), "", losses=run.ledger.losses)
 
     assert [each.lost for each in problems_of(dataclasses.replace(run, causes=(finding,)))] == [190]

@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from pytest_swarm.analysis.causes.advice import Cause, advice_for_cause
-from pytest_swarm.analysis.causes.causes import Finding
+from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.causes.fixes import Form
 from pytest_swarm.analysis.causes.proxies import TRAEFIK
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts, TaskFacts, server_named
@@ -28,7 +28,7 @@ def shutdown_advice(
 
 @pytest.mark.parametrize("cause", Cause)
 def test_each_cause_has_a_unique_code_a_message_and_advice(cause: Cause) -> None:
-    finding = Finding(cause, 2, (), *advice_for_cause(cause, FACTS, 1.0))
+    finding = LossCause(cause, 2, (), *advice_for_cause(cause, FACTS, 1.0))
 
     assert re.fullmatch(r"[a-z]+(-[a-z]+)*", finding.code)
     assert [each for each in Cause if each.code == finding.code] == [cause]

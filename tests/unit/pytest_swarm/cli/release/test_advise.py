@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.analysis.causes.causes import Cause, Finding
+from pytest_swarm.analysis.causes.causes import Cause, LossCause
 from pytest_swarm.analysis.findings import Code
 from pytest_swarm.cli.release.advise import PolicyTrial, advise, candidates
 from pytest_swarm.cli.release.check_config import advise_config
@@ -74,7 +74,7 @@ def test_the_fastest_policy_that_always_passes_is_advised(capsys: pytest.Capture
 
 
 def test_if_every_policy_loses_requests_the_causes_are_printed_once(capsys: pytest.CaptureFixture[str]) -> None:
-    causes = (Finding(Cause.STOPPED_BUSY, 3, (), "Drain."),)
+    causes = (LossCause(Cause.STOPPED_BUSY, 3, (), "Drain."),)
 
     assert run(lambda policy, _: dataclasses.replace(result_of(policy, True), causes=causes))[0] == FAILED
 

@@ -18,7 +18,7 @@ from pytest_swarm import BadLoad
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit, ReleaseCode, ReleasedService
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.causes import Finding
+from pytest_swarm.analysis.causes.causes import LossCause
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cli.main import _parser
@@ -276,6 +276,8 @@ def test_an_unclear_release_is_a_usage_error(words: str, message: str) -> None:
 )
 def test_a_missing_migration_does_not_hide_the_causes(finding: RunFinding, is_shown: bool) -> None:
     result = result_of({150: "reset"}, finding)
-    result = dataclasses.replace(result, causes=(Finding(Cause.STOPPED_BUSY, 1, (), "", losses=result.ledger.losses),))
+    result = dataclasses.replace(
+        result, causes=(LossCause(Cause.STOPPED_BUSY, 1, (), "", losses=result.ledger.losses),)
+    )
 
     assert (Cause.STOPPED_BUSY.code in [each.code for each in problems_of(result)]) == is_shown
