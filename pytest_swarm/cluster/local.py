@@ -7,7 +7,6 @@ import dataclasses
 import functools
 import itertools
 import re
-import threading
 from collections.abc import Callable, Collection, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Unpack, cast
@@ -47,7 +46,7 @@ from pytest_swarm.cluster.services.service_spec import Deployment, EndpointMode,
 from pytest_swarm.cluster.services.submission import api_errors, create_from_spec
 from pytest_swarm.cluster.services.task_ports import DEFAULT_PORT, expected_port, exposed_ports, observed_port
 from pytest_swarm.cluster.swarm import Swarm, Task, node_named, try_all
-from pytest_swarm.runtime import clock, postponed
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.host.folders import cache_directory
@@ -78,6 +77,8 @@ class Cluster(Swarm, FaultMethods):
     """A local swarm whose nodes are containers. Tests deploy services on it, update them and inject faults."""
 
     network: Network
+    nodes: tuple[Node, ...]
+    """The nodes, managers first."""
 
     def __init__(self, plan: BootPlan, booted: Booted, progress: Progress) -> None:
         super().__init__(progress)
@@ -87,7 +88,7 @@ class Cluster(Swarm, FaultMethods):
         self.engine = plan.engine
         self.image = plan.image
         self.managers = plan.managers
-        self._nodes = booted.nodes
+        self.nodes = booted.nodes
         self._before_test: tuple[Service, ...] | None = None
         """During a test, the services that outlive it."""
         self.network = booted.network
@@ -104,13 +105,6 @@ class Cluster(Swarm, FaultMethods):
         self._connections = contextlib.ExitStack()
         self._connections.callback(booted.close)
         self._connections.enter_context(guard_addresses(booted.network, booted.nodes))
-
-    @property
-    def nodes(self) -> tuple[Node, ...]:  # type: ignore[override]
-        """The nodes, managers first."""
-        # Each operation and fault looks up a node first, so its timing excludes this wait.
-        postponed.finish()
-        return self._nodes
 
     @property
     def api(self) -> Any:
@@ -260,10 +254,6 @@ class Cluster(Swarm, FaultMethods):
 
         audit = check_service(self, service, request)
         self.shutdown_checks.append(audit)
-        outlives_test = self._before_test is None or service in self._before_test
-        is_under_load = any(known.observer.is_followed for known in self._services)
-        if outlives_test or is_under_load or threading.current_thread() is not threading.main_thread():
-            postponed.finish()
         return audit
 
     def _free_name(self) -> str:
@@ -366,7 +356,6 @@ def during_test(cluster: Cluster) -> Iterator[None]:
         yield
     finally:
         cluster._before_test = None
-        postponed.cancel()
 
 
 @contextlib.contextmanager

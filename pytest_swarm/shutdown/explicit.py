@@ -9,7 +9,6 @@ from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.cluster.services.conditions import AT_REST, is_running
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.swarm import ShutdownNotTested, Swarm
-from pytest_swarm.runtime import postponed
 from pytest_swarm.runtime.arguments import read
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.values import Port
@@ -21,7 +20,7 @@ __tracebackhide__ = is_expected
 
 
 def check_service(swarm: Swarm, service: Service, keywords: Mapping[str, Any]) -> ShutdownAudit:
-    """Return the result and postpone the wait for new tasks. Raises BadLoad and ShutdownNotTested."""
+    """Return the result once the stopped tasks are replaced. Raises BadLoad and ShutdownNotTested."""
     port = read("port", keywords.get("port"), Port | None) or next(iter(service.published_ports), 80)
     traffic = traffic_of_keywords(keywords, service.deployment.publish, f"{swarm.nodes[0].address}:{port}")
     return _check_running_version(swarm, service, traffic)
@@ -37,7 +36,8 @@ def _check_running_version(swarm: Swarm, service: Service, traffic: CandidateReq
     subject = CheckedVersion(service, {**spec, "TaskTemplate": running["Spec"]}, may_stop_tasks=is_replaced)
     check = ShutdownCheck(swarm, subject, traffic)
     audit = check.run()
+    if check.stopper.stopped_tasks:
+        service.wait_converged(superseded=check.stopper.stopped_tasks, ends=AT_REST)
     if audit.not_tested:
         raise ShutdownNotTested(audit.headline, remedy=audit.remedy)
-    postponed.postpone(lambda: service.wait_converged(superseded=check.stopper.stopped_tasks, ends=AT_REST))
     return audit

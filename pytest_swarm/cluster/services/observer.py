@@ -58,10 +58,6 @@ class TaskObserver:
             self._followers.remove(follower)
 
     @property
-    def is_followed(self) -> bool:
-        return bool(self._followers)
-
-    @property
     def transitions(self) -> tuple[Transition, ...]:
         return tuple(self._transitions)
 

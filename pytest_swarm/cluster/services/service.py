@@ -25,7 +25,7 @@ from pytest_swarm.cluster.services.service_options import ServiceOptions, read_o
 from pytest_swarm.cluster.services.service_spec import Deployment, Replicas, Spec, pinned_image_of, with_image
 from pytest_swarm.cluster.services.submission import api_errors, send_spec, submit
 from pytest_swarm.cluster.services.update_limits import keep_alive_hint, longest_drain, longest_start, longest_update
-from pytest_swarm.runtime import clock, postponed
+from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.host.engine_client import API_TIMEOUT_SECONDS, SERVICE_LABEL, engine_errors
@@ -57,7 +57,6 @@ class Service:
     @property
     def transitions(self) -> tuple[Transition, ...]:
         """Every task state change observed so far."""
-        postponed.finish()
         return self.observer.transitions
 
     @property
@@ -165,8 +164,8 @@ class Service:
 
     def check_shutdown(self, **request: Unpack[RequestOptions]) -> ShutdownAudit:
         """Stop a task with its own signal and grace period while it serves this request (default: `GET /`), and return
-        what it abandoned, and why. `port` may be a published port or the container's. The test's next request
-        waits until the task is replaced.
+        what it abandoned, and why. `port` may be a published port or the container's. It returns once the
+        task is replaced.
 
         Raises BadLoad for bad settings, and ShutdownNotTested if the task does not serve the request, if no request
         stays in flight, or if the swarm is an existing one.
@@ -269,7 +268,6 @@ class Service:
         after_submit: Callable[[], None] = lambda: None,
     ) -> Operation:
         """Submit a change (None: the API's rollback), wait for convergence, and record the operation."""
-        postponed.finish()
         self.spec_before_hold = None
         old_image = ""
 

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import socket
-from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 from typing import Any
 
@@ -12,8 +10,7 @@ from docker.errors import APIError
 
 from pytest_swarm.cluster.faults.fault import Kind
 from pytest_swarm.cluster.lifecycle.boot import Booted, BootTimes
-from pytest_swarm.cluster.local import Cluster, during_test
-from pytest_swarm.runtime import postponed
+from pytest_swarm.cluster.local import Cluster
 
 
 class Service:
@@ -23,7 +20,6 @@ class Service:
         self.name = name
         self._actions = actions
         self._refuses = refuses
-        self.observer = SimpleNamespace(is_followed=False)
 
     def request_removal(self) -> None:
         self._actions.append(f"removed {self.name}")
@@ -131,50 +127,3 @@ def test_a_fault_does_not_heal_itself_once_its_cluster_is_closed() -> None:
 
     fault._timer.join(30.0)
     assert (fault._timer.is_alive(), cluster.actions) == (False, [])
-
-
-@pytest.fixture
-def checking(monkeypatch: pytest.MonkeyPatch) -> Bench:
-    """A cluster whose shutdown check leaves a wait, which records the action `replaced`."""
-
-    def check(cluster: Bench, service: Service, request: object) -> None:
-        postponed.postpone(lambda: cluster.actions.append("replaced"))
-
-    monkeypatch.setattr("pytest_swarm.shutdown.explicit.check_service", check)
-    return Bench()
-
-
-def test_a_stopped_task_is_awaited_at_the_tests_next_request(checking: Bench) -> None:
-    with during_test(checking), ThreadPoolExecutor() as background:
-        checking._check_shutdown(checking.deploy_fake("web"), {})
-        background.submit(lambda: checking.api.nodes()).result()
-        assert checking.actions == []
-
-        checking.api.nodes()
-        assert checking.actions == ["replaced"]
-
-
-def test_a_stopped_task_is_awaited_before_a_connection_to_a_known_address(checking: Bench) -> None:
-    with during_test(checking), socket.create_server(("127.0.0.1", 0)) as server:
-        checking._check_shutdown(checking.deploy_fake("web"), {})
-
-        with socket.create_connection(server.getsockname()):
-            assert checking.actions == ["replaced"]
-
-
-def test_a_stopped_task_is_not_awaited_after_its_test(checking: Bench) -> None:
-    with during_test(checking):
-        checking._check_shutdown(checking.deploy_fake("web"), {})
-    checking.api.nodes()
-
-    assert checking.actions == []
-
-
-@pytest.mark.parametrize("user", ["later test", "load"])
-def test_a_stopped_task_is_awaited_at_once_if_others_may_use_it(checking: Bench, user: str) -> None:
-    lasting = checking.deploy_fake("proxy")
-    lasting.observer.is_followed = user == "load"
-
-    with during_test(checking):
-        checking._check_shutdown(lasting if user == "later test" else checking.deploy_fake("web"), {})
-        assert checking.actions == ["replaced"]
