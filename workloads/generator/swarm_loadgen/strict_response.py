@@ -105,7 +105,9 @@ class CheckedResponse(http.client.HTTPResponse):
                 break
         self._require_complete()
         self.version = 10 if version in ("HTTP/1.0", "HTTP/0.9") else 11
-        self.chunked = self.headers.get("Transfer-Encoding", "").lower() == "chunked"
+        # The last coding frames the body (RFC 9112, 6.3).
+        codings = ",".join(self.headers.get_all("Transfer-Encoding", ())).lower()
+        self.chunked = codings.replace(",", " ").split()[-1:] == ["chunked"]
         self.chunk_left = None
         self.length = self._body_length()
         self.will_close = self._check_close() or self.is_close_delimited  # type: ignore[attr-defined]

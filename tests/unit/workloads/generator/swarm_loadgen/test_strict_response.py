@@ -43,3 +43,19 @@ def test_headers_and_framing_equal_those_of_the_standard_library(method: str, st
         head = start + first + second + b"\r\n"
 
         assert read(CheckedResponse, head, method) == read(http.client.HTTPResponse, head, method), head
+
+
+@pytest.mark.parametrize(
+    ("codings", "is_chunked"),
+    [
+        (b"gzip, chunked", True),
+        (b"chunked \t", True),
+        (b"gzip\r\nTransfer-Encoding: chunked", True),
+        (b"chunked, gzip", False),
+        (b"", False),
+    ],
+)
+def test_the_last_transfer_coding_frames_the_body(codings: bytes, is_chunked: bool) -> None:
+    head = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: " + codings + b"\r\n\r\n"
+
+    assert read(CheckedResponse, head, "GET")[0] == (200, None, is_chunked, not is_chunked)
