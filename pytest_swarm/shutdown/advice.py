@@ -10,12 +10,18 @@ from msgspec import structs
 from pytest_swarm.analysis.audits.shutdown import ShutdownFault
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.shutdown.definition import ServiceDefinition
-from pytest_swarm.shutdown.diagnosis import Diagnosis, ShutdownCause, diagnose
+from pytest_swarm.shutdown.diagnosis import Diagnosis, ShutdownCause, diagnose, may_wait_for_handlers
 from pytest_swarm.shutdown.launcher_fixes import fix_launcher
 from pytest_swarm.shutdown.observation import SLOW_SECONDS, ObservedStop
+from pytest_swarm.shutdown.processes import ObservedProcess
 from pytest_swarm.shutdown.server_fixes import Remedy, ServerFixes
+from pytest_swarm.shutdown.server_settings import setting_of
 
 _CUTS_AND_STAYS = "the server cuts its requests at once, and then does not exit"
+_BOTH_FIT = "either the server exits without finishing its requests, or it waits only for its handlers"
+_TEST_A_HANDLER = f"Test the shutdown on a route that uses the database, or takes {SLOW_SECONDS} s. If that fails too:"
+_OUTLAST_GRACE = (ShutdownCause.GRACE_TOO_SHORT, ShutdownCause.KEEP_ALIVE, ShutdownCause.HANGS)
+"""A server with one of these faults still waits for a request from before the signal."""
 _DOCKER_DELAY = "Docker signals a task 2 s after withdrawing it"
 
 
@@ -45,41 +51,76 @@ def fault_of(evidence: FaultEvidence, redact: Callable[[str], str]) -> ShutdownF
     has_secrets = evidence.masked(redact) != evidence
     evidence = evidence.masked(redact)
     remedy = _remedy(diagnosis, evidence)
+    is_certain = _is_certain(diagnosis.cause, evidence)
     config = fixes.render(remedy.settings, evidence.definition.form)
     if has_secrets and "*" in config:
         config += "\n# * stands for your own value"
     cause = diagnosis.cause
     return ShutdownFault(
         code=cause.code,
-        title=_CUTS_AND_STAYS if cause is ShutdownCause.EXITS_AT_ONCE and evidence.stop.was_killed else cause.value,
+        title=_title(cause, evidence.stop) if is_certain else _BOTH_FIT,
         seen=_seen(cause, evidence.stop, evidence.direct),
         cost=_cost(cause, evidence.stop, evidence.definition.engine),
-        fix=remedy.text,
+        fix=remedy.text if is_certain else f"{_TEST_A_HANDLER} {remedy.text}",
         config=config,
         in_code=remedy.in_code,
         changed=_changed(evidence),
+        is_certain=is_certain,
     )
+
+
+def _title(cause: ShutdownCause, stop: ObservedStop) -> str:
+    return _CUTS_AND_STAYS if cause is ShutdownCause.EXITS_AT_ONCE and stop.was_killed else cause.value
+
+
+def _is_certain(cause: ShutdownCause, evidence: FaultEvidence) -> bool:
+    """A server that waits for slow clients on another signal, or is known to need a setting, has no excuse."""
+    if not may_wait_for_handlers(evidence.stop, cause):
+        return True
+    return ServerFixes(evidence.stop, evidence.direct, evidence.definition).setting(cause) is not None
 
 
 def _remedy(diagnosis: Diagnosis, evidence: FaultEvidence) -> Remedy:
     stop = evidence.stop
-    definition = evidence.definition
-    if not diagnosis.blames_launcher or stop.launcher is None:
-        return ServerFixes(stop, evidence.direct, definition).best(diagnosis.cause)
+    server = ServerFixes(stop, evidence.direct, evidence.definition)
+    if diagnosis.blames_launcher and stop.launcher is not None:
+        repair = _with_launcher(stop.launcher, diagnosis.remaining, evidence)
+        in_server = diagnosis.remaining
+    else:
+        repair = server.repair(diagnosis.cause)
+        in_server = diagnosis.cause
+    if in_server is ShutdownCause.EXITS_AT_ONCE and not repair.settings:
+        return server.with_delay(repair.text)
+    return repair
+
+
+def _with_launcher(launcher: ObservedProcess, remaining: ShutdownCause | None, evidence: FaultEvidence) -> Remedy:
+    """Return the fix of the launcher, after that of the fault which would remain in the server."""
+    stop = evidence.stop
     direct = evidence.direct or stop
-    text, settings = fix_launcher(stop.launcher, stop, direct.signal, definition)
-    if diagnosis.remaining is None:
+    is_signal_confirmed = direct.has_evidence or remaining in _OUTLAST_GRACE
+    signal = direct.signal if is_signal_confirmed else stop.signal
+    text, settings = fix_launcher(launcher, stop, signal, evidence.definition)
+    if remaining is None:
         return Remedy(text, settings)
-    if diagnosis.remaining is ShutdownCause.GRACE_TOO_SHORT:
-        grace = ServerFixes(direct, None, definition).best(diagnosis.remaining)
-        return Remedy(f"Raise the grace period. Also: {text.rstrip(':.')}:", [*settings, *grace.settings])
-    in_server = ServerFixes(direct, None, definition).for_owner(diagnosis.remaining)
-    if diagnosis.remaining is ShutdownCause.EXITS_AT_ONCE and not stop.path_reuses_connections:
-        # The server would cut its requests without the launcher too, and a pause covers both faults.
-        wrapper = ServerFixes(stop, None, definition).wrapper(diagnosis.remaining)
-        return wrapper._replace(in_code=f"{in_server} Also: {text.rstrip(':.')}.")
-    # The configuration lines follow the last sentence.
-    return Remedy(f"{in_server} Also: {text}", settings)
+    survives = min(stop.first_loss, evidence.definition.grace)
+    server = ServerFixes(direct, None, evidence.definition, survives)
+    repair = server.repair(remaining)
+    if remaining in _OUTLAST_GRACE:
+        settings = [*settings, *repair.settings]
+        return Remedy(f"{_sentence(repair.text)} Also: {_sentence(text, ':' if settings else '.')}", settings)
+    known = setting_of(stop.server)
+    if known is not None and known.replaces_server:
+        return Remedy(f"{repair.text} In a shell's command or a script, start it with `exec`.")
+    in_server = _sentence(repair.text)
+    if stop.was_killed and not _is_certain(remaining, FaultEvidence(direct, evidence.definition)):
+        in_server = f"With the signal, {_BOTH_FIT}. {_TEST_A_HANDLER} {in_server}"
+    # There are no lines to paste: on their own, they would let the signal cut requests that survive today.
+    return Remedy(f"{in_server} Together with that: {_sentence(text)}")
+
+
+def _sentence(text: str, end: str = ".") -> str:
+    return text.rstrip(":.") + end
 
 
 def _masked(stop: ObservedStop, redact: Callable[[str], str]) -> ObservedStop:
@@ -111,11 +152,10 @@ def _behaviour(cause: ShutdownCause, stop: ObservedStop) -> str:
             return "accepted connections until SIGKILL"
         case ShutdownCause.PARENT_EXITS_FIRST:
             return "ended with PID 1, while it had in-flight requests"
+        case ShutdownCause.EXITS_AT_ONCE if stop.dependency_hold in stop.cut_holds:
+            return f"cut a request whose handler was waiting for a dependency, after {stop.cut_holds[0].ended:.2f} s"
         case ShutdownCause.EXITS_AT_ONCE if stop.abandoned == len(stop.lost_holds):
-            return (
-                f"cut every held request, after {stop.first_loss:.2f} s. If it waits only for its handlers, a route of "
-                f"{SLOW_SECONDS} s or more shows that"
-            )
+            return f"cut every slow client, after {stop.first_loss:.2f} s"
         case ShutdownCause.EXITS_AT_ONCE:
             return f"closed the connections of requests that it had read, after {stop.first_loss:.2f} s"
         case ShutdownCause.KEEP_ALIVE:
@@ -135,6 +175,8 @@ def _behaviour(cause: ShutdownCause, stop: ObservedStop) -> str:
 
 
 def _errors(stop: ObservedStop) -> str:
+    if (hold := stop.dependency_hold) and stop.has_error(hold):
+        return f"returned status {hold.status} for a request whose handler was waiting for a dependency at the signal"
     if stop.errors:
         return f"returned status {stop.errors[0].status} for requests that it had read before the signal"
     if statuses := list(stop.trapped_clients.values()):

@@ -14,7 +14,13 @@ from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 from pytest_swarm.shutdown.advice import FaultEvidence, fault_of
-from pytest_swarm.shutdown.confirmation import Attempt, is_confirmed, stop_until_confirmed, why_untested
+from pytest_swarm.shutdown.confirmation import (
+    Attempt,
+    is_confirmed,
+    stop_until_confirmed,
+    stop_with_signal,
+    why_untested,
+)
 from pytest_swarm.shutdown.definition import ServiceDefinition
 from pytest_swarm.shutdown.diagnosis import signal_to_try
 from pytest_swarm.shutdown.observation import ObservedStop
@@ -77,15 +83,15 @@ class ShutdownCheck:
         """Look for the cause with further stops. The finding stands even if those cannot be made."""
         self._swarm.progress.update(f"{self._image} abandons requests: looking for the cause")
         definition = self.stopper.definition
-        old, old_signal = self._correct_old_version()
+        old, old_signal = self._correct_old_version(first)
         direct = None
         if signal := signal_to_try(first, definition.grace, old_signal):
             with contextlib.suppress(*check_errors()):
-                direct = self.stopper.stop(Attempt(server_signal=signal, is_second_opinion=True))
+                direct = stop_with_signal(self.stopper.stop, first, signal)
         redact = self._output_filter(first, filter(None, (definition, old)))
         return fault_of(FaultEvidence(first, definition, direct, old), redact)
 
-    def _correct_old_version(self) -> tuple[ServiceDefinition | None, str]:
+    def _correct_old_version(self, first: ObservedStop) -> tuple[ServiceDefinition | None, str]:
         """Return the old version with its stop signal, if one stop shows that it shuts down correctly."""
         if self._subject.old_spec is None:
             return None, ""
@@ -93,7 +99,7 @@ class ShutdownCheck:
         subject = CheckedVersion(self._subject.service, self._subject.old_spec, may_stop_tasks=False)
         stopper = TaskStopper(self._swarm, subject, self.stopper.traffic)
         with contextlib.suppress(*check_errors()):
-            stop = stopper.stop(Attempt(is_second_opinion=True))
+            stop = stopper.stop(Attempt(is_second_opinion=True, at_dependency=first.dependency_hold is not None))
             if stop.has_evidence and not stop.abandoned:
                 return stopper.definition, stop.signal
         return None, ""
@@ -113,4 +119,4 @@ class ShutdownCheck:
 
 def check_errors() -> tuple[type[Exception], ...]:
     """Return what leaves a shutdown untested. An active fault must not turn a passed test into an error."""
-    return (ExpectedError, DeadlineExceeded, RuntimeError, LookupError, *engine_errors())
+    return (ExpectedError, DeadlineExceeded, RuntimeError, *engine_errors())

@@ -9,6 +9,7 @@ from pytest_swarm.shutdown.observation import INSTANT_SECONDS, SLOW_SECONDS, WAI
 
 _MAX_STOPS = 3
 _LEAD_SECONDS = 2.0
+_CONTROL_MARGIN_SECONDS = 0.3
 
 
 @dataclasses.dataclass(frozen=True)
@@ -23,6 +24,12 @@ class Attempt:
     """How much earlier the holds begin."""
     asks_for_rejection: bool = False
     """Whether idle clients send a request as soon as the listener closes."""
+    at_dependency: bool = True
+    """Whether a request may be held at its dependency."""
+    control_seconds: float = 0.0
+    """How long such a request is first held without a signal, to see whether that alone fails it."""
+    holds_until_grace: bool = False
+    """Whether the holds last for nearly the whole grace period."""
 
 
 FIRST_ATTEMPT = Attempt()
@@ -37,13 +44,47 @@ class Untested:
 def stop_until_confirmed(stop_task: Callable[[Attempt], ObservedStop]) -> list[ObservedStop]:
     """Return the stops that count. One that abandons requests is repeated, until a second does or two do not."""
     stops = [stop_task(FIRST_ATTEMPT)]
+    if stops[0].dependency_hold and not (stops[0].abandoned or stops[0].has_evidence):
+        # The handler gave up on its dependency, as on a cache, and responded without it.
+        stops = [stop_task(Attempt(at_dependency=False))]
     attempt = _repetition_of(stops[0])
     while stops[0].abandoned and not is_confirmed(stops) and len(stops) < _MAX_STOPS:
         later = stop_task(attempt)
-        if _overrules(later, stops[0]):
+        if stops[0].dependency_hold and later.has_failed_control:
+            stops.clear()
+            attempt = _repetition_of(later)
+        elif _overrules(later, stops[0]):
             stops.clear()
         stops.append(later)
     return stops
+
+
+def stop_with_signal(stop_task: Callable[[Attempt], ObservedStop], first: ObservedStop, signal: str) -> ObservedStop:
+    """Return a stop in which the server itself got the signal. Another signal than the task's must work twice.
+
+    Where requests survive until SIGKILL today, they have to survive about as long with it.
+    """
+    attempt = Attempt(
+        server_signal=signal,
+        is_second_opinion=True,
+        at_dependency=first.dependency_hold is not None,
+        holds_until_grace=first.was_killed and not first.has_stopped_listening,
+    )
+    stop = stop_task(attempt)
+    if seconds := _control_seconds(stop):
+        attempt = dataclasses.replace(attempt, control_seconds=seconds)
+        stop = stop_task(attempt)
+    if signal != first.signal and stop.has_evidence and not stop.abandoned:
+        return stop_task(attempt)
+    return stop
+
+
+def _control_seconds(stop: ObservedStop) -> float:
+    """Return how long the dependency was held, if that and not the signal may have failed the requests; else 0."""
+    hold = stop.dependency_hold
+    if hold is None or not (stop.lost_holds or stop.errors or stop.trapped_clients):
+        return 0.0
+    return hold.ended - hold.sent + _CONTROL_MARGIN_SECONDS
 
 
 def is_confirmed(stops: Sequence[ObservedStop]) -> bool:
@@ -58,7 +99,7 @@ def why_untested(stops: Sequence[ObservedStop]) -> Untested | None:
     if any(stop.has_evidence for stop in stops):
         return None
     needed = max(SLOW_SECONDS, first.longest_request)
-    remedy = f"Test the shutdown on a route that takes {needed:g} s or more."
+    remedy = f"Test the shutdown on a route that takes {needed:g} s or more, or that uses the database."
     if first.route_shows_waiting:
         return Untested("the server waits for its handlers, but not for held requests", remedy)
     if first.hold_obstacle:
@@ -70,7 +111,8 @@ def why_untested(stops: Sequence[ObservedStop]) -> Untested | None:
 
 
 def _has_only_cut_holds(stop: ObservedStop) -> bool:
-    return stop.abandoned == len(stop.lost_holds) and not stop.failed_holds
+    """Whether only slow clients were cut."""
+    return stop.abandoned == len(stop.lost_holds) and not stop.failed_holds and stop.dependency_hold is None
 
 
 def _repetition_of(first: ObservedStop) -> Attempt:
@@ -81,6 +123,8 @@ def _repetition_of(first: ObservedStop) -> Attempt:
         is_second_opinion=True,
         lead_seconds=_LEAD_SECONDS if may_be_other_timeout else 0.0,
         asks_for_rejection=_has_only_cut_holds(first) and first.latency >= INSTANT_SECONDS,
+        at_dependency=first.dependency_hold is not None,
+        control_seconds=_control_seconds(first),
     )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 import shlex
 from pathlib import PurePosixPath
@@ -27,6 +28,8 @@ def fix_launcher(launcher: ObservedProcess, stop: ObservedStop, signal: str, def
             f"{stop.server.title}, and wait until that has exited.",
             [],
         )
+    if "supervisord" in _names_of(launcher):
+        return _for_supervisord(stop, signal, definition)
     is_pipeline = launcher.program in SHELLS and _is_pipeline(launcher)
     if (stop.companions or stop.has_several_servers) and not is_pipeline:
         servers = f"each {stop.server.title}" if stop.has_several_servers else stop.server.title
@@ -42,6 +45,17 @@ def fix_launcher(launcher: ObservedProcess, stop: ObservedStop, signal: str, def
         return text, settings
     text = f"{stop.server.program} shuts down gracefully only on {signal}. {text}"
     return text, [*settings, fixes.stop_signal(signal)]
+
+
+def _for_supervisord(stop: ObservedStop, signal: str, definition: ServiceDefinition) -> Advice:
+    """It stops its programs one after another, the highest `priority` first."""
+    text = f"In supervisord's section for {stop.server.title}, set `stopsignal={signal.removeprefix('SIG')}`"
+    if stop.companions:
+        text += ", a higher `priority` than that of the programs it uses,"
+    text += f" and `stopwaitsecs={math.ceil(definition.grace)}`."
+    if stop.launcher is not None and stop.server.parent != stop.launcher.pid:
+        text += " Its `command` must start the server itself, or with `exec`."
+    return text, []
 
 
 def _names_of(process: ObservedProcess) -> set[str]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import http
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 
 from msgspec import Struct, field
 
@@ -18,6 +18,7 @@ WAITED_SECONDS = 0.9
 INSTANT_SECONDS = 0.01
 _LATE_CLIENT = "late client"
 """The probe's client that connects before the signal, and sends its request after it."""
+_DEPENDENCY = "dependency"
 _LAST_SECONDS = 1.0
 _CONNECT_SECONDS = 1.0
 """How long after the signal the probe opens connections."""
@@ -88,6 +89,12 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     holds: tuple[HeldRequest, ...] = ()
     hold_obstacle: str = ""
     """Why the kernel let the probe hold no response."""
+    dependency_obstacle: str = ""
+    """The same for a dependency."""
+    has_failed_control: bool = False
+    """Whether a hold at the dependency failed requests without any signal, so that only clients were held."""
+    holds_past_pause: tuple[HeldRequest, ...] = ()
+    """Begun during a pause, and held until the server reacted. They never count as abandoned."""
     failures: tuple[FailedRequest, ...] = ()
     runs: tuple[RequestRun, ...] = ()
     completed: int = 0
@@ -133,14 +140,45 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
         return bool(self.finished_holds) or (self.route_shows_waiting and self.latency >= self.longest_request)
 
     @property
+    def dependency_hold(self) -> HeldRequest | None:
+        """The request whose handler was waiting for another service at the signal."""
+        return _at_dependency(self.holds)
+
+    @property
     def finished_holds(self) -> list[HeldRequest]:
-        """A 503 counts too: the server has waited, and may reject a request that is complete only now."""
-        return [hold for hold in self.holds if hold.was_released and hold.status and hold not in self.failed_holds]
+        return list(filter(self._is_finished, _deciding(self.holds)))
 
     @property
     def failed_holds(self) -> list[HeldRequest]:
-        """The holds that the server waited for, although what they need was gone, such as a proxy's backend."""
-        return [hold for hold in self.holds if hold.status in _HOLD_ERRORS.get(hold.kind, ())]
+        """The holds that got an error because what they need was gone, such as a pool or a proxy's backend."""
+        return list(filter(self.has_error, self.holds))
+
+    def has_error(self, hold: HeldRequest) -> bool:
+        """A 503 to a slow client is none: the server has waited, and may reject a request that is complete only now."""
+        if hold.kind != _DEPENDENCY:
+            return hold.status in _HOLD_ERRORS.get(hold.kind, ())
+        if hold.was_released and self._may_be_health_signal(hold.status):
+            return False
+        return hold.status >= http.HTTPStatus.BAD_REQUEST and hold.status != self.status
+
+    def _is_finished(self, hold: HeldRequest) -> bool:
+        return hold.was_released and hold.status > 0 and not self.has_error(hold)
+
+    @property
+    def hidden_cut_seconds(self) -> float:
+        """When the server cut its in-flight requests after a pause; 0 if it was not seen to."""
+        holds = _deciding(self.holds_past_pause)
+        if any(map(self._is_finished, holds)):
+            return 0.0
+        if self.latency >= SLOW_SECONDS and not _at_dependency(holds):
+            return min((failure.ended for failure in self.cut_after_pause), default=0.0)
+        return max((hold.ended for hold in holds if not hold.status or self.has_error(hold)), default=0.0)
+
+    @property
+    def is_hidden_cut_certain(self) -> bool:
+        """Otherwise the server may have cut only slow clients, and wait for its handlers."""
+        had_handlers_in_flight = self.latency >= SLOW_SECONDS or _at_dependency(self.holds_past_pause) is not None
+        return had_handlers_in_flight or not self.server.handles_signal
 
     @property
     def route_shows_waiting(self) -> bool:
@@ -154,11 +192,13 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
 
     @property
     def cut_holds(self) -> list[HeldRequest]:
-        return [hold for hold in self.holds if not hold.status]
+        return [hold for hold in _deciding(self.holds) if not hold.status]
 
     @property
     def lost_holds(self) -> list[HeldRequest]:
         """Cut holds count only if the server finished none, and correct servers would have finished one."""
+        if self.dependency_hold is not None:
+            return [*self.failed_holds, *self.cut_holds]
         is_excused = self.finished_holds or self.route_shows_waiting or self.hold_obstacle
         return [*self.failed_holds, *([] if is_excused else self.cut_holds)]
 
@@ -202,7 +242,7 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     def waited_seconds(self) -> float:
         """How long a request from before the signal was seen to stay in flight."""
         cut = [failure.ended for failure in self.dropped if failure.sent <= 0]
-        return max([self.last_completed, *cut, *(hold.ended for hold in self.holds)])
+        return max([self.last_completed, *cut, *(hold.ended for hold in _deciding(self.holds))])
 
     @property
     def accepting_seconds(self) -> float:
@@ -259,3 +299,13 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     def _may_be_health_signal(self, status: int) -> bool:
         """A health route should return 503 during a shutdown. Once the listener is closed, no other path can tell."""
         return self.latency < INSTANT_SECONDS and status == http.HTTPStatus.SERVICE_UNAVAILABLE
+
+
+def _at_dependency(holds: Sequence[HeldRequest]) -> HeldRequest | None:
+    return next((hold for hold in holds if hold.kind == _DEPENDENCY), None)
+
+
+def _deciding(holds: Sequence[HeldRequest]) -> Sequence[HeldRequest]:
+    """A handler in flight overrules the slow clients."""
+    handler = _at_dependency(holds)
+    return holds if handler is None else [handler]

@@ -1,4 +1,4 @@
-"""The fixes for a server's own fault. What works without its code comes first. Pure."""
+"""The fixes for a server's own fault. Its settings come first, then its code, and a delay last. Pure."""
 
 from __future__ import annotations
 
@@ -11,8 +11,9 @@ from typing import NamedTuple
 from pytest_swarm.analysis.causes import fixes
 from pytest_swarm.analysis.causes.fixes import Fix
 from pytest_swarm.shutdown.definition import ServiceDefinition
-from pytest_swarm.shutdown.diagnosis import ShutdownCause, has_deliberate_pause, timeout_option
+from pytest_swarm.shutdown.diagnosis import ShutdownCause, timeout_option
 from pytest_swarm.shutdown.observation import WAITED_SECONDS, ObservedStop
+from pytest_swarm.shutdown.server_settings import ServerSetting, setting_of
 
 _MIN_SECONDS = 5
 """The time that a fix leaves to requests, if none is known to be longer."""
@@ -31,7 +32,7 @@ class Remedy(NamedTuple):
     text: str
     settings: Sequence[Fix] = ()
     in_code: str = ""
-    """What the server's owner can do instead, if the settings only work around the fault."""
+    """The repair alone, if the settings only work around the fault."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -41,36 +42,40 @@ class ServerFixes:
     stop: ObservedStop
     other_signal: ObservedStop | None
     definition: ServiceDefinition
+    survives_seconds: float = 0.0
+    """How long a request survives today, if that is longer than in `stop`."""
 
-    def best(self, cause: ShutdownCause) -> Remedy:
+    def repair(self, cause: ShutdownCause) -> Remedy:
+        return self.setting(cause) or Remedy(self._in_code(cause))
+
+    def setting(self, cause: ShutdownCause) -> Remedy | None:
+        """Return a repair that needs no change in the server's code."""
         if cause is ShutdownCause.GRACE_TOO_SHORT:
-            seconds = math.ceil(self.stop.sleep_seconds) + self._needed_seconds
+            needed = math.ceil(self.stop.sleep_seconds) + self._needed_seconds
+            seconds = max(needed, math.ceil(self.definition.grace) + _MARGIN_SECONDS)
             return Remedy("Raise the grace period:", [fixes.stop_grace_period(seconds)])
-        if remedy := self._stop_signal() or self._longer_time(cause):
-            return remedy
+        return self._stop_signal() or self._longer_time(cause) or self._known_setting(cause)
+
+    def with_delay(self, repair: str) -> Remedy:
+        """Add a wrapper that delays the signal to a repair, where that helps and can shorten no request."""
         stop = self.stop
-        affects_keep_alive = cause is ShutdownCause.KEEP_ALIVE or stop.trapped_clients or stop.path_reuses_connections
-        if affects_keep_alive or stop.sleep_seconds:
-            # A pause does not move keep-alive clients away, and a second pause would not help.
-            return Remedy(self.for_owner(cause))
-        return self.wrapper(cause)
-
-    def wrapper(self, cause: ShutdownCause) -> Remedy:
-        """Return a command that delays the signal. It waits only briefly for a server that ignores that."""
+        cuts_at_once = stop.first_loss < WAITED_SECONDS and bool(stop.dropped or stop.cut_holds)
+        # A pause does not move keep-alive clients away, and a second pause would not help.
+        is_useless = stop.trapped_clients or stop.path_reuses_connections or stop.sleep_seconds
+        # A shell's background job ignores SIGINT and SIGQUIT, so the wrapper could not pass those on.
+        if not cuts_at_once or is_useless or stop.signal != "SIGTERM":
+            return Remedy(repair)
         seconds = self._needed_seconds
-        shell = self.stop.shell or (_BUSYBOX, "sh")
+        shell = stop.shell or (_BUSYBOX, "sh")
         sleep = f"{_BUSYBOX} sleep" if shell[0] == _BUSYBOX else "sleep"
-        # A shell's background job ignores SIGINT and SIGQUIT, so the server gets SIGTERM in any case.
-        ending = f"{sleep} 1; exit" if cause is ShutdownCause.SIGNAL_IGNORED else "wait $!; exit $?"
-        script = f"trap '{sleep} {seconds}; kill $!; {ending}' {self.stop.signal.removeprefix('SIG')}; \"$@\" & wait $!"
+        script = f"trap '{sleep} {seconds}; kill $!; wait $!; exit $?' TERM; \"$@\" & wait $!"
         settings = [self.definition.with_entrypoint([*shell, "-c", script, "sh", *self.definition.entrypoint])]
-        if not self.stop.shell:
+        if not stop.shell:
             settings.insert(0, _ADD_SHELL)
-        text = f"Delay the signal with a wrapper, so that requests of up to {seconds} s end first:"
-        return Remedy(text, [*settings, *self._grace_for(seconds)], self.for_owner(cause))
+        text = f"{repair} As a workaround, delay the signal; that saves only requests that end within {seconds} s:"
+        return Remedy(text, [*settings, *self._grace_for(seconds)], repair)
 
-    def for_owner(self, cause: ShutdownCause) -> str:
-        """Return what to change in the server's code or configuration."""
+    def _in_code(self, cause: ShutdownCause) -> str:
         stop = self.stop
         program = stop.server.title
         known = stop.server.known_server
@@ -88,9 +93,6 @@ class ServerFixes:
             return f"After {stop.signal}, make {program} respond on every connection that it has accepted, or close it."
         if cause is ShutdownCause.ERRORS:
             return self._for_errors()
-        if known is not None and known.setting:
-            setting = known.setting.format(seconds=self._needed_seconds)
-            return f"{known.title} shuts down gracefully only on {known.signal}, with {setting}."
         if not stop.server_has_handler:
             return f"{program} has no handler for {stop.signal}. Add one: {_GRACEFUL_STEPS}."
         return (
@@ -101,28 +103,34 @@ class ServerFixes:
     @property
     def _needed_seconds(self) -> int:
         if self.stop.longest_request:
-            return math.ceil(self.stop.longest_request) + _MARGIN_SECONDS
-        return max(_MIN_SECONDS, math.ceil(2 * self.stop.latency))
+            needed = self.stop.longest_request + _MARGIN_SECONDS
+        else:
+            needed = max(_MIN_SECONDS, 2 * self.stop.latency)
+        return math.ceil(max(needed, self.survives_seconds))
 
     def _grace_for(self, seconds: int) -> list[Fix]:
         needed = seconds + _EXIT_SECONDS
         return [fixes.stop_grace_period(needed)] if needed > self.definition.grace else []
 
     def _stop_signal(self) -> Remedy | None:
-        """A signal is advised if a stop with it was correct, or if it could not be tried and the server is known."""
-        if has_deliberate_pause(self.stop):
-            return None  # the pause begins only on the current signal
-        known = self.stop.server.known_server
         tried = self.other_signal
-        if tried is None:
-            signal = known.signal if known else self.stop.signal
-        else:
-            signal = tried.signal if tried.has_evidence and not tried.abandoned else self.stop.signal
-        if signal == self.stop.signal:
+        if tried is None or tried.signal == self.stop.signal or tried.abandoned or not tried.has_evidence:
             return None
-        server = known.title if known else self.stop.server.title
-        text = f"{server} shuts down gracefully on {signal}, not on {self.stop.signal}:"
-        return Remedy(text, [fixes.stop_signal(signal)])
+        server = self.stop.server.known_server or self.stop.server
+        text = f"{server.title} shuts down gracefully on {tried.signal}, not on {self.stop.signal}:"
+        return Remedy(text, [fixes.stop_signal(tried.signal)])
+
+    def _known_setting(self, cause: ShutdownCause) -> Remedy | None:
+        known = setting_of(self.stop.server)
+        if known is None or not _repairs(known, cause):
+            return None
+        seconds = self._needed_seconds
+        command = self.definition.with_command_edited(lambda argv: known.applied(argv, seconds))
+        settings = [command] if command else []
+        if known.is_timeout:
+            settings += self._grace_for(seconds)
+        text = known.text.format(seconds=seconds, port=self.stop.port)
+        return Remedy(text + (":" if settings else "."), settings)
 
     def _longer_time(self, cause: ShutdownCause) -> Remedy | None:
         """Raise the time after which the requests were cut, if the command states it."""
@@ -145,7 +153,7 @@ class ServerFixes:
 
     def _for_errors(self) -> str:
         stop = self.stop
-        if stop.trapped_clients and not stop.errors:
+        if stop.trapped_clients and not (stop.errors or stop.dependency_hold in stop.failed_holds):
             return (
                 f"After {stop.signal}, serve requests as usual until their connections are closed. Only a health route "
                 "should return an error."
@@ -157,6 +165,12 @@ class ServerFixes:
         if stop.first_loss < WAITED_SECONDS or stop.was_killed or stop.lost_holds:
             return fix
         return f"{fix} If the server has a shutdown timeout of about {stop.first_loss:.0f} s, raise it."
+
+
+def _repairs(setting: ServerSetting, cause: ShutdownCause) -> bool:
+    if setting.is_timeout:
+        return cause is ShutdownCause.OWN_TIMEOUT
+    return cause is not ShutdownCause.ERRORS  # those come from the application
 
 
 def _replaced(argv: list[str], old: str, new: str) -> list[str]:

@@ -11,6 +11,7 @@ from pytest_swarm.shutdown.observation import ObservedStop
 _COMMAND_WIDTH = 70
 _MAX_FAILURES_SHOWN = 48
 _DIGITS = 4
+_OWN_TIMEOUT = "the application does not wait that long for it, even without a signal"
 
 
 def summarize(stop: ObservedStop) -> TaskStop:
@@ -26,6 +27,9 @@ def summarize(stop: ObservedStop) -> TaskStop:
         waited_seconds=stop.waited_seconds,
         listening_seconds=stop.last_listening,
         cut_after_pause=len(stop.cut_after_pause),
+        hidden_cut_seconds=stop.hidden_cut_seconds,
+        is_hidden_cut_certain=stop.hidden_cut_seconds > 0 and stop.is_hidden_cut_certain,
+        dependency_obstacle=_OWN_TIMEOUT if stop.has_failed_control else stop.dependency_obstacle,
         requests=(*_holds(stop), *_runs(stop), *_failures(stop)),
     )
 
@@ -38,7 +42,7 @@ def processes_shown(stop: ObservedStop, redact: Callable[[str], str]) -> Iterato
 
 
 def _holds(stop: ObservedStop) -> Iterator[StopRequest]:
-    for hold in stop.holds:
+    for hold in (*stop.holds, *stop.holds_past_pause):
         outcome: StopOutcome = "rejected" if hold.status >= 500 else "finished"
         if hold in stop.lost_holds:
             outcome = "abandoned"

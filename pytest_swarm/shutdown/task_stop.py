@@ -26,7 +26,18 @@ from swarm_loadgen import strict_response
 
 _EXIT_EVENT_SECONDS = 10.0
 _TIMEOUTS_PER_STOP = 8
-_PROBE_MODULES = ("sockets", "processes", "exchange", "choice", "clients", "holds", "placement", "stop")
+_PROBE_MODULES = (
+    "sockets",
+    "processes",
+    "exchange",
+    "dependencies",
+    "holds",
+    "choice",
+    "clients",
+    "placement",
+    "pause",
+    "stop",
+)
 _PREPARATION_SECONDS = 30.0
 _WITHOUT_HOLDS_SECONDS = 0.2
 """On a route of this latency, holds would only add time."""
@@ -118,6 +129,9 @@ def _plan(task: RunningTask, traffic: CandidateRequests, attempt: Attempt) -> di
         "is_second_opinion": attempt.is_second_opinion,
         "lead_seconds": attempt.lead_seconds,
         "asks_for_rejection": attempt.asks_for_rejection,
+        "at_dependency": attempt.at_dependency and task.container["HostConfig"]["NetworkMode"] != "host",
+        "control_seconds": attempt.control_seconds,
+        "holds_until_grace": attempt.holds_until_grace,
         "hold_seconds": traffic.longest_request or min(HOLD_SECONDS, grace / 2),
         "longest_request": traffic.longest_request,
         "slow_seconds": _WITHOUT_HOLDS_SECONDS,
@@ -125,9 +139,10 @@ def _plan(task: RunningTask, traffic: CandidateRequests, attempt: Attempt) -> di
         "start_seconds": task.start_seconds,
         "port": traffic.port,
         "requests": requests,
+        "own": traffic.own,
         "accepts_any_status": traffic.accepts_any_status,
         "timeout": traffic.timeout,
-        "deadline": task.start_seconds + _TIMEOUTS_PER_STOP * traffic.timeout + grace + _PREPARATION_SECONDS,
+        "deadline": task.start_seconds + _TIMEOUTS_PER_STOP * traffic.timeout + 2 * grace + _PREPARATION_SECONDS,
     }
 
 

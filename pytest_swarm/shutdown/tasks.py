@@ -25,6 +25,8 @@ from pytest_swarm.shutdown.traffic import CandidateRequests
 
 START_SECONDS = 60.0
 """How long a new task may take to serve requests."""
+_UNNOTICED_SECONDS = 3.0
+"""A longer hold before the signal may fail a task's healthcheck. A copy has none."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -60,6 +62,8 @@ class TaskStopper:
 
     def stop(self, attempt: Attempt) -> ObservedStop:
         """Stop one task. Raises the errors of `check_errors`."""
+        if attempt.control_seconds > _UNNOTICED_SECONDS:
+            self._uses_own_tasks = False
         if (task := self._own_task()) is not None:
             observation = self._stop_task(task, attempt)
             if observation.was_killed or not (observation.was_signalled_again and observation.abandoned):

@@ -25,7 +25,7 @@ _MAX_READS = 5
 
 @dataclasses.dataclass(frozen=True)
 class CandidateRequests:
-    """The requests to try, in order. The first that the task serves is used."""
+    """The requests to try, in order. Of those that the task serves, one that waits for a dependency is preferred."""
 
     routes: tuple[Route, ...]
     own: int
@@ -121,10 +121,12 @@ def _own_reads(settings: LoadSettings, reads: Sequence[Read]) -> list[Route]:
         return []
     by_latency = sorted(settings.routes, key=lambda route: -(route.seconds or 0.0))
     routes = [route.as_route(settings.request) for route in by_latency]
-    for route in routes or [Route(settings.method, settings.path, settings.request, 0, 0.0)]:
-        if route.method in SAFE_METHODS and PLACEHOLDER not in route.path and route.request.body is None:
-            return [route]
-    return []
+    routes = routes or [Route(settings.method, settings.path, settings.request, 0, 0.0)]
+    return list(filter(_is_safe, routes))[:_MAX_READS]
+
+
+def _is_safe(route: Route) -> bool:
+    return route.method in SAFE_METHODS and PLACEHOLDER not in route.path and route.request.body is None
 
 
 def _container_port(port: int | None, publish: Mapping[int, int]) -> int | None:

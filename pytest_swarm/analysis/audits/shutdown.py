@@ -57,6 +57,9 @@ class TaskStop(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     waited_seconds: Annotated[float, Meta(description="How long the server was seen to wait for a request.")] = 0.0
     listening_seconds: Annotated[float, Meta(description="From the signal until the listener closed.")] = 0.0
     cut_after_pause: Annotated[int, Meta(description="Requests from during a pause that its end cut.")] = 0
+    hidden_cut_seconds: Annotated[float, Meta(description="When the server cut requests after a pause, or 0.")] = 0.0
+    is_hidden_cut_certain: Annotated[bool, Meta(description="False if it may have cut only slow clients.")] = False
+    dependency_obstacle: Annotated[str, Meta(description="Why no request could be held at a dependency.")] = ""
     requests: tuple[StopRequest, ...] = ()
 
     def __str__(self) -> str:
@@ -82,8 +85,9 @@ class ShutdownFault(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     cost: Annotated[str, Meta(description="What it costs in an update on the tested orchestrator.")]
     fix: str
     config: Annotated[str, Meta(description="The Dockerfile line, Compose key or keyword of the fix.")] = ""
-    in_code: Annotated[str, Meta(description="What the server's owner can do instead of a workaround.")] = ""
+    in_code: Annotated[str, Meta(description="The repair alone, if `config` is only a workaround.")] = ""
     changed: Annotated[str, Meta(description="How the old version differs, if its shutdown is correct.")] = ""
+    is_certain: Annotated[bool, Meta(description="False if a correct server could have done the same.")] = True
 
 
 class ShutdownAudit(Audit, frozen=True, kw_only=True):
@@ -121,18 +125,14 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         return {} if self.not_tested else {ABANDONED_KEY: self.abandoned}
 
     @property
-    def is_route_too_fast(self) -> bool:
-        """Whether the route responds within 5 ms. The verdict does not depend on it, but programs may read it."""
-        return self.latency_seconds < 0.005
-
-    @property
     def headline(self) -> str:
         """One line with the result."""
         subject = f"the shutdown of {self.image or self.service}"
         if self.not_tested:
             return f"{subject} was not tested: {self.not_tested}"
         if self.fault is not None:
-            return f"{subject} abandons requests: {self.fault.title}"
+            verb = "abandons" if self.fault.is_certain else "may abandon"
+            return f"{subject} {verb} requests: {self.fault.title}"
         which = " in two of three stops" if self.stops[0].abandoned else ""
         return f"{subject} abandoned no request to {self.request}{which}: {self.stops[-1]}"
 
@@ -150,7 +150,6 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
             ("count", f"{self.request}, abandoned in each of {len(self.stops)} stops: {counts}"),
             ("PIDs", self._process_list()),
             ("cost", self.fault.cost),
-            ("in code", self.fault.in_code),
         ]
         return [(label, text) for label, text in rows if text]
 
@@ -163,6 +162,8 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         caveats = []
         if first.abandoned:
             caveats.append(f"one stop abandoned requests ({first.abandoned}), and two others did not")
+        if last.hidden_cut_seconds:
+            caveats.append(_hidden_cut(last))
         if last.was_killed:
             caveats.append(
                 f"the task did not exit on {last.signal}, so each stop takes its whole grace period: make all of its "
@@ -202,6 +203,10 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
                 f"the server finished its requests of {self.latency_seconds * 1000:.0f} ms, but cut every held one: it "
                 "may wait only for its handlers, or only for a fixed time"
             )
+        if stop.dependency_obstacle:
+            yield f"no request was held at a dependency: {stop.dependency_obstacle}"
+        if any(request.client == "held dependency" for request in stop.requests):
+            yield "the request was held inside its handler, at a dependency. Slow uploads and downloads were not tested"
         if stop.rejected:
             yield f"requests that arrived after the signal got a 5xx ({stop.rejected}), which is allowed"
         if stop.cut_after_pause:
@@ -220,6 +225,16 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
             more = f" (and {len(others)} like it)" if others else ""
             parts.append(f"{first.pid} `{first.command}`{more}")
         return ", ".join(parts[:_COMMANDS_SHOWN]) + (", ..." if parts[_COMMANDS_SHOWN:] else "")
+
+
+def _hidden_cut(stop: TaskStop) -> str:
+    limit = f"only requests that end within {stop.hidden_cut_seconds:.1f} s of the signal survive"
+    if stop.is_hidden_cut_certain:
+        return f"a pause hides that the server cuts its requests: {limit}"
+    return (
+        f"after a pause, the server cuts slow clients: unless it waits for its handlers, {limit}. A route that uses "
+        "the database or takes 0.1 s shows which"
+    )
 
 
 def _labelled(label: str, text: str) -> str:

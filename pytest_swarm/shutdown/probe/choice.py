@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import base64
+import contextlib
 import dataclasses
 import time
 from collections.abc import Iterator
 from typing import Any
 
 from pytest_swarm.shutdown.probe.exchange import Client, NotTested, ProbeExchange, ProbeRoute
+from pytest_swarm.shutdown.probe.holds import HoldMaker, NotHeld
 from pytest_swarm.shutdown.probe.processes import cpu_seconds, processes_of
-from pytest_swarm.shutdown.probe.sockets import Address, listeners_of
+from pytest_swarm.shutdown.probe.sockets import Address, SocketLookup, listeners_of
 
 Plan = dict[str, Any]
 """See `_plan` in `shutdown/task_stop.py`."""
@@ -68,19 +70,47 @@ def _choose(plan: Plan, tried: list[Choice]) -> Choice | None:
 
 
 def _try_requests(plan: Plan, address: Address) -> Iterator[Choice]:
-    processes = processes_of(plan["pid"])
-    for number, request in enumerate(plan["requests"]):
-        body = None if request["body"] is None else base64.b64decode(request["body"])
-        fields = {name: request[name] for name in ("scheme", "method", "path", "headers", "tls_name")}
-        route = ProbeRoute(address, body=body, timeout=plan["timeout"], **fields)
-        used = cpu_seconds(processes)
+    for number in range(len(plan["requests"])):
         try:
-            response = Client(route).send()
+            choice = _try_request(plan, address, number)
         except OSError:
             continue
-        yield Choice(number, route, response, cpu_seconds(processes) - used)
-        if not response.status and response.seconds >= route.timeout:
+        yield choice
+        if not choice.response.status and choice.response.seconds >= choice.route.timeout:
             return
+
+
+def _try_request(plan: Plan, address: Address, number: int) -> Choice:
+    route = _route_of(plan, address, number)
+    processes = processes_of(plan["pid"])
+    used = cpu_seconds(processes)
+    response = Client(route).send()
+    return Choice(number, route, response, cpu_seconds(processes) - used)
+
+
+def _route_of(plan: Plan, address: Address, number: int) -> ProbeRoute:
+    request = plan["requests"][number]
+    body = None if request["body"] is None else base64.b64decode(request["body"])
+    fields = {name: request[name] for name in ("scheme", "method", "path", "headers", "tls_name")}
+    return ProbeRoute(address, body=body, timeout=plan["timeout"], **fields)
+
+
+def prefer_dependent(plan: Plan, first: Choice, sockets: SocketLookup) -> Choice:
+    """Return the first of the user's requests that is served, and waits for another service; else `first`."""
+    requests = plan["requests"]
+    numbers = [
+        number for number in range(first.number, plan["own"]) if requests[number]["scheme"] == first.route.scheme
+    ]
+    if len(numbers) < 2:
+        return first
+    for number in numbers:
+        route = _route_of(plan, first.route.address, number)
+        with contextlib.suppress(NotHeld, OSError):
+            hold = HoldMaker(route, sockets, plan["pid"], 0.0).dependency(route.timeout, first.response.seconds)
+            hold.finish(route.timeout)
+            if hold.exchange.is_complete and hold.exchange.status in requests[number]["expect"]:
+                return _try_request(plan, route.address, number)
+    return first
 
 
 def _not_serving(choices: list[Choice], plan: Plan) -> NotTested:

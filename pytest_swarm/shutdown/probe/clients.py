@@ -6,6 +6,7 @@ import contextlib
 import dataclasses
 import http
 import math
+import socket
 import threading
 import time
 from collections.abc import Callable
@@ -19,6 +20,9 @@ _POLL_SECONDS = 0.002
 _IDLE_SECONDS = 0.25
 _LATE_SECONDS = 0.3
 _CONNECT_SECONDS = 0.2
+_OVERDUE_SECONDS = 1.5
+"""A stopping server that has nothing else to wait for closes a keep-alive connection within this time."""
+_HEAD_SECONDS = 0.2
 _MAX_FAILURES = 2000
 _MAX_RUNS = 12
 
@@ -74,6 +78,8 @@ class BusyClients:
         self.may_connect = True
         self.signalled = math.inf
         """When the server got its signal."""
+        self.released = math.inf
+        """When the last hold ends."""
         self.failures: list[tuple[str, ProbeExchange]] = []
         """With the client's name. Without the error responses to requests that were sent after the signal."""
         self.statuses: set[int] = set()
@@ -132,6 +138,22 @@ class BusyClients:
         The busy clients may not show that, because a stopping server closes their connections after each response.
         """
         self._add_connected("idle client", lambda client: self._run_idle(client, delay))
+
+    def adopt(self, connection: socket.socket, last_sent: float) -> None:
+        """Keep the connection of a finished hold busy, in the caller's thread, until the server closes it.
+
+        On a fast route, the other keep-alive connections are idle at the signal, and a server may close only those.
+        """
+        client = BusyClient(self._route, "after hold", keeps_alive=True)
+        client.take_over(connection, last_sent)
+        self.clients.append(client)
+        while client.is_connected and not self._has_ended.is_set():
+            if time.monotonic() > max(self.first_closed, self.released) + _OVERDUE_SECONDS:
+                # The exit would meet an instant request only by chance.
+                client.head_seconds = _HEAD_SECONDS
+            with contextlib.suppress(OSError):
+                self._send(client)
+        client.close()
 
     def finish(self, seconds: float) -> None:
         """Send no further request, and wait this long for the outcomes of those in flight."""

@@ -68,6 +68,11 @@ class ProbeRoute:
             raise
 
 
+def split_first_line(request: bytes) -> tuple[bytes, bytes]:
+    end = request.index(b"\n") + 1
+    return request[:end], request[end:]
+
+
 def _with_tls(connection: socket.socket, name: str) -> socket.socket:
     import ssl
 
@@ -132,6 +137,8 @@ class Client:
     def __init__(self, route: ProbeRoute, *, keeps_alive: bool = False) -> None:
         self.route = route
         self.keeps_alive = keeps_alive
+        self.head_seconds = 0.0
+        """How much later than its first line the rest of each request is sent."""
         self.in_flight: ProbeExchange | None = None
         self._connection: socket.socket | None = None
         self._last_sent: float | None = None
@@ -147,6 +154,10 @@ class Client:
             self._connection.settimeout(self.route.timeout)
         return self._connection
 
+    def take_over(self, connection: socket.socket, last_sent: float) -> None:
+        self._connection = connection
+        self._last_sent = last_sent
+
     def close(self) -> None:
         if self._connection is not None:
             self._connection.close()
@@ -159,14 +170,20 @@ class Client:
         connection = self.connect()
         exchange = ProbeExchange(connection.getsockname(), self._last_sent, time.monotonic())
         self._last_sent = exchange.sent
+        request = route.whole("keep-alive" if self.keeps_alive else "close")
         try:
-            connection.sendall(route.whole("keep-alive" if self.keeps_alive else "close"))
+            if self.head_seconds:
+                first_line, request = split_first_line(request)
+                connection.sendall(first_line)
+                self.in_flight = exchange
+                time.sleep(self.head_seconds)
+            connection.sendall(request)
         except OSError:
             exchange.ended = time.monotonic()
         else:
             self.in_flight = exchange
             exchange.read_response(connection, route)
-            self.in_flight = None
+        self.in_flight = None
         if exchange.closes or not self.keeps_alive:
             self.close()
         return exchange

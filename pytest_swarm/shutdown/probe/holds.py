@@ -1,6 +1,7 @@
 """Requests that stay in flight for as long as the probe likes, on a route of any speed.
 
 Correct servers cut some kinds: Go cuts a late head, and Node a stuck response. One that finishes any kind waits.
+Only a request that waits for a dependency is inside its handler, so no correct server cuts that.
 """
 
 from __future__ import annotations
@@ -17,18 +18,25 @@ import threading
 import time
 from collections.abc import Callable
 
-from pytest_swarm.shutdown.probe.exchange import ProbeExchange, ProbeRoute
+from pytest_swarm.shutdown.probe.dependencies import Dependencies
+from pytest_swarm.shutdown.probe.exchange import ProbeExchange, ProbeRoute, split_first_line
+from pytest_swarm.shutdown.probe.processes import copy_socket, processes_of
 from pytest_swarm.shutdown.probe.sockets import SocketLookup
 
 _FILLER_BYTES = 256 * 1024
 _BUFFER_BYTES = 16 * 1024
 """Of both ends. Together they hold far less than the filler, and still carry a large response quickly."""
 _PIPELINED_REQUESTS = 1000
+_EXPIRY_SECONDS = 60.0
+"""How much longer than planned a dependency stays held if the probe is killed."""
 _POLL_SECONDS = 0.002
-_DRIP_SECONDS = 1.0
+_DRIP_SECONDS = 0.25
+"""Well below the shortest idle timeout of a stopping server, Jetty's 1 s."""
+_BLOCKED_SECONDS = 0.1
+"""A request that takes this much longer than usual waits for what is held."""
 
-SocketCopier = Callable[[int], socket.socket | None]
-"""Returns a copy of the server's socket with an inode."""
+ConnectionUser = Callable[[socket.socket, float], None]
+"""Gets an open connection, and the time at which its last request was sent."""
 
 
 class NotHeld(Exception):
@@ -53,6 +61,10 @@ class Hold:
         self.was_released = False
         """Whether the request was still in flight when the probe let it end."""
         self.held_until = math.inf
+        self.dependencies: Dependencies | None = None
+        """What the request's handler waits for."""
+        self.next_user: ConnectionUser | None = None
+        """Gets the connection if the server keeps it open after the response."""
         try:
             if route.scheme == "https":
                 # The server sends its session tickets between these two reads, so that they precede any filler.
@@ -65,20 +77,32 @@ class Hold:
             raise
 
     def withhold(self, rest: bytes, drips: int = 0) -> None:
-        """Send the rest only at the release. Its first `drips` bytes go one a second, against idle timeouts."""
+        """Send the rest only at the release. Its first `drips` bytes go one by one, against idle timeouts."""
         self._rest = rest
         self._drips = drips
 
-    def block_response(self, copy_socket: SocketCopier) -> None:
+    def block_response(self, pid: int) -> None:
         """Fill the server's send buffer, so that it cannot send a response until the client has discarded that."""
         end = self._sockets.server_end(self._route.address, self.exchange.client)
-        if end is None or (server := copy_socket(end.inode)) is None:
+        # A server may fork a process for each connection.
+        if end is None or (server := copy_socket(processes_of(pid), end.inode)) is None:
             raise NotHeld
         with server:
             server.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _FILLER_BYTES)
             # Without MSG_EOR, the kernel would append the response to the filler's last segment.
             self._filler = server.send(bytes(_FILLER_BYTES), socket.MSG_DONTWAIT | socket.MSG_EOR)
             server.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, _BUFFER_BYTES)
+
+    def block_handler(self, dependencies: Dependencies, rest: bytes, latency: float) -> None:
+        """Complete the request, and hold the connections on which the task then sends to other services."""
+        self.dependencies = dependencies
+        dependencies.hold_all()
+        self.send(rest)
+        self._wait_until(lambda: not self.is_held or bool(dependencies.waiting()))
+        select.select([self._connection], [], [], _BLOCKED_SECONDS + latency)
+        if not (self.is_held and (waiting := dependencies.waiting())):
+            raise NotHeld
+        dependencies.hold_only(waiting)
 
     def send(self, data: bytes) -> None:
         self._connection.sendall(data)
@@ -102,7 +126,11 @@ class Hold:
             return
         if not self.is_held:
             self._end()
-        elif self._drips and time.monotonic() > self._last_drip + _DRIP_SECONDS:
+        else:
+            self.drip()
+
+    def drip(self) -> None:
+        if self._drips and time.monotonic() > self._last_drip + _DRIP_SECONDS:
             with contextlib.suppress(OSError):
                 self.send(self._rest[:1])
             self._rest = self._rest[1:]
@@ -126,6 +154,12 @@ class Hold:
 
     def close(self) -> None:
         self._connection.close()
+        self._release_dependencies()
+
+    def _release_dependencies(self) -> None:
+        dependencies, self.dependencies = self.dependencies, None
+        if dependencies is not None:
+            dependencies.release()
 
     def _end(self) -> None:
         self.held_until = time.monotonic()
@@ -133,11 +167,14 @@ class Hold:
 
     def _read(self) -> None:
         with contextlib.suppress(OSError):
+            self._release_dependencies()
             self._connection.settimeout(self._route.timeout)
             self._discard_filler()
-            if self.was_released:
+            if self.was_released and self._rest:
                 self.send(self._rest)
         self.exchange.read_response(self._connection, self._route)
+        if self.kind == "head" and self.next_user is not None and not self.exchange.closes:
+            self.next_user(self._connection, self.exchange.sent)
         self.close()  # nginx waits for that before it exits
 
     def _discard_filler(self) -> None:
@@ -179,11 +216,23 @@ class Hold:
 class HoldMaker:
     """Opens each kind of hold on one route. The methods raise NotHeld or OSError."""
 
-    def __init__(self, route: ProbeRoute, sockets: SocketLookup, copy_socket: SocketCopier, seconds: float) -> None:
+    def __init__(self, route: ProbeRoute, sockets: SocketLookup, pid: int, seconds: float) -> None:
         self._route = route
         self._sockets = sockets
-        self._copy_socket = copy_socket
+        self._pid = pid
+        self._seconds = seconds
         self._drips = int(seconds / _DRIP_SECONDS)
+
+    def dependency(self, timeout: float, latency: float) -> Hold:
+        """A slow query: the request's handler waits for another service."""
+        first_line, rest = split_first_line(self._route.whole("close"))
+        hold = Hold("dependency", self._route, self._sockets, first_line, timeout + latency)
+        try:
+            hold.block_handler(Dependencies(self._pid, self._seconds + _EXPIRY_SECONDS), rest, latency)
+        except (NotHeld, OSError):
+            hold.close()
+            raise
+        return hold
 
     def response(self, timeout: float) -> Hold:
         """A slow download: the server handles the request, and cannot send the response."""
@@ -197,7 +246,7 @@ class HoldMaker:
     def head(self, timeout: float) -> Hold:
         """A request whose last header is late."""
         body = self._route.body
-        start = self._route.head("close", None if body is None else len(body)) + b"X-Held: 0"
+        start = self._route.head("keep-alive", None if body is None else len(body)) + b"X-Held: 0"
         hold = Hold("head", self._route, self._sockets, start, timeout)
         hold.withhold(b"0" * self._drips + b"\r\n\r\n" + (body or b""), self._drips)
         return hold
@@ -213,11 +262,11 @@ class HoldMaker:
         return hold
 
     def _blocked(self, kind: str, route: ProbeRoute, requests: bytes, timeout: float) -> Hold:
-        first_line = requests.index(b"\n") + 1
-        hold = Hold(kind, route, self._sockets, requests[:first_line], timeout)
+        first_line, rest = split_first_line(requests)
+        hold = Hold(kind, route, self._sockets, first_line, timeout)
         try:
-            hold.block_response(self._copy_socket)
-            hold.send(requests[first_line:])
+            hold.block_response(self._pid)
+            hold.send(rest)
         except (NotHeld, OSError):
             hold.close()
             raise

@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable
 
 from pytest_swarm.shutdown.probe.exchange import Client, ProbeRoute
-from pytest_swarm.shutdown.probe.holds import Hold, HoldMaker, NotHeld
+from pytest_swarm.shutdown.probe.holds import ConnectionUser, Hold, HoldMaker, NotHeld
 from pytest_swarm.shutdown.probe.processes import TaskProcess, cpu_seconds, is_any_runnable
 
 _FIRST_SECONDS = 3.0
@@ -27,24 +27,58 @@ class Placement:
     def __init__(self, maker: HoldMaker, route: ProbeRoute, latency: float, processes: list[TaskProcess]) -> None:
         self._maker = maker
         self._route = route
+        self._latency = latency
         self._timeout = _BLOCKED_SECONDS + 2 * latency
         self._processes = processes
         self.holds: list[Hold] = []
         self.obstacle = ""
         """Why no response could be held, if the kernel refused that."""
+        self.dependency_obstacle = ""
+        """The same for a dependency."""
 
-    def place(self, *, is_second_opinion: bool) -> None:
+    def place(self, *, is_second_opinion: bool, at_dependency: bool) -> None:
         """A second opinion tries harder, after a stop that cut every hold."""
+        if at_dependency and self.hold_dependency():
+            # Its handler starts during the stop, and so finds a pool that has closed too early.
+            self._open(self._maker.head, self._timeout)
+        else:
+            self._hold_clients(is_second_opinion)
+
+    def hold_dependency(self) -> Hold | None:
+        """Return None if the route does not wait for another service."""
+        try:
+            self.holds.append(self._maker.dependency(_FIRST_SECONDS, self._latency))
+        except NotHeld:
+            return None
+        except OSError as error:
+            self.dependency_obstacle = error.strerror or str(error)
+            return None
+        return self.holds[-1]
+
+    @property
+    def is_at_dependency(self) -> bool:
+        return any(hold.kind == "dependency" for hold in self.holds)
+
+    def move_to_clients(self) -> None:
+        for hold in tuple(self.holds):
+            self.withdraw(hold)
+        self._hold_clients(is_second_opinion=False)
+
+    def close(self) -> None:
+        for hold in self.holds:
+            hold.close()
+
+    def _hold_clients(self, is_second_opinion: bool) -> None:
         response = self._open(self._maker.response, _FIRST_SECONDS)
         if response is not None and not self._serves_others():
             # An event loop that is stuck in the write would see its signal only after the release.
-            self._withdraw(response)
+            self.withdraw(response)
             head = self._open(self._maker.head, _FIRST_SECONDS)
             if head is None or self._serves_others():
                 self._open(self._maker.body, self._timeout)
             elif is_second_opinion:
                 # The server has one worker, which finishes its request in either case.
-                self._withdraw(head)
+                self.withdraw(head)
                 self._open(self._maker.response, _FIRST_SECONDS)
             return
         if is_second_opinion:
@@ -53,10 +87,15 @@ class Placement:
         self._open(self._maker.head, _FIRST_SECONDS)
         self._open(self._maker.body, self._timeout)
 
-    def confirmed(self) -> list[Hold]:
+    def confirmed(self, next_user: ConnectionUser) -> list[Hold]:
         """Return the holds that the kernel shows in flight now, and close the others."""
+        if any(hold.kind == "dependency" and not hold.is_held for hold in self.holds):
+            self.move_to_clients()  # the late head alone would prove nothing
         for hold in tuple(self.holds):
-            if not (hold.is_held and (hold.is_read or hold.kind == "pipeline")):
+            if hold.is_held and (hold.is_read or hold.kind == "pipeline"):
+                hold.next_user = next_user
+                hold.drip()
+            else:
                 self.holds.remove(hold)
                 hold.close()
         return self.holds
@@ -70,7 +109,7 @@ class Placement:
             return None
         return self.holds[-1]
 
-    def _withdraw(self, hold: Hold) -> None:
+    def withdraw(self, hold: Hold) -> None:
         self.holds.remove(hold)
         hold.finish(self._route.timeout)
 

@@ -6,6 +6,7 @@ import collections
 import contextlib
 import ctypes
 import dataclasses
+import errno
 import os
 import signal
 import socket
@@ -43,10 +44,10 @@ def processes_of(
     sockets = {f"socket:[{listener.inode}]" for listener in listeners}
     statuses = dict(_statuses())
     processes: list[TaskProcess] = []
-    pending = collections.deque([(root, 0)])
+    pending = collections.deque([(root, 0)] if root in statuses else [])
     while pending and len(processes) < _MAX_PROCESSES:
         node_pid, parent = pending.popleft()
-        with contextlib.suppress(OSError, KeyError):  # it has exited
+        with contextlib.suppress(OSError):  # it has exited
             process = _describe(node_pid, parent, statuses[node_pid], sockets, signal_number)
             processes.append(process)
             children = sorted(pid for pid, status in statuses.items() if int(status["PPid"]) == node_pid)
@@ -109,8 +110,8 @@ def is_any_runnable(pids: Iterable[int]) -> bool:
     own = str(threading.get_native_id())
     for pid in pids:
         for stat in Path(f"/proc/{pid}/task").glob("*/stat"):
-            with contextlib.suppress(OSError, IndexError):
-                if stat.parent.name != own and stat.read_bytes().rpartition(b")")[2].split()[0] in (b"R", b"D"):
+            with contextlib.suppress(OSError):
+                if stat.parent.name != own and stat.read_bytes().rpartition(b")")[2].startswith((b" R", b" D")):
                     return True
     return False
 
@@ -129,7 +130,12 @@ def shell_of(pid: int) -> list[str]:
 @contextlib.contextmanager
 def opened_process(pid: int) -> Iterator[int]:
     """Open a descriptor of a process: unlike a PID, it can never refer to another one."""
-    descriptor = os.pidfd_open(pid)
+    try:
+        descriptor = os.pidfd_open(pid)
+    except OSError as error:
+        if error.errno == errno.ENOSYS:
+            raise OSError(error.errno, "the nodes need Linux 5.3 or later, for pidfd_open") from None
+        raise
     try:
         yield descriptor
     finally:

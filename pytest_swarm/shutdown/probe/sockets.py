@@ -8,7 +8,7 @@ import dataclasses
 import errno
 import socket
 import struct
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 
 Address = tuple[str, int]
@@ -109,7 +109,7 @@ def listeners_of(pid: int, port: int | None) -> list[Listener]:
     """
     listeners = []
     clients = collections.Counter[int]()
-    for local, remote, state, inode in _tcp_sockets(pid):
+    for local, remote, state, inode, _ in _tcp_sockets(pid):
         host, local_port = _parse_address(local)
         is_wanted = local_port == port if port else not host.startswith("127.")
         if state == _LISTEN and host and is_wanted:
@@ -119,12 +119,29 @@ def listeners_of(pid: int, port: int | None) -> list[Listener]:
     return sorted(listeners, key=lambda listener: (-clients[listener.port], listener.port))
 
 
-def _tcp_sockets(pid: int) -> Iterator[tuple[str, str, int, str]]:
+def listening_ports(pid: int) -> set[int]:
+    return {_parse_address(local)[1] for local, _, state, _, _ in _tcp_sockets(pid) if state == _LISTEN}
+
+
+def waiting_clients(pid: int, listening: Collection[int]) -> dict[int, int]:
+    """Return the local port of each connection to another host that has data to send, by inode."""
+    waiting = {}
+    for local, remote, state, inode, unsent in _tcp_sockets(pid):
+        if state != _ESTABLISHED or not unsent:
+            continue
+        port = _parse_address(local)[1]
+        if port not in listening and local.partition(":")[0] != remote.partition(":")[0]:
+            waiting[int(inode)] = port
+    return waiting
+
+
+def _tcp_sockets(pid: int) -> Iterator[tuple[str, str, int, str, int]]:
+    """Yield both addresses, the state, the inode and the unsent bytes of each socket."""
     for table in ("tcp", "tcp6"):
-        with contextlib.suppress(FileNotFoundError):  # the kernel may lack IPv6
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # no IPv6, or the process has exited
             for line in Path(f"/proc/{pid}/net/{table}").read_text("ascii").splitlines()[1:]:
                 fields = line.split()
-                yield fields[1], fields[2], int(fields[3], 16), fields[9]
+                yield fields[1], fields[2], int(fields[3], 16), fields[9], int(fields[4].partition(":")[0], 16)
 
 
 def _parse_address(text: str) -> Address:

@@ -6,26 +6,22 @@ import contextlib
 import dataclasses
 import json
 import math
+import os
 import select
 import signal
-import socket
 import sys
 import threading
 import time
 from typing import Any
 
-from pytest_swarm.shutdown.probe.choice import Choice, Plan, lowest_latency, wait_until_serving
+from pytest_swarm.shutdown.probe.choice import Choice, Plan, lowest_latency, prefer_dependent, wait_until_serving
 from pytest_swarm.shutdown.probe.clients import BusyClients
+from pytest_swarm.shutdown.probe.dependencies import has_own_network
 from pytest_swarm.shutdown.probe.exchange import NotTested, ProbeExchange
 from pytest_swarm.shutdown.probe.holds import Hold, HoldMaker
+from pytest_swarm.shutdown.probe.pause import PauseWatch
 from pytest_swarm.shutdown.probe.placement import Placement
-from pytest_swarm.shutdown.probe.processes import (
-    TaskProcess,
-    copy_socket,
-    opened_process,
-    processes_of,
-    shell_of,
-)
+from pytest_swarm.shutdown.probe.processes import TaskProcess, opened_process, processes_of, shell_of
 from pytest_swarm.shutdown.probe.sockets import SocketLookup, listeners_of
 from swarm_loadgen.strict_response import lift_header_limits
 
@@ -42,6 +38,7 @@ The orchestrator sends none in between, and they would keep a server from exitin
 _REACTION_SECONDS = 0.5
 """By then, the processes show what they do about the signal."""
 _EXIT_SECONDS = 5.0
+_MAX_PAUSE_SECONDS = 60.0
 
 
 class Stop:
@@ -49,16 +46,21 @@ class Stop:
 
     def __init__(self, plan: Plan, choice: Choice, sockets: SocketLookup) -> None:
         self._plan = plan
+        self._at_dependency: bool = plan["at_dependency"] and has_own_network(plan["pid"])
+        self._has_failed_control = False
+        self._latency = lowest_latency(choice)
         self._choice = choice
+        if self._at_dependency and self._needs_holds():
+            self._choice = prefer_dependent(plan, choice, sockets)
+        if self._choice.number != choice.number:
+            self._latency = lowest_latency(self._choice)
         self._sockets = sockets
         self._signal = _signal_number(plan["signal"])
         self._grace: float = plan["grace"]
-        self._route = dataclasses.replace(choice.route, timeout=choice.route.timeout + self._grace)
-        self._latency = lowest_latency(choice)
+        self._route = dataclasses.replace(self._choice.route, timeout=plan["timeout"] + self._grace)
         self._processes = processes_of(plan["pid"], self._signal, listeners_of(plan["pid"], self._route.address[1]))
         self._later_processes: list[TaskProcess] = []
-        maker = HoldMaker(self._route, sockets, self._copy_socket, plan["hold_seconds"])
-        self._placement = Placement(maker, self._route, self._latency, self._processes)
+        self._placement = self._new_placement(sockets, max(self._hold_seconds, plan["control_seconds"]))
 
     def run(self) -> dict[str, Any]:
         """Return the fields of `shutdown.observation.ObservedStop`. Raises NotTested."""
@@ -67,15 +69,18 @@ class Stop:
             task = cleanup.enter_context(opened_process(self._plan["pid"]))
             servers = _servers(self._processes) if self._plan["signals_server"] else []
             receivers = [cleanup.enter_context(opened_process(pid)) for pid in servers] or [task]
+            cleanup.callback(self._placement.close)
             clients = self._begin_traffic()
-            holds = self._placement.confirmed()
+            holds = self._placement.confirmed(clients.adopt)
             clients.signalled = time.monotonic()
+            clients.released = clients.signalled + self._hold_seconds
             for receiver in receivers:
                 signal.pidfd_send_signal(receiver, self._signal)
             # In a thread, because reading /proc beside the clients would delay the samples.
             reaction = threading.Timer(_REACTION_SECONDS, self._observe_reaction)
             reaction.start()
             cleanup.callback(reaction.cancel)
+            pause = self._watch_pause(clients, holds, cleanup.enter_context(contextlib.closing(SocketLookup())))
             was_killed = not all(self._wait_for_exit(receiver, clients, holds) for receiver in receivers)
             exit_seconds = time.monotonic() - clients.signalled
             with contextlib.suppress(ProcessLookupError):
@@ -84,6 +89,7 @@ class Stop:
             select.select([task], [], [], _EXIT_SECONDS)
             for hold in holds:
                 hold.finish(_EXIT_SECONDS)
+            holds_past_pause = pause.finish(_EXIT_SECONDS)
             clients.finish(_EXIT_SECONDS)
         return {
             "request": self._choice.number,
@@ -98,6 +104,9 @@ class Stop:
             "exit_seconds": exit_seconds,
             "was_killed": was_killed,
             "holds": [_held(hold, clients.signalled) for hold in holds],
+            "holds_past_pause": [_held(hold, clients.signalled) for hold in holds_past_pause],
+            "has_failed_control": self._has_failed_control,
+            "dependency_obstacle": self._placement.dependency_obstacle,
             "first_closed": min(clients.first_closed - clients.signalled, exit_seconds),
             "hold_obstacle": self._placement.obstacle,
             **_traffic(clients),
@@ -106,13 +115,37 @@ class Stop:
     def _observe_reaction(self) -> None:
         self._later_processes = processes_of(self._plan["pid"], self._signal)
 
-    def _copy_socket(self, inode: int) -> socket.socket | None:
-        """A server may fork a process for each connection."""
-        return copy_socket(processes_of(self._plan["pid"]), inode)
+    def _new_placement(self, sockets: SocketLookup, seconds: float) -> Placement:
+        maker = HoldMaker(self._route, sockets, self._plan["pid"], seconds)
+        return Placement(maker, self._route, self._latency, self._processes)
+
+    def _watch_pause(self, clients: BusyClients, holds: list[Hold], sockets: SocketLookup) -> PauseWatch:
+        """Without holds, the route is so slow that the busy clients show what follows a pause."""
+        seconds = min(self._latest_release, _MAX_PAUSE_SECONDS)
+        pause = PauseWatch(self._new_placement(sockets, seconds), self._route, clients, self._has_sleep_ended)
+        if holds:
+            pause.start(holds, clients.signalled + seconds)
+        return pause
+
+    def _has_sleep_ended(self) -> bool:
+        earlier = [process.argv for process in self._processes]
+        started = [process for process in self._later_processes if process.argv not in earlier]
+        sleeps = [process for process in started if "sleep" in map(os.path.basename, process.argv[:2])]
+        return any(not os.path.exists(f"/proc/{process.node_pid}") for process in sleeps)
+
+    @property
+    def _latest_release(self) -> float:
+        """The requests that queue behind a hold still have to finish within the grace period."""
+        return self._grace - _CONNECT_SECONDS - min(self._grace / 4, _MAX_CLIENTS * self._latency)
+
+    @property
+    def _hold_seconds(self) -> float:
+        seconds: float = self._plan["hold_seconds"]
+        return max(seconds, self._latest_release) if self._plan["holds_until_grace"] else seconds
 
     def _needs_holds(self) -> bool:
         is_slow = self._latency >= max(self._plan["slow_seconds"], self._plan["longest_request"])
-        return not is_slow or self._choice.response.is_close_delimited
+        return not is_slow or self._choice.response.is_close_delimited or self._plan["holds_until_grace"]
 
     def _begin_traffic(self) -> BusyClients:
         if not self._needs_holds():
@@ -121,16 +154,40 @@ class Stop:
             if not self._needs_holds():
                 return clients
             clients.finish(self._route.timeout)
-        self._placement.place(is_second_opinion=self._plan["is_second_opinion"])
+        if self._at_dependency and self._plan["control_seconds"] and not self._passes_control():
+            self._has_failed_control = True
+            self._at_dependency = False
+        self._placement.place(is_second_opinion=self._plan["is_second_opinion"], at_dependency=self._at_dependency)
         time.sleep(self._plan["lead_seconds"])
         return self._steady_clients()
 
+    def _passes_control(self) -> bool:
+        """Whether the requests survive a hold at the dependency without a signal. A query may have a timeout."""
+        hold = self._placement.hold_dependency()
+        if hold is None:
+            return True
+        clients = self._busy_clients(self._most_clients)
+        deadline = time.monotonic() + self._plan["control_seconds"]
+        while hold.is_held and time.monotonic() < deadline:
+            time.sleep(_SAMPLE_SECONDS)
+        self._placement.withdraw(hold)
+        clients.finish(self._route.timeout)
+        has_errors = any(status >= 500 for status in clients.statuses)
+        return hold.was_released and hold.exchange.status == self._choice.response.status and not has_errors
+
+    @property
+    def _most_clients(self) -> int:
+        """Even a server that handles one request at a time must be able to finish them well within its grace period."""
+        return max(_MIN_CLIENTS, min(_MAX_CLIENTS, int(self._grace / 4 / self._latency)))
+
+    def _busy_clients(self, size: int) -> BusyClients:
+        return BusyClients(self._route, self._sockets, size, min(self._latency / size, _MAX_SPACING_SECONDS))
+
     def _steady_clients(self) -> BusyClients:
         """Return clients whose requests all succeed so far, at a moment when some request is in flight."""
-        # Even a server that handles one request at a time must be able to finish them well within its grace period.
-        size = max(_MIN_CLIENTS, min(_MAX_CLIENTS, int(self._grace / 4 / self._latency)))
+        size = self._most_clients
         while True:
-            clients = BusyClients(self._route, self._sockets, size, min(self._latency / size, _MAX_SPACING_SECONDS))
+            clients = self._busy_clients(size)
             began = time.monotonic()
             if self._placement.holds:
                 clients.add_late_client()
@@ -149,7 +206,11 @@ class Stop:
             if not (failures or statuses):
                 return clients
             clients.finish(_EXIT_SECONDS)
-            if size == _MIN_CLIENTS:
+            if self._placement.is_at_dependency and size == _MIN_CLIENTS:
+                # The held connection may be the only one that the application has.
+                self._has_failed_control = True
+                self._placement.move_to_clients()
+            elif size == _MIN_CLIENTS:
                 outcome = f"status {statuses[0]}" if statuses else "no complete response"
                 raise NotTested(f"requests without a pause fail even before the signal ({outcome})", "limit")
             size = max(_MIN_CLIENTS, size // 2)
@@ -170,9 +231,12 @@ class Stop:
         return False
 
     def _release_of(self, hold: Hold) -> float:
-        """A late head still has to be handled, and must not take longer in all than the other holds."""
-        seconds: float = self._plan["hold_seconds"]
-        return seconds - min(self._latency, seconds / 2) if hold.kind == "head" else seconds
+        seconds = self._hold_seconds
+        if hold.kind == "head" and self._placement.is_at_dependency:
+            return seconds / 2  # once the last handler has ended, a correct server closes its pool
+        if hold.kind in ("head", "dependency"):
+            return seconds - min(self._latency, seconds / 2)  # it still has to be handled
+        return seconds
 
 
 def _servers(processes: list[TaskProcess]) -> list[int]:

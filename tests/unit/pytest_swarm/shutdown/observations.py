@@ -55,4 +55,10 @@ def serving_until_killed(
     last = 9.99 if listens else 0.0
     unread = FailedRequest(9.99, None, 10.01, 0, False, previous=9.98)
     times = {"exit_seconds": 10.0, "last_listening": last, "last_new": last, "last_reused": 9.99}
-    return clean(processes, was_killed=True, failures=(unread,), **times, **fields)
+    return clean(processes, **({"was_killed": True, "failures": (unread,)} | times | fields))
+
+
+def at_dependency(status: int, after: float = 1.5, **fields: object) -> ObservedStop:
+    """A handler waits for its database, which is released after 1.5 s."""
+    hold = HeldRequest("dependency", -0.4, after, after >= 1.5, status)
+    return clean(**({"exit_seconds": after, "latency": 0.005, "holds": (hold,)} | fields))

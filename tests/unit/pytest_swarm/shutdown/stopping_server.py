@@ -18,7 +18,9 @@ LATENCY = float(sys.argv[2])
 RESPONSE = sys.argv[3]
 CERTIFICATE = sys.argv[4]
 OWN_TIMEOUT = 1.0
-PAUSE = 1.5
+PAUSE = 2.0
+BUSY = 0.4
+FORCED_EXIT = 3.5
 PR_SET_PTRACER = 0x59616D61
 requests = itertools.count()
 stopping = threading.Event()
@@ -27,8 +29,18 @@ stopping = threading.Event()
 class Handler(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
     was_served = False
+    was_busy = False
+
+    def parse_request(self):
+        self.began = time.monotonic()
+        self.began_late = stopping.is_set()
+        return super().parse_request()
 
     def do_GET(self):
+        if WAY == "keeps-busy" and stopping.is_set():
+            self.was_busy |= not self.began_late and time.monotonic() > self.began + BUSY
+            if not self.was_busy:
+                self.close_connection = True
         arrived_late = stopping.is_set()
         if arrived_late and WAY == "closes-idle":
             self.close_connection = True
@@ -45,7 +57,7 @@ class Handler(BaseHTTPRequestHandler):
             self.begin_early()
         closes = (
             stopping.is_set()
-            and WAY not in ("keep-alive", "traps", "fails-health")
+            and WAY not in ("keep-alive", "keeps-busy", "traps", "fails-health")
             and (arrived_late or WAY not in ("rejects", "closes-idle"))
         )
         if RESPONSE == "close-delimited":
@@ -88,9 +100,19 @@ class Server(HTTPServer if WAY == "one-worker" else ThreadingHTTPServer):
         pass
 
 
+def stop_gracefully():
+    stopping.set()
+    threading.Thread(target=server.shutdown).start()
+
+
 def stop(*arguments):
+    if WAY == "pauses-and-waits":
+        threading.Timer(PAUSE, stop_gracefully).start()
+        return
     if WAY == "at-once":
         os._exit(143)
+    if WAY == "keeps-busy":
+        threading.Timer(FORCED_EXIT, os._exit, [1]).start()
     if WAY == "own-timeout":
         threading.Timer(OWN_TIMEOUT, os._exit, [0]).start()
     if WAY in ("pauses", "fails-health"):

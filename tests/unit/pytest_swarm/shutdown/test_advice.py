@@ -12,10 +12,17 @@ from pytest_swarm.analysis.audits.shutdown import ShutdownFault
 from pytest_swarm.analysis.causes.fixes import Form
 from pytest_swarm.shutdown.advice import FaultEvidence, fault_of
 from pytest_swarm.shutdown.definition import ServiceDefinition
-from pytest_swarm.shutdown.diagnosis import signal_to_try
 from pytest_swarm.shutdown.observation import FailedRequest, ObservedStop
 from pytest_swarm.shutdown.processes import ObservedProcess
-from tests.unit.pytest_swarm.shutdown.observations import NODE, clean, cut, cutting_holds, serving_until_killed, tree
+from tests.unit.pytest_swarm.shutdown.observations import (
+    NODE,
+    at_dependency,
+    clean,
+    cut,
+    cutting_holds,
+    serving_until_killed,
+    tree,
+)
 
 SHELL_FORM = ("/bin/sh", "-c", "./migrate && node server.js --port $PORT")
 
@@ -72,9 +79,9 @@ def test_both_faults_are_fixed_if_the_server_fails_without_its_launcher_too() ->
 
     found = fault(serving_until_killed(processes), cut(processes))
 
-    assert found.config.endswith('"sh", "/bin/sh", "-c", "./migrate && node server.js --port $PORT"]')
-    assert "`node server.js` has no handler for SIGTERM" in found.in_code
-    assert "with `exec`" in found.in_code
+    assert found.fix.startswith("`node server.js` has no handler for SIGTERM")
+    assert "with `exec`" in found.fix
+    assert found.config == ""
 
 
 def test_a_launcher_that_forwards_the_signal_is_not_blamed() -> None:
@@ -88,7 +95,7 @@ def test_a_launcher_that_forwards_the_signal_is_not_blamed() -> None:
 
 
 def test_a_server_with_companions_keeps_its_launcher() -> None:
-    processes = (*tree("supervisord -n", ("nginx: master process",)), ObservedProcess(9, 1, ("php-fpm",), False, True))
+    processes = (*tree("runsvdir", ("nginx: master process",)), ObservedProcess(9, 1, ("php-fpm",), False, True))
 
     found = fault(cut(processes), clean(processes, signal="SIGQUIT"))
 
@@ -97,15 +104,18 @@ def test_a_server_with_companions_keeps_its_launcher() -> None:
 
 
 @pytest.mark.parametrize(("is_in_stack", "line"), [(False, 'stop_signal="SIGQUIT"'), (True, "stop_signal: SIGQUIT")])
-def test_a_known_server_gets_its_signal(is_in_stack: bool, line: str) -> None:
-    assert fault(cut(tree(("nginx: master process",))), is_in_stack=is_in_stack).config == line
+def test_a_known_server_gets_its_signal_only_if_that_was_tried(is_in_stack: bool, line: str) -> None:
+    processes = tree(("nginx: master process",))
+
+    assert fault(cut(processes), clean(processes, signal="SIGQUIT"), is_in_stack=is_in_stack).config == line
+    assert "SIGQUIT" not in fault(cut(processes), is_in_stack=is_in_stack).config
 
 
 def test_a_server_that_is_pid_1_without_a_handler_never_gets_the_signal() -> None:
     found = fault(serving_until_killed(tree("python app.py", handles=False)))
 
     assert found.code == "signal-not-received"
-    assert "`python app.py` has no handler" in found.in_code
+    assert "`python app.py` has no handler" in found.fix
 
 
 def test_the_option_of_the_servers_own_timeout_is_named() -> None:
@@ -140,7 +150,7 @@ def test_requests_that_hang_are_not_called_errors() -> None:
     found = fault(cut(after=10.0, was_killed=True))
 
     assert found.code == "hangs"
-    assert "respond on every connection" in found.in_code
+    assert "respond on every connection" in found.fix
 
 
 def test_errors_explain_a_stop_that_also_ends_in_sigkill() -> None:
@@ -226,21 +236,6 @@ def test_another_signal_is_advised_only_if_it_worked(tried, start: str) -> None:
     assert fault(cutting_holds(), tried(signal="SIGINT")).config.startswith(start)
 
 
-@pytest.mark.parametrize(
-    ("stop", "old_signal", "tried"),
-    [
-        (cutting_holds(signal="SIGQUIT"), "SIGUSR2", "SIGUSR2"),
-        (cutting_holds(signal="SIGQUIT"), "", "SIGTERM"),
-        (cutting_holds(tree("httpd")), "SIGTERM", "SIGWINCH"),
-        (cutting_holds((ObservedProcess(1, 0, ("app",), True, True, handles_sigint=True),)), "", "SIGINT"),
-        (cutting_holds(), "", ""),
-        (cutting_holds(after=3.0, signal="SIGQUIT"), "", ""),
-    ],
-)
-def test_the_likeliest_other_signal_is_tried(stop: ObservedStop, old_signal: str, tried: str) -> None:
-    assert signal_to_try(stop, 10.0, old_signal) == tried
-
-
 def test_the_difference_from_a_correct_old_version_is_named_without_values_of_variables() -> None:
     config = {"Cmd": ["caddy"], "StopSignal": "SIGQUIT", "Env": ["MODE=fast", "PATH=/bin"]}
     old = {"StopSignal": None, "Env": ["MODE=slow", "PATH=/bin"]}
@@ -324,7 +319,7 @@ def test_another_timeout_with_the_same_value_is_left_alone() -> None:
 
 
 def test_a_server_that_cuts_at_once_and_stays_is_said_neither_to_hang_nor_to_exit() -> None:
-    found = fault(cutting_holds(was_killed=True, exit_seconds=10.0))
+    found = fault(cut(was_killed=True, exit_seconds=10.0))
 
     assert (found.code, found.title) == (
         "exits-at-once",
@@ -345,3 +340,70 @@ def test_a_server_that_exits_cleanly_had_a_handler() -> None:
     found = fault(cutting_holds(exit_code=0, later_processes=tree(NODE, handles=False)))
 
     assert "has no handler" not in found.in_code
+
+
+def test_cut_slow_clients_alone_fit_both_explanations() -> None:
+    found = fault(cutting_holds())
+
+    assert (found.code, found.is_certain) == ("exits-at-once", False)
+    assert found.title.endswith("or it waits only for its handlers")
+    assert re.match(r"Test the shutdown on a route that uses the database.*gracefully.*workaround.*5 s:$", found.fix)
+
+
+def test_a_cut_handler_or_a_signal_that_works_leaves_one_explanation() -> None:
+    assert fault(at_dependency(0, 0.01)).is_certain
+    assert fault(cutting_holds(), clean(signal="SIGINT")).is_certain
+
+
+@pytest.mark.parametrize(
+    "stop",
+    [
+        serving_until_killed(),
+        serving_until_killed(tree(NODE, handles=False)),
+        cutting_holds(after=7.0, longest_request=8.0),
+        cut(after=10.0, was_killed=True),
+        at_dependency(500),
+        at_dependency(0),
+        cutting_holds(signal="SIGQUIT"),
+    ],
+)
+def test_no_delay_is_offered_where_it_could_cut_a_request_that_survives_today(stop: ObservedStop) -> None:
+    assert fault(stop).config == ""
+
+
+def test_a_timeout_behind_a_shell_is_raised_to_what_survives_today() -> None:
+    processes = tree(("/bin/sh", "-c", "hypercorn app"), "python3 /bin/hypercorn app")
+
+    found = fault(serving_until_killed(processes), cutting_holds(processes, 3.0))
+
+    assert found.fix.startswith("Start hypercorn with `--graceful-timeout=10`. Together with that")
+    assert found.config == ""
+
+
+@pytest.mark.parametrize(
+    ("command", "after", "expected"),
+    [
+        ("hypercorn app", 3.0, 'command=["hypercorn", "app", "--graceful-timeout=7"], stop_grace_period=12'),
+        ("uwsgi --http=:80 --master", 0.0, '["uwsgi", "--http-socket=:80", "--master", "--die-on-term", "--hook-'),
+        ("/bin/java -cp a org.apache.catalina.startup.Bootstrap start", 2.0, 'unloadDelay="7000"'),
+        ("python3 -u manage.py runserver", 0.0, "gunicorn --bind 0.0.0.0:80"),
+        ("python -m flask --app shop run", 0.0, "Flask's development server"),
+        ("python daphne.py", 0.0, "Make `python daphne.py` shut down gracefully"),
+        ("hypercorn app", 0.0, "Make `hypercorn app` shut down gracefully"),
+    ],
+)
+def test_a_common_server_gets_its_own_setting(command: str, after: float, expected: str) -> None:
+    found = fault(cutting_holds(tree(command), after, longest_request=5.0))
+
+    assert expected in found.fix + found.config
+
+
+def test_supervisord_gets_the_signal_that_worked() -> None:
+    processes = tree("python3 /usr/bin/supervisord", "nginx")
+
+    assert "`stopsignal=QUIT`" in fault(cut(processes), clean(processes, signal="SIGQUIT")).fix
+    assert "`stopsignal=QUIT`" not in fault(cut(processes), cut(processes, signal="SIGQUIT")).fix
+
+
+def test_a_pool_that_closes_first_is_named_although_open_connections_get_errors_too() -> None:
+    assert "close pools" in fault(at_dependency(500, trapped={"a": 500})).fix

@@ -15,7 +15,7 @@ from pytest_swarm.shutdown.confirmation import Attempt
 from pytest_swarm.shutdown.observation import HeldRequest, ObservedStop
 from pytest_swarm.shutdown.traffic import traffic_of_keywords
 from tests.unit.pytest_swarm.memory_swarm import MemorySwarm
-from tests.unit.pytest_swarm.shutdown.observations import NODE, clean, cut, cutting_holds, tree
+from tests.unit.pytest_swarm.shutdown.observations import NODE, at_dependency, clean, cut, cutting_holds, tree
 
 Check = Callable[..., tuple[ShutdownAudit, list[str]]]
 
@@ -186,3 +186,24 @@ def test_a_fault_is_compared_with_an_old_version_that_is_correct(checked: Check,
     audit, used = checked(cut(), cut(), old, has_old=True)
 
     assert (bool(audit.fault.changed), used) == (is_named, ["own", "own", "copy"])
+
+
+def test_an_error_that_the_hold_causes_without_a_signal_is_no_finding(checked: Check) -> None:
+    audit, _ = checked(at_dependency(500, 0.6), clean(has_failed_control=True))
+
+    assert (audit.metrics(), audit.caveats()) == ({"abandoned": 0}, [])
+    assert "even without a signal" in " ".join(audit.limits())
+
+
+def test_a_long_control_uses_a_task_without_a_healthcheck(checked: Check) -> None:
+    assert checked(at_dependency(500, 8.0), at_dependency(500, 8.0))[1] == ["own", "copy"]
+
+
+@pytest.mark.parametrize(("kind", "start"), [("dependency", "a pause hides"), ("head", "after a pause")])
+def test_a_pause_that_hides_a_cut_passes_with_the_longest_request(checked: Check, kind: str, start: str) -> None:
+    audit, _ = checked(clean(holds_past_pause=(HeldRequest(kind, 1.8, 5.0, False, 0),)))
+
+    (warning,) = audit.caveats()
+    assert audit.metrics() == {"abandoned": 0}
+    assert warning.startswith(start)
+    assert "within 5.0 s" in warning

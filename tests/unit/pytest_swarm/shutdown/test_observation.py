@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_swarm.shutdown.observation import FailedRequest, HeldRequest
-from tests.unit.pytest_swarm.shutdown.observations import FINISHED, clean, cutting_holds
+from tests.unit.pytest_swarm.shutdown.observations import FINISHED, at_dependency, clean, cutting_holds
 
 CUT = HeldRequest("response", -0.3, 0.01, False, 0)
 PAUSE = {"exit_seconds": 7.0, "last_listening": 7.0, "last_new": 1.0}
@@ -137,3 +137,22 @@ def test_a_hanging_request_counts_only_on_a_connection_from_before_the_signal(cl
     hanging = FailedRequest(0.01, 0.02, 10.0, 0, False, client=client)
 
     assert clean(was_killed=True, exit_seconds=10.0, failures=(hanging,)).abandoned == abandoned
+
+
+@pytest.mark.parametrize(
+    ("status", "after", "abandoned", "has_evidence"),
+    [
+        (200, 1.5, 0, True),
+        (0, 0.1, 1, False),
+        (500, 1.5, 1, False),
+        (404, 0.1, 1, False),
+        (503, 0.1, 1, False),
+        (503, 1.5, 0, True),
+        (200, 0.5, 0, False),
+    ],
+)
+@pytest.mark.parametrize("slow_client", [CUT, FINISHED])
+def test_a_handler_in_flight_overrules_a_slow_client(slow_client, status, after, abandoned, has_evidence) -> None:
+    stop = at_dependency(status, holds=(*at_dependency(status, after).holds, slow_client))
+
+    assert (stop.abandoned, stop.has_evidence) == (abandoned, has_evidence)

@@ -58,7 +58,8 @@ def stopped(monkeypatch: pytest.MonkeyPatch) -> Iterator[Stop]:
             cleanup.callback(kill_group, process.pid)
             port = int(process.stdout.readline())
             node = SimpleNamespace(name="n1", container=SimpleNamespace(exec_run=run_here), client=mock.MagicMock())
-            task = RunningTask(node, {"Id": "c", "Config": {}, "State": {"Pid": process.pid}}, grace, 0.0)
+            container = {"Id": "c", "Config": {}, "HostConfig": {"NetworkMode": "host"}, "State": {"Pid": process.pid}}
+            task = RunningTask(node, container, grace, 0.0)
             return stop(task, traffic_of_keywords({"port": port, **request}, {}, "shop"), attempt)
 
         yield start_and_stop
@@ -105,6 +106,7 @@ def test_closing_a_keep_alive_connection_as_a_request_arrives_is_not_abandoning_
         pytest.param("traps", 0.05, 2.0, ShutdownCause.ERRORS, marks=pytest.mark.weekly),
         ("ignores", 0.05, 1.0, ShutdownCause.SIGNAL_IGNORED),
         ("keep-alive", 0.05, 2.0, ShutdownCause.KEEP_ALIVE),
+        pytest.param("keeps-busy", 0.0, 30.0, ShutdownCause.KEEP_ALIVE, marks=pytest.mark.weekly),
         ("graceful", 1.5, 0.9, ShutdownCause.GRACE_TOO_SHORT),
         pytest.param("own-timeout", 3.0, 30.0, ShutdownCause.OWN_TIMEOUT, marks=pytest.mark.weekly),
     ],
@@ -178,11 +180,13 @@ def test_a_connection_that_the_server_leaves_hanging_is_found_without_a_race(sto
     assert diagnose(seen, None, 2.0).cause is ShutdownCause.HANGS
 
 
-@pytest.mark.parametrize("way", ["pauses", "fails-health"])
-def test_a_pause_before_the_exit_is_no_fault(stopped: Stop, way: str) -> None:
+@pytest.mark.parametrize(("way", "cuts"), [("pauses", True), ("fails-health", True), ("pauses-and-waits", False)])
+def test_a_pause_is_no_fault_and_what_follows_it_is_seen(stopped: Stop, way: str, cuts: bool) -> None:
     seen = stopped(way, 0.0)
 
     assert (seen.abandoned, seen.has_evidence, seen.has_paused) == (0, True, True)
+    assert seen.holds_past_pause
+    assert (seen.hidden_cut_seconds >= 2.0) == cuts
 
 
 @pytest.mark.parametrize("response", ["early-hints", "slow-head", "close-delimited"])
