@@ -306,8 +306,9 @@ bench-releases: images browser
 bench-shutdown: images
 	@rm -f $(BENCH_REPORT)/shutdown/rows.jsonl
 	.venv/bin/python -m tests.benchmarks.shutdown.slow_request
+	.venv/bin/python -m tests.benchmarks.shutdown.paused_database
 	@# A wrong verdict is a result, and goes into the table.
-	for tests in programs servers; do $(ON_CLUSTERS) -s -m benchmark --swarm-nodes=1 --swarm-engine=docker \
+	for tests in applications programs servers; do $(ON_CLUSTERS) -s -m benchmark --swarm-nodes=1 --swarm-engine=docker \
 	  --swarm-report-dir=$(BENCH_REPORT)/shutdown tests/benchmarks/shutdown/test_$$tests.py || [ $$? = 1 ] || exit; done
 	.venv/bin/python -m tests.benchmarks.shutdown.page $(BENCH_REPORT)/shutdown
 	$(ON_CLUSTERS) -s -m benchmark --swarm-nodes=3 --swarm-engine=swarmd,docker tests/benchmarks/shutdown/test_cost.py

@@ -62,7 +62,9 @@ def check(service: Service, **request: object) -> ShutdownAudit:
 
 
 def verdict_of(audit: ShutdownAudit) -> str:
-    """Return `pass`, `untested`, or the code of the fault."""
+    """Return `pass`, `untested`, or the code of the fault, with a question mark if that is not certain."""
     if audit.not_tested:
         return "untested"
-    return audit.fault.code if audit.fault else "pass"
+    if audit.fault is None:
+        return "pass"
+    return audit.fault.code if audit.fault.is_certain else f"{audit.fault.code}?"

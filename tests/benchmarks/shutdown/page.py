@@ -12,10 +12,9 @@ from typing import Any
 
 from tests.benchmarks.markdown import table_of
 from tests.benchmarks.shutdown.cases import CASES, VARIANTS
-from tests.benchmarks.shutdown.programs import PROGRAMS
+from tests.benchmarks.shutdown.programs import APPLICATIONS, PROGRAMS
 
 PAGE = Path(__file__).parents[3] / "docs/benchmarks/shutdown.md"
-_FIXES = {"command": "wrapper", "stop_signal": "signal"}
 Row = dict[str, Any]
 
 
@@ -28,12 +27,30 @@ def _verdicts(rows: Sequence[Row]) -> str:
     return ", ".join(f"{verdict} {count}" for verdict, count in counts.most_common()) or "-"
 
 
-def _fix(rows: Sequence[Row]) -> str:
-    for row in rows:
-        if "fix" in row:
-            kind = " and ".join(_FIXES[keyword] for keyword in row["fix"] if keyword in _FIXES) or "none"
-            return f"{kind}: {row['truth_after_fix']}, {row['verdict_after_fix']}"
-    return ""
+def _fixes(rows: Sequence[Row]) -> Iterator[dict[str, str]]:
+    for row in sorted((row for row in rows if "fix" in row), key=lambda row: row["program"]):
+        yield {
+            "faulty program": PROGRAMS[row["program"]].title,
+            "verdict": row["verdict"],
+            "fix": row["fix"],
+            "before": f"{row['before']:.1f} s",
+            "after": f"{row['after']:.1f} s" if "after" in row else "",
+            "verdict after": row.get("verdict_after_fix", ""),
+        }
+
+
+def _applications(rows: Sequence[Row]) -> Iterator[dict[str, str]]:
+    for name, program in APPLICATIONS.items():
+        own = _matching(rows, application=name)
+        yield {
+            "application": f"{program.title} {program.version}",
+            "language": program.language,
+            "database": program.database,
+            "route": f"`{program.path}`",
+            "truth": program.truth,
+            "verdicts": _verdicts(own),
+            "held at the database": str(sum(row["held"] for row in own)),
+        }
 
 
 def _programs(rows: Sequence[Row]) -> Iterator[dict[str, str]]:
@@ -44,7 +61,6 @@ def _programs(rows: Sequence[Row]) -> Iterator[dict[str, str]]:
             "language": program.language,
             "truth": "loses busy clients" if program.loses_busy_clients else program.truth,
             "verdicts": _verdicts(own),
-            "after the fix": _fix(own),
         }
 
 
@@ -62,6 +78,8 @@ def _with_table(page: str, first_column: str, lines: Iterator[dict[str, str]]) -
 def main(folder: Path) -> None:
     rows = [json.loads(line) for line in (folder / "rows.jsonl").read_text().splitlines()]
     page = _with_table(PAGE.read_text("utf-8"), "program", _programs(rows))
+    page = _with_table(page, "application", _applications(rows))
+    page = _with_table(page, "faulty program", _fixes(rows))
     PAGE.write_text(_with_table(page, "server", _servers(rows)), "utf-8")
 
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from tests.benchmarks.releases import debian
 from tests.benchmarks.releases import images as shared
 from tests.benchmarks.releases.programs import run
-from tests.benchmarks.shutdown.programs import FOLDER, PROGRAMS, Program
+from tests.benchmarks.shutdown.programs import APPLICATIONS, DATABASES, FOLDER, PROGRAMS, Program
 
 _UNUSED_IN_DEBIAN = (
     *(f"usr/share/{name}" for name in ("doc", "man", "locale", "info", "fonts")),
@@ -30,7 +30,9 @@ def build(names: Iterable[str] = PROGRAMS) -> None:
     shared.CACHE.mkdir(parents=True, exist_ok=True)
     root = shared._build(shared.BASE, bases / "base", shared.DEBIAN_PACKAGES, shared._add_debian)
     for name in names:
-        program = PROGRAMS[name]
+        program = (PROGRAMS | APPLICATIONS)[name]
+        if program.database:
+            _build_database(program.database, root)
         inputs = [root, *program.debian, str(program.debian_dependencies), *program.conda]
         if program.pypi:
             python = shared._build_server(
@@ -38,6 +40,17 @@ def build(names: Iterable[str] = PROGRAMS) -> None:
             )
             inputs += [python, _requirements(program).read_text()]
         _build_program(program, inputs)
+
+
+def _build_database(name: str, root: str) -> None:
+    image = DATABASES[name]
+    bases = shared.FOLDER / "bases"
+    if name == "Postgres":
+        shared._build_server(image, bases / "postgres", shared.SERVERS[image], root)
+    elif name == "MariaDB":
+        shared._build_debian(image, bases / "mariadb", shared.MARIADB_PACKAGES, root, dependencies=True)
+    else:
+        shared._build_debian(image, FOLDER / "bases/redis", ("redis-server",), root, dependencies=True)
 
 
 def _build_program(program: Program, inputs: list[str]) -> None:

@@ -48,6 +48,8 @@ class Program:
     """The result of the first slow request. With "ignores", the program serves until SIGKILL ends it."""
     loses_busy_clients: bool = False
     """Whether a program that finishes the slow request loses requests of busy clients when its grace period ends."""
+    database: str = ""
+    """What `path` uses, if the program is one of `applications.toml`."""
     note: str = ""
     seen: bool = False
     """Whether the program was used in the design of the shutdown check."""
@@ -77,9 +79,17 @@ class Program:
 
 def _program(name: str, entry: dict[str, Any]) -> Program:
     fields = {key: tuple(value) if isinstance(value, list) else value for key, value in entry.items()}
-    fields["slow_requests"] = tuple(SlowRequest(**request) for request in entry["slow_requests"])
+    fields["slow_requests"] = tuple(SlowRequest(**request) for request in entry.get("slow_requests", ()))
     return Program(name=name, **fields)
 
 
-_ENTRIES = tomllib.loads((FOLDER / "programs.toml").read_text())
-PROGRAMS: dict[str, Program] = {name: _program(name, entry) for name, entry in _ENTRIES.items()}
+def _programs_in(file_name: str) -> dict[str, Program]:
+    entries = tomllib.loads((FOLDER / file_name).read_text())
+    return {name: _program(name, entry) for name, entry in entries.items()}
+
+
+PROGRAMS = _programs_in("programs.toml")
+APPLICATIONS = _programs_in("applications.toml")
+DATABASES = {"Postgres": "releases-postgres:18", "MariaDB": "releases-mariadb:10.11", "Redis": "shutdown-base:redis"}
+DATABASE_ENV = {"MARIADB_DATABASE": "app", "MARIADB_USER": "app", "MARIADB_PASSWORD": "benchmark"}
+DATABASE_IS_READY = "netstat -ltn | grep -qE ':(5432|3306|6379) '"

@@ -20,6 +20,8 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
 
+import docker
+
 from tests.benchmarks.releases.programs import ProgramError, run
 from tests.benchmarks.shutdown import program_images
 from tests.benchmarks.shutdown.programs import PROGRAMS, Program, SlowRequest, Truth
@@ -28,6 +30,8 @@ STEPS = 40
 STEP_SECONDS = 0.1
 STEPS_BEFORE_STOP = 10
 """A request transfers its body in equal steps. Those that follow the start of the stop take 3 s."""
+LONG_STEPS = 130
+"""For a request that outlasts the grace period."""
 UPLOAD_STEP_BYTES = 1024
 DOWNLOAD_STEP_BYTES = 1024 * 1024
 """Linux's default send buffer holds at most four steps, so it cannot complete a download for the program."""
@@ -51,6 +55,8 @@ class Outcome:
     still_serving: bool
     """Whether a new request succeeded once the slow request had ended."""
     detail: str
+    survived_seconds: float
+    """How long the slow request went on after the start of the stop."""
 
     @property
     def truth(self) -> Truth:
@@ -64,8 +70,10 @@ class Outcome:
 class _Client:
     """Sends requests to a program from inside its container's network namespace."""
 
-    def __init__(self, program: Program) -> None:
+    def __init__(self, program: Program, steps: int = STEPS) -> None:
         self.program = program
+        self.steps = steps
+        self.last_step = 0.0
         self.stop_is_due = threading.Event()
 
     def wait_until_serving(self) -> bool:
@@ -120,7 +128,7 @@ class _Client:
         return None if status == request.status else f"status {status}"
 
     def _upload(self, connection: http.client.HTTPConnection, request: SlowRequest) -> int:
-        body = request.body.rjust(STEPS * UPLOAD_STEP_BYTES, request.padding).encode()
+        body = request.body.rjust(self.steps * UPLOAD_STEP_BYTES, request.padding).encode()
         connection.putrequest(request.method, request.path)
         connection.putheader("Content-Type", request.content_type)
         connection.putheader("Content-Length", str(len(body)))
@@ -139,16 +147,17 @@ class _Client:
                 return response.status
             for step in self._paced_steps():
                 if len(response.read(DOWNLOAD_STEP_BYTES)) < DOWNLOAD_STEP_BYTES:
-                    raise http.client.HTTPException(f"the response ended after {step} of {STEPS} steps")
+                    raise http.client.HTTPException(f"the response ended after {step} of {self.steps} steps")
             return response.status
 
     def _paced_steps(self) -> Iterator[int]:
         started = time.monotonic()
-        for step in range(STEPS):
+        for step in range(self.steps):
             if step == STEPS_BEFORE_STOP:
                 self.stop_is_due.set()
             time.sleep(max(0, started + (step + 1) * STEP_SECONDS - time.monotonic()))
             yield step
+            self.last_step = time.monotonic()
 
     @contextlib.contextmanager
     def _connect(self, timeout: float) -> Iterator[http.client.HTTPConnection]:
@@ -171,8 +180,9 @@ def stop_during_slow_request(
     grace: int | None = None,
     env: Mapping[str, str] | None = None,
     request: SlowRequest | None = None,
+    steps: int = STEPS,
 ) -> Outcome:
-    """Stop a new container while a request, by default the program's first slow request, still needs 3 s.
+    """Stop a new container while a request, by default the program's first slow request, is in flight.
 
     `entrypoint` replaces ENTRYPOINT and, as in Docker, discards CMD. `arguments` replaces CMD. `grace` is in seconds.
     """
@@ -184,14 +194,18 @@ def stop_during_slow_request(
     if grace is not None:
         options.append(f"--stop-timeout={grace}")
     command = [*(entrypoint or ())[1:], *(arguments or ())]
-    client = _Client(program)
-    with _serving_container(client, [*options, image or program.image, *command]) as (container, namespace):
+    client = _Client(program, steps)
+    with (
+        contextlib.closing(docker.from_env()) as engine,
+        _serving_container(client, [*options, image or program.image, *command]) as (container, namespace),
+    ):
         slow_request = namespace.submit(client.send_slowly, request or program.slow_requests[0])
         later_request = namespace.submit(client.is_serving)
         if not client.stop_is_due.wait(SOCKET_TIMEOUT_SECONDS):
             raise ProgramError(f"{program.name}: the slow request failed before the stop: {slow_request.result()}")
+        # On busy cores, the CLI would take a second to start.
         started = time.monotonic()
-        run("docker", "stop", container)
+        engine.api.stop(container)
         stop_seconds = time.monotonic() - started
         failure = slow_request.result()
         return Outcome(
@@ -200,6 +214,7 @@ def stop_during_slow_request(
             exit_code=int(_inspect(container, "ExitCode")),
             still_serving=later_request.result(),
             detail=failure or "completed",
+            survived_seconds=max(0.0, client.last_step - started),
         )
 
 
@@ -234,7 +249,7 @@ def _serving_container(client: _Client, create_arguments: Sequence[str]) -> Iter
             if pid == "0" or not namespace.submit(client.wait_until_serving).result():
                 log = run("docker", "logs", "--tail=20", container)
                 raise ProgramError(f"{client.program.name} does not serve:\n{log}")
-            size = str(STEPS * DOWNLOAD_STEP_BYTES)
+            size = str(client.steps * DOWNLOAD_STEP_BYTES)
             run("docker", "exec", "--user=root", container, "truncate", "-s", size, "/data/large.bin")
             yield container, namespace
     finally:

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 
 from tests.benchmarks.shutdown import program_images
 from tests.benchmarks.shutdown.conftest import RUNS, check, verdict_of
 from tests.benchmarks.shutdown.programs import PROGRAMS, Program
-from tests.benchmarks.shutdown.slow_request import stop_during_slow_request
+from tests.benchmarks.shutdown.slow_request import LONG_STEPS, stop_during_slow_request
 from tests.pasting import keywords_in
 
 pytestmark = [pytest.mark.cluster, pytest.mark.benchmark]
 
+TOLERANCE_SECONDS = 0.5
+"""Between two stops that both end with the grace period."""
 FAULTY = [name for name, program in PROGRAMS.items() if not program.is_correct]
 
 
@@ -39,20 +43,29 @@ def test_the_verdict_equals_the_truth(deploy_one, record, name: str, cores: str)
 
 
 @pytest.mark.parametrize("name", FAULTY)
-def test_the_printed_fix_works(deploy_one, record, name: str) -> None:
-    """Both the truth's slow request and the check must pass with it."""
+def test_the_printed_fix_shortens_no_request(deploy_one, record, name: str) -> None:
+    """With the pasted lines, a request of 3 s and the check must pass too. A change in the code cannot be pasted."""
     program = PROGRAMS[name]
-    fault = check(deploy_one(program.image), **request_to(program)).fault
-    # The fix asks the user to fill in what it has masked.
-    keywords = keywords_in(fault.config.replace("token=*", "token=benchmark") if fault else "")
+    with ThreadPoolExecutor() as threads:
+        before = threads.submit(stop_during_slow_request, program, steps=LONG_STEPS)
+        audit = check(deploy_one(program.image), **request_to(program))
+        # The fix asks the user to fill in what it has masked.
+        keywords = keywords_in(audit.fault.config.replace("token=*", "token=benchmark") if audit.fault else "")
+        row = {"program": name, "verdict": verdict_of(audit), "before": before.result().survived_seconds}
+        if not keywords:
+            record(**row, fix="in words" if audit.fault else "none")
+            return
+        pasted = {
+            "entrypoint": keywords.get("command"),
+            "stop_signal": keywords.get("stop_signal"),
+            "grace": keywords.get("stop_grace_period"),
+        }
+        long = threads.submit(stop_during_slow_request, program, steps=LONG_STEPS, **pasted)
+        short = threads.submit(stop_during_slow_request, program, **pasted)
+        fixed = check(deploy_one(program.image, "fixed", **keywords), **request_to(program))
 
-    outcome = stop_during_slow_request(
-        program,
-        entrypoint=keywords.get("command"),
-        stop_signal=keywords.get("stop_signal"),
-        grace=keywords.get("stop_grace_period"),
-    )
-    verdict = verdict_of(check(deploy_one(program.image, "fixed", **keywords), **request_to(program)))
-
-    record(program=name, fix=sorted(keywords), truth_after_fix=outcome.truth, verdict_after_fix=verdict)
-    assert (outcome.truth, verdict) == ("finishes", "pass")
+    after = long.result().survived_seconds
+    fix = "only delays" if audit.fault.in_code else f"repairs: {keywords.get('stop_signal', 'an option')}"
+    record(**row, fix=fix, after=after, verdict_after_fix=verdict_of(fixed) + ", warning" * bool(fixed.caveats()))
+    assert after >= row["before"] - TOLERANCE_SECONDS
+    assert (short.result().truth, verdict_of(fixed)) == ("finishes", "pass")

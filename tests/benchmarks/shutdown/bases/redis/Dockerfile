@@ -1,0 +1,3 @@
+FROM releases-base:1
+COPY root /
+CMD ["redis-server", "--protected-mode", "no", "--save", ""]
