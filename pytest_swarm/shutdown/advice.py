@@ -18,6 +18,7 @@ from pytest_swarm.shutdown.server_fixes import Remedy, ServerFixes
 from pytest_swarm.shutdown.server_settings import setting_of
 
 _CUTS_AND_STAYS = "the server cuts its requests at once, and then does not exit"
+_NO_HANDLER = "the server ignores the signal, because it is PID 1 and has no handler"
 _BOTH_FIT = "either the server exits without finishing its requests, or it waits only for its handlers"
 _TEST_A_HANDLER = f"Test the shutdown on a route that uses the database, or takes {SLOW_SECONDS} s. If that fails too:"
 _OUTLAST_GRACE = (ShutdownCause.GRACE_TOO_SHORT, ShutdownCause.KEEP_ALIVE, ShutdownCause.HANGS)
@@ -70,6 +71,8 @@ def fault_of(evidence: FaultEvidence, redact: Callable[[str], str]) -> ShutdownF
 
 
 def _title(cause: ShutdownCause, stop: ObservedStop) -> str:
+    if cause is ShutdownCause.SIGNAL_NOT_RECEIVED and stop.launcher is None:
+        return _NO_HANDLER
     return _CUTS_AND_STAYS if cause is ShutdownCause.EXITS_AT_ONCE and stop.was_killed else cause.value
 
 
@@ -77,7 +80,9 @@ def _is_certain(cause: ShutdownCause, evidence: FaultEvidence) -> bool:
     """A server that waits for slow clients on another signal, or is known to need a setting, has no excuse."""
     if not may_wait_for_handlers(evidence.stop, cause):
         return True
-    return ServerFixes(evidence.stop, evidence.direct, evidence.definition).setting(cause) is not None
+    # A script that starts such a server may wait for the handlers itself, so only the command counts here.
+    stop = structs.replace(evidence.stop, server_header="")
+    return ServerFixes(stop, evidence.direct, evidence.definition).setting(cause) is not None
 
 
 def _remedy(diagnosis: Diagnosis, evidence: FaultEvidence) -> Remedy:
@@ -109,7 +114,7 @@ def _with_launcher(launcher: ObservedProcess, remaining: ShutdownCause | None, e
     if remaining in _OUTLAST_GRACE:
         settings = [*settings, *repair.settings]
         return Remedy(f"{_sentence(repair.text)} Also: {_sentence(text, ':' if settings else '.')}", settings)
-    known = setting_of(stop.server)
+    known = setting_of(stop)
     if known is not None and known.replaces_server:
         return Remedy(f"{repair.text} In a shell's command or a script, start it with `exec`.")
     in_server = _sentence(repair.text)

@@ -84,6 +84,7 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
     was_killed: bool
     is_close_delimited: bool = False
     """Whether a cut body of the route would look complete."""
+    server_header: str = ""
     shell: tuple[str, ...] = ()
     """The command of a shell in the image."""
     holds: tuple[HeldRequest, ...] = ()

@@ -7,7 +7,7 @@ import re
 from collections.abc import Mapping
 from pathlib import PurePosixPath
 
-from pytest_swarm.shutdown.processes import ObservedProcess
+from pytest_swarm.shutdown.observation import ObservedStop
 
 
 @dataclasses.dataclass(frozen=True)
@@ -24,9 +24,13 @@ class ServerSetting:
     is_timeout: bool = False
     """Whether the server waits without the setting too, only not long enough."""
     replaces_server: bool = False
+    product: str = ""
+    """Its name in the header `Server`, which identifies it where a Python script starts it."""
 
-    def is_for(self, process: ObservedProcess) -> bool:
-        words = " ".join(PurePosixPath(word).name for word in process.argv)
+    def is_for(self, stop: ObservedStop) -> bool:
+        if self.product and stop.server.program.startswith("python") and stop.server_header.startswith(self.product):
+            return True
+        words = " ".join(PurePosixPath(word).name for word in stop.server.argv)
         return re.match(rf"(python[\d.]* (-\S+ )*)?(?:{self.command})(?![\w.-])", words) is not None
 
     def applied(self, argv: list[str], seconds: int) -> list[str]:
@@ -47,9 +51,9 @@ def _timeout_option(program: str) -> ServerSetting:
     return ServerSetting(program, text, ("--graceful-timeout={seconds}",), is_timeout=True)
 
 
-def _replacement(command: str, title: str, other: str) -> ServerSetting:
+def _replacement(command: str, title: str, other: str, product: str = "") -> ServerSetting:
     text = f"{title} has no setting for a graceful shutdown. Serve the application with {other}"
-    return ServerSetting(command, text, replaces_server=True)
+    return ServerSetting(command, text, replaces_server=True, product=product)
 
 
 _GUNICORN = "gunicorn, as in `gunicorn --bind 0.0.0.0:{port} --threads 4"
@@ -70,12 +74,12 @@ _SETTINGS = (
         renamed={"--http": "--http-socket"},
     ),
     _replacement(r"\S+ runserver(_plus)?", "The development server `runserver`", f"{_GUNICORN} PROJECT.wsgi`"),
-    _replacement(r"flask (\S+ )*run", "Flask's development server", f"{_GUNICORN} MODULE:app`"),
-    _replacement("waitress(-serve)?", "Waitress", f"{_GUNICORN} MODULE:app`"),
+    _replacement(r"flask (\S+ )*run", "Flask's development server", f"{_GUNICORN} MODULE:app`", "Werkzeug/"),
+    _replacement("waitress(-serve)?", "Waitress", f"{_GUNICORN} MODULE:app`", "waitress"),
     _replacement("daphne", "Daphne", "Uvicorn, as in `uvicorn --host 0.0.0.0 --port {port} MODULE:application`"),
     _replacement(r"php[\d.]* (\S+ )*-S", "PHP's development server", "Apache, or with PHP-FPM behind nginx"),
 )
 
 
-def setting_of(process: ObservedProcess) -> ServerSetting | None:
-    return next((setting for setting in _SETTINGS if setting.is_for(process)), None)
+def setting_of(stop: ObservedStop) -> ServerSetting | None:
+    return next((setting for setting in _SETTINGS if setting.is_for(stop)), None)

@@ -89,6 +89,10 @@ class ShutdownFault(Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     changed: Annotated[str, Meta(description="How the old version differs, if its shutdown is correct.")] = ""
     is_certain: Annotated[bool, Meta(description="False if a correct server could have done the same.")] = True
 
+    @property
+    def verb(self) -> str:
+        return "abandons" if self.is_certain else "may abandon"
+
 
 class ShutdownAudit(Audit, frozen=True, kw_only=True):
     """Whether a version of a service finishes its in-flight requests when a task is stopped."""
@@ -131,8 +135,7 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
         if self.not_tested:
             return f"{subject} was not tested: {self.not_tested}"
         if self.fault is not None:
-            verb = "abandons" if self.fault.is_certain else "may abandon"
-            return f"{subject} {verb} requests: {self.fault.title}"
+            return f"{subject} {self.fault.verb} requests: {self.fault.title}"
         which = " in two of three stops" if self.stops[0].abandoned else ""
         return f"{subject} abandoned no request to {self.request}{which}: {self.stops[-1]}"
 

@@ -95,6 +95,7 @@ class ProbeExchange:
     """0 until the head of a response has arrived."""
     is_complete: bool = False
     is_close_delimited: bool = False
+    server_header: str = ""
     closes: bool = True
     """Whether the connection ends with the response."""
     samples: int = 0
@@ -121,6 +122,7 @@ class ProbeExchange:
                 response.begin()
                 self.status = response.status
                 self.is_close_delimited = response.is_close_delimited
+                self.server_header = response.headers.get("Server", "")
                 while response.next_chunk():
                     if time.monotonic() > deadline:
                         raise TimeoutError

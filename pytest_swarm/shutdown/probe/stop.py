@@ -97,6 +97,7 @@ class Stop:
             "status": self._choice.response.status,
             "latency": min(self._latency, clients.lowest_latency),
             "is_close_delimited": self._choice.response.is_close_delimited,
+            "server_header": self._choice.response.server_header,
             "signal": _signal_name(self._signal),
             "processes": [dataclasses.asdict(process) for process in self._processes],
             "later_processes": [dataclasses.asdict(process) for process in self._later_processes],

@@ -407,3 +407,10 @@ def test_supervisord_gets_the_signal_that_worked() -> None:
 
 def test_a_pool_that_closes_first_is_named_although_open_connections_get_errors_too() -> None:
     assert "close pools" in fault(at_dependency(500, trapped={"a": 500})).fix
+
+
+@pytest.mark.parametrize(("command", "is_named"), [("python app.py", True), ("haproxy", False)])
+def test_a_development_server_in_a_script_is_known_by_its_header(command: str, is_named: bool) -> None:
+    found = fault(serving_until_killed(tree(command, handles=False), server_header="Werkzeug/3.0 Python/3.12"))
+
+    assert ("gunicorn" in found.fix) == is_named
