@@ -16,6 +16,7 @@ class FlagDialect(Dialect):
     def __init__(self, command: argparse.ArgumentParser) -> None:
         self._flags = {action.dest: action.option_strings[-1] for action in command._actions if action.option_strings}
         self._flags["body_seconds"] = "--limit-rate"
+        self._flags["profiles"] = "--profile"
 
     def name(self, setting: str) -> str:
         return self._flags.get(setting, setting)

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING, Any, Protocol
 
+from pytest_swarm.analysis.audits.release.release import ReleaseAudit
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.service_options import Spec
+from pytest_swarm.runtime.progress import Progress
 
 if TYPE_CHECKING:
     import docker
@@ -40,6 +43,7 @@ class SwarmAccess(Protocol):
     docker_version: str
     operations: list[Operation]
     confidential: set[str]
+    progress: Progress
 
     @property
     def api(self) -> Any: ...
@@ -68,6 +72,22 @@ class ServiceAccess(Protocol):
     def tasks(self) -> list[dict[str, Any]]: ...
 
     def reconfigure(self, change: Callable[[Spec], Spec], *, timeout: float) -> None: ...
+
+
+class RunningLoad(Protocol):
+    """A load between its warm-up and its cooldown. `ServiceTarget` implements and documents the members."""
+
+    @property
+    def service(self) -> ServiceAccess: ...
+
+    @property
+    def is_open_ended(self) -> bool: ...
+
+    def add_release(self, audit: Callable[[], ReleaseAudit]) -> None: ...
+
+    def watching_migration(self) -> AbstractContextManager[None]: ...
+
+    def counting_table_use(self) -> AbstractContextManager[None]: ...
 
 
 class ClusterAccess(SwarmAccess, Protocol):

@@ -8,7 +8,7 @@ import functools
 import itertools
 import re
 import threading
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Unpack, cast
 
@@ -23,7 +23,17 @@ from pytest_swarm.cluster.engines import host_mode_note
 from pytest_swarm.cluster.faults.fault import Fault
 from pytest_swarm.cluster.faults.faults import Faults
 from pytest_swarm.cluster.faults.methods import FaultMethods
-from pytest_swarm.cluster.images.services import Archive, Source, as_archives, load_into_all
+from pytest_swarm.cluster.images.recent import RecentImages
+from pytest_swarm.cluster.images.services import (
+    Archive,
+    Found,
+    Source,
+    as_archives,
+    find_images,
+    load_into_all,
+    save_images,
+    tag_in_all,
+)
 from pytest_swarm.cluster.images.unpacked import Unpacked
 from pytest_swarm.cluster.lifecycle import reuse
 from pytest_swarm.cluster.lifecycle.boot import Booted, BootPlan, boot, wait_until_ready
@@ -48,9 +58,9 @@ from pytest_swarm.cluster.services.submission import api_errors, create_from_spe
 from pytest_swarm.cluster.services.task_ports import DEFAULT_PORT, expected_port, exposed_ports, observed_port
 from pytest_swarm.cluster.swarm import Swarm, Task, node_named, try_all
 from pytest_swarm.runtime import clock, postponed
-from pytest_swarm.runtime.arguments import reads_arguments
+from pytest_swarm.runtime.arguments import Command, reads_arguments
 from pytest_swarm.runtime.errors import is_expected
-from pytest_swarm.runtime.host.folders import cache_directory
+from pytest_swarm.runtime.host.folders import cache_directory, cache_path
 from pytest_swarm.runtime.host.ownership import SERVICE_LABEL
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.progress import Progress
@@ -100,10 +110,12 @@ class Cluster(Swarm, FaultMethods):
         self._resources = CreatedResources(self.directory, lambda: self._before_test is not None)
         self.given_images: set[str] = set()
         """The images that the user supplied to the nodes."""
+        self._unpacked_ids = plan.unpacked.ids if plan.unpacked else {}
+        self._recent_images = RecentImages(cache_path(), Path.cwd())
         self._link = booted.link
-        self._connections = contextlib.ExitStack()
-        self._connections.callback(booted.close)
-        self._connections.enter_context(guard_addresses(booted.network, booted.nodes))
+        self._until_closed = contextlib.ExitStack()
+        self._until_closed.callback(booted.close)
+        self._until_closed.enter_context(guard_addresses(booted.network, booted.nodes))
 
     @property
     def nodes(self) -> tuple[Node, ...]:  # type: ignore[override]
@@ -161,11 +173,26 @@ class Cluster(Swarm, FaultMethods):
 
     def load_images(self, images: Mapping[str, Source]) -> None:
         """Load images into all nodes in parallel, each tagged with its key. Raises BadImage for an invalid source."""
-        self._load_sources(images)
+        self.load_archives(as_archives(images, self.host, cache_directory(), self.progress))
         self.given_images.update(images)
 
-    def _load_sources(self, images: Mapping[str, Source]) -> None:
-        self.load_archives(as_archives(images, self.host, cache_directory(), self.progress))
+    def _load_stack_images(self, images: Mapping[str, Source]) -> None:
+        found = find_images(images, self.host, self.progress)
+        host_ids = {name: str(image.id) for name, image in found.items() if not isinstance(image, Archive)}
+        if host_ids:
+            self._recent_images.add(host_ids.values())
+        self._distribute(found, {name: self._unpacked_ids.get(key, key) for name, key in host_ids.items()})
+
+    def _distribute(self, images: Mapping[str, Found], ids: Mapping[str, str]) -> None:
+        """Load the images into each node. One that the nodes have under its ID needs only a tag. Raises BadImage."""
+        tagged = tag_in_all([node.client for node in self.nodes], {name: ids.get(name, "") for name in images})
+        if missing := {name: image for name, image in images.items() if name not in tagged}:
+            self.progress("loading the images into the nodes")
+            with self.progress.durations.of("images: loading"):
+                self.load_archives(save_images(missing, self.host, cache_directory(), self.progress))
+
+    def _new_labels(self) -> dict[str, str]:
+        return self._resources.labels()
 
     def load_archives(self, archives: Mapping[str, Archive]) -> None:
         """Load image archives into all nodes in parallel. Raises BadImage for an archive without an image."""
@@ -245,15 +272,32 @@ class Cluster(Swarm, FaultMethods):
         running = [node for service in self._services if service.name == name for node in service.nodes()]
         return running[0] if running else self.nodes[-1].name
 
-    def deploy_stack(self, *files: str | Path, name: str = "", timeout: Duration | None = None) -> Stack:
-        """Deploy Compose files with `docker stack deploy`, and wait until every service is running.
+    def deploy_stack(
+        self,
+        *files: str | Path,
+        name: str = "",
+        timeout: Duration | None = None,
+        from_ref: str = "",
+        migrate: Command = (),
+        seed: Sequence[str] = (),
+        service: str = "",
+        without: Sequence[str] = (),
+        profiles: Sequence[str] = (),
+    ) -> Stack:
+        """Deploy Compose files with `docker stack deploy`, and wait until every service is running. Images come from
+        the local engine, which builds or pulls missing ones. `name` defaults to the first file's folder.
 
-        Images come from the local engine, or are built for services with `build:`. `name` defaults to the first
-        file's folder. Raises BadStack for a stack that cannot be tested, and the errors of `deploy`.
+        `from_ref` deploys the project as it is at a git ref, and `Stack.release` then releases the working tree.
+        The command `migrate` runs before each release, and now if the database has no tables. Each command line of
+        `seed` runs once, now. `service` says where they run, if that is ambiguous. `without` names services to leave
+        out, and `profiles` the Compose profiles to enable.
+
+        Raises BadStack for a stack that cannot be tested, and the errors of `deploy`.
         """
-        from pytest_swarm.release.stack.stack import deploy_files
+        from pytest_swarm.release.stack.stack import ProjectOptions, deploy_project
 
-        return deploy_files(self, files, name, timeout)
+        options = ProjectOptions(files, name, from_ref, tuple(migrate), seed, service, without, profiles)
+        return deploy_project(self, options, timeout)
 
     def _check_shutdown(self, service: Service, request: Mapping[str, Any]) -> ShutdownAudit:
         from pytest_swarm.shutdown.explicit import check_service
@@ -300,7 +344,7 @@ class Cluster(Swarm, FaultMethods):
         self._stop_watching()
         for fault in self.faults.active:
             fault.cancel_limit()  # its nodes may be gone by then
-        self._connections.close()
+        self._until_closed.close()
 
     def _all_respond(self) -> Done[None] | NotYet:
         from docker.errors import APIError

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeAlias, TypeVar
 from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.phases import Operation, Replacement
-from pytest_swarm.cluster.access import SwarmNode
+from pytest_swarm.cluster.access import RunningLoad, SwarmNode
 from pytest_swarm.cluster.engines import Engine
 from pytest_swarm.cluster.logs.log_archive import LogArchive
 from pytest_swarm.cluster.services.conditions import AT_REST, is_running, node_is_empty, slot_of
@@ -100,6 +100,7 @@ class Swarm(abc.ABC):
         """The DNS watches and the leader failovers so far."""
         self.shutdown_checks: list[ShutdownAudit] = []
         """The results of `Service.check_shutdown` that no report has taken yet."""
+        self.running_loads: list[RunningLoad] = []
         self._services: list[Service] = []
 
     @property

@@ -6,9 +6,11 @@ import contextlib
 import dataclasses
 import math
 import secrets
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
+from pytest_swarm.analysis.audits.collection import Audits
+from pytest_swarm.analysis.audits.release.release import ReleaseAudit, combined
 from pytest_swarm.analysis.findings import Code, RunFinding
 from pytest_swarm.analysis.guards import LoadOutput
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
@@ -27,7 +29,7 @@ from pytest_swarm.measure.saved_logs import write_logs
 from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.measure.service_observation import EndedLoad, observe
 from pytest_swarm.measure.service_observers import ServiceObservers
-from pytest_swarm.measure.stack_watch import SchemaSource, StackWatch
+from pytest_swarm.measure.stack_watch import SchemaSource
 from pytest_swarm.runtime import clock
 from swarm_loadgen.masking import request_values
 
@@ -75,6 +77,7 @@ class ServiceTarget:
         self._operations_end: int | None = None
         self._during_change = contextlib.ExitStack()
         self._parts: _Parts | None = None
+        self._releases: list[Callable[[], ReleaseAudit]] = []
 
     @property
     def operations(self) -> list[Operation]:
@@ -88,8 +91,21 @@ class ServiceTarget:
         return self._started.observers.policy
 
     @property
-    def stack(self) -> StackWatch:
-        return self._started.observers.stack
+    def is_open_ended(self) -> bool:
+        return self._started.load.workload.is_open_ended
+
+    def add_release(self, audit: Callable[[], ReleaseAudit]) -> None:
+        """Make a release part of the result. `audit` is called when the load has ended."""
+        if audit not in self._releases:
+            self._releases.append(audit)
+
+    def watching_migration(self) -> contextlib.AbstractContextManager[None]:
+        schemas = self._started.observers.stack.schemas
+        return schemas.watching_migration() if schemas else contextlib.nullcontext()
+
+    def counting_table_use(self) -> contextlib.AbstractContextManager[None]:
+        schemas = self._started.observers.stack.schemas
+        return schemas.counting_table_use() if schemas else contextlib.nullcontext()
 
     @property
     def _started(self) -> _Parts:
@@ -126,6 +142,8 @@ class ServiceTarget:
         self.swarm.progress.clear()
         load.status.start()
         self._during_change.enter_context(self._timed("change"))
+        self.swarm.running_loads.append(self)
+        self._during_change.callback(self.swarm.running_loads.remove, self)
 
     def finish(self, change: ChangeOutcome) -> Observation:
         __tracebackhide__ = True
@@ -157,6 +175,9 @@ class ServiceTarget:
             warmed_up=self._warmed_up,
         )
         observed = observe(load, observers, ended, change.audits.replay)
+        if self._releases:
+            release = combined([audit() for audit in self._releases])
+            observed = dataclasses.replace(observed, audits=observed.audits.merged(Audits(release=release)))
         needs_change = load.config.expect_change and bool(load.config.budget.limits)
         if unfinished:
             observed = dataclasses.replace(observed, findings_if_passing=unfinished)

@@ -153,16 +153,20 @@ def _boot(
     images: Mapping[str, Path | str],
     reuse: str | None,
 ) -> Iterator[Cluster]:
+    from pytest_swarm.cluster.images.recent import RecentImages
     from pytest_swarm.cluster.images.services import find_images
     from pytest_swarm.cluster.lifecycle.reuse import CannotReuse
+    from pytest_swarm.runtime.host.folders import cache_path
     from pytest_swarm.session.clusters import session_cluster
 
     session = session_of(request.config)
     with as_failure(session):
         # A bad image is reported before anything boots.
         found = find_images(images, host, session.progress)
+        expected = RecentImages(cache_path(), Path.cwd()).find(host)
+        booting = session_cluster(session, engine, host, node_image, found, reuse=reuse, expected=expected)
         try:
-            with sigterm_as_interrupt(), session_cluster(session, engine, host, node_image, found, reuse=reuse) as new:
+            with sigterm_as_interrupt(), booting as new:
                 session.notes += filter(None, [new.engine.header_note()])
                 session.progress.clear()
                 if _is_local(new):

@@ -5,9 +5,10 @@ from __future__ import annotations
 import dataclasses
 import sys
 import warnings
+from collections.abc import Mapping
 from pathlib import Path
 from types import TracebackType
-from typing import Unpack
+from typing import TYPE_CHECKING, Annotated, TypeAlias, Unpack
 
 import pytest
 
@@ -23,10 +24,28 @@ from pytest_swarm.load.generator import InvalidRun
 from pytest_swarm.load.keyword_files import with_files_read
 from pytest_swarm.measure.measurement import Measurement
 from pytest_swarm.measure.result import Location
-from pytest_swarm.measure.series import Series
+from pytest_swarm.measure.series import Series, require_locustfile
 from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.plugin.run import BudgetBroken, Run
-from pytest_swarm.runtime.arguments import reads_arguments
+from pytest_swarm.runtime.arguments import read, reads_arguments
+from pytest_swarm.runtime.errors import is_expected
+
+if TYPE_CHECKING:
+    from pytest_swarm.release.stack.stack import Stack
+
+__tracebackhide__ = is_expected
+
+
+def _read_service(name: str, value: object) -> object:
+    if isinstance(value, Mapping):
+        from pytest_swarm.release.stack.stack import Stack  # a test without a stack does not import it
+
+        if isinstance(value, Stack):
+            return value
+    return read(name, value, Service | str)
+
+
+ServiceOrStack: TypeAlias = Annotated["Service | Stack | str", _read_service]
 
 
 class LoadRun(Run):
@@ -80,7 +99,7 @@ class LoadRun(Run):
 
 @reads_arguments
 class Load:
-    """The `load` fixture: call it with a service to get a run."""
+    """The `load` fixture: call it with a service or a stack to get a run."""
 
     def __init__(self, series: Series, *, fails_unproven: bool = False) -> None:
         self._series = series
@@ -89,7 +108,7 @@ class Load:
 
     def __call__(
         self,
-        service: Service | str,
+        service: ServiceOrStack,
         *,
         through: Service | str | None = None,
         expect_change: bool = True,
@@ -97,12 +116,21 @@ class Load:
     ) -> LoadRun:
         """Prepare a load on a service or its name, sent `through` a proxy if one is given. Under a loss budget, the
         run is unproven if nothing changes, unless `expect_change` is false. Raises BadLoad for bad settings.
+
+        For a stack, the requests go to the service that publishes `port`, the port of `url`, or that of the Locust
+        file's `host`. Otherwise they go to the application if it publishes a port, or else to its proxy.
         """
         workload = parse_settings(with_files_read(settings))
         if workload.reads_root and settings.get("expect") is None:
             workload = dataclasses.replace(workload, follows_redirects=True)
-        measured = self._series.swarm.service(service) if isinstance(service, str) else service
+        if isinstance(service, Mapping) and isinstance(through, str):
+            through = service.get(through, through)
         proxy = self._series.swarm.service(through) if isinstance(through, str) else through
+        if isinstance(service, Mapping):
+            require_locustfile(workload)
+            measured, proxy, workload = service._route(workload, proxy)
+        else:
+            measured = self._series.swarm.service(service) if isinstance(service, str) else service
         return self.prepare(measured, workload, proxy, expect_change=expect_change)
 
     def prepare(

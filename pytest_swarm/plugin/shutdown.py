@@ -77,9 +77,10 @@ class ShutdownAfterTest:
         runs = self._pending()
         for run in runs:
             self._add_result(run, obstacle=self._obstacle_after_teardown())
-            audit = run.result.audits.shutdown
-            if audit is not None and audit.fault is not None and ABANDONED_KEY not in run.budget.limits:
-                warn(f"{audit.explain()}\nThe budget key abandoned=0 makes this a failure.", run.location)
+            checked = run.result.audits.shutdown
+            for audit in checked.of_each_service() if checked else ():
+                if audit.fault is not None and ABANDONED_KEY not in run.budget.limits:
+                    warn(f"{audit.explain()}\nThe budget key abandoned=0 makes this a failure.", run.location)
         self._report_explicit_checks()
         if self._has_passed:
             _require_kept(runs)

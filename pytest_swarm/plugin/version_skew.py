@@ -27,7 +27,7 @@ from pytest_swarm.release.skew.replay.explorer import Scope
 from pytest_swarm.release.skew.replay.recording import Recorder
 from pytest_swarm.release.skew.swarm.backend import SwarmBackend
 from pytest_swarm.release.stack.release import Release
-from pytest_swarm.release.stack.release_change import ReleaseChange, ReleaseSteps
+from pytest_swarm.release.stack.release_change import ReleaseChange
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.values import Duration
@@ -50,8 +50,8 @@ class Recording:
         self._workload = parse_settings(
             {"targets": "all-nodes", **with_files_read(settings), "rate": self._rate or _DEFAULT_RATE}
         )
-        self._steps = ReleaseSteps(release)
-        self._stages = Stages(SwarmBackend(self._steps, through, self._workload))
+        self._backend = SwarmBackend(release, through, self._workload)
+        self._stages = Stages(self._backend)
         self._recorder = Recorder(Scope(allow_writes or isinstance(release.swarm, Cluster)))
         self._proxy = contextlib.ExitStack()
         self._seconds = 0.0
@@ -73,13 +73,13 @@ class Recording:
         `run.result.audits.replay` has the matrix. Raises NothingRecorded, and the errors of `load` and the release.
         """
         release = self._release
-        self._steps.hold = hold
+        self._backend.hold = hold
         with contextlib.closing(self._stages) as stages:
             visit = Visit(self._recorder, self._seconds)
             progress = release.swarm.progress
             check, control = prepare_check(stages, visit, self._workload, self._rate, Choices(rollback), progress)
             run = self._load.prepare(release.services[release.main], control.workload, self._through)
-            run.apply_change(ReleaseChange(self._steps, check.run, check.audits).apply)
+            run.apply_change(ReleaseChange(check.run, check.audits).apply)
         return run
 
     def close(self) -> None:
@@ -122,7 +122,7 @@ class VersionSwitch:
         Those that say how to reach the site apply, such as `url`, `port`, `scheme` and `headers`. No load runs.
         """
         workload = parse_settings(with_files_read(settings))
-        switch = Switch(SwarmBackend(ReleaseSteps(release), through, workload), tuple(workload.headers.items()))
+        switch = Switch(SwarmBackend(release, through, workload), tuple(workload.headers.items()))
         self._switch = self._cleanup.enter_context(contextlib.closing(switch))
         return switch.base_url
 

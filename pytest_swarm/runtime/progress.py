@@ -106,7 +106,7 @@ class Progress:
                 for key, text in (waits or {index: f"still running: {name}" for index, name in steps}).items():
                     if time.monotonic() - since.setdefault(key, time.monotonic()) >= seconds:
                         since[key] = math.inf
-                        self._interject(textwrap.shorten(text, _MAX_WAIT_CHARACTERS, placeholder=" ..."))
+                        self.note(textwrap.shorten(text, _MAX_WAIT_CHARACTERS, placeholder=" ..."))
 
         if self._explains_waits:
             yield
@@ -121,8 +121,8 @@ class Progress:
             thread.join()
             self._explains_waits = False
 
-    def _interject(self, message: str) -> None:
-        """Start no spinner, because a command may be writing to the terminal."""
+    def note(self, message: str) -> None:
+        """Print a line that stays. Start no spinner, because a command may be writing to the terminal."""
         if status := self._status:
             status.console.print(f"swarm: {message}", markup=False, highlight=False)
         elif self._stream is not None:

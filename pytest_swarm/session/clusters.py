@@ -5,13 +5,12 @@ from __future__ import annotations
 import contextlib
 import os
 from collections.abc import Iterator, Mapping
-from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 from pytest_swarm.cluster.existing import ExistingSwarm, connect
 from pytest_swarm.cluster.images.architecture import require_architecture
-from pytest_swarm.cluster.images.services import Found, save_images, tag_image
-from pytest_swarm.cluster.images.unpacked import Unpacked, unpack
+from pytest_swarm.cluster.images.services import Found
+from pytest_swarm.cluster.images.unpacked import unpack
 from pytest_swarm.cluster.lifecycle.folder import changed_images, record_images
 from pytest_swarm.cluster.lifecycle.persistent import ClusterSpec
 from pytest_swarm.cluster.lifecycle.reuse import claimed
@@ -45,11 +44,13 @@ def session_cluster(
     images: Mapping[str, Found],
     *,
     reuse: str | None = None,
+    expected: Mapping[str, Found] | None = None,
 ) -> Iterator[Cluster]:
     """Yield a cluster with the images in every node. Raises CannotReuse and BadImage.
 
     The cluster is removed at the end unless the options keep it; an error in the block counts as a failure for that.
-    A cluster named `reuse` is booted only if it does not exist, and is always kept.
+    A cluster named `reuse` is booted only if it does not exist, and is always kept. The `expected` images are
+    unpacked without a tag, for stacks that may need them later.
     """
     require_architecture(images, host, node_image)
     options = session.options
@@ -70,7 +71,7 @@ def session_cluster(
             images = changed_images(claim.directory, images)
             cluster = stack.enter_context(reused_cluster(host, spec, claim, progress))
         else:
-            unpacked = unpack(images, host, node_image, cache_directory(), progress)
+            unpacked = unpack({**(expected or {}), **images}, host, node_image, cache_directory(), progress)
             booting = (
                 persistent_cluster(host, spec, progress, unpacked)
                 if name
@@ -79,7 +80,8 @@ def session_cluster(
             cluster = stack.enter_context(booting)
         session.clusters[engine] = cluster
         try:
-            distribute_images(cluster, images, unpacked)
+            if images:
+                cluster._distribute(images, unpacked.ids if unpacked else {})
             if name:
                 record_images(cluster.directory, images)
             yield cluster
@@ -94,19 +96,3 @@ def session_cluster(
     progress.clear()
     if error is not None:
         raise error
-
-
-def distribute_images(cluster: Cluster, images: Mapping[str, Found], unpacked: Unpacked | None) -> None:
-    """Load the images into each node; those that were unpacked before need only their tag. Raises BadImage."""
-    if not images:
-        return
-    ids = unpacked.ids if unpacked else {}
-    with ThreadPoolExecutor(len(cluster.nodes)) as pool:
-        named = pool.map(
-            lambda node: {name for name in images if tag_image(node.client, name, ids.get(name, ""))}, cluster.nodes
-        )
-        everywhere = set(images).intersection(*named)
-    if missing := {name: image for name, image in images.items() if name not in everywhere}:
-        cluster.progress("loading the images into the nodes")
-        with cluster.progress.durations.of("images: loading"):
-            cluster.load_archives(save_images(missing, cluster.host, cache_directory(), cluster.progress))

@@ -1,28 +1,36 @@
-"""Tests the shutdown of the version that a load has rolled out, after the load has ended."""
+"""Tests the shutdown of each service that has changed during a load, after the load has ended."""
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import enum
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 
 from msgspec import structs
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.task_lifetimes import lifetimes_of
+from pytest_swarm.cluster.services.conditions import is_running
+from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_spec import Spec
+from pytest_swarm.cluster.services.submission import api_errors
+from pytest_swarm.cluster.services.task_ports import listens, socket_tables
 from pytest_swarm.cluster.swarm import ON_EXISTING_SWARM, Swarm
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.result import Result
 from pytest_swarm.runtime.one_line import one_line
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 from pytest_swarm.shutdown.check import ShutdownCheck, check_errors
 from pytest_swarm.shutdown.tasks import CheckedVersion
 from pytest_swarm.shutdown.traffic import CandidateRequests, traffic_of_load
 
 _START_SECONDS = 2.0
 """The tasks have already served the load."""
+_REPLACEMENT_SECONDS = 30.0
+_WORKER = "it accepts no connections"
 
 
 class StopTarget(enum.Enum):
@@ -62,14 +70,46 @@ class ShutdownAfterLoads:
         changed = [service for service in dict.fromkeys([measured, *self.swarm.services]) if _changed(service, result)]
         if not is_required and (self.is_turned_off or not changed):
             return None
-        service = changed[0] if changed else measured
         if is_required:
             target = StopTarget.TASK_OR_COPY
-        if reason := self._obstacle_for(service, is_required=is_required) or obstacle:
-            audit = ShutdownAudit(service=service.name, not_tested=reason)
-        else:
-            audit = self._audit(result, service, measured, entrance, target)
-        return structs.replace(audit, other_services=tuple(other.name for other in changed[1:]))
+        audits: dict[Service, ShutdownAudit] = {}
+
+        def check(service: Service) -> None:
+            reason = self._obstacle_for(service, is_required=is_required) or obstacle
+            if not reason and service is not measured and self._is_worker(service):
+                reason = _WORKER
+            if reason:
+                audits[service] = ShutdownAudit(service=service.name, not_tested=reason)
+            else:
+                self._wait_for_replacements(
+                    [other for other, audit in audits.items() if audit.stops and other is not entrance]
+                )
+                audits[service] = self._audit(result, service, measured, entrance, target)
+
+        # Callers come first, while the services behind them still run.
+        for service in sorted(changed, key=lambda service: service is not entrance):
+            check(service)
+        if is_required and all(audit.not_tested == _WORKER for audit in audits.values()):
+            check(measured)  # the budget needs evidence
+        return _as_one(
+            [audits[service] for service in dict.fromkeys([measured, *changed]) if service in audits], measured
+        )
+
+    def _is_worker(self, service: Service) -> bool:
+        with contextlib.suppress(*api_errors()):  # the check reports that
+            tables = [socket_tables(self.swarm, task) for task in service.tasks() if is_running(task)]
+            return any(tables) and not any(map(listening_ports, tables))
+        return False
+
+    def _wait_for_replacements(self, stopped: Collection[Service]) -> None:
+        """The next service's route may need those whose tasks an earlier check has stopped."""
+
+        def all_listen() -> Done[None] | NotYet:
+            down = [service.name for service in stopped if not listens(self.swarm, service)]
+            return NotYet(f"{down[0]} does not listen") if down else Done(None)
+
+        with contextlib.suppress(*api_errors(DeadlineExceeded)):  # the check reports a route that fails
+            wait_until(all_listen, what="the stopped tasks to be replaced", timeout=_REPLACEMENT_SECONDS, interval=0.3)
 
     def _audit(
         self, result: Result, service: Service, measured: Service, entrance: Service, target: StopTarget
@@ -79,13 +119,16 @@ class ShutdownAfterLoads:
         except check_errors() as error:
             return ShutdownAudit(service=service.name, not_tested=one_line(error))
         port = result.settings.port or next(iter(entrance.published_ports), 80)
+        direct = [read for read in result.reads if read.port in service.published_ports]
+        # The entrance may forward its requests to this service.
+        reads = direct or [read for read in result.reads if read.port in entrance.published_ports]
         traffic = traffic_of_load(
             result.settings,
-            service.deployment.publish if service is entrance else None,
+            service.deployment.publish if direct or service is entrance else None,
             f"{self.swarm.nodes[0].address}:{port}",
             result.ledger.percentile(100) or 0.0,
-            is_measured=service is measured,
-            reads=result.reads,
+            is_measured=service in (measured, entrance) or bool(direct or (reads and entrance is not measured)),
+            reads=reads,
         )
         subject = CheckedVersion(
             service,
@@ -122,6 +165,20 @@ class ShutdownAfterLoads:
         if service in self.lasting and not is_required:
             return "the service outlives the test; with the budget key abandoned, a copy of it is tested"
         return ""
+
+
+def _as_one(audits: Sequence[ShutdownAudit], measured: Service) -> ShutdownAudit:
+    """The first result decides: a fault, else the measured service's, else one of a service that was tested."""
+
+    def rank(audit: ShutdownAudit) -> tuple[bool, ...]:
+        return audit.fault is None, audit.service != measured.name, bool(audit.not_tested)
+
+    first, *others = sorted(audits, key=rank)
+    untested = tuple(audit.service for audit in others if audit.not_tested)
+    # The remedies name settings of the load, which apply to its own service.
+    return structs.replace(
+        first, others=tuple(structs.replace(audit, remedy="") for audit in others), other_services=untested
+    )
 
 
 def _changed(service: Service, result: Result) -> bool:

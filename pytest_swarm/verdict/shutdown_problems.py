@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
+from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
 from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.runtime.messages import Dialect
@@ -27,46 +28,50 @@ class ShutdownExplainer(Explainer):
         return [*drafts, *shutdown_drafts(run)]
 
     def warnings(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
-        audit = run.audits.shutdown
-        if audit is None:
-            return
-        yield from audit.caveats()
-        if audit.fault is not None and not _is_limited(run):
-            details = f"{audit.abandoned} abandoned; {audit.stops[0]}"
-            yield f"{audit.headline} ({details}); the budget abandoned=0 fails on this"
-            settings = [line for line in audit.fault.config.splitlines() if not line.startswith("#")]
-            yield f"to fix the shutdown: {audit.fault.fix} {' and '.join(settings)}"
-            yield audit.fault.cost
+        for audit in _audits(run):
+            yield from _named(run, audit, audit.caveats())
+            if audit.fault is not None and not _is_limited(run):
+                details = f"{audit.abandoned} abandoned; {audit.stops[0]}"
+                yield f"{audit.headline} ({details}); the budget abandoned=0 fails on this"
+                settings = [line for line in audit.fault.config.splitlines() if not line.startswith("#")]
+                yield f"to fix the shutdown: {audit.fault.fix} {' and '.join(settings)}"
+                yield audit.fault.cost
 
     def facts(self, run: ExplainedRun) -> Iterator[str]:
-        audit = run.audits.shutdown
-        if audit is not None and not audit.not_tested and audit.fault is None:
-            yield audit.headline
+        for audit in _audits(run):
+            if not audit.not_tested and audit.fault is None:
+                yield audit.headline
 
     def notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
-        audit = run.audits.shutdown
-        if audit is None:
-            return
-        if audit.not_tested and not _is_limited(run):
-            yield f"{audit.headline}. {audit.remedy}" if audit.remedy else audit.headline
-        yield from audit.limits(dialect)
+        for number, audit in enumerate(_audits(run)):
+            fails_budget = number == 0 and _is_limited(run)
+            if audit.not_tested and not fails_budget:
+                yield f"{audit.headline}. {audit.remedy}" if audit.remedy else audit.headline
+            yield from _named(run, audit, audit.limits(dialect))
+
+
+def _audits(run: Measured) -> list[ShutdownAudit]:
+    return run.audits.shutdown.of_each_service() if run.audits.shutdown else []
+
+
+def _named(run: Measured, audit: ShutdownAudit, texts: Sequence[str]) -> Sequence[str]:
+    return [f"{audit.service}: {text}" for text in texts] if len(_audits(run)) > 1 else texts
 
 
 def shutdown_drafts(run: Measured) -> Iterator[Draft]:
-    audit = run.audits.shutdown
-    if audit is None or not _is_limited(run):
-        return
-    if audit.fault is not None:
-        draft = Draft(Rank.LOSSES, audit.fault.code, capitalized(audit.headline), audit.fault.fix, audit.fault.config)
-    elif audit.remedy:
-        draft = Draft(Rank.LIMIT, OVER_BUDGET, capitalized(audit.headline), audit.remedy)
-    else:
-        return
-    for label, text in audit.evidence():
-        draft.add(label, text)
-    draft.keys = {ABANDONED_KEY}
-    draft.steps = {Step.ROLLOUT}
-    yield draft
+    for audit in _audits(run) if _is_limited(run) else ():
+        title = capitalized(audit.headline)
+        if audit.fault is not None:
+            draft = Draft(Rank.LOSSES, audit.fault.code, title, audit.fault.fix, audit.fault.config)
+        elif audit.remedy:
+            draft = Draft(Rank.LIMIT, OVER_BUDGET, title, audit.remedy)
+        else:
+            continue
+        for label, text in audit.evidence():
+            draft.add(label, text)
+        draft.keys = {ABANDONED_KEY}
+        draft.steps = {Step.ROLLOUT}
+        yield draft
 
 
 def credit_new_version(run: Measured, drafts: Sequence[Draft]) -> None:

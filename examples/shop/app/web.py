@@ -1,5 +1,6 @@
-"""The shop's pages: a form that places an order, and the order's status."""
+"""The shop's pages: a form that places an order, the order's status, and a login."""
 
+import hmac
 import html
 import os
 import re
@@ -19,6 +20,9 @@ FORM = """<h1>Tea shop</h1>
   <label>Address <input name="address" required></label>
   <button>Order</button>
 </form>"""
+PASSWORD = "oolong"  # of the one account, `demo`
+# The cookie is signed, not stored in memory, so a login outlives an update.
+SESSION = "session=" + hmac.new(b"example key", b"demo", "sha256").hexdigest()
 
 
 class Shop(BaseHTTPRequestHandler):
@@ -27,6 +31,8 @@ class Shop(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         if self.path == "/":
             self.respond(200, FORM)
+        elif self.path == "/account":
+            self.show_account()
         elif match := re.fullmatch(r"/orders/(\d{1,9})", self.path):
             self.run(lambda: self.show_order(int(match[1])))
         else:
@@ -35,8 +41,20 @@ class Shop(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         if self.path == "/orders":
             self.run(self.place_order)
+        elif self.path == "/login":
+            self.log_in()
         else:
             self.respond(404, "Not found")
+
+    def log_in(self) -> None:
+        if self.read_form() != {"name": "demo", "password": PASSWORD}:
+            return self.respond(401, "Wrong name or password")
+        return self.respond(200, "Welcome", **{"Set-Cookie": f"{SESSION}; HttpOnly"})
+
+    def show_account(self) -> None:
+        if SESSION not in self.headers.get("Cookie", ""):
+            return self.respond(401, "Please log in")
+        return self.respond(200, "<h1>Your account</h1>")
 
     def show_order(self, order_id: int) -> None:
         with transaction() as db:
@@ -47,13 +65,16 @@ class Shop(BaseHTTPRequestHandler):
         return self.respond(200, f"<h1>Order {order_id}</h1><p>{summary}</p><p>Status: {order['status']}</p>")
 
     def place_order(self) -> None:
-        form = dict(parse_qsl(self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()))
+        form = self.read_form()
         if not {"item", "address"} <= form.keys():
             return self.respond(400, "An order needs an item and an address")
         with transaction() as db:
             order_id = orders.create(db, form["item"], form["address"])
             db.execute("INSERT INTO jobs VALUES (?)", [order_id])
         return self.respond(303, "Thank you", Location=f"/orders/{order_id}")
+
+    def read_form(self) -> dict[str, str]:
+        return dict(parse_qsl(self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()))
 
     def run(self, view: Callable[[], None]) -> None:
         try:

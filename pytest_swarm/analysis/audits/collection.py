@@ -10,7 +10,7 @@ from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.audits.locustfile import LocustfileAudit
 from pytest_swarm.analysis.audits.orchestration import OrchestrationAudit
 from pytest_swarm.analysis.audits.release.acceptance import AcceptanceAudit
-from pytest_swarm.analysis.audits.release.proof import missing_evidence, missing_of_release
+from pytest_swarm.analysis.audits.release.proof import hidden_code, missing_evidence, missing_of_release
 from pytest_swarm.analysis.audits.release.release import ReleaseAudit, VersionNames
 from pytest_swarm.analysis.audits.release.replay import ReplayAudit
 from pytest_swarm.analysis.audits.release.schema import SchemaAudit, SchemaChange
@@ -80,9 +80,12 @@ class Audits(Struct, frozen=True, kw_only=True, omit_defaults=True, forbid_unkno
         return self.missing_evidence() + [doubt for audit in audits if audit for doubt in audit.doubts()]
 
     def missing_evidence(self) -> list[RunFinding]:
+        release = self.release or ReleaseAudit()
         if self.statements:
-            return [*missing_of_release(self.release or ReleaseAudit()), *self.statements.missing_evidence()]
-        return missing_evidence(self.release or ReleaseAudit(), self.skew.exercised) if self.skew else []
+            return [*missing_of_release(release), *self.statements.missing_evidence()]
+        if self.skew:
+            return missing_evidence(release, self.skew.exercised)
+        return hidden_code(release)
 
     def metrics(self) -> dict[str, float]:
         """Return the measured values by budget key."""

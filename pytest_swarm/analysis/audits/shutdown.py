@@ -7,7 +7,7 @@ import textwrap
 from collections.abc import Iterator, Mapping
 from typing import Annotated, Literal
 
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, structs
 
 from pytest_swarm.analysis.audits.base import Audit
 from pytest_swarm.analysis.budget import ABANDONED_KEY
@@ -116,9 +116,17 @@ class ShutdownAudit(Audit, frozen=True, kw_only=True):
     """The old version's fault. It is tested only if its stops lost requests, and the new version has passed."""
     other_services: tuple[str, ...] = ()
     """Changed too, and not tested."""
+    others: tuple[ShutdownAudit, ...] = ()
+    """The results of the other changed services. This one is the first with a fault, if any has one."""
+
+    def of_each_service(self) -> list[ShutdownAudit]:
+        """Return this result and the others. Services may share an image, so their names then tell them apart."""
+        if not self.others:
+            return [self]
+        return [structs.replace(audit, image="", others=(), other_services=()) for audit in (self, *self.others)]
 
     def metrics(self) -> Mapping[str, float]:
-        return {} if self.not_tested else {ABANDONED_KEY: self.abandoned}
+        return {} if self.not_tested else {ABANDONED_KEY: sum(audit.abandoned for audit in (self, *self.others))}
 
     @property
     def is_route_too_fast(self) -> bool:

@@ -15,7 +15,7 @@ from pytest_swarm.release.skew.core.entry import prepare_check
 from pytest_swarm.release.skew.core.stages import Stages
 from pytest_swarm.release.skew.replay.recording import NothingRecorded
 from pytest_swarm.release.skew.swarm.backend import SwarmBackend
-from pytest_swarm.release.stack.release_change import ReleaseChange, ReleaseSteps
+from pytest_swarm.release.stack.release_change import ReleaseChange, take_steps
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.errors import message_of
 from pytest_swarm.shutdown.after_loads import ShutdownAfterLoads, StopTarget
@@ -59,13 +59,13 @@ def _with_shutdown(result: Result, deployment: DeployedStack, reporter: Reporter
 @contextlib.contextmanager
 def _change(deployment: DeployedStack, config: CheckConfig) -> Iterator[ReleaseChange]:
     """Record a visit, if the configuration has a source for one, and make it the deployment's load."""
-    steps = ReleaseSteps(deployment.release, config.hold)
+    release = deployment.release
     if config.sources is None:
-        yield ReleaseChange(steps, functools.partial(steps.take_all, rollback=config.choices.rollback))
+        yield ReleaseChange(functools.partial(take_steps, release, config.hold, rollback=config.choices.rollback))
         return
     workload = deployment.workload
-    progress = deployment.release.swarm.progress
-    with contextlib.closing(Stages(SwarmBackend(steps, deployment.through, workload))) as stages:
+    progress = release.swarm.progress
+    with contextlib.closing(Stages(SwarmBackend(release, deployment.through, workload, config.hold))) as stages:
         skew, control = prepare_check(stages, config.sources, workload, config.given_rate, config.choices, progress)
         deployment.workload = control.workload
-        yield ReleaseChange(steps, skew.run, skew.audits)
+        yield ReleaseChange(skew.run, skew.audits)

@@ -21,6 +21,7 @@ from pytest_swarm.release.skew.compose.deployment import ComposeConfig
 from pytest_swarm.release.skew.core.plan import Choices
 from pytest_swarm.release.skew.replay.recording import Sources
 from pytest_swarm.release.stack.release_plan import ReleaseRequest, parse_command
+from pytest_swarm.release.stack.selected import names_in
 from pytest_swarm.runtime.host.entry_point import UsageError
 
 _DEFAULT_RATE = 20.0
@@ -43,6 +44,8 @@ class DeploymentConfig:
     stack: str
     """On an existing swarm, the stack that the release is limited to."""
     start_timeout: float | None
+    seeds: tuple[tuple[str, ...], ...] = dataclasses.field(repr=False)
+    selection: Selection
 
     def require_replicas(self, service: str, replicas: int | None) -> None:
         """Raise BadStack if `hold` cannot work. `replicas` is None for a global service."""
@@ -124,7 +127,7 @@ def skew_config(args: argparse.Namespace) -> tuple[SkewConfig, Options]:
         run_in=args.run_in,
         needs_entrance=not sources.command or bool(args.through),
         seeds=tuple(map(_seed, args.seed)),
-        selection=Selection(_names(args.profile), _names(args.services), _names(args.without)),
+        selection=Selection(names_in(args.profile), names_in(args.services), names_in(args.without)),
         from_ref=args.from_ref or "",
     )
     config = SkewConfig(stack, sources, choices_from(args, is_disposable=True), args.exitfirst)
@@ -135,6 +138,7 @@ def _deployment(args: argparse.Namespace) -> tuple[DeploymentConfig, Options]:
     files = (*args.files, *args.compose_file)
     options = options_from(args, engines=(args.engine,), host=args.swarm_host)
     flags = {"--reuse": options.reuse, "--docker-version": args.docker_version, "--start-timeout": args.start_timeout}
+    flags |= {"--seed": args.seed, "--profile": args.profile, "--without": args.without}
     if options.is_existing and (given := next(iter([*files, *filter(flags.get, flags)]), None)):
         raise UsageError(f"{given} applies to a new cluster, but an existing swarm is named, too: remove one of them")
     if not files and not options.is_existing:
@@ -159,11 +163,9 @@ def _deployment(args: argparse.Namespace) -> tuple[DeploymentConfig, Options]:
         restore=args.restore,
         stack=args.stack,
         start_timeout=args.start_timeout,
+        seeds=tuple(map(_seed, args.seed)),
+        selection=Selection(profiles=names_in(args.profile), without=names_in(args.without)),
     ), options
-
-
-def _names(values: list[str]) -> tuple[str, ...]:
-    return tuple(name for value in values for name in value.replace(",", " ").split())
 
 
 def _seed(command: str) -> tuple[str, ...]:

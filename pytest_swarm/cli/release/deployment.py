@@ -27,10 +27,13 @@ from pytest_swarm.measure.series import Series
 from pytest_swarm.measure.service_target import ServiceTarget
 from pytest_swarm.options import Options
 from pytest_swarm.release.database.schemas import StackSchemas
+from pytest_swarm.release.stack.accessories import is_accessory
+from pytest_swarm.release.stack.first_deploy import FirstDeploy, InitialCommands
 from pytest_swarm.release.stack.port_discovery import discover_port, find_entrance
 from pytest_swarm.release.stack.preparation import prepare
+from pytest_swarm.release.stack.project import observed_roles
 from pytest_swarm.release.stack.release import MIGRATION_SECONDS, Release
-from pytest_swarm.release.stack.stack import caveats_of, deploy, starting
+from pytest_swarm.release.stack.stack import caveats_of, find_stack, starting
 from pytest_swarm.runtime.host.engine_client import connect_host, docker_host_warning, host_route_warning
 from pytest_swarm.session.clusters import session_cluster
 from pytest_swarm.session.outcome import noting_kept_clusters
@@ -73,11 +76,9 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
         plans = plan_versions(config, engine.publish_mode(), progress)
         plan = plans.old
         main = plans.request.service
-        entrance, port = find_entrance(
-            plan.configuration["services"], main, config.through, config.workload.destination
-        )
+        entrance, port = _entrance(plan, main, config)
         # Everything that may be missing is reported before a cluster boots.
-        images = find_images(image_sources(host, plans.needs), host, progress)
+        images = find_images(image_sources(host, plans.needs, progress), host, progress)
         notes(*plans.notes, host_route_warning(host.version()["ApiVersion"]))
 
         resources.enter_context(noting_kept_clusters(session))
@@ -93,8 +94,13 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
             series.prepare()
         _require_free_names(cluster, plan)
         progress(f"deploying the stack {plan.name}")
+        is_of_both = bool(config.release.names or config.seeds)
+        commands = InitialCommands(main, config.release.migrate, config.seeds, needs_empty_server=not is_of_both)
+        roles = observed_roles(cluster, plan)
+        first = FirstDeploy(cluster, plan, roles, commands, notes, config.start_timeout, MIGRATION_SECONDS)
         with starting():
-            stack = deploy(cluster, plan, config.start_timeout, MIGRATION_SECONDS, notes)
+            first.run()
+        stack = find_stack(cluster, plan.name)
         if has_run_once(stack[main].inspect(), stack[main].tasks()) and not config.release.service:
             main = entrance  # the file did not declare it as one-shot
         service = stack[main]
@@ -109,11 +115,21 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
         )
         notes(note)
         hint = _reuse_hint(options, plan.name, cluster.boot_times.total)
-        request = dataclasses.replace(plans.request, service=main)
+        request = dataclasses.replace(plans.request, service=main, replaces_entrypoint=first.replaces_entrypoint)
         with starting():  # this waits for one-shot services that the file does not declare
             release = prepare(cluster, dict(stack), request, plan, plans.new)
         notes(*caveats_of(stack))
         yield DeployedStack(series, release, service, through=through, workload=workload, hint=hint)
+
+
+def _entrance(plan: StackPlan, main: str, config: DeploymentConfig) -> tuple[str, int | None]:
+    """A store or a developer's tool receives the requests only if it is named, or if nothing else publishes a port."""
+    bodies = plan.configuration["services"]
+    destination = config.workload.destination
+    web = {name: body for name, body in bodies.items() if name == main or not is_accessory(name, body)}
+    if not (config.through or destination) and any(body.get("ports") for body in web.values()):
+        bodies = web
+    return find_entrance(bodies, main, config.through, destination)
 
 
 def _reuse_hint(options: Options, name: str, boot_seconds: float) -> str:

@@ -9,15 +9,29 @@ from pathlib import Path
 
 from pytest_swarm.cli.release.check_config import CheckConfig
 from pytest_swarm.cli.reporting import Reporter
+from pytest_swarm.cluster.compose.compose_files import find_file
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.release.skew.replay.recording import Sources
 from pytest_swarm.release.stack.git_ref import Checkout, versions_from
+from pytest_swarm.release.stack.selected import selecting
 from pytest_swarm.runtime.host.engine_client import connect_host
 
 
 @contextlib.contextmanager
 def with_versions(config: CheckConfig, reporter: Reporter) -> Iterator[CheckConfig]:
     """Yield the configuration with the Compose files and the tests of both versions. Raises BadStack."""
+    files = [find_file(path) for path in config.files]
+    with selecting(config.selection, files, reporter.console.notes) as added:
+        release = config.release
+        if release.to:
+            release = dataclasses.replace(release, to=(*release.to, *added))
+        selected = dataclasses.replace(config, files=(*files, *added), release=release)
+        with _with_ref(selected, reporter) as versioned:
+            yield versioned
+
+
+@contextlib.contextmanager
+def _with_ref(config: CheckConfig, reporter: Reporter) -> Iterator[CheckConfig]:
     if not config.from_ref:
         yield config
         return

@@ -67,6 +67,7 @@ def add_stack_commands(commands: Commands) -> None:
     text = "service to update, and its new image"
     add("--update", action="append", required=True, type=_update, metavar="SERVICE=IMAGE", help=text)
     advise.set_defaults(image=[], to=[], from_ref=None, migrate=None, service="", stack="", hold=0.0, junitxml=None)
+    advise.set_defaults(seed=[], profile=[], without=[])
     add("--runs", type=count, default=3, metavar="N", help="number of runs that the best policy must pass (default: 3)")
     add("--allow-downtime", action="store_true", help="on an existing swarm, also try stopping all tasks at once")
     _add_load_options(advise)
@@ -93,14 +94,8 @@ def _add_skew_command(commands: Commands) -> None:
     skew.add_argument("files", nargs="*", metavar="FILE", type=Path, help=text)
     add = skew.add_argument_group("stack and release").add_argument
     _add_release_options(add)
-    text = "command that fills the old version's database, once that has its schema; may be repeated"
-    add("--seed", action="append", default=[], type=not_empty, metavar="COMMAND", help=text)
-    for option, text in {
-        "--profile": "Compose profiles to enable (default: COMPOSE_PROFILES)",
-        "--services": "services to start, with their dependencies (default: all)",
-        "--without": "services to leave out, even if others depend on them",
-    }.items():
-        add(option, action="append", default=[], type=not_empty, metavar="NAME,...", help=f"{text}; may be repeated")
+    text = "services to start, with their dependencies (default: all); may be repeated"
+    add("--services", action="append", default=[], type=not_empty, metavar="NAME,...", help=text)
     text = "service that receives the requests, and its port (default: the one that publishes a port)"
     add("--through", metavar="SERVICE[:PORT]", default="", help=text)
     add("--start-timeout", type=duration, metavar="TIME", help="time limit for each service to start (default: 2m)")
@@ -121,10 +116,17 @@ def _add_release_options(add: Callable[..., object]) -> None:
     add("--update", action="append", default=[], type=_update, metavar="SERVICE=IMAGE", help=text)
     text = "Compose file of the new version; several files are merged"
     add("--to", action="append", default=[], type=Path, metavar="FILE", help=text)
-    text = "command to run in the new image before the update; skew first runs it in the old one if that has no tables"
+    text = "command to run in the new image before the update, and first in the old one if that has no tables"
     add("--migrate", metavar="COMMAND", help=text)
     text = "service to measure, and to run --migrate in (default: the changed one that receives the requests)"
     add("--service", default="", metavar="SERVICE", help=text)
+    text = "command that fills the old version's database, once that has its schema; may be repeated"
+    add("--seed", action="append", default=[], type=not_empty, metavar="COMMAND", help=text)
+    for option, text in {
+        "--profile": "Compose profiles to enable (default: COMPOSE_PROFILES)",
+        "--without": "services to leave out, even if others depend on them",
+    }.items():
+        add(option, action="append", default=[], type=not_empty, metavar="NAME,...", help=f"{text}; may be repeated")
 
 
 def _add_stack_options(command: argparse.ArgumentParser) -> argparse._ArgumentGroup:

@@ -6,12 +6,13 @@ import dataclasses
 from collections.abc import Callable, Collection
 
 from pytest_swarm.cli.release.check_config import DeploymentConfig
-from pytest_swarm.cluster.compose.compose_files import find_file, resolve
+from pytest_swarm.cluster.compose.compose_files import find_file
 from pytest_swarm.cluster.compose.plan import StackPlan, plan_stack, stack_name
 from pytest_swarm.cluster.compose.translation import note
 from pytest_swarm.cluster.engines import PublishMode
 from pytest_swarm.release.stack.members import planned_members
-from pytest_swarm.release.stack.preparation import with_new_images
+from pytest_swarm.release.stack.preparation import needs_of, with_new_images
+from pytest_swarm.release.stack.project import read_stack
 from pytest_swarm.release.stack.release_plan import NoChange, ReleaseRequest, main_service, new_images
 
 
@@ -34,8 +35,8 @@ def plan_versions(config: DeploymentConfig, publish_mode: PublishMode, progress:
     files, next_files = ([find_file(path) for path in paths] for paths in (config.files, request.to))
     name = stack_name(files[0].parent)
     given = config.external_files
-    merged = resolve(files, progress)
-    next_merged = resolve(next_files, progress) if next_files else None
+    merged = read_stack(files, progress)
+    next_merged = read_stack(next_files, progress) if next_files else None
 
     def plan(updated: Collection[str]) -> tuple[StackPlan, StackPlan | None]:
         old = plan_stack(name, merged, publish_mode, given, updated)
@@ -54,22 +55,9 @@ def plan_versions(config: DeploymentConfig, publish_mode: PublishMode, progress:
     if new and new.configuration == old.configuration and not (changed or request.migrate):
         raise NoChange(f"--to {request.to[-1]} describes the same stack: change an image or a setting in it")
     old, new = plan({*changed, main})
-    needs, request = with_new_images(_both(old, new), dataclasses.replace(request, service=main), old)
+    needs, request = with_new_images(needs_of(old, new), dataclasses.replace(request, service=main), old)
     removed = [name for name in before if name not in after]
     notes = note("the new file lacks {}, which docker stack deploy leaves running", removed)
     late = [name for name in sorted(final.one_shots) if name in changed and main in final.depends_on[name]]
     notes += note(f"{{}} depends on {main}, but one-shot services run before its update", late, " and ")
     return Plans(old, new, needs, request, tuple(dict.fromkeys([*old.notes, *(new.notes if new else ()), *notes])))
-
-
-def _both(old: StackPlan, new: StackPlan | None) -> StackPlan:
-    if new is None:
-        return old
-    return dataclasses.replace(
-        old,
-        images={**old.images, **new.images},
-        builds={**old.builds, **new.builds},
-        other_names={**new.other_names, **old.other_names},
-        missing=tuple(dict.fromkeys([*old.missing, *new.missing])),
-        hint=old.hint or new.hint,
-    )

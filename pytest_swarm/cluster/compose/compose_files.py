@@ -23,7 +23,7 @@ from pytest_swarm.cluster.compose.env_errors import env_file_error, missing_env_
 from pytest_swarm.cluster.compose.env_files import readable_values, values_of
 from pytest_swarm.cluster.compose.export_view import VIEW_FILE, VIEW_KEY, ExportView
 from pytest_swarm.cluster.compose.hooks import with_one_shots
-from pytest_swarm.cluster.compose.selection import SELECTION_FILE, Selection, override_for
+from pytest_swarm.cluster.compose.selection import LEFT_OUT, SELECTION_FILE, Selection, override_for
 from pytest_swarm.cluster.compose.translation import BadStack, Body, Dependencies, awaited_services, note, translate
 from pytest_swarm.cluster.confidential import private_values, secret_values
 from swarm_loadgen.masking import Mask, printable
@@ -101,6 +101,7 @@ def resolve(files: Sequence[Path], progress: Callable[[str], None], *, needs_dot
     declared, _ = with_one_shots(whole)
     services = _services_and_jobs(whole) | (model.get("services") or {})
     inactive = [name for name in declared.get("services") or () if name not in (model.get("services") or ())]
+    inactive = [name for name in inactive if LEFT_OUT not in (declared["services"][name].get("profiles") or ())]
     notes = compose.notes + note("skipped, because COMPOSE_PROFILES does not include their profiles: {}", inactive)
     values = compose.dotenv_values(declared, referenced)
     if values:

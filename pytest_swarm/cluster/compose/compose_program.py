@@ -69,6 +69,18 @@ def run_on_model(
     return failure_line(result.stderr) if result.returncode else ""
 
 
+def is_pulled(body: Body) -> bool:
+    """Whether Compose would pull the service's image if the engine lacks it."""
+    return bool(body.get("image")) and body.get("pull_policy") not in ("never", "build")
+
+
+def pull(body: Body, environment: Mapping[str, str], progress: Callable[[str], None]) -> str:
+    """Pull a service's image with the user's credentials. Return why that failed, or ""."""
+    progress(f"pulling {body['image']}")
+    service = {key: body[key] for key in ("image", "platform") if body.get(key)}
+    return run_on_model({"services": {"image": service}}, ["pull"], environment, progress)
+
+
 def normalize(text: str, progress: Callable[[str], None]) -> Body:
     """Return a model in Compose's long syntax. Relative paths start in the current folder. Raises BadStack."""
     arguments = ["config", "--format=json", "--no-normalize", "--no-consistency"]

@@ -10,12 +10,16 @@ import dataclasses
 import enum
 import errno
 import filecmp
+import itertools
 import os
+import re
+from collections.abc import Collection, Iterator
 from pathlib import Path, PurePosixPath
 
 from pytest_swarm.cluster.compose.translation import word_set
 
 MAX_COPY_BYTES = 200_000_000
+_MAX_SEARCHED_FOLDERS = 20_000
 _NODE_TREES = word_set(
     "/boot /dev /lib/modules /proc /run /sys /usr/share/ca-certificates /usr/share/zoneinfo /usr/src "
     "/var/lib/containerd /var/lib/docker /var/log /var/run"
@@ -66,8 +70,8 @@ class Mount:
         return is_data_folder or self.origin is Origin.EMPTY_FILE
 
 
-def find_mount(source: str, target: str = "") -> Mount:
-    """Classify a bind mount. Inspects only this machine's files."""
+def find_mount(source: str, target: str = "", left_out: Collection[Path] = ()) -> Mount:
+    """Classify a bind mount, whose copy would lack the folders `left_out`. Inspects only this machine's files."""
     path = Path(os.path.normpath(source))
     text = str(path)
     if text.startswith("/dev/") and path.parts[2] not in _NODE_DEVICES:
@@ -76,11 +80,11 @@ def find_mount(source: str, target: str = "") -> Mount:
     looks_like_file = bool(suffixes & _FILE_SUFFIXES)
     # Traefik stores its certificates in acme.json.
     is_data_file = bool(suffixes & DATA_SUFFIXES) or any(path.endswith("/acme.json") for path in (source, target))
-    if text in _NODE_FOLDERS | _NODE_FILES or any(map(path.is_relative_to, _NODE_TREES)):
+    if _is_of_node(path):
         return Mount(path, Origin.NODE, is_file=text in _NODE_FILES or looks_like_file or is_data_file)
     try:
         if _exists(path):
-            if _is_too_large(path):
+            if _is_too_large(path, left_out):
                 problem = f"{path} has more than {MAX_COPY_BYTES // 1_000_000} MB, too much to copy into each node"
                 return Mount(path, Origin.MISSING, problem)
             return Mount(path, Origin.COPY, is_file=not path.is_dir())
@@ -91,6 +95,47 @@ def find_mount(source: str, target: str = "") -> Mount:
     if looks_like_file:
         return Mount(path, Origin.MISSING, f"{path} is not on this machine")
     return Mount(path, Origin.EMPTY_FOLDER)
+
+
+def _is_of_node(path: Path) -> bool:
+    return str(path) in _NODE_FOLDERS | _NODE_FILES or any(map(path.is_relative_to, _NODE_TREES))
+
+
+def local_folders(root: Path) -> Iterator[Path]:
+    """Yield the repositories and the virtual environments inside a mounted folder, which serve this machine."""
+    if _is_of_node(root):
+        return
+    for folder, subfolders, _ in itertools.islice(os.walk(root), _MAX_SEARCHED_FOLDERS):
+        found = [name for name in subfolders if _is_local(Path(folder, name))]
+        subfolders[:] = [name for name in subfolders if name not in (*found, "node_modules")]
+        yield from (Path(folder, name) for name in found)
+
+
+def _is_local(folder: Path) -> bool:
+    return folder.name == ".git" or any(os.path.lexists(folder / name) for name in ("pyvenv.cfg", "conda-meta"))
+
+
+def is_used_inside(folder: Path, inside: PurePosixPath, settings: str) -> bool:
+    """Whether a container, which sees a local folder at `inside`, names it in its `settings` or has created it."""
+    if str(inside) in settings or re.search(rf"(?<![\w./-])(?:\./)?{re.escape(folder.name)}/", settings):
+        return True
+    try:
+        script = (folder / "bin" / "activate").read_text("utf-8", "replace")
+    except OSError:
+        return False
+    return bool(re.search(rf"""VIRTUAL_ENV=['"]?{re.escape(str(inside))}\b""", script))
+
+
+def differing_files(old: Path, new: Path, left_out: Collection[Path]) -> list[str]:
+    """Return the files that differ between two checkouts of a folder, or that only one of them has."""
+
+    def files_of(root: Path) -> Iterator[str]:
+        for folder, subfolders, names in os.walk(root):
+            subfolders[:] = [name for name in subfolders if Path(folder, name) not in left_out]
+            yield from (os.path.relpath(Path(folder, name), root) for name in names)
+
+    _, different, unmatched = filecmp.cmpfiles(old, new, {*files_of(old), *files_of(new)}, shallow=False)
+    return sorted([*different, *unmatched])
 
 
 def adds_nothing(new: Path, old: Path) -> bool:
@@ -131,12 +176,13 @@ def _exists(path: Path) -> bool:
     return True
 
 
-def _is_too_large(path: Path) -> bool:
+def _is_too_large(path: Path, left_out: Collection[Path]) -> bool:
     """Whether the path is too large to copy. Raises OSError for an unreadable file now, not after the boot."""
     if not path.is_dir():
         return _size(path.resolve(strict=True)) > MAX_COPY_BYTES
     size = 0
-    for folder, _, names in os.walk(path, onerror=_raise):
+    for folder, subfolders, names in os.walk(path, onerror=_raise):
+        subfolders[:] = [name for name in subfolders if Path(folder, name) not in left_out]
         size += sum(_size(Path(folder, name)) for name in names)
         if size > MAX_COPY_BYTES:
             return True

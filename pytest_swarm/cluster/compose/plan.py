@@ -10,13 +10,21 @@ import dataclasses
 import os
 import re
 from collections.abc import Collection, Iterator, Mapping
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Any
 
 from pytest_swarm.cluster.compose import adaptation
 from pytest_swarm.cluster.compose.compose_files import BadStack, Merged
 from pytest_swarm.cluster.compose.hooks import owner_of
-from pytest_swarm.cluster.compose.mounts import Mount, Origin, adds_nothing, find_mount, payload_problem
+from pytest_swarm.cluster.compose.mounts import (
+    Mount,
+    Origin,
+    adds_nothing,
+    find_mount,
+    is_used_inside,
+    local_folders,
+    payload_problem,
+)
 from pytest_swarm.cluster.compose.translation import Dependencies, note, word_set
 from pytest_swarm.cluster.engines import PublishMode, host_mode_note
 from pytest_swarm.cluster.images.services import Build
@@ -62,6 +70,12 @@ class StackPlan:
     folder: Path = Path()
     all_services: Mapping[str, Any] = dataclasses.field(default_factory=dict, repr=False)
     """As the files declare them, including those of inactive profiles."""
+    left_out: frozenset[Path] = frozenset()
+    """The folders whose content the copies of the mounts lack."""
+    earlier_copies: Mapping[Path, Path] = dataclasses.field(default_factory=dict)
+    """For each writable mount that this version changes, the folder of the previous version."""
+    labels: Mapping[str, str] = dataclasses.field(default_factory=dict)
+    """Further labels for what the deploy creates."""
 
 
 def plan_stack(
@@ -102,8 +116,9 @@ def plan_stack(
             other_names[tag] = tuple(names[1:])
         if known is not None:
             builds[tag] = known
-    kept = _keep_mounts(configuration, merged.folder, previous) if previous else []
-    mounts, notes, missing = _mounts(configuration)
+    earlier_copies, kept = _keep_mounts(configuration, merged.folder, previous) if previous else ({}, [])
+    left_out = _unused_folders(configuration)
+    mounts, notes, missing = _mounts(configuration, left_out)
     notes = [*merged.notes, *kept, *notes, *adaptation.adapt_tasks(services), *adaptation.proxy_caveats(services)]
     notes += _publish_on_hosts(services) if publish_mode == "host" else []
     networks, network_notes = adaptation.adapt_networks(configuration)
@@ -133,6 +148,8 @@ def plan_stack(
         updated=updated,
         folder=merged.folder,
         all_services=merged.all_services,
+        left_out=left_out,
+        earlier_copies=earlier_copies,
     )
 
 
@@ -217,14 +234,18 @@ def _payloads(configuration: Mapping[str, Any], given: Mapping[str, Path]) -> tu
     return tuple(dict.fromkeys(files)), missing
 
 
-def _keep_mounts(configuration: Mapping[str, Any], folder: Path, previous: StackPlan) -> list[str]:
-    """Give a second checkout the first one's path for each mount that it does not change, and return notes.
+def _keep_mounts(
+    configuration: Mapping[str, Any], folder: Path, previous: StackPlan
+) -> tuple[dict[Path, Path], list[str]]:
+    """Give a second checkout the first one's path for each mount that it does not change.
 
-    On a server, both versions are deployed from one folder, so their relative paths are the same.
+    On a server, both versions are deployed from one folder, so their relative paths are the same. Return the
+    `earlier_copies` of the plan, and notes.
     """
     mounted = {*previous.mounts, *(mount.path for mount in previous.empty)}
     kept = set[str]()
     changed = set[str]()
+    earlier_copies = {}
     for _, _, entry, key in _bind_mounts(configuration):
         new = Path(entry[key])
         relative = os.path.relpath(entry[key], folder)
@@ -232,18 +253,36 @@ def _keep_mounts(configuration: Mapping[str, Any], folder: Path, previous: Stack
             is_kept = adds_nothing(new, old)
             entry[key] = str(old if is_kept else new)
             (kept if is_kept else changed).add(relative)
+            if not is_kept and new.is_dir() and not entry.get("read_only"):
+                earlier_copies[new] = old
     notes = note("unchanged or empty in the new version's folder, so both versions share: {}", sorted(kept))
-    return notes + note("changed in the new version's folder, so it mounts its own copy of: {}", sorted(changed))
+    notes += note("changed in the new version's folder, so it mounts its own copy of: {}", sorted(changed))
+    return earlier_copies, notes
 
 
-def _mounts(configuration: Mapping[str, Any]) -> tuple[list[Mount], list[str], list[str]]:
+def _unused_folders(configuration: Mapping[str, Any]) -> frozenset[Path]:
+    """Return the repositories and virtual environments in the mounts that no service needs."""
+    found = set()
+    used = set()
+    for _, body, entry, key in _bind_mounts(configuration):
+        source = Path(os.path.normpath(entry[key]))
+        used.update([source, *source.parents])
+        settings = str([body.get(name) for name in ("entrypoint", "command", "environment")])
+        for folder in local_folders(source):
+            found.add(folder)
+            if is_used_inside(folder, PurePosixPath(entry.get("target", "/"), folder.relative_to(source)), settings):
+                used.add(folder)
+    return frozenset(found - used)
+
+
+def _mounts(configuration: Mapping[str, Any], left_out: Collection[Path]) -> tuple[list[Mount], list[str], list[str]]:
     """Return the bind mounts, notes, and a message for each unavailable mount."""
     notes = adaptation.adapt_volumes(configuration)
     missing = []
     mounts: dict[Path, Mount] = {}
     for what, body, entry, key in _bind_mounts(configuration):
         source = str(entry[key])
-        mount = find_mount(source, str(entry.get("target", "")))
+        mount = find_mount(source, str(entry.get("target", "")), left_out)
         if mount.origin is Origin.MISSING:
             missing.append(f"{what}: {mount.problem}")
         elif mount.origin is Origin.NO_DEVICE:
@@ -254,6 +293,8 @@ def _mounts(configuration: Mapping[str, Any]) -> tuple[list[Mount], list[str], l
         missing[-1] += " (a second compose file can mount another one for the test)"
     created = [str(mount.path) for mount in mounts.values() if mount.origin in (Origin.EMPTY_FOLDER, Origin.EMPTY_FILE)]
     notes += note("not on this machine, so created empty on the nodes: {}", created)
+    names = sorted({folder.name for folder in left_out})
+    notes += note("not copied to the nodes, unless a service mounts it separately: {}", names)
     return list(mounts.values()), notes, missing
 
 

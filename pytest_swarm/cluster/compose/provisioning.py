@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import copy
 import dataclasses
 import io
@@ -9,12 +10,15 @@ import json
 import os
 import re
 import tarfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol
 
 from pytest_swarm.cluster.access import ClusterAccess
+from pytest_swarm.cluster.compose import written_files
+from pytest_swarm.cluster.compose.compose_program import is_pulled, pull
+from pytest_swarm.cluster.compose.mounts import differing_files
 from pytest_swarm.cluster.compose.plan import StackPlan
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.cluster.confidential import values_in_file
@@ -22,6 +26,7 @@ from pytest_swarm.cluster.images.services import Source, has_image
 from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS, record_paths, record_stack, with_stack_labels
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.host.engine_address import engine_environment
 from swarm_loadgen.masking import Mask, printable
 
 if TYPE_CHECKING:
@@ -29,6 +34,8 @@ if TYPE_CHECKING:
 
 __tracebackhide__ = is_expected
 _FOLDER = "var/lib/swarm-stack"
+_CHANGED_FILES = "var/lib/swarm-stack-changed.json"
+_IMAGE_REMEDY = "run `docker login` or `docker compose build`, or leave the service out"
 # Creates the missing folders and, after `--`, files, writable by any service.
 _CREATE_PATHS = """
 kind=folder
@@ -64,32 +71,53 @@ class StackCluster(ClusterAccess, Protocol):
     directory: Path
     host: docker.DockerClient
     given_images: set[str]
+    _until_closed: contextlib.ExitStack
 
-    def _load_sources(self, images: Mapping[str, Source]) -> None: ...
+    def _load_stack_images(self, images: Mapping[str, Source]) -> None: ...
+
+    def _new_labels(self) -> dict[str, str]: ...
 
 
-def image_sources(host: docker.DockerClient, plan: StackPlan) -> dict[str, Source]:
-    """Return each image's source: the local engine or a build. Raises BadStack listing everything that is missing."""
+def image_sources(host: docker.DockerClient, plan: StackPlan, progress: Callable[[str], None]) -> dict[str, Source]:
+    """Return each image's source: the host's engine, which pulls it if necessary, or a build.
+
+    Raises BadStack listing everything that is missing.
+    """
     sources: dict[str, Source] = {}
-    missing = []
+    unpulled = {}
     problems = []
     for tag, image in plan.images.items():
         if found := next((name for name in (image, *plan.other_names.get(tag, ())) if has_image(host, name)), None):
             sources[tag] = found
         elif tag not in plan.builds:
-            missing.append(image)
+            sources[tag] = image
+            if reason := _pull(plan, tag, progress):
+                unpulled[image] = reason
         elif not os.path.isfile(plan.builds[tag].file):
             problems.append(f"there is no {plan.builds[tag].file}, which the image {image} is built from")
         else:
             sources[tag] = plan.builds[tag]
-    if len(missing) == 1:
-        problems.insert(0, f"the image {missing[0]} is not in the local engine: docker pull {missing[0]}, or build it")
-    elif missing:
-        problems.insert(0, f"the images {', '.join(missing)} are not in the local engine: pull or build them")
+    if unpulled:
+        subject = (
+            f"the image {', '.join(unpulled)} is" if len(unpulled) == 1 else f"the images {', '.join(unpulled)} are"
+        )
+        reason = next(iter(unpulled.values()))
+        problems.insert(0, f"{subject} not in the local engine, and cannot be pulled ({reason}): {_IMAGE_REMEDY}")
     problems += plan.missing
     if problems:
         raise BadStack("; ".join([*problems, plan.hint] if plan.hint else problems))
     return sources
+
+
+def _pull(plan: StackPlan, tag: str, progress: Callable[[str], None]) -> str:
+    """Return why the host's engine still lacks the image, or ""."""
+    image = plan.images[tag]
+    if tag in plan.other_names:  # the name is generated, so a registry's image of that name is a stranger's
+        return "it needs `docker compose build`"
+    body = next((body for body in plan.all_services.values() if body.get("image") == image), {"image": image})
+    if not is_pulled(body):
+        return f"its pull_policy is {body['pull_policy']}"
+    return pull(body, engine_environment(), progress)
 
 
 def provide(cluster: StackCluster, plan: StackPlan, homes: Mapping[str, str] | None = None) -> None:
@@ -97,7 +125,7 @@ def provide(cluster: StackCluster, plan: StackPlan, homes: Mapping[str, str] | N
     cluster.confidential.update(plan.confidential, _secret_values(plan))
     record_stack(cluster.directory, {})
     if plan.mounts or plan.empty:
-        archive = _archive(plan.mounts)
+        archive = _archive(plan.mounts, plan.left_out)
         with ThreadPoolExecutor(len(cluster.nodes)) as pool:
             list(pool.map(lambda node: _provide_mounts(node, archive, plan), cluster.nodes))
     existing = {network["Name"] for network in cluster.api.networks()} if plan.networks else ()
@@ -105,6 +133,41 @@ def provide(cluster: StackCluster, plan: StackPlan, homes: Mapping[str, str] | N
         if network not in existing:  # a reused cluster may already have it
             cluster.api.create_network(network, driver="overlay", attachable=True, labels=STACK_LABELS)
     _label_nodes(cluster, plan, homes or {})
+
+
+def share_written_files(cluster: StackCluster, plan: StackPlan, previous: StackPlan) -> None:
+    """Give the plan's own copies of mounts what the previous version has written to its copies. Raises BadStack."""
+    program = Path(written_files.__file__).read_text("utf-8")
+    for new, old in plan.earlier_copies.items():
+        changed = json.dumps(differing_files(old, new, plan.left_out | previous.left_out)).encode()
+        listing = io.BytesIO()
+        with tarfile.open(fileobj=listing, mode="w") as archive:
+            _add_file(archive, _CHANGED_FILES, changed)
+        command = ["python3", "-ISc", program, str(old), str(new), f"/{_CHANGED_FILES}"]
+        for node in _nodes_mounting(cluster, old):
+            node.container.put_archive("/", listing.getvalue())
+            if databases := json.loads(node.read_command(command)):
+                raise BadStack(
+                    f"each version mounts its own checkout, so they cannot share {databases[0]}, which is a SQLite "
+                    "database in WAL mode: move it to a volume"
+                )
+
+
+def _nodes_mounting(cluster: StackCluster, folder: Path) -> list[Node]:
+    node_ids = cluster.node_ids()
+    used = {
+        task.get("NodeID")
+        for task in cluster.api.tasks()
+        for mount in task["Spec"]["ContainerSpec"].get("Mounts") or ()
+        if mount.get("Source") == str(folder)
+    }
+    return [node for node in cluster.nodes if node_ids.get(node.name) in used and not node.is_down]
+
+
+def _add_file(archive: tarfile.TarFile, name: str, content: bytes) -> None:
+    member = tarfile.TarInfo(name)
+    member.size = len(content)
+    archive.addfile(member, io.BytesIO(content))
 
 
 def _secret_values(plan: StackPlan) -> Iterator[str]:
@@ -125,7 +188,8 @@ def _provide_mounts(node: Node, archive: bytes, plan: StackPlan) -> None:
 
 def run_stack_deploy(manager: Node, plan: StackPlan, services: Mapping[str, Any]) -> None:
     """Deploy these services with the plan's networks, secrets and configs. No file stays on the manager's disk."""
-    plan = dataclasses.replace(plan, configuration=with_stack_labels({**plan.configuration, "services": services}))
+    configuration = with_stack_labels({**plan.configuration, "services": services}, plan.labels)
+    plan = dataclasses.replace(plan, configuration=configuration)
     manager.container.put_archive("/", stack_archive(plan))
     status, output = manager.container.exec_run(["sh", "-c", _DEPLOY, "sh", f"/{_FOLDER}", plan.name])
     if status != 0:
@@ -153,9 +217,7 @@ def stack_archive(plan: StackPlan) -> bytes:
                     value["file"] = f"/{_FOLDER}/{plan.payloads.index(Path(value['file']))}"
         contents[f"{_FOLDER}/stack.json"] = _as_yaml(_escaped(configuration)).encode()
         for name, content in contents.items():
-            member = tarfile.TarInfo(name)
-            member.size = len(content)
-            archive.addfile(member, io.BytesIO(content))
+            _add_file(archive, name, content)
     return buffer.getvalue()
 
 
@@ -173,14 +235,19 @@ def _escaped(value: Any) -> Any:
     return {key: _escaped(item) for key, item in value.items()} if isinstance(value, dict) else value
 
 
-def _archive(files: Sequence[Path]) -> bytes:
+def _archive(files: Sequence[Path], left_out: Collection[Path]) -> bytes:
     """Return a tar archive of the mounts. Raises BadStack for one that has become unreadable since planning."""
+
+    def unless_left_out(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
+        # The folder itself stays, because a volume may be mounted on it.
+        return None if Path("/", member.name).parent in left_out else member
+
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w") as archive:
         for path in files:
             try:
                 # As in a bind mount, the path itself is resolved, but symlinks inside it are kept.
-                archive.add(os.path.realpath(path), str(path).lstrip("/"))
+                archive.add(os.path.realpath(path), str(path).lstrip("/"), filter=unless_left_out)
             except OSError as error:
                 raise BadStack(f"{error.filename or path} cannot be copied: {error.strerror}") from None
     return buffer.getvalue()

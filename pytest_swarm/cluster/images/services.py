@@ -10,10 +10,13 @@ An image from the host's engine is saved once per image ID, and loaded from that
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
+import fcntl
 import json
 import os
 import tarfile
+import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from http import HTTPStatus
 from pathlib import Path
@@ -26,7 +29,7 @@ from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.host.folders import staging_folder
 from pytest_swarm.runtime.host.ownership import Owner
 from pytest_swarm.runtime.one_line import one_line
-from pytest_swarm.runtime.waiting import cancellable_pool
+from pytest_swarm.runtime.waiting import Done, NotYet, cancellable_pool, wait_until
 
 if TYPE_CHECKING:
     import docker
@@ -39,6 +42,9 @@ LOAD_ATTEMPTS = 3
 """An engine that is busy or has just started can drop the connection during a load."""
 SAVED_KEPT = 8
 """How many of the most recently used archives stay in the cache."""
+RESERVED_SECONDS = 900
+"""How long an archive stays after its last use in any case, because another process may be about to load it."""
+_LOCK_SECONDS = 60.0
 _SAVED_PREFIX = "saved-images-"
 _CHUNK_BYTES = 1 << 20
 _SAVED_MARKERS = ("manifest.json", "oci-layout")
@@ -85,7 +91,8 @@ def save_images(
     """Return the archive of each image. Uncached images are saved together, so shared layers are written once."""
     in_engine = {str(image.id): image for image in images.values() if not isinstance(image, Archive)}
     archives = {image_id: _cached(cache, image_id) for image_id in in_engine}
-    missing = [image_id for image_id, archive in archives.items() if not archive.path.exists()]
+    with _locked(cache):
+        missing = [image_id for image_id, archive in archives.items() if not _reserve(archive.path)]
     if missing:
         noun = "images" if len(missing) > 1 else "image"
         progress(f"saving {len(missing)} {noun} for the nodes")
@@ -94,9 +101,10 @@ def save_images(
     else:
         for image_id in missing:
             _save(host.api.get_image(image_id), [archives[image_id].path], cache)
-    for archive in archives.values():
-        os.utime(archive.path)
-    _remove_old(cache, {archive.path for archive in archives.values()})
+    with _locked(cache):
+        for archive in archives.values():
+            _reserve(archive.path)
+        _remove_old(cache)
     return {name: image if isinstance(image, Archive) else archives[str(image.id)] for name, image in images.items()}
 
 
@@ -161,6 +169,16 @@ def tag_image(engine: docker.DockerClient, name: str, image_id: str) -> bool:
         return bool(image_id) and engine.api.tag(image_id, *_split_tag(name))
     except APIError:
         return False
+
+
+def tag_in_all(engines: Sequence[docker.DockerClient], ids: Mapping[str, str]) -> set[str]:
+    """Tag images by their IDs in parallel, and return the names that all engines now have."""
+
+    def tag(engine: docker.DockerClient) -> set[str]:
+        return {name for name, image_id in ids.items() if tag_image(engine, name, image_id)}
+
+    with cancellable_pool(len(engines)) as (pool, _):
+        return set(ids).intersection(*pool.map(tag, engines))
 
 
 def load_into_all(engines: Sequence[docker.DockerClient], archives: Mapping[str, Archive]) -> None:
@@ -283,10 +301,37 @@ def _save(chunks: Iterable[bytes], targets: Sequence[Path], cache: Path) -> None
             name.rename(target)
 
 
-def _remove_old(cache: Path, in_use: set[Path]) -> None:
-    """Keep the most recently used files: another run may be about to read one."""
-    # Other versions of this package use the prefix `saved-image-`.
-    files = sorted(cache.glob("saved-image*.tar"), key=lambda path: path.stat().st_mtime)
-    for path in files[:-SAVED_KEPT]:
-        if path not in in_use:
+@contextlib.contextmanager
+def _locked(cache: Path) -> Iterator[None]:
+    """Keep other processes from removing an archive while this one reserves it."""
+
+    def acquire() -> Done[None] | NotYet:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return NotYet("another process holds it")
+        return Done(None)
+
+    with (cache / "saved.lock").open("w") as lock:
+        wait_until(acquire, what=f"the lock of the image cache {cache}", timeout=_LOCK_SECONDS)
+        yield
+
+
+def _reserve(path: Path) -> bool:
+    """Mark an archive as used now. Return False if the cache lacks it."""
+    try:
+        os.utime(path)
+    except FileNotFoundError:
+        return False
+    return True
+
+
+def _remove_old(cache: Path) -> None:
+    last_used = {}
+    # Other versions of this package use the prefix `saved-image-`, and take no lock.
+    for path in cache.glob("saved-image*.tar"):
+        with contextlib.suppress(FileNotFoundError):
+            last_used[path] = path.stat().st_mtime
+    for path in sorted(last_used, key=last_used.__getitem__)[:-SAVED_KEPT]:
+        if last_used[path] < time.time() - RESERVED_SECONDS:
             path.unlink(missing_ok=True)

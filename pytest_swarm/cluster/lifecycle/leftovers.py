@@ -46,11 +46,11 @@ Labels = Mapping[str, str | None]  # None stands for an absent label
 Removals = list[tuple[Callable[[str], object], str]]  # a function that removes a resource, and the resource's ID
 
 
-def with_stack_labels(original: Mapping[str, Any]) -> dict[str, Any]:
+def with_stack_labels(original: Mapping[str, Any], further: Mapping[str, str] | None = None) -> dict[str, Any]:
     """Return a stack's configuration with our label on everything that `docker stack deploy` creates from it."""
     configuration = copy.deepcopy(dict(original))
     for body in configuration["services"].values():
-        _add_label(body.setdefault("deploy", {}))
+        _add_labels(body.setdefault("deploy", {}), {})
     # Services without a network join this one.
     configuration["networks"] = {"default": {}} | (configuration.get("networks") or {})
     for kind in ("networks", "secrets", "configs", "volumes"):
@@ -60,12 +60,12 @@ def with_stack_labels(original: Mapping[str, Any]) -> dict[str, Any]:
                 # Each node creates a missing external volume, and would do so without the label.
                 body.setdefault("name", key)
             if not body.get("external"):
-                _add_label(body)
+                _add_labels(body, further or {})
     return configuration
 
 
-def _add_label(body: dict[str, Any]) -> None:
-    body["labels"] = {**(body.get("labels") or {}), **STACK_LABELS}
+def _add_labels(body: dict[str, Any], further: Mapping[str, str]) -> None:
+    body["labels"] = {**(body.get("labels") or {}), **STACK_LABELS, **further}
 
 
 def record_stack(directory: Path, labels: Mapping[str, Labels]) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 import re
 
 _LISTENING = re.compile(r"^\s*\d+: ([0-9A-F]+):([0-9A-F]{4}) \S+ 0A\b(?: \w+:(\w+))?", re.MULTILINE)
@@ -9,11 +10,23 @@ _LISTENING = re.compile(r"^\s*\d+: ([0-9A-F]+):([0-9A-F]{4}) \S+ 0A\b(?: \w+:(\w
 # Addresses are in the machine's byte order: 127.0.0.1 is 0100007F.
 _LOOPBACK = re.compile(r"(?:0{16}FFFF0000)?[0-9A-F]{6}7F|0{24}01000000")
 _DOCKER_RESOLVER = "0B00007F"
+_ESTABLISHED = re.compile(r"^\s*\d+: [0-9A-F]+:([0-9A-F]{4}) ([0-9A-F]+):\w+ 01\b", re.MULTILINE)
+SOCKET_TABLES = "cat /proc/$1/net/tcp && { cat /proc/$1/net/tcp6 || true; }"
+"""A script that prints the tables of the process $1."""
 
 
 def listening_ports(tables: str) -> set[int]:
     """Return the ports to which other containers can connect."""
     return {int(port, 16) for address, port, _ in _LISTENING.findall(tables) if not _LOOPBACK.fullmatch(address)}
+
+
+def client_addresses(tables: str) -> list[str]:
+    """Return the IPv4 address of the peer of each connection that the container has accepted from outside."""
+    ports = listening_ports(tables)
+    peers = [peer for port, peer in _ESTABLISHED.findall(tables) if int(port, 16) in ports]
+    return [
+        str(ipaddress.ip_address(bytes.fromhex(peer[-8:])[::-1])) for peer in peers if not _LOOPBACK.fullmatch(peer)
+    ]
 
 
 def loopback_ports(tables: str) -> set[int]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import secrets
+import time
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -23,8 +24,10 @@ from pytest_swarm.cluster.services.conditions import (
     service_converged,
     state_of,
 )
+from pytest_swarm.cluster.services.listening_ports import listening_ports
 from pytest_swarm.cluster.services.service_spec import Spec, with_container
 from pytest_swarm.cluster.services.submission import api_errors, submit
+from pytest_swarm.cluster.services.task_ports import socket_tables
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.runtime.errors import ExpectedError
 from pytest_swarm.runtime.host.ownership import SERVICE_LABEL
@@ -38,6 +41,8 @@ _REQUEST_SECONDS = 30.0
 _POLL_SECONDS = 0.2
 _LOG_LINES = 12
 _MAX_NAME_PREFIX = 48  # a service's name has at most 63 characters
+_SERVER_SECONDS = 5.0
+_STARTED_SERVER = 'the entrypoint ignores the command, and starts the server: end it with `exec "$@"`'
 _WAITING_STATES = ("new", "pending", "assigned", "accepted", "preparing")
 
 
@@ -54,13 +59,22 @@ class TaskExit:
     was_rejected: bool = False
     """Whether all tasks were rejected, so that none has started."""
 
+    @property
+    def is_server(self) -> bool:
+        return self.failure == _STARTED_SERVER
 
-def with_command(spec: Spec, command: Sequence[str], node_id: str) -> Spec:
+    def explain(self, subject: str) -> str:
+        reason = f"{subject}: {self.failure}"
+        return "\n    ".join([f"{reason}\nIts log ends:", *self.log]) if self.log else reason
+
+
+def with_command(spec: Spec, command: Sequence[str], node_id: str, *, replaces_entrypoint: bool = False) -> Spec:
     """Return the specification of one task that runs `command` in place of the service's, as `docker run` would.
 
     A service with mounts has its data on its own nodes, so the task is then placed on the node `node_id`.
     """
-    template = with_container(spec, Args=list(command))["TaskTemplate"]
+    fields = {"Command": list(command), "Args": []} if replaces_entrypoint else {"Args": list(command)}
+    template = with_container(spec, **fields)["TaskTemplate"]
     if node_id and template["ContainerSpec"].get("Mounts"):
         template["Placement"] = {"Constraints": [f"node.id=={node_id}"]}
     return {**spec, "TaskTemplate": template, "Mode": {"Replicated": {"Replicas": 1}}}
@@ -84,16 +98,16 @@ def is_temporary(spec: Mapping[str, Any]) -> bool:
     return (spec.get("Labels") or {}).get(SERVICE_LABEL) == _OWNER
 
 
-def run_once(swarm: Swarm, spec: Spec, timeout: float) -> TaskExit:
+def run_once(swarm: Swarm, spec: Spec, timeout: float, *, is_command: bool = False) -> TaskExit:
     """Run a copy of the service until its tasks exit, for at most `timeout` seconds, and remove it.
 
     An engine sometimes rejects a task for reasons of its own. Nothing has run then, so one more attempt is safe.
     """
-    ended = _attempt(swarm, spec, timeout)
-    return _attempt(swarm, spec, timeout) if ended.was_rejected else ended
+    ended = _attempt(swarm, spec, timeout, is_command)
+    return _attempt(swarm, spec, timeout, is_command) if ended.was_rejected else ended
 
 
-def _attempt(swarm: Swarm, spec: Spec, timeout: float) -> TaskExit:
+def _attempt(swarm: Swarm, spec: Spec, timeout: float, is_command: bool) -> TaskExit:
     temporary = temporary_spec(spec, secrets.token_hex(3))
     redact = OutputFilter(spec, swarm.confidential)
     name = temporary["Name"]
@@ -102,7 +116,7 @@ def _attempt(swarm: Swarm, spec: Spec, timeout: float) -> TaskExit:
             service_id = _create(swarm, temporary)
         except api_errors(DeadlineExceeded) as error:
             return TaskExit(redact(f"the swarm did not accept it: {one_line(error)}"))
-        failure = _wait_for_exit(swarm, service_id, timeout)
+        failure = _wait_for_exit(swarm, service_id, timeout, is_command and swarm.network is not None)
         keep_log(swarm, LoggedService(service_id, spec, "migration"))
         if not failure:
             return TaskExit()
@@ -147,12 +161,19 @@ def _create(swarm: Swarm, spec: Spec) -> str:
         raise
 
 
-def _wait_for_exit(swarm: Swarm, service_id: str, timeout: float) -> str:
+def _wait_for_exit(swarm: Swarm, service_id: str, timeout: float, may_ignore_command: bool) -> str:
+    next_look = time.monotonic() + _SERVER_SECONDS
+
     def poll(*, until_started: bool) -> Done[str] | NotYet:
+        nonlocal next_look
         try:
             tasks = swarm.api.tasks(filters={"service": service_id})
             if until_started and any(state_of(task) not in _WAITING_STATES for task in tasks):
                 return Done("")
+            if may_ignore_command and time.monotonic() > next_look:
+                next_look = time.monotonic() + _SERVER_SECONDS
+                if any(_runs_server(swarm, task) for task in tasks if state_of(task) == "running"):
+                    return Done(_STARTED_SERVER)
             return exit_of(swarm.api.inspect_service(service_id), tasks)
         except api_errors() as error:
             return NotYet(one_line(error))
@@ -163,6 +184,25 @@ def _wait_for_exit(swarm: Swarm, service_id: str, timeout: float) -> str:
         return wait_until(lambda: poll(until_started=False), what="it to exit", timeout=timeout, interval=_POLL_SECONDS)
     except DeadlineExceeded as error:
         return str(error)
+
+
+def _runs_server(swarm: Swarm, task: ApiObject) -> bool:
+    """Whether the task listens, and no process but its entrypoint has the command: a migration may listen too."""
+    container = task["Spec"]["ContainerSpec"]
+    if not container.get("Args") or not listening_ports(socket_tables(swarm, task)):
+        return False
+    api = swarm.node_of(task).client.api
+    container_id = task["Status"]["ContainerStatus"]["ContainerID"]
+    entrypoint = api.inspect_container(container_id)["Config"].get("Entrypoint")
+    commands = [row[-1] for row in api.top(container_id)["Processes"] or ()]
+    return bool(entrypoint) and is_command_ignored(entrypoint, container["Args"], commands)
+
+
+def is_command_ignored(entrypoint: Sequence[str], command: Sequence[str], processes: Sequence[str]) -> bool:
+    """`processes` has the command lines of a task. An entrypoint without children may itself do the work."""
+    others = [line for line in processes if " ".join([entrypoint[-1], command[0]]) not in line]
+    last_word = " ".join(command).split()[-1]
+    return bool(others) and not any(last_word in line for line in others)
 
 
 def _was_rejected(swarm: Swarm, service_id: str) -> bool:

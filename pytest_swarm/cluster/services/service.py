@@ -19,6 +19,7 @@ from pytest_swarm.cluster.logs.task_logs import LogReader, healthcheck_output, l
 from pytest_swarm.cluster.services import conditions, service_spec
 from pytest_swarm.cluster.services.conditions import AT_REST, ROLLED_BACK, UPDATED, OperationFailed, is_running
 from pytest_swarm.cluster.services.convergence import Convergence
+from pytest_swarm.cluster.services.drains import reporting_drains
 from pytest_swarm.cluster.services.hold import Hold
 from pytest_swarm.cluster.services.observer import TaskObserver, replacements
 from pytest_swarm.cluster.services.service_options import ServiceOptions, read_options
@@ -92,13 +93,14 @@ class Service:
         *,
         force: bool = False,
         hold: Duration = 0.0,
-        timeout: Duration = CONVERGE_SECONDS,
+        timeout: Duration | None = None,
         **settings: Unpack[ServiceOptions],
     ) -> Operation:
         """Roll out `image` or other settings, or with `force` replace the tasks unchanged, and wait until the service
         has converged. With `hold`, the update pauses halfway for that many seconds while both versions serve requests.
 
-        Raises DeadlineExceeded after `timeout` seconds, and OperationFailed if the update is paused or rolled back.
+        Raises OperationFailed if the update is paused or rolled back, and DeadlineExceeded after `timeout` seconds
+        (default: 120 plus what its tasks may need to start, drain and stop).
         """
         options = read_options("update", settings, ("image", "force", "hold", "timeout"))
         if not (image or options or force):
@@ -116,18 +118,22 @@ class Service:
             changed = with_image(configure(spec), image) if image else configure(spec)
             return service_spec.with_forced_update(changed) if force else changed
 
+        if timeout is None:
+            timeout = self._time_limit(change)
         # The image alone does not tell the old tasks from the new ones.
         superseded = [task["ID"] for task in self.tasks()] if replaces_all else []
         if hold and (image or superseded):
             return self._update_with_hold(change, image, superseded, hold, timeout)
         return self._apply("update", change, image or None, timeout, superseded=superseded)
 
-    def rollback(self, *, timeout: Duration = CONVERGE_SECONDS) -> Operation:
+    def rollback(self, *, timeout: Duration | None = None) -> Operation:
         """Roll back the service's last change, and wait until the service has converged.
 
-        Raises DeadlineExceeded after `timeout` seconds, OperationFailed if the rollback is paused, and
-        docker.errors.APIError if the service has no previous specification.
+        Raises DeadlineExceeded after `timeout` seconds (default: as for `update`), OperationFailed if the rollback is
+        paused, and docker.errors.APIError if the service has no previous specification.
         """
+        if timeout is None:
+            timeout = self._time_limit(dict)
         current = self.inspect()
         # An update with a hold sends two specifications, so the swarm's PreviousSpec already has the new settings.
         held = self.spec_before_hold
@@ -223,7 +229,13 @@ class Service:
 
     def longest_update(self) -> float:
         """Return how many seconds an update may take if clients never close their connections."""
-        return longest_update(self.inspect()["Spec"], sum(map(is_running, self.tasks())))
+        return self._time_limit(dict)
+
+    def _time_limit(self, change: Callable[[Spec], Spec]) -> float:
+        """Old tasks stop under the old settings, and new ones start under the new settings."""
+        spec = submit(self.inspect, what="a lookup", timeout=CONVERGE_SECONDS)["Spec"]
+        tasks = sum(map(is_running, submit(self.tasks, what="a lookup", timeout=CONVERGE_SECONDS)))
+        return max(longest_update(spec, tasks), longest_update(change(spec), tasks))
 
     def kept_connections(self, since: float) -> str:
         """Return advice if keep-alive connections have delayed a change since this Unix time, or an empty string."""
@@ -288,7 +300,7 @@ class Service:
             submit(attempt, what=f"change of service {self.name}", timeout=timeout)
             has_failed = True
             try:
-                with explaining_delays(self, started):
+                with reporting_drains([self]), explaining_delays(self, started):
                     after_submit()
                     self.wait_converged(image, superseded, timeout, ends=ends)
                 has_failed = False

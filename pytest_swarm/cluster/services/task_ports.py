@@ -9,7 +9,7 @@ from typing import cast
 
 from pytest_swarm.cluster.node import Node
 from pytest_swarm.cluster.services.conditions import ApiObject, is_live, is_running, state_of
-from pytest_swarm.cluster.services.listening_ports import listening_ports
+from pytest_swarm.cluster.services.listening_ports import SOCKET_TABLES, listening_ports
 from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.task_failures import changed_at
 from pytest_swarm.cluster.swarm import Swarm
@@ -21,7 +21,6 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_un
 DEFAULT_PORT = 8080
 _LISTEN_SECONDS = 10.0
 """How long a running task may take to open its ports."""
-_TABLES = "cat /proc/$1/net/tcp && { cat /proc/$1/net/tcp6 || true; }"
 _CONNECT = 'timeout 1 nsenter --net --target $1 bash -c "</dev/tcp/127.0.0.1/$2" 2>/dev/null; '
 _HEAD = r'exec 3<>/dev/tcp/127.0.0.1/$0 && printf "HEAD / HTTP/1.0\r\n\r\n" >&3 && head -c 5 <&3'
 _RESPONSE_START = 'timeout 2 nsenter --net --target $1 bash -c "$3" $2 2>/dev/null; echo .'
@@ -76,9 +75,27 @@ def observed_port(cluster: Swarm, service: Service, exposed: Sequence[int], time
     return expected_port(exposed)
 
 
+def listens(cluster: Swarm, service: Service) -> bool:
+    """Whether a task of the service accepts connections from other containers."""
+    started = (task for task in service.tasks() if state_of(task) in ("starting", "running"))
+    return any(listening_ports(socket_tables(cluster, task)) for task in started)
+
+
+def wait_until_listening(cluster: Swarm, service: Service, timeout: float) -> None:
+    """Wait until a new service listens, or one of its tasks has ended. Whatever needs it reports if it does neither."""
+
+    def has_started() -> Done[None] | NotYet:
+        has_ended = not all(map(is_live, service.tasks()))
+        return Done(None) if has_ended or listens(cluster, service) else NotYet("it listens on no port")
+
+    if service.deployment.replicas:
+        with contextlib.suppress(DeadlineExceeded):
+            wait_until(has_started, what=f"service {service.name} to listen", timeout=timeout, interval=0.3)
+
+
 def socket_tables(cluster: Swarm, task: ApiObject, *, connect_to: int = 0) -> str:
     """Return the task's socket tables, or "" if it has no process. `connect_to` first gets an empty connection."""
-    return _run_script(cluster, task, _CONNECT + _TABLES if connect_to else _TABLES, str(connect_to))
+    return _run_script(cluster, task, _CONNECT + SOCKET_TABLES if connect_to else SOCKET_TABLES, str(connect_to))
 
 
 def _speaks_http(cluster: Swarm, task: ApiObject, port: int) -> bool:

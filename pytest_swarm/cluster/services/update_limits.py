@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 import durationpy
@@ -11,6 +11,7 @@ import durationpy
 from pytest_swarm.analysis.task_lifetimes import Transition
 from pytest_swarm.cluster.services.service_options import NANOSECONDS
 from pytest_swarm.cluster.services.service_spec import stop_grace_seconds, update_policy
+from pytest_swarm.runtime.messages import counted
 
 BASE_SECONDS = 120.0  # for everything that the specification does not state, such as loading images
 _DEFAULT_DRAIN_SECONDS = 60.0  # how long our orchestrator keeps an old task for its open connections
@@ -44,17 +45,34 @@ def longest_drain(transitions: Iterable[Transition], since: float, now: float) -
     return max([longest, *(now - time for time in draining.values())])
 
 
-def keep_alive_hint(spec: Mapping[str, Any], drain_seconds: float) -> str:
-    """Return advice if keep-alive connections delayed an update, or "". The remedy exists only for ingress ports."""
+def drain_notice(spec: Mapping[str, Any], clients: Sequence[str]) -> str:
+    """Explain a drain that is still going on. `clients` has each connection's service, or "" if that is outside."""
+    names = sorted({client or "the clients of its published port" for client in clients})
+    if not any(clients) and _has_tcp_ingress(spec):
+        remedy = "swarm.ingress=http ends this wait"
+    else:
+        remedy = "swarm.drain=off ends this wait, and leaves them to the server's graceful shutdown"
+    return (
+        f"an old task of {spec['Name']} waits up to {_drain_timeout(spec):g} s for "
+        f"{counted(len(clients), 'open connection')} from {' and '.join(names)}: "
+        f"the service label (deploy.labels) {remedy}"
+    )
+
+
+def _has_tcp_ingress(spec: Mapping[str, Any]) -> bool:
     ports = (spec.get("EndpointSpec") or {}).get("Ports") or ()
     labels = spec.get("Labels") or {}
-    has_tcp_ingress = any(
+    return any(
         # A port's label overrides the service's.
         labels.get(f"swarm.ingress.{port.get('PublishedPort')}", labels.get("swarm.ingress")) != "http"
         for port in ports
         if port.get("PublishMode", "ingress") == "ingress"
     )
-    if drain_seconds < _drain_timeout(spec) / 2 or not has_tcp_ingress:
+
+
+def keep_alive_hint(spec: Mapping[str, Any], drain_seconds: float) -> str:
+    """Return advice if keep-alive connections delayed an update, or "". The remedy exists only for ingress ports."""
+    if drain_seconds < _drain_timeout(spec) / 2 or not _has_tcp_ingress(spec):
         return ""
     return (
         f"old tasks kept running for up to {drain_seconds:.0f} s because of keep-alive connections: if the clients use "

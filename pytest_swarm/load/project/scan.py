@@ -53,7 +53,7 @@ def scan_project(file: Path, options: Sequence[str], env: Mapping[str, str]) -> 
     while pending:
         module = min(pending)
         project.modules.add(module)
-        pending |= scan.follow(module, _read(module))
+        pending |= scan.follow(module, references_in(parse_module(module)))
         pending -= project.modules
     return project
 
@@ -108,13 +108,13 @@ class _Scan:
         return files
 
 
-def _read(module: Path) -> References:
+def parse_module(module: Path) -> ast.Module:
     try:
         # pytest would report an invalid escape sequence, or raise it as an error.
         with warnings.catch_warnings(action="ignore"):
-            return references_in(ast.parse(module.read_bytes()))
+            return ast.parse(module.read_bytes())
     except (OSError, SyntaxError, ValueError, RecursionError):  # Locust reports it, if it imports the module
-        return References()
+        return ast.Module([], [])
 
 
 def _stems(folder: Path) -> set[str]:

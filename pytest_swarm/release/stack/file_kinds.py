@@ -21,7 +21,7 @@ _BY_PRODUCTS = word_set(".db .log .pyc .sqlite .sqlite3")
 _ASSET_WORDS = word_set("assets htdocs html media public static staticfiles uploads wwwroot")
 _DOCUMENTS = word_set(".adoc .md .rst .txt")
 _MIGRATION = re.compile(r"migrat|alembic|flyway|liquibase|changelog/|\.(?:sql|prisma)$")
-_TESTS = r"tests?|specs?|e2e|conftest|cypress|playwright"
+_TESTS = r"tests?|specs?|e2e|conftest|cypress|playwright|locust(?:files?)?"
 _NEVER_DEPLOYED = re.compile(rf"^(?:\.[^/]+|docs?)/|(?:^|[-_./])(?:{_TESTS})_*/")
 _SETTINGS_WORDS = word_set(
     "cert certs conf config configs configuration credentials env envrc instance keys local localsettings secret "

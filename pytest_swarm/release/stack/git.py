@@ -33,7 +33,8 @@ class BaseCommit(NamedTuple):
 def base_of(ref: str, repository: Path) -> BaseCommit:
     """Return the ref, or its merge base if it is no ancestor: the release would undo its commits. Raises BadStack."""
     is_shallow = git(repository, "rev-parse", "--is-shallow-repository").strip() == "true"
-    if not (commit := commit_of(ref, repository)):
+    # A clone for CI often has a branch only as that of its remote.
+    if not (commit := commit_of(ref, repository) or commit_of(f"origin/{ref}", repository)):
         raise BadStack(_missing_ref_message(ref, is_shallow=is_shallow))
     name = commit[:_SHORT_ID] if ref == commit else ref
     # During a merge, the working tree has both histories.
@@ -68,7 +69,7 @@ def _missing_ref_message(ref: str, *, is_shallow: bool) -> str:
         return f"this shallow clone lacks {ref}: run `git fetch --unshallow origin {branch}:refs/remotes/{ref}`"
     if is_shallow:
         return f"this shallow clone lacks {ref}: run `git fetch --unshallow`"
-    return f"git knows no {ref}: correct --from, or fetch it"
+    return f"git knows no {ref}: correct the ref, or fetch it"
 
 
 def _answer(repository: Path, *arguments: str) -> str:
@@ -81,9 +82,9 @@ def git(folder: Path, *arguments: str, environment: Mapping[str, str] | None = N
     try:
         result = run_program(["git", "-C", str(folder), *arguments], _GIT_SECONDS, environment)
     except FileNotFoundError:
-        raise BadStack("--from needs git: install it") from None
+        raise BadStack("an old version from a ref needs git: install it") from None
     except subprocess.TimeoutExpired:
         raise BadStack(f"git {arguments[0]} did not end within {_GIT_SECONDS} s") from None
     if result.returncode:
-        raise _Refused(f"--from cannot read the repository at {folder}: {failure_line(result.stderr)}")
+        raise _Refused(f"git cannot read the repository at {folder}: {failure_line(result.stderr)}")
     return os.fsdecode(result.stdout)

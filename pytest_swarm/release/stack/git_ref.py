@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import functools
 import json
 import os
 import shlex
@@ -38,6 +39,7 @@ from pytest_swarm.release.stack.ignored_files import first_of
 from pytest_swarm.release.stack.migrations import is_schema_change
 from pytest_swarm.release.stack.release_plan import NoChange, ReleaseRequest
 from pytest_swarm.runtime.host.folders import scratch_folder
+from pytest_swarm.runtime.messages import Message
 
 if TYPE_CHECKING:
     import docker
@@ -140,6 +142,18 @@ def checked_out(ref: str, folder: Path) -> Iterator[tuple[Checkout, Checkout]]:
         yield Checkout(old, top, base, ignored, left_out), Checkout(new, top, base, ignored, left_out)
 
 
+@dataclasses.dataclass(frozen=True)
+class Versions:
+    """The ref's checkout and its Compose files, and the release of the working tree."""
+
+    checkouts: tuple[Checkout, Checkout]
+    old_files: list[Path]
+    request: ReleaseRequest
+    has_changed: bool
+    nothing_to_release: Callable[[], NothingToRelease]
+    """Explains a release that replaces no container."""
+
+
 @contextlib.contextmanager
 def versions_from(
     ref: str,
@@ -152,9 +166,35 @@ def versions_from(
     vet: Callable[[Sequence[Path]], None] = lambda _: None,
     are_default: bool = False,
 ) -> Iterator[tuple[Checkout, list[Path], ReleaseRequest]]:
-    """Build both versions, and yield the ref's checkout, its Compose files, and the release of the working tree.
+    """As `built_versions`, for a command: it raises NothingToRelease, and tests can run in the ref's checkout."""
+    with built_versions(ref, paths, request, client, environment, progress, notes, vet, are_default) as versions:
+        names_images = request.images or request.updates
+        if not (versions.has_changed or names_images or is_schema_change(request.migrate)):
+            raise versions.nothing_to_release()
+        for checkout in versions.checkouts:  # a mount of both must not differ by the links
+            checkout.link_environments()
+        try:
+            yield versions.checkouts[0], versions.old_files, versions.request
+        except NoChange:  # the versions differ only in what the stack leaves out, such as a published port
+            if names_images:
+                raise
+            raise versions.nothing_to_release() from None
 
-    Raises BadStack, which is NothingToRelease if no service has changed. `vet` sees the ref's files before any build.
+
+@contextlib.contextmanager
+def built_versions(
+    ref: str,
+    paths: Sequence[Path],
+    request: ReleaseRequest,
+    client: docker.DockerClient,
+    environment: Mapping[str, str] | None,
+    progress: Callable[[str], None],
+    notes: Callable[[str], None],
+    vet: Callable[[Sequence[Path]], None] = lambda _: None,
+    are_default: bool = False,
+) -> Iterator[Versions]:
+    """Export and build both versions. Raises BadStack. `vet` sees the ref's files before any build.
+
     If the `paths` `are_default`, the user has named none, so each version has those that Compose finds in it.
     """
 
@@ -182,7 +222,8 @@ def versions_from(
         of_ref = old.compose_files(files, are_default=are_default)
         borrowed = [file for file in of_ref if old.path_of(file) != file]
         if of_ref[0] in borrowed:
-            raise BadStack(f"{old.base.name} has no {files[0].name}: commit it there, or use --to instead of --from")
+            template = "{ref} has no {file}: commit it there, or use {use.to} instead of {use.from_ref}"
+            raise BadStack(Message(template, ref=old.base.name, file=files[0].name))
         if old.base.note:
             notes(old.base.note)
         for file in borrowed:
@@ -192,16 +233,9 @@ def versions_from(
         new_files, after = built(new)
         changed = changed_services(before, after)
         names = _names(old.base, before, after, request)
-        if not (changed or request.images or request.updates or is_schema_change(request.migrate)):
-            raise _nothing_to_release(names, new, before, after, changed)
-        for checkout in (old, new):  # a mount of both must not differ by the links
-            checkout.link_environments()
-        try:
-            yield old, old_files, dataclasses.replace(request, to=tuple(new_files), names=names)
-        except NoChange:  # the versions differ only in what the stack leaves out, such as a published port
-            if request.images or request.updates:
-                raise
-            raise _nothing_to_release(names, new, before, after, changed) from None
+        release = dataclasses.replace(request, to=tuple(new_files), names=names)
+        explain = functools.partial(_nothing_to_release, names, new, before, after, changed)
+        yield Versions((old, new), old_files, release, bool(changed), explain)
 
 
 def _names(base: BaseCommit, before: BuiltVersion, after: BuiltVersion, request: ReleaseRequest) -> VersionNames:
@@ -229,7 +263,7 @@ def _nothing_to_release(
         )
     elif not own:
         doubt = (
-            "no service builds or mounts the repository's code, so --from cannot tell what has changed: "
+            "no service builds or mounts the repository's code, so a git ref cannot tell what has changed: "
             "add `build:` to the application's service, or name its new image with --image"
         )
         doubt = "; ".join(filter(None, [doubt, built.merged.hint]))
@@ -278,7 +312,9 @@ def _export(repository: Path, commit: str, root: Path, index: Path) -> None:
 
 
 def _copy_working_tree(repository: Path, root: Path) -> None:
-    for name in _files(repository, "--cached", "--others"):
+    untracked = _files(repository, "--others")
+    environments = tuple(name.removesuffix("pyvenv.cfg") for name in untracked if name.endswith("/pyvenv.cfg"))
+    for name in [*_files(repository, "--cached"), *(name for name in untracked if not name.startswith(environments))]:
         source = repository / name
         target = root / name
         if (source / ".git").exists():

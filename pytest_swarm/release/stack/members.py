@@ -8,8 +8,10 @@ from typing import Any
 from pytest_swarm.cluster.compose.compose_files import Merged
 from pytest_swarm.cluster.compose.plan import StackPlan, is_one_shot
 from pytest_swarm.cluster.services.conditions import ApiObject, has_run_once, may_exit
+from pytest_swarm.cluster.services.service import Service
 from pytest_swarm.cluster.services.service_spec import pinned_image_of
 from pytest_swarm.release.stack.release_plan import Member
+from pytest_swarm.release.stack.roles import Roles, roles_of
 from pytest_swarm.runtime.nested import lookup
 
 
@@ -49,6 +51,19 @@ def member_of(body: Mapping[str, Any], is_one_shot: bool, depends_on: Iterable[s
 def has_overlap(body: Mapping[str, Any]) -> bool:
     """Whether old and new tasks of a service run at once during its update."""
     return lookup(body, "deploy.update_config.order") == "start-first" or int(lookup(body, "deploy.replicas") or 1) > 1
+
+
+def running_roles(services: Mapping[str, Service]) -> Roles:
+    """Describe a stack without its Compose file, as on an existing swarm."""
+    members = {name: running_member(service.inspect(), service.tasks()) for name, service in services.items()}
+    bodies = {
+        name: {
+            "image": members[name].image,
+            "ports": [{"target": port} for port in service.deployment.publish.values()],
+        }
+        for name, service in services.items()
+    }
+    return roles_of(members, bodies, {}, ())
 
 
 def running_member(service: ApiObject, tasks: Sequence[ApiObject], planned: Member | None = None) -> Member:

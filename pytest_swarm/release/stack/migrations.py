@@ -28,6 +28,12 @@ _SCHEMA_CHANGE = re.compile(
     r"\b(?:alter|create|drop|rename)\s+(?:unique\s+)?(?:table|index|view|type)\b", re.IGNORECASE
 )
 _IDLE = re.compile(r"\s*(?:exec )?(?:sleep|tail)\b")
+_SETUP_NAME = re.compile(r"(?:.*[-_.])?(?:init|initdb|seed|seeder|setup|prestart|bootstrap)(?:[-_.].*)?")
+_NOT_THE_APPLICATION = re.compile(
+    r"(?:tiger|topology|cron|_timescaledb\w*)\..*|(?:.*\.)?(?:spatial_ref_sys|schema_migrations|ar_internal_metadata"
+    r"|django_migrations|alembic_version)"
+)
+"""The tables of extensions, and those that a framework creates when it looks for pending migrations."""
 _JOB = "is a job that no service awaits"
 _BY_OPTION = {NOT_CHOSEN: "is not among --services", LEFT_OUT: "is left out by --without"}
 _NEVER_RUN = (_JOB, _BY_OPTION[LEFT_OUT])
@@ -52,6 +58,18 @@ def appears_to_migrate(name: str, body: Body) -> bool:
     if body.get("ports") or _IDLE.match(last) or _OTHER_PURPOSE.search(f"{name} {last}"):
         return False
     return bool(_NAME.fullmatch(name.lower()) or _COMMAND.search(re.sub(r" -\S+", "", last)))
+
+
+def is_setup(name: str, body: Body) -> bool:
+    """Whether the service appears to migrate or fill a database, and nothing says that it should keep running."""
+    is_lasting = body.get("restart") in ("always", "unless-stopped") or any(map(body.get, ("ports", "deploy")))
+    return not is_lasting and bool(_SETUP_NAME.fullmatch(name.lower()) or appears_to_migrate(name, body))
+
+
+def has_application_tables(tables: Mapping[str, Sequence[str]], preferred: Collection[str]) -> bool:
+    """The `preferred` services decide if any has a database: an identity provider has its own."""
+    own = tables.keys() & set(preferred) or tables.keys()
+    return any(not _NOT_THE_APPLICATION.fullmatch(table) for name in own for table in tables[name])
 
 
 def may_migrate(name: str, body: Body) -> bool:

@@ -12,13 +12,19 @@ from typing import Any, cast
 from pytest_swarm.analysis.audits.release.release import SameCode, SkippedMigration
 from pytest_swarm.cluster.compose.drafts import draft_body, from_draft
 from pytest_swarm.cluster.compose.plan import StackPlan, name_in_nodes
-from pytest_swarm.cluster.compose.provisioning import StackCluster, provide, run_stack_deploy
+from pytest_swarm.cluster.compose.provisioning import StackCluster, provide, run_stack_deploy, share_written_files
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.cluster.lifecycle.leftovers import STACK_LABELS
 from pytest_swarm.cluster.services.conditions import AT_REST, has_run_once, is_running, parse_timestamp
 from pytest_swarm.cluster.services.one_shot import remove_service, with_command
 from pytest_swarm.cluster.services.service import Service
-from pytest_swarm.cluster.services.service_spec import Spec, pinned_image_of, with_image
+from pytest_swarm.cluster.services.service_spec import (
+    Spec,
+    constraints_of,
+    pinned_image_of,
+    with_forced_update,
+    with_image,
+)
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.release.stack.members import planned_members, running_member
 from pytest_swarm.release.stack.migrations import plan_dormant
@@ -70,11 +76,14 @@ def prepare(
         for name, member in planned_members(next_plan).items():
             members[name] = _next_member(member, running.get(name))
     new |= {name: with_image(new.get(name) or old[name], image) for name, image in new_images(request, members).items()}
+    is_restart = bool(request.restart) and not new
+    if is_restart:
+        new = {name: _restarted(services[name], old[name]) for name in sorted(request.restart)}
     if not new and not request.migrate:
         raise BadStack("the release changes no service: the new compose file describes what is already running")
     main = main_service(request, {name: members[name] for name in running}, new, through)
     images = {name: pinned_image_of(spec) for name, spec in new.items()}
-    steps = plan_release(running, members, images, request.migrate, main)
+    steps = plan_release(running, members, images, request.migrate, request.command_service or main)
     changed = _changed(steps.lasting, old, new, request)
     return Release(
         swarm=swarm,
@@ -82,11 +91,12 @@ def prepare(
         main=main,
         changes={name: ServiceChange(services[name], old[name], new[name]) for name in changed},
         added={name: new[name] for name in steps.lasting if name not in old},
-        migrations=[_migration(step, old | new, services[main]) for step in steps.migrations],
+        migrations=[_migration(step, old | new, services, request) for step in steps.migrations],
         kept=steps.kept,
         same_code=_same_code(swarm, old, new) if plan and swarm.nodes else (),
         skipped_migrations=_skipped_migrations(plan, next_plan, request),
         names=request.names,
+        is_restart=is_restart,
     )
 
 
@@ -99,10 +109,25 @@ def _changed(
     return [name for name in existing if old[name] != new[name]] if has_effect else existing
 
 
-def _migration(step: PlannedMigration, specs: Mapping[str, Spec], main: Service) -> Migration:
+def _restarted(service: Service, spec: Spec) -> Spec:
+    """Return the specification that replaces the tasks. A single one stays on the node that has its data."""
+    forced = with_forced_update(spec)
+    template = forced["TaskTemplate"]
+    has_data = any(not mount.get("ReadOnly") for mount in _mounts_of(spec))
+    needs_spare_node = service.deployment.publish_mode == "host" and service.deployment.order == "start-first"
+    is_single = lookup(spec, "Mode.Replicated.Replicas") == 1 and not needs_spare_node
+    if has_data and is_single and not constraints_of(spec) and (node := node_of(service)):
+        template["Placement"] = {**(template.get("Placement") or {}), "Constraints": [f"node.id=={node}"]}
+    return forced
+
+
+def _migration(
+    step: PlannedMigration, specs: Mapping[str, Spec], services: Mapping[str, Service], request: ReleaseRequest
+) -> Migration:
     spec = specs[step.service]
     if step.command:
-        spec = with_command(spec, step.command, _node_of(main))
+        node = node_of(services[step.service])
+        spec = with_command(spec, step.command, node, replaces_entrypoint=request.replaces_entrypoint)
     return Migration(step.service, spec, bool(step.command), step.needs)
 
 
@@ -120,9 +145,7 @@ def _same_code(swarm: Swarm, old: Mapping[str, Spec], new: Mapping[str, Spec]) -
     """Every node of a local cluster has the images of both versions."""
 
     def version(spec: Spec) -> ServiceVersion:
-        mounts = {
-            mount["Target"]: mount.get("Source") for mount in lookup(spec, "TaskTemplate.ContainerSpec.Mounts") or ()
-        }
+        mounts = {mount["Target"]: mount.get("Source") for mount in _mounts_of(spec)}
         return ServiceVersion(pinned_image_of(spec), with_image(spec, "image"), mounts)
 
     changes = {name: (version(old[name]), version(spec)) for name, spec in new.items() if name in old}
@@ -140,7 +163,7 @@ def _let_one_shots_exit(
         spec = service.inspect()["Spec"]
         shares_build = name in declared and any(have_one_build(declared[name], member) for member in updated)
         is_affected = bool(request.to) or shares_build or repository_of(pinned_image_of(spec)) in repositories
-        if not is_affected or service.published_ports or not _node_of(service):
+        if not (is_affected or name in request.restart) or service.published_ports or not node_of(service):
             continue
         condition = lookup(spec, "TaskTemplate.RestartPolicy.Condition")
         waited = time.monotonic() - began
@@ -175,17 +198,31 @@ def _next_specs(
 ) -> dict[str, Spec]:
     """Return the specifications of the next plan's services. Its networks, secrets and configs are created too."""
     cluster = cast(StackCluster, swarm)  # only a local cluster has a plan
-    bodies: Mapping[str, Any] = next_plan.configuration["services"]
     # Copying a mount again would overwrite what the services have written there.
-    mounts = tuple(mount for mount in next_plan.mounts if mount not in plan.mounts)
-    provide(cluster, dataclasses.replace(next_plan, mounts=mounts), _homes(swarm, services, next_plan))
-    drafts = {name: f"draft-{secrets.token_hex(3)}-{number}" for number, name in enumerate(bodies)}
+    in_use = {mount.get("Source") for spec in old.values() for mount in _mounts_of(spec)} | set(map(str, plan.mounts))
+    mounts = tuple(mount for mount in next_plan.mounts if str(mount) not in in_use)
+    copies = {new: earlier for new, earlier in next_plan.earlier_copies.items() if new in mounts}
+    missing = dataclasses.replace(next_plan, mounts=mounts, earlier_copies=copies)
+    provide(cluster, missing, _homes(swarm, services, next_plan))
+    share_written_files(cluster, missing, plan)
+    return drafted_specs(swarm, next_plan, next_plan.configuration["services"], old)
+
+
+def _mounts_of(spec: Spec) -> list[Spec]:
+    return list(lookup(spec, "TaskTemplate.ContainerSpec.Mounts") or ())
+
+
+def drafted_specs(swarm: Swarm, plan: StackPlan, names: Iterable[str], old: Mapping[str, Spec]) -> dict[str, Spec]:
+    """Return the specifications that `docker stack deploy` gives these services, without deploying them."""
+    bodies: Mapping[str, Any] = plan.configuration["services"]
+    drafts = {name: f"draft-{secrets.token_hex(3)}-{number}" for number, name in enumerate(names)}
     with contextlib.ExitStack() as cleanup:
         for draft in drafts.values():
             cleanup.callback(remove_service, swarm, f"{plan.name}_{draft}")
-        run_stack_deploy(cluster.nodes[0], next_plan, {drafts[name]: draft_body(bodies[name]) for name in bodies})
+        manager = cast(StackCluster, swarm).nodes[0]
+        run_stack_deploy(manager, plan, {draft: draft_body(bodies[name]) for name, draft in drafts.items()})
         specs = {name: swarm.api.inspect_service(f"{plan.name}_{draft}")["Spec"] for name, draft in drafts.items()}
-    return {name: from_draft(specs[name], drafts[name], name, bodies[name], old.get(name)) for name in bodies}
+    return {name: from_draft(specs[name], draft, name, bodies[name], old.get(name)) for name, draft in drafts.items()}
 
 
 def _homes(swarm: Swarm, services: Mapping[str, Service], plan: StackPlan) -> dict[str, str]:
@@ -194,15 +231,29 @@ def _homes(swarm: Swarm, services: Mapping[str, Service], plan: StackPlan) -> di
     for name, body in plan.configuration["services"].items():
         constraints = lookup(body, "deploy.placement.constraints") or ()
         labels = [label for label in plan.machines if f"node.labels.{label} == true" in constraints]
-        if labels and name in services and (node := _node_of(services[name])):
+        if labels and name in services and (node := node_of(services[name])):
             homes |= dict.fromkeys(labels, node)
     labelled = {label: node["ID"] for node in swarm.api.nodes() for label in node["Spec"].get("Labels") or ()}
     return homes | {label: labelled[label] for label in plan.machines if label in labelled}
 
 
-def _node_of(service: Service) -> str:
+def node_of(service: Service) -> str:
     """Return the ID of a node that runs the service, or "" if none does."""
     return next((str(task["NodeID"]) for task in service.tasks() if is_running(task)), "")
+
+
+def needs_of(old: StackPlan, new: StackPlan | None) -> StackPlan:
+    """Return a plan that lists the images of both versions, and what is missing."""
+    if new is None:
+        return old
+    return dataclasses.replace(
+        old,
+        images={**old.images, **new.images},
+        builds={**old.builds, **new.builds},
+        other_names={**new.other_names, **old.other_names},
+        missing=tuple(dict.fromkeys([*old.missing, *new.missing])),
+        hint=old.hint or new.hint,
+    )
 
 
 def with_new_images(plan: StackPlan, request: ReleaseRequest, old: StackPlan) -> tuple[StackPlan, ReleaseRequest]:

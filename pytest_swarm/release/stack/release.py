@@ -25,6 +25,7 @@ from pytest_swarm.cluster.services.service_spec import Spec, pinned_image_of, re
 from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.release.stack.rollout import ServiceStep, recorded, roll_out
+from pytest_swarm.release.stack.under_load import UnderLoad
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import is_expected
@@ -71,7 +72,10 @@ class Migration:
 @reads_arguments
 @dataclasses.dataclass(eq=False)
 class Release:
-    """A prepared release. Call `migrate`, `update` and optionally `rollback`, in this order."""
+    """A prepared release. Call `migrate`, `update` and optionally `rollback`, in this order.
+
+    Under a load, 5 s pass between the steps, and the run's verdict covers the release and its migration.
+    """
 
     swarm: Swarm = dataclasses.field(repr=False)
     services: MutableMapping[str, Service] = dataclasses.field(repr=False)
@@ -91,8 +95,13 @@ class Release:
     skipped_migrations: tuple[SkippedMigration, ...] = ()
     """The services that appear to be the migration, but have an inactive profile or 0 replicas."""
     names: VersionNames | None = None
+    is_restart: bool = False
+    """Whether there is no new version, so that the release only replaces the tasks."""
+    untested_changes: str = ""
 
     def __post_init__(self) -> None:
+        self.under_load = UnderLoad(self.swarm, self.services)
+        self._was_hurried = False
         self._runs: list[MigrationRun] = []
         self._created: list[str] = []
         self._converged: set[str] = set()
@@ -101,7 +110,13 @@ class Release:
 
     def migrate(self, *, timeout: Duration = MIGRATION_SECONDS) -> list[Operation]:
         """Run each migration once, for at most `timeout` seconds. Raises MigrationFailed at the first that fails."""
-        return [self._migrate(migration, timeout) for migration in self.migrations]
+        self._join_loads()
+        if not self.migrations:
+            return []
+        with self.under_load.watching_migration(), self.swarm.progress.durations.of("release: migration"):
+            operations = [self._migrate(migration, timeout) for migration in self.migrations]
+            self.under_load.end_step()
+        return operations
 
     def update(self, hold: Duration = 0.0, *, timeout: Duration | None = None) -> Operation | None:
         """Update all changed services at once, and start the new ones. Returns None if there are neither.
@@ -109,7 +124,16 @@ class Release:
         With `hold`, half of each service's tasks run the new version for that many seconds. Raises OperationFailed,
         and DeadlineExceeded after `timeout` seconds (default: as long as the update policies may need).
         """
-        return self._update([*self.changes, *self.added], hold, timeout)
+        self._join_loads()
+        if self._runs:
+            self._was_hurried = not self.under_load.can_pause
+            with self.under_load.counting_table_use():
+                self.under_load.settle()
+        # Without a migration, the new version may migrate as it starts.
+        with self.under_load.watching_migration(), self.swarm.progress.durations.of("release: update"):
+            operation = self._update([*self.changes, *self.added], hold, timeout)
+            self.under_load.end_step()
+        return operation
 
     def rollback(self, *, timeout: Duration | None = None) -> Operation | None:
         """Return the changed services to their old specifications, and remove the new ones. The data stays migrated,
@@ -117,6 +141,7 @@ class Release:
         """
         if not self._old_tasks and not self._created:
             return None
+        self.under_load.settle()
         self._find_exited()
         changes = [(self.changes[name], tasks) for name, tasks in self._old_tasks.items() if name not in self._exited]
         # After a failed update, some old tasks may still run.
@@ -161,7 +186,15 @@ class Release:
             kept=tuple(kept),
             same_code=self.same_code,
             skipped_migrations=self.skipped_migrations,
+            names=self.names,
+            is_restart=self.is_restart,
+            untested_changes=self.untested_changes,
+            skipped_pause=self._was_hurried,
         )
+
+    def _join_loads(self) -> None:
+        for load in self.under_load.loads:
+            load.add_release(self.audit)
 
     def _is_healthy(self, name: str, spec: Spec) -> bool | None:
         """A task runs only once it is healthy. Never False, because an unhealthy one fails the update itself."""
@@ -190,7 +223,7 @@ class Release:
         self._update([name for name in migration.needs if name not in added and name not in self._old_tasks])
         self._wait_for(added, CONVERGE_SECONDS)
         started = clock.now()
-        ended = run_once(self.swarm, migration.spec, timeout)
+        ended = run_once(self.swarm, migration.spec, timeout, is_command=migration.is_command)
         name = "failed migration" if ended.failure else "migration"
         operation = Operation(name, started, clock.now(), has_failed=bool(ended.failure))
         self.swarm.operations.append(operation)
@@ -198,8 +231,7 @@ class Release:
         seconds = round(operation.seconds, 3)
         self._runs.append(MigrationRun(migration.name, image, migration.is_command, seconds, ended.failure, ended.log))
         if ended.failure:
-            reason = f"{migration} failed with {image}: {ended.failure}"
-            raise MigrationFailed("\n    ".join([f"{reason}\nIts log ends:", *ended.log]) if ended.log else reason)
+            raise MigrationFailed(ended.explain(f"{migration} failed with {image}"))
         return operation
 
     def _find_exited(self) -> None:

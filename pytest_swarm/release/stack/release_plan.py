@@ -35,6 +35,12 @@ class ReleaseRequest:
     service: str = ""
     """The main service, if the user has chosen it."""
     names: VersionNames | None = None
+    command_service: str = ""
+    """Where `migrate` runs, if not in the main service."""
+    replaces_entrypoint: bool = False
+    """Whether `migrate` runs in place of the service's entrypoint."""
+    restart: frozenset[str] = frozenset()
+    """The services whose tasks are replaced if the release changes nothing."""
 
 
 @dataclasses.dataclass(frozen=True)

@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from pytest_swarm.analysis.phases import Operation
 from pytest_swarm.cluster.access import SwarmAccess
 from pytest_swarm.cluster.image_names import version_names
+from pytest_swarm.cluster.services.drains import reporting_drains
 from pytest_swarm.cluster.services.hold import Hold
 from pytest_swarm.cluster.services.observer import replacements
 from pytest_swarm.cluster.services.service import Service, explaining_delays
@@ -42,7 +43,7 @@ def recorded(swarm: SwarmAccess, name: str, steps: Sequence[ServiceStep], main: 
     followed = main if own or not steps else steps[0].service
     result: list[Operation] = []
     has_failed = True
-    with followed.observer.follow():
+    with followed.observer.follow(), reporting_drains([step.service for step in steps]):
         started = clock.now()
         try:
             yield result

@@ -5,35 +5,40 @@ from __future__ import annotations
 import contextlib
 import dataclasses
 import warnings
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import cast
 
 from pytest_swarm.analysis.audits.release.release import ReleaseCode
+from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.analysis.log_errors import SEARCHED_LINES, excerpt
-from pytest_swarm.cluster.compose.compose_files import find_file, resolve
-from pytest_swarm.cluster.compose.plan import StackPlan, plan_stack, stack_name
-from pytest_swarm.cluster.compose.provisioning import StackCluster, image_sources, provide, run_stack_deploy
+from pytest_swarm.cluster.compose.compose_files import find_file
+from pytest_swarm.cluster.compose.provisioning import StackCluster
+from pytest_swarm.cluster.compose.selection import Selection
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.cluster.confidential import OutputFilter
-from pytest_swarm.cluster.images.services import has_image
-from pytest_swarm.cluster.services.conditions import LIVE_STATES, OperationFailed, describe_tasks, may_exit, state_of
-from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, QUOTED_LINES, Service, removal_steps
+from pytest_swarm.cluster.services.conditions import OperationFailed, may_exit, state_of
+from pytest_swarm.cluster.services.service import QUOTED_LINES, Service, removal_steps
 from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL
 from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.release.stack.entrance import Route, route_to, wait_for_servers
+from pytest_swarm.release.stack.first_deploy import FirstDeploy, InitialCommands
+from pytest_swarm.release.stack.members import running_roles
 from pytest_swarm.release.stack.preparation import prepare, with_new_images
+from pytest_swarm.release.stack.project import Project, load_stack_images, plan_next, read_project
+from pytest_swarm.release.stack.project import ProjectOptions as ProjectOptions
 from pytest_swarm.release.stack.release import Release
-from pytest_swarm.release.stack.release_plan import ReleaseRequest, parse_command
-from pytest_swarm.release.stack.start_order import StartWait, is_optional, start_order
+from pytest_swarm.release.stack.release_change import take_steps
+from pytest_swarm.release.stack.release_plan import ReleaseRequest, main_service, parse_command
+from pytest_swarm.release.stack.selected import names_in
+from pytest_swarm.release.stack.under_load import loads_on
 from pytest_swarm.runtime.arguments import reads_arguments
 from pytest_swarm.runtime.errors import ExpectedError, is_expected
-from pytest_swarm.runtime.nested import lookup
-from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.runtime.values import Duration
-from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import DeadlineExceeded
 
 __tracebackhide__ = is_expected
-_NOT_STARTED = LIVE_STATES - {"starting", "running"}
+_NEEDS_ARGUMENTS = "a release needs image=, update=, to= or migrate="
 
 
 class NotStarted(ExpectedError):
@@ -55,11 +60,12 @@ class Stack(Mapping[str, Service]):
 
     # Not a dict, whose `update` method could be mistaken for a service update.
 
-    def __init__(self, name: str, services: Mapping[str, Service], plan: StackPlan | None = None) -> None:
+    def __init__(self, name: str, services: Mapping[str, Service], project: Project | None = None) -> None:
         self.name = name
         self._services = dict(services)
-        self._plan = plan  # None on an existing swarm
+        self._project = project  # None on an existing swarm
         self._releases: list[Release] = []
+        self._has_prepared = False  # whether a release has had a new version
 
     def __getitem__(self, name: str) -> Service:
         if name not in self._services:
@@ -83,28 +89,53 @@ class Stack(Mapping[str, Service]):
     ) -> Release:
         """Return a release without applying it, and load its images into the nodes. Raises BadStack.
 
+        Without arguments, it is the working tree over the `from_ref` of `deploy_stack`. If there is no ref or no
+        change, it replaces every task of the services that the project builds, except for its databases.
+
         Each `image` is for all services that run its repository, and `update` maps single services to images. `to`
         names the compose files of the new version. `migrate` is a command to run in the new version of `service`,
-        which is the one under load (default: the changed service that publishes a port).
+        which is the one under load (default: those of `deploy_stack`, or the changed service that publishes a port).
         """
         images = (image,) if isinstance(image, str) else tuple(image)
         files = tuple(find_file(Path(path)) for path in ([to] if isinstance(to, str | Path) else to))
         request = ReleaseRequest(images, dict(update or {}), files, parse_command(migrate), service)
-        if not (images or update or files or request.migrate):
-            raise BadStack("a release needs image=, update=, to= or migrate=")
-        swarm = self._swarm
-        plan = self._plan
-        next_plan = None
-        if plan is None:
-            if files:
-                raise BadStack("to= needs a stack from deploy_stack: on an existing swarm, use image= or update=")
-            return prepare(swarm, self._services, request)
+        has_arguments = bool(images or update or files or request.migrate)
+        if self._project is not None:
+            with self._swarm.progress.durations.of("release: planning"):
+                return self._prepare(self._project, request, has_arguments=has_arguments)
+        if not has_arguments:
+            raise BadStack(f"on an existing swarm, {_NEEDS_ARGUMENTS}")
         if files:
-            merged = resolve(files, swarm.progress)
-            next_plan = plan_stack(self.name, merged, swarm.engine.publish_mode(), None, plan.updated, plan)
-        needed, request = with_new_images(next_plan or dataclasses.replace(plan, images={}), request, plan)
+            raise BadStack("to= needs a stack from deploy_stack: on an existing swarm, use image= or update=")
+        return prepare(self._swarm, self._services, request)
+
+    def _prepare(self, project: Project, given: ReleaseRequest, *, has_arguments: bool) -> Release:
+        swarm = self._swarm
+        plan = project.plan
+        request = project.with_defaults(given)
+        if not has_arguments:
+            if not (project.roles.own or request.to or request.migrate):
+                raise BadStack(f"no service builds or mounts the project's code, so {_NEEDS_ARGUMENTS}")
+            main = given.service or self._measured() or request.service
+            request = dataclasses.replace(request, restart=project.roles.own, service=main)
+        next_plan = project.next_plan
+        unloaded = dataclasses.replace(plan, images={})
+        if given.to:
+            next_plan = unloaded = plan_next(swarm, plan, [*given.to, *project.selection_files])
+        needed, request = with_new_images(unloaded, request, plan)
         load_stack_images(cast(StackCluster, swarm), needed, is_release=True)
-        return prepare(swarm, self._services, request, plan, next_plan)
+        release = prepare(swarm, self._services, request, plan, next_plan)
+        has_new_version = (release.changes or release.added) and not release.is_restart
+        has_one_shot = not release.is_restart and any(not step.is_command for step in release.migrations)
+        if not (has_arguments or has_new_version or has_one_shot or self._has_prepared):
+            release.untested_changes = project.doubt()
+        self._has_prepared |= bool(has_new_version or has_one_shot)
+        return release
+
+    def _measured(self) -> str:
+        """Return the service that a running load measures, if there is one."""
+        measured = [load.service for load in loads_on(self._swarm, self._services)]
+        return next((name for name, service in self.items() if service in measured), "")
 
     def release(
         self,
@@ -117,19 +148,23 @@ class Stack(Mapping[str, Service]):
         hold: Duration = 0.0,
     ) -> Release:
         """Apply the release that `prepare_release` returns: run its migrations, then update its services at once.
-        With `hold`, half of each service's tasks run the new version for that many seconds.
+        With `hold`, half of each service's tasks run the new version for that many seconds. Under a load, the steps
+        and the verdict are those of `swarm-rollout check`.
 
         Raises BadStack, MigrationFailed, and the errors of `Service.update`.
         """
         release = self.prepare_release(image, update=update, to=to, migrate=migrate, service=service)
-        if self._plan is None:
+        if self._project is None:
             self._swarm.progress(f"stack {self.name}: {release.summary()}")
-        for finding in release.audit().findings():
-            if not (migrate and finding.kind is ReleaseCode.NO_REPLICAS):
-                warnings.warn(str(finding), stacklevel=3)
+        if not release.under_load.loads:  # otherwise the verdict has the findings
+            audit = release.audit()
+            has_command = any(step.is_command for step in release.migrations)
+            expected = [ReleaseCode.ONLY_RESTARTED, *([ReleaseCode.NO_REPLICAS] if has_command else [])]
+            for finding in audit.findings():
+                if finding.kind not in expected:
+                    warnings.warn(str(finding), stacklevel=3)
         self._releases.append(release)
-        release.migrate()
-        release.update(hold)
+        take_steps(release, hold)
         return release
 
     def rollback(self) -> None:
@@ -140,78 +175,57 @@ class Stack(Mapping[str, Service]):
         self._releases.pop()
 
     def remove(self) -> None:
-        """Remove the services. Other resources are removed with the cluster, or before the next session."""
+        """Remove the services. Their volumes and networks are removed after the test, or with the cluster."""
         for step in removal_steps(self.values()):
             step()
+
+    def _route(self, settings: LoadSettings, through: Service | None) -> Route:
+        """Implements `load(stack)`."""
+        project = self._project
+        if project is None:
+            return route_to(self._swarm, self, running_roles(self), settings, through=through, preferred="")
+        wait_for_servers(self._swarm, self, project)
+        return route_to(self._swarm, self, project.roles, settings, through=through, preferred=project.request.service)
 
     @property
     def _swarm(self) -> Swarm:
         return cast(Swarm, next(iter(self.values())).cluster)
 
 
-def find_stack(swarm: Swarm, name: str, plan: StackPlan | None = None) -> Stack:
+def find_stack(swarm: Swarm, name: str, project: Project | None = None) -> Stack:
     """Return the deployed stack with this name. Raises BadStack if it has no services."""
     found = swarm.api.services(filters={"label": f"{NAMESPACE_LABEL}={name}"})
     names = sorted(str(service["Spec"]["Name"]) for service in found)
     if not names:
         raise BadStack(f"there is no stack {name!r}: docker stack ls lists the stacks")
-    return Stack(name, {service.removeprefix(f"{name}_"): swarm.service(service) for service in names}, plan)
+    return Stack(name, {service.removeprefix(f"{name}_"): swarm.service(service) for service in names}, project)
 
 
-def deploy_files(cluster: Swarm, files: Sequence[str | Path], name: str, timeout: float | None) -> Stack:
+def deploy_project(swarm: Swarm, options: ProjectOptions, timeout: float | None) -> Stack:
     """Implements `Cluster.deploy_stack`."""
-    paths = [find_file(Path(file)) for file in files]
-    if not paths:
-        raise BadStack("deploy_stack needs a compose file")
-    name = name or stack_name(paths[0].parent)
-    plan = plan_stack(name, resolve(paths, cluster.progress), cluster.engine.publish_mode())
-    load_stack_images(cast(StackCluster, cluster), plan)
-    for note in plan.notes:
-        cluster.progress(f"stack {name}: {note}")
-    return deploy(cluster, plan, timeout)
-
-
-def deploy(
-    cluster: Swarm,
-    plan: StackPlan,
-    timeout: float | None = None,
-    one_shot_timeout: float | None = None,
-    warn: Callable[[str], None] = warnings.warn,
-) -> Stack:
-    """Deploy the stack on a local cluster whose nodes have the images. Wait until every service runs or has completed.
-
-    Raises BadStack if Docker rejects the stack, OperationFailed if a task cannot start, and DeadlineExceeded.
-    """
-    local = cast(StackCluster, cluster)
-    bodies = plan.configuration["services"]
-    with cluster.progress.durations.of(f"deploying {plan.name}"):
-        provide(local, plan)
-        for step in start_order(plan.depends_on, bodies):
-            if not isinstance(step, StartWait):
-                run_stack_deploy(local.nodes[0], plan, {name: bodies[name] for name in step})
-                continue
-            service = cluster.service(f"{plan.name}_{step.service}")
-            service.is_declared_one_shot = step.service in plan.one_shots
-            cluster.progress(f"waiting for {service.name}")
-            try:
-                _wait(service, step, timeout or (one_shot_timeout if service.is_declared_one_shot else None))
-            except (OperationFailed, DeadlineExceeded) as error:
-                if not is_optional(step.service, plan.depends_on):
-                    raise
-                warn(f"the optional dependency {step.service} did not start: {one_line(error)}")
-        return find_stack(cluster, plan.name, plan)
-
-
-def _wait(service: Service, wait: StartWait, timeout: float | None) -> None:
-    def has_started() -> Done[None] | NotYet:
-        tasks = service.tasks()
-        return NotYet(describe_tasks(tasks)) if {*map(state_of, tasks)} <= _NOT_STARTED else Done(None)
-
-    if wait.until_ready:
-        # A one-shot service counts as converged while it still runs, but its work must be done.
-        service.wait_converged(to_complete=service.is_declared_one_shot, timeout=timeout)
-    elif lookup(service.inspect(), "Spec.Mode.Replicated.Replicas") != 0:
-        wait_until(has_started, what=f"service {service.name} to start", timeout=timeout or CONVERGE_SECONDS)
+    seeds = tuple(filter(None, (parse_command(line, "seed") for line in options.seed)))
+    selection = Selection(profiles=names_in(options.profiles), without=names_in(options.without))
+    project = read_project(swarm, options, selection, cast(StackCluster, swarm)._until_closed)
+    plan = project.plan
+    request = project.request
+    service = ""
+    if options.service:
+        service = main_service(request, project.roles.members, (), "")
+    elif options.migrate or seeds:
+        service = project.roles.command_service()
+    for note in dict.fromkeys([*plan.notes, *(project.next_plan or plan).notes]):
+        swarm.progress(f"stack {plan.name}: {note}")
+    if request.names:
+        swarm.log_archive.named = request.names.apply
+    first = FirstDeploy(
+        swarm, plan, project.roles, InitialCommands(service, options.migrate, seeds), warnings.warn, timeout
+    )
+    first.run()
+    request = dataclasses.replace(request, command_service=service, replaces_entrypoint=first.replaces_entrypoint)
+    stack = find_stack(swarm, plan.name, dataclasses.replace(project, request=request))
+    for caveat in caveats_of(stack):
+        swarm.progress.note(caveat)
+    return stack
 
 
 def caveats_of(stack: Stack) -> list[str]:
@@ -227,16 +241,3 @@ def caveats_of(stack: Stack) -> list[str]:
             log = " | ".join(excerpt(service.last_words(SEARCHED_LINES), QUOTED_LINES, redact)) or "it logged nothing"
             caveats.append(f"{name} failed in the first deploy: {log}")
     return list(dict.fromkeys(caveats))
-
-
-def load_stack_images(cluster: StackCluster, plan: StackPlan, *, is_release: bool = False) -> None:
-    """Load the plan's images, except those of `swarm_images`. Raises BadStack."""
-
-    def is_provided(tag: str, name: str) -> bool:
-        if tag in cluster.given_images:
-            return True
-        # The first deploy has built it, and the old version still runs it.
-        return is_release and not has_image(cluster.host, name) and has_image(cluster.nodes[0].client, tag)
-
-    images = {tag: name for tag, name in plan.images.items() if not is_provided(tag, name)}
-    cluster._load_sources(image_sources(cluster.host, dataclasses.replace(plan, images=images)))

@@ -6,10 +6,8 @@ import json
 from pathlib import Path
 from typing import Any
 
-from pytest_swarm.cluster.compose.compose_files import resolve
-from pytest_swarm.cluster.compose.plan import plan_stack
 from pytest_swarm.cluster.local import Cluster
-from pytest_swarm.release.stack.stack import Stack, deploy
+from pytest_swarm.release.stack.stack import Stack
 from tests.cluster.conftest import COMMAND, IMAGE
 
 OLD = f"{IMAGE}:1"
@@ -23,7 +21,6 @@ WEB = {
 
 
 def deploy_services(swarm: Cluster, folder: Path, services: dict[str, Any], **sections: Any) -> Stack:
-    """Unlike `deploy_stack`, this uses the images that the nodes already have."""
     file = folder / "compose.yml"
     file.write_text(json.dumps({"services": services, **sections}).replace("$", "$$"))
-    return deploy(swarm, plan_stack("shop", resolve([file], swarm.progress), swarm.engine.publish_mode()))
+    return swarm.deploy_stack(file, name="shop")

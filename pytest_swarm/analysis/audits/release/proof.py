@@ -22,7 +22,7 @@ class Missing(FindingKind):
     CODE_HIDDEN = (
         _UNPROVEN,
         "the service {service} mounts {mount} over the new image's code, so both versions ran the same: remove the "
-        "mount in a second Compose file",
+        "mount in a second Compose file, or give each version its own checkout with {use.from_ref}",
     )
     NOT_REACHED = (
         _UNPROVEN,
@@ -77,8 +77,12 @@ def untested_services(release: ReleaseAudit) -> Iterator[str]:
             yield f"the new version of {service.name} received no request: add a test that reaches it"
 
 
+def hidden_code(release: ReleaseAudit) -> list[RunFinding]:
+    return [Missing.CODE_HIDDEN(service=code.service, mount=code.mount) for code in release.same_code if code.mount]
+
+
 def _same_code(release: ReleaseAudit) -> Iterator[RunFinding]:
-    yield from (Missing.CODE_HIDDEN(service=code.service, mount=code.mount) for code in release.same_code if code.mount)
+    yield from hidden_code(release)
     same = {code.service for code in release.same_code if not code.mount}
     changed = {
         *(service.name for service in release.services),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Annotated
 
 from msgspec import Meta, Struct, field
@@ -42,6 +42,15 @@ class ReleaseCode(FindingKind):
         "the release changes only {services}, which already failed before it: let the old version of that start",
     )
     ONLY_ADDED = Severity.CAVEAT, "the release added {services}, and replaced no task of the measured service"
+    CHANGES_NOT_RELEASED = Severity.UNPROVEN, "{reason}"
+    ONLY_RESTARTED = (
+        Severity.NOTE,
+        "the release had no new version, and only replaced the tasks of {services}: version skew was not tested",
+    )
+    NO_PAUSE = (
+        Severity.NOTE,
+        "the old version did not serve alone after the migration: remove {use.requests} and {use.duration} for that",
+    )
     OLD_IMAGE_KEPT = (
         Severity.NOTE,
         "{service} still runs {image}: {use.image} updates every service that runs the image",
@@ -139,6 +148,9 @@ class ReleaseAudit(Audit, frozen=True, kw_only=True):
         dict[str, str], Meta(description="The helpers that kept failing before the release, each with the reason.")
     ] = field(default_factory=dict)
     names: VersionNames | None = None
+    is_restart: Annotated[bool, Meta(description="Whether tasks were replaced without a new version.")] = False
+    untested_changes: Annotated[str, Meta(description="Why changes in the working tree reached no service.")] = ""
+    skipped_pause: Annotated[bool, Meta(description="Whether the update followed the migration at once.")] = False
 
     def named(self, text: object) -> str:
         return self.names.apply(str(text)) if self.names else str(text)
@@ -161,7 +173,16 @@ class ReleaseAudit(Audit, frozen=True, kw_only=True):
         if changed and changed <= self.failing_before.keys():
             findings.append(ReleaseCode.ONLY_HELPERS(services=", ".join(sorted(changed))))
         exited = [service.name for service in self.services if service.has_exited]
-        return findings + [ReleaseCode.ONE_SHOT_UNDECLARED(service=name) for name in exited]
+        findings += [ReleaseCode.ONE_SHOT_UNDECLARED(service=name) for name in exited]
+        return [*findings, *self._limits()]
+
+    def _limits(self) -> Iterator[RunFinding]:
+        if self.untested_changes:
+            yield ReleaseCode.CHANGES_NOT_RELEASED(reason=self.untested_changes)
+        if self.is_restart:
+            yield ReleaseCode.ONLY_RESTARTED(services=", ".join(service.name for service in self.services))
+        if self.skipped_pause:
+            yield ReleaseCode.NO_PAUSE()
 
     def explaining(self, finding: RunFinding) -> RunFinding:
         """Return the finding, or a caveat if it says that nothing was replaced although services were added."""
@@ -169,3 +190,26 @@ class ReleaseAudit(Audit, frozen=True, kw_only=True):
         if finding.kind is Code.NO_TASK_REPLACED and started:
             return ReleaseCode.ONLY_ADDED(services=", ".join(started))
         return finding
+
+
+def combined(releases: Sequence[ReleaseAudit]) -> ReleaseAudit:
+    """Return one audit for the releases during a load. A later one may update what an earlier one has kept."""
+    kept: dict[str, KeptService] = {}
+    for release in releases:
+        updated = {service.name for service in release.services} | {run.service for run in release.migrations}
+        kept = {name: service for name, service in kept.items() if name not in updated}
+        kept |= {service.name: service for service in release.kept}
+    migrations = tuple(run for release in releases for run in release.migrations)
+    has_command = any(run.is_command for run in migrations)
+    skipped = dict.fromkeys(migration for release in releases for migration in release.skipped_migrations)
+    return ReleaseAudit(
+        services=tuple(service for release in releases for service in release.services),
+        migrations=migrations,
+        kept=tuple(kept.values()),
+        same_code=tuple(code for release in releases for code in release.same_code),
+        skipped_migrations=() if has_command else tuple(skipped),
+        names=releases[0].names,
+        is_restart=all(release.is_restart for release in releases),
+        untested_changes=releases[0].untested_changes,
+        skipped_pause=any(release.skipped_pause for release in releases),
+    )

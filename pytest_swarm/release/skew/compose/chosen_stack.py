@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 
 from pytest_swarm.cluster.compose.compose_files import Merged, find_file, outline
-from pytest_swarm.cluster.compose.selection import SELECTION_FILE, Selection
+from pytest_swarm.cluster.compose.selection import Selection
 from pytest_swarm.cluster.compose.translation import BadStack, Body
 from pytest_swarm.release.skew.compose.deployment import ComposeConfig
 from pytest_swarm.release.skew.compose.engine import ComposeEngine
@@ -22,6 +22,7 @@ from pytest_swarm.release.stack.git_ref import Checkout, versions_from
 from pytest_swarm.release.stack.members import declared_members
 from pytest_swarm.release.stack.release_plan import repository_of
 from pytest_swarm.release.stack.runner_service import is_runner
+from pytest_swarm.release.stack.selected import profiles_of, selection_files
 from pytest_swarm.runtime.host.folders import scratch_folder
 from pytest_swarm.runtime.progress import Progress
 
@@ -65,10 +66,9 @@ def _selected_files(
         selection = msgspec.structs.replace(selection, env_files=env_files_for(files, Path.cwd()))
         notes(f"using {' and '.join(map(os.path.relpath, files))}")
     versions = [files, to] if to else [files]
-    if selection != Selection():
-        (folder / SELECTION_FILE).write_bytes(msgspec.json.encode(selection))
-        for version in versions:
-            version.append(folder / SELECTION_FILE)
+    added = selection_files(selection, folder)
+    for version in versions:
+        version.extend(added)
     outlines = [_outline(version, config.run_in, progress) for version in versions]
     services = {name: body for merged in outlines for name, body in merged.all_services.items()}
     if unknown := [name for name in selection.without if name not in services]:  # the ref of --from may have them
@@ -85,10 +85,9 @@ def _outline(files: Sequence[Path], run_in: str, progress: Progress) -> Merged:
 
 
 def _unknown_names(selection: Selection, services: Mapping[str, Body]) -> Iterator[str]:
-    profiles = {profile for body in services.values() for profile in body.get("profiles") or ()}
     for option, names, known in (
         ("--services", selection.services, set(services)),
-        ("--profile", [profile for profile in selection.profiles if profile != "*"], profiles),
+        ("--profile", [profile for profile in selection.profiles if profile != "*"], profiles_of(services)),
     ):
         if unknown := [name for name in names if name not in known]:
             yield f"{option} names {', '.join(unknown)}, but the Compose file has {', '.join(sorted(known)) or 'none'}"

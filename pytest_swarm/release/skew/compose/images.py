@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from pytest_swarm.cluster.compose.compose_files import Merged
-from pytest_swarm.cluster.compose.compose_program import run_on_model
+from pytest_swarm.cluster.compose.compose_program import is_pulled, pull
 from pytest_swarm.cluster.compose.translation import BadStack, Body
 from pytest_swarm.cluster.images.services import has_image
 from pytest_swarm.release.skew.compose.engine import ComposeEngine
@@ -31,7 +31,7 @@ class Images:
             if not body.get("build"):
                 continue
             image = names[name]
-            if other is not merged and (image in _names(other).values() or not _is_pulled(body)):
+            if other is not merged and (image in _names(other).values() or not is_pulled(body)):
                 wanted.append(name)  # a local image may be of either version
             elif problem := self._obtain(image, body):
                 if other is merged and repository_of(image) in map(repository_of, request.images):
@@ -39,7 +39,7 @@ class Images:
                         f"the engine lacks the old image {image}, and a build would have the working tree's code: "
                         f"pull or build it, or use --from ({problem})"
                     )
-                if _is_pulled(body):
+                if is_pulled(body):
                     self.notes.append(f"{image} cannot be pulled, so it is built from {body['build']['context']}")
                 wanted.append(name)
         return names | built_images(merged, wanted, self._engine.client, self._engine.environment, self._progress)
@@ -63,17 +63,10 @@ class Images:
             if policy not in (None, "missing", "if_not_present", "never"):
                 self.notes.append(f"the local {image} is used despite `pull_policy: {policy}`, to keep your tag")
             return ""
-        if not _is_pulled(body):
+        if not is_pulled(body):
             return f"its pull_policy is {policy}" if policy else "its service names no image"
-        self._progress(f"pulling {image}")
-        service = {key: body[key] for key in ("image", "platform") if body.get(key)}
-        problem = run_on_model({"services": {"image": service}}, ["pull"], self._engine.environment, self._progress)
-        return self._problems.setdefault(image, problem)
+        return self._problems.setdefault(image, pull(body, self._engine.environment, self._progress))
 
 
 def _names(merged: Merged) -> dict[str, str]:
     return {name: body.get("image") or f"{merged.project}-{name}" for name, body in merged.model["services"].items()}
-
-
-def _is_pulled(body: Body) -> bool:
-    return bool(body.get("image")) and body.get("pull_policy") not in ("never", "build")

@@ -7,7 +7,6 @@ runs it only if it has created no table by itself, and the result stands only if
 from __future__ import annotations
 
 import itertools
-import re
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
 
@@ -17,17 +16,12 @@ from pytest_swarm.release.database.schemas import Schemas
 from pytest_swarm.release.skew.compose.containers import Task
 from pytest_swarm.release.skew.compose.stack import ComposeStack
 from pytest_swarm.release.skew.compose.startup import runs_store, wait_until_all_started
-from pytest_swarm.release.stack.migrations import is_schema_change
+from pytest_swarm.release.stack.migrations import has_application_tables, is_schema_change
 from pytest_swarm.release.stack.release import MIGRATION_SECONDS
 from pytest_swarm.release.stack.release_plan import are_related, dependencies_of
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 
 _WITHOUT_IT = "which starts without it: pass what that needs with --seed"
-_NOT_THE_APPLICATION = re.compile(
-    r"(?:tiger|topology|cron|_timescaledb\w*)\..*|(?:.*\.)?(?:spatial_ref_sys|schema_migrations|ar_internal_metadata"
-    r"|django_migrations|alembic_version)"
-)
-"""The tables of extensions, and those that a framework creates when it looks for pending migrations."""
 
 
 class NotForOldVersion(Exception):
@@ -123,13 +117,11 @@ class InitialData:
         return not self._has_tables()
 
     def _has_tables(self) -> bool:
-        """The databases that the service depends on decide, if there are any: an identity provider has its own."""
         running = [task.container for task in self._stack.live.values() if task.exit_code() is None]
         schemas = Schemas(lambda: running, self._stack.project.confidential)
         schemas.read_before()
-        found = schemas.table_names()
-        own = found.keys() & {self._service, *self._stack.project.members[self._service].depends_on} or found.keys()
-        return any(not _NOT_THE_APPLICATION.fullmatch(table) for name in own for table in found[name])
+        preferred = [self._service, *self._stack.project.members[self._service].depends_on]
+        return has_application_tables(schemas.table_names(), preferred)
 
     def _failing(self) -> set[str]:
         unknown = [task for task in self._stack.live.values() if task not in self._failed]

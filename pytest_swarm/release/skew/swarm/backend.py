@@ -24,7 +24,7 @@ from pytest_swarm.release.skew.replay.suite import Suite, SuiteRun, run_suite
 from pytest_swarm.release.skew.replay.versions import ServiceLine, Version, public_origin, upstream_at
 from pytest_swarm.release.skew.swarm.copies import RequestPath, SwarmCopy, find_request_path
 from pytest_swarm.release.skew.swarm.worker_copies import new_workers
-from pytest_swarm.release.stack.release_change import ReleaseSteps
+from pytest_swarm.release.stack.release import Release
 from pytest_swarm.release.stack.release_plan import names_of_versions, repository_of
 
 _MAX_LOG_LINES = 20_000
@@ -35,9 +35,10 @@ _LOG_READERS = 8
 class SwarmBackend:
     """Create it before the release. The requests enter at `through`, or else at the main service. Raises BadLoad."""
 
-    def __init__(self, steps: ReleaseSteps, through: Service | None, workload: LoadSettings) -> None:
-        release = self._release = steps.release
-        self._steps = steps
+    def __init__(self, release: Release, through: Service | None, workload: LoadSettings, hold: float = 0.0) -> None:
+        self._release = release
+        self.hold = hold
+        """How many seconds both versions serve side by side during the update."""
         self._entrance = through or release.services[release.main]
         self._workload = resolve_url(release.swarm, self._entrance, workload)
         self._port = published_port(self._entrance, self._workload.port)
@@ -62,7 +63,7 @@ class SwarmBackend:
     def start(self, *, is_new: bool, with_back_ends: bool) -> Copy:
         if isinstance(self._path, str):
             raise CopyFailed(self._path)
-        self._steps.settle()
+        self._release.under_load.settle()
         left_out = [] if with_back_ends else [self._release.services[name].name for name in self.layout.back_ends]
         copy = SwarmCopy(self._path.without(left_out), self.layout.new if is_new else self.layout.old, is_new=is_new)
         self._copies.append(copy)
@@ -93,14 +94,14 @@ class SwarmBackend:
         return self._release.audit()
 
     def migrate(self) -> None:
-        self._steps.migrate()
+        self._release.migrate()
 
     def update(self) -> None:
-        self._steps.update()
+        self._release.update(self.hold)
         self._is_updated = True
 
     def rollback(self) -> None:
-        self._steps.rollback()
+        self._release.rollback()
         self._is_updated = False
 
     def logs(self, since: float) -> Sequence[ServiceLine]:
@@ -123,10 +124,10 @@ class SwarmBackend:
             return [line for log in logs for line in log]
 
     def counting_table_use(self) -> contextlib.AbstractContextManager[None]:
-        return self._steps.counting_table_use()
+        return self._release.under_load.counting_table_use()
 
     def watching_migration(self) -> contextlib.AbstractContextManager[None]:
-        return self._steps.watching_migration()
+        return self._release.under_load.watching_migration()
 
     def _read_log(self, since: float, service_id: str, name: str, is_new: bool | None) -> list[ServiceLine]:
         swarm = self._release.swarm

@@ -41,7 +41,9 @@ class Bench(Cluster):
         self.actions: list[str] = []
         nodes = [_node("n1", "active"), _node("n2", "drain"), _node("n3", "pause")]
         client = SimpleNamespace(api=SimpleNamespace(nodes=lambda: nodes))
-        plan: Any = SimpleNamespace(host=None, owner=None, directory=None, engine=None, image="node:1", managers=1)
+        plan: Any = SimpleNamespace(
+            host=None, owner=None, directory=None, engine=None, image="node:1", managers=1, unpacked=None
+        )
         node: Any = SimpleNamespace(name="n1", client=client, is_down=False)
         network: Any = SimpleNamespace(attrs={"IPAM": {"Config": [{"Gateway": "127.0.0.1"}]}})
         link: Any = SimpleNamespace(close=lambda: None)

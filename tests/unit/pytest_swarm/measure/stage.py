@@ -129,6 +129,7 @@ class Stage:
             nodes=[SimpleNamespace(name="n1", is_down=False)],
             node=lambda name: SimpleNamespace(address="10.0.0.1"),
             operations=[],
+            running_loads=[],
             owner=owner,
             directory=results / "cluster",
             host=SimpleNamespace(containers=self.container, version=lambda: {"Arch": "amd64"}),

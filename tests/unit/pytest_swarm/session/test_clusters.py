@@ -13,12 +13,11 @@ import pytest
 
 from pytest_swarm.cluster.compose.compose_files import BadStack
 from pytest_swarm.cluster.images.services import Archive, BadImage
-from pytest_swarm.cluster.images.unpacked import Unpacked
 from pytest_swarm.cluster.lifecycle.reuse import changed_images, note_images
+from pytest_swarm.cluster.local import Cluster
 from pytest_swarm.runtime.host.entry_point import INTERRUPTED, run_command
 from pytest_swarm.runtime.progress import Progress
 from pytest_swarm.session import clusters as module
-from pytest_swarm.session.clusters import distribute_images
 from pytest_swarm.session.outcome import noting_kept_clusters
 from tests.unit.pytest_swarm.rollouts import session_of
 
@@ -58,8 +57,8 @@ def test_one_to_reuse_gets_what_it_lacks_and_stays(monkeypatch: pytest.MonkeyPat
     if runs:
         note_images(tmp_path, {"shop:1": images["shop:1"]})
     claim = SimpleNamespace(directory=tmp_path) if runs else None
-    cluster = SimpleNamespace(directory=tmp_path)
-    distribute_imagesed: list[list[str]] = []
+    cluster = SimpleNamespace(directory=tmp_path, _distribute=lambda images, ids: distributed.append(list(images)))
+    distributed: list[list[str]] = []
     booted: list[str] = []
 
     def cluster_of(how: str) -> Any:
@@ -70,9 +69,6 @@ def test_one_to_reuse_gets_what_it_lacks_and_stays(monkeypatch: pytest.MonkeyPat
     monkeypatch.setattr(module, "reused_cluster", cluster_of("taken up"))
     monkeypatch.setattr(module, "unpack", lambda *_: None)
     monkeypatch.setattr(module, "require_architecture", lambda *_: None)
-    monkeypatch.setattr(
-        module, "distribute_images", lambda cluster, images, unpacked: distribute_imagesed.append(list(images))
-    )
     host: Any = None
 
     with (
@@ -82,7 +78,7 @@ def test_one_to_reuse_gets_what_it_lacks_and_stays(monkeypatch: pytest.MonkeyPat
         raise BadStack("no such network")
 
     assert booted == ["taken up" if runs else "booted"]
-    assert distribute_imagesed == [["shop:2"] if runs else ["shop:1", "shop:2"]]
+    assert distributed == [["shop:2"] if runs else ["shop:1", "shop:2"]]
     assert changed_images(tmp_path, images) == {}
     assert session.any_failed
     assert session.kept_clusters == [cluster]
@@ -156,7 +152,7 @@ def test_what_the_nodes_have_already_gets_its_name_only(monkeypatch: pytest.Monk
     node = SimpleNamespace(client=SimpleNamespace(api=SimpleNamespace(tag=tag)))
     cluster: Any = SimpleNamespace(nodes=[node, node], host=None, progress=Progress(None), load_archives=loaded.extend)
 
-    distribute_images(cluster, shop, Unpacked("images", "archive", {"shop:1": "sha256:1"}))
+    Cluster._distribute(cluster, shop, {"shop:1": "sha256:1"})
 
     assert named == [("sha256:1", "shop:1")] * 2
     assert loaded == ["shop:2"]
@@ -169,9 +165,13 @@ def test_a_bad_image_is_a_failure_of_the_session(monkeypatch: pytest.MonkeyPatch
     def refuse(*_: object) -> None:
         raise BadImage("shop:1", "it is none")
 
-    monkeypatch.setattr(module, "running_cluster", lambda *_, **__: contextlib.nullcontext("the cluster"))
-    monkeypatch.setattr(module, "distribute_images", refuse)
+    monkeypatch.setattr(
+        module, "running_cluster", lambda *_, **__: contextlib.nullcontext(SimpleNamespace(_distribute=refuse))
+    )
+    monkeypatch.setattr(module, "unpack", lambda *_: None)
+    monkeypatch.setattr(module, "require_architecture", lambda *_: None)
+    images = {"shop:1": Archive(Path("shop.tar"), is_saved=True)}
 
-    with pytest.raises(BadImage, match="it is none"), module.session_cluster(session, "docker", host, "node:1", {}):
+    with pytest.raises(BadImage, match="it is none"), module.session_cluster(session, "docker", host, "node:1", images):
         pytest.fail("the block is entered without images")
     assert session.any_failed

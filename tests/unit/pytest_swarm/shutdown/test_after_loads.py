@@ -57,6 +57,8 @@ def faulty(monkeypatch: pytest.MonkeyPatch) -> set[str]:
         return SimpleNamespace(run=lambda: audit)
 
     monkeypatch.setattr(shutdown, "ShutdownCheck", check)
+    monkeypatch.setattr(shutdown, "listens", lambda *_: True)
+    monkeypatch.setattr(shutdown.ShutdownAfterLoads, "_is_worker", lambda _, service: service.name == "worker")
     return images
 
 
@@ -134,14 +136,38 @@ def test_nothing_is_tested_without_a_change_or_after_a_mere_fault(faulty: set[st
     assert checked(dataclasses.replace(update(), operations=(killed,)), restarted).audits.shutdown is None
 
 
-def test_a_changed_backend_is_tested_unless_the_measured_service_changed_too(faulty: set[str]) -> None:
-    api = FakeService("api", ("api:1", BEFORE), ("api:2", DURING))
+def updated(name: str) -> FakeService:
+    return FakeService(name, (f"{name}:1", BEFORE), (f"{name}:2", DURING))
 
-    alone = checked(update(), FakeService("web", ("web:1", BEFORE)), api).audits.shutdown
-    both = checked(update(), FakeService("web", ("web:1", BEFORE), ("web:2", DURING)), api).audits.shutdown
 
-    assert (alone.image, alone.other_services) == ("api:2", ())
-    assert (both.image, both.other_services) == ("web:2", ("api",))
+def under_budget() -> Result:
+    result = update()
+    return dataclasses.replace(result, config=dataclasses.replace(result.config, budget=Budget.of({"abandoned": 0})))
+
+
+def test_only_the_changed_services_are_tested(faulty: set[str]) -> None:
+    audit = checked(update(), FakeService("web", ("web:1", BEFORE)), updated("api")).audits.shutdown
+
+    assert (audit.image, audit.others) == ("api:2", ())
+
+
+@pytest.mark.parametrize("names", [[], ["api"], ["web", "api"]])
+def test_each_changed_server_is_tested_and_a_worker_is_named(faulty: set[str], names: list[str]) -> None:
+    faulty |= {f"{name}:2" for name in names}
+
+    result = checked(under_budget(), updated("web"), updated("worker"), updated("api"))
+
+    assert result.audits.metrics()["abandoned"] == len(names)
+    assert result.audits.shutdown.other_services == ("worker",)
+    assert sorted(re.findall(r"\d\. The shutdown of (\w+) abandons", result.explain())) == sorted(names)
+    if not names:
+        assert "shutdown of worker was not tested: it accepts no connections" in " ".join(result.explain().split())
+
+
+def test_if_only_a_worker_changes_the_measured_service_meets_the_budget(faulty: set[str]) -> None:
+    result = checked(under_budget(), FakeService("web", ("web:1", BEFORE)), updated("worker"))
+
+    assert (result.audits.shutdown.image, result.broken) == ("web:1", [])
 
 
 @pytest.mark.parametrize(("images", "is_the_fix"), [({"web:1"}, True), ({"web:1", "web:2"}, False), (set(), False)])

@@ -92,7 +92,7 @@ class Recorder:
         self._is_closed = True
         gevent.killall(self._greenlets)
         if self._role.sends_requests:
-            send_report(self._runner, self.users.counts(), self.errors.take(), self._reads.of_entrance())
+            send_report(self._runner, self.users.counts(), self.errors.take(), self._reads.of_site())
         self._role.wait_for_workers()
         self._records.close()
         if self._control is not None:

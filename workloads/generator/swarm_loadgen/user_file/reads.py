@@ -34,13 +34,13 @@ class Reads:
             # After a redirect, this is the last request.
             self._latest[name] = (getattr(response, "request", None), min(lowest, record.seconds))
 
-    def of_entrance(self) -> Iterator[Read]:
+    def of_site(self) -> Iterator[Read]:
         for name, (request, seconds) in self._latest.items():
             # Only `url_split` has the `params` of FastHttpUser.
             url = str(getattr(request, "url_split", None) or getattr(request, "url", ""))
             address = address_of(url)
             port = self._site.published_port(address) if address else None
-            if port is None or port in self._site.ports.others:
+            if port is None:
                 continue
             parts = urlsplit(url)
             path = requote_uri(f"{parts.path or '/'}?{parts.query}".removesuffix("?"))

@@ -8,7 +8,6 @@ import os
 import signal
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from types import SimpleNamespace
 from typing import Any
 
 import docker
@@ -19,7 +18,6 @@ from pytest_swarm.cluster.existing import connect
 from pytest_swarm.load import probe
 from pytest_swarm.load.generator import LoadFailed
 from pytest_swarm.measure.service_target import ServiceTarget
-from pytest_swarm.release.stack import release_change
 from pytest_swarm.runtime.progress import Progress
 from tests.printed import unwrapped
 from tests.unit.pytest_swarm.fake_engine import engine_at
@@ -97,10 +95,8 @@ def manager(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Manager
     monkeypatch.delenv("GITHUB_STEP_SUMMARY", raising=False)
     monkeypatch.setattr(probe, "probe", lambda ports, **_: dict.fromkeys(ports, ("http", 200)))
     monkeypatch.setattr(ServiceTarget, "start", lambda *_: None)
-    monkeypatch.setattr(ServiceTarget, "stack", SimpleNamespace(schemas=None), raising=False)
     monkeypatch.setattr(ServiceTarget, "abort", lambda *_: None)
     monkeypatch.setattr(ServiceTarget, "finish", finish)
-    monkeypatch.setattr(release_change, "AFTER_SECONDS", 0)
     manager = Manager()
     with engine_at(tmp_path / "manager.sock") as engine:
         engine.responses |= manager.responses()

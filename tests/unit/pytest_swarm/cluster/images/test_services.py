@@ -36,7 +36,7 @@ def test_a_local_image_is_saved_once(engine: Any, tmp_path: Path) -> None:
     assert first["shop:1"].is_saved
     assert first["shop:1"].path.read_bytes() == b"first second"
     assert engine.saved == 1
-    assert [path.name for path in tmp_path.iterdir()] == [f"saved-images-{DIGEST[:24]}.tar"]
+    assert [path.name for path in tmp_path.iterdir() if path.suffix != ".lock"] == [f"saved-images-{DIGEST[:24]}.tar"]
 
 
 class TwoImages(FakeEngine):
@@ -107,7 +107,7 @@ def test_nothing_is_left_of_an_image_whose_saving_failed(engine: Any, tmp_path: 
     engine.api.get_image = broken
     with pytest.raises(OSError, match="went away"):
         archives(engine, tmp_path, "shop:latest")
-    assert list(tmp_path.iterdir()) == []
+    assert list(tmp_path.iterdir()) == [tmp_path / "saved.lock"]
 
 
 @pytest.mark.parametrize(
@@ -158,3 +158,14 @@ def test_a_file_that_is_not_an_archive(engine: Any, tmp_path: Path) -> None:
 def test_a_name_without_a_tag(engine: Any, tmp_path: Path, name: str) -> None:
     with pytest.raises(BadImage, match="the image name needs a tag, such as shop:1"):
         archives(engine, tmp_path, "shop:latest", name)
+
+
+def test_an_archive_that_another_process_has_just_reserved_stays(engine: Any, tmp_path: Path) -> None:
+    reserved = [tmp_path / f"saved-images-{number}.tar" for number in range(2 * SAVED_KEPT)]
+    for path in reserved:
+        path.touch()
+    (tmp_path / "saved-images-removed-meanwhile.tar").symlink_to("nowhere")
+
+    archives(engine, tmp_path, "shop:latest")
+
+    assert all(path.exists() for path in reserved)

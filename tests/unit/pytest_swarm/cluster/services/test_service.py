@@ -83,6 +83,7 @@ def make_response(status: int, body: dict[str, Any]) -> Response:
 def service_of(manager: Manager, forgotten: list[Service] | None = None) -> Service:
     forget = (forgotten if forgotten is not None else []).append
     cluster: Any = SimpleNamespace(api=manager, operations=[], nodes=(), forget=forget, confidential=set())
+    cluster.engine = SimpleNamespace(name="docker")
     deployment = Deployment(image="web:1", name="web", replicas=1, publish={}, publish_mode="ingress")
     service = Service(cluster, "service", deployment)
     service.stop_watching()
@@ -181,12 +182,23 @@ class FourTasks(Manager):
         ]
 
 
+def test_the_default_time_limit_allows_for_the_drain_of_each_task() -> None:
+    service = service_of(FourTasks())
+    limits = []
+    service.wait_converged = lambda image, superseded, timeout, ends: limits.append(timeout)
+
+    service.update("web:2")
+    service.rollback()
+
+    assert limits == [120 + 4 * (60 + 10)] * 2
+
+
 def test_an_update_can_be_held_while_half_of_the_tasks_are_new() -> None:
     manager = FourTasks()
     before = manager.sent
     service = service_of(manager)
 
-    operation = service.update("web:2", hold=0.3)
+    operation = service.update("web:2", hold=0.3, timeout=120)
     service.rollback()
 
     half, whole, back = manager.specs

@@ -7,8 +7,10 @@ from typing import Any
 import pytest
 
 from pytest_swarm.analysis.task_lifetimes import Transition
+from pytest_swarm.cluster.services.listening_ports import client_addresses
 from pytest_swarm.cluster.services.update_limits import (
     BASE_SECONDS,
+    drain_notice,
     keep_alive_hint,
     longest_drain,
     longest_start,
@@ -102,3 +104,27 @@ def test_new_tasks_get_the_time_that_their_healthcheck_allows(healthcheck: Any, 
 
     assert longest_start(checked) == BASE_SECONDS + seconds
     assert longest_update(checked, 2) == longest_update(spec(), 2) + 2 * seconds
+
+
+@pytest.mark.parametrize(
+    ("clients", "who", "label"),
+    [
+        (["", ""], "2 open connections from the clients of its published port", "swarm.ingress=http"),
+        (["shop_edge"], "1 open connection from shop_edge", "swarm.drain=off"),
+    ],
+)
+def test_a_long_drain_names_its_clients_and_the_label_that_applies_to_them(clients, who, label) -> None:
+    assert f"up to 60 s for {who}: the service label (deploy.labels) {label} " in drain_notice(spec(), clients)
+
+
+def test_only_accepted_connections_from_outside_are_clients() -> None:
+    tables = """
+       0: 00000000:1F90 00000000:0000 0A
+       1: 0500000A:1F90 0700000A:C001 01
+       2: 0500000A:C002 0900000A:1538 01
+       3: 0100007F:1F90 0100007F:C003 01
+       4: 0500000A:1F90 0700000A:C004 06
+       0: 0000000000000000FFFF00000500000A:1F90 0000000000000000FFFF00000800000A:C005 01
+    """
+
+    assert client_addresses(tables) == ["10.0.0.7", "10.0.0.8"]

@@ -16,9 +16,8 @@ from pytest_swarm.analysis.findings import Code
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.cli.main import _parser
-from pytest_swarm.release.stack import release_change
 from pytest_swarm.release.stack.release import MigrationFailed
-from pytest_swarm.release.stack.release_change import ReleaseChange, ReleaseSteps
+from pytest_swarm.release.stack.release_change import ReleaseChange, take_steps
 from pytest_swarm.verdict.model import Conclusion
 from tests.unit.pytest_swarm.rollouts import books, load_run
 from tests.unit.pytest_swarm.verdicts import conclusion_of
@@ -27,20 +26,15 @@ STEPS = ["migrate", "update", "rollback"]
 
 
 @pytest.mark.parametrize(("error", "steps"), [(None, STEPS), (MigrationFailed("exit 3"), STEPS[:1])])
-def test_the_audits_are_collected_also_after_a_failed_step(
-    monkeypatch: pytest.MonkeyPatch, error, steps: list[str]
-) -> None:
-    monkeypatch.setattr(release_change, "AFTER_SECONDS", 0)
+def test_the_audits_are_collected_also_after_a_failed_step(error, steps: list[str]) -> None:
     both, replay = mock.Mock(), mock.Mock(ReplayAudit)
     both.migrate.side_effect = error
-    both.audit.return_value, both.audits.return_value = ReleaseAudit(), Audits(replay=replay)
+    both.audits.return_value = Audits(replay=replay)
 
-    taken = ReleaseSteps(both)
+    outcome = ReleaseChange(lambda: take_steps(both, 0.0, rollback=True), both.audits)(mock.MagicMock())
 
-    outcome = ReleaseChange(taken, lambda: taken.take_all(rollback=True), both.audits)(mock.MagicMock())
-
-    assert [name for name, *_ in both.method_calls] == [*steps, "audit", "audits"]
-    assert (outcome.failure, outcome.audits) == (str(error or ""), Audits(release=ReleaseAudit(), replay=replay))
+    assert [name for name, *_ in both.method_calls] == [*steps, "audits"]
+    assert (outcome.failure, outcome.audits) == (str(error or ""), Audits(replay=replay))
 
 
 MIGRATE = KeptService("migrate", "shop:1", is_one_shot=True)

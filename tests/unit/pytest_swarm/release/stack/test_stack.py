@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import io
 import json
+import os
 import tarfile
 from pathlib import Path
 from types import SimpleNamespace
@@ -12,6 +13,7 @@ from typing import Any
 import pytest
 from docker.errors import APIError, ImageNotFound
 
+from pytest_swarm.cluster.compose import provisioning
 from pytest_swarm.cluster.compose.compose_files import BadStack, Merged
 from pytest_swarm.cluster.compose.plan import StackPlan, plan_stack
 from pytest_swarm.cluster.compose.provisioning import image_sources, stack_archive
@@ -33,6 +35,19 @@ def engine(*names: str) -> Any:
             raise ImageNotFound("no such image")
 
     return SimpleNamespace(images=SimpleNamespace(get=get))
+
+
+@pytest.fixture(autouse=True)
+def pulled(monkeypatch: pytest.MonkeyPatch) -> list[Any]:
+    """The services whose images were requested from a registry that has only the repository `public`."""
+    bodies = []
+
+    def pull(body: Any, *_: object) -> str:
+        bodies.append(body)
+        return "" if body["image"].startswith("public:") else "denied"
+
+    monkeypatch.setattr(provisioning, "pull", pull)
+    return bodies
 
 
 def archived(found: StackPlan) -> dict[str, str]:
@@ -83,7 +98,7 @@ def test_images_are_found_under_either_name_of_docker_compose(tmp_path: Path) ->
     found = plan(services={"web": {"build": {"context": "/shop", "dockerfile_inline": "FROM x"}}})
 
     for name in ("shop-web", "shop_web"):
-        assert image_sources(engine(name), found) == {"shop-web:latest": name}
+        assert image_sources(engine(name), found, print) == {"shop-web:latest": name}
 
 
 def test_everything_that_is_missing_is_one_line(tmp_path: Path) -> None:
@@ -91,10 +106,11 @@ def test_everything_that_is_missing_is_one_line(tmp_path: Path) -> None:
     found = plan("TAG is not set", services=services, secrets={"key": {"file": "/no/key"}})
 
     with pytest.raises(BadStack) as caught:
-        image_sources(engine(), found)
+        image_sources(engine(), found, print)
 
     assert str(caught.value).split("; ") == [
-        "the images w:, db:1 are not in the local engine: pull or build them",
+        "the images w:, db:1 are not in the local engine, and cannot be pulled (denied): run `docker login` or "
+        "`docker compose build`, or leave the service out",
         f"there is no {tmp_path}/Dockerfile, which the image shop-job is built from",
         "the secret key: /no/key is not on this machine",
         "TAG is not set",
@@ -131,3 +147,41 @@ def test_a_stack_gives_its_services_and_is_not_updated_itself() -> None:
         stack["db"]
     with pytest.raises(AttributeError):
         stack.update(image="shop:2")
+
+
+def test_a_missing_image_is_pulled_unless_its_name_is_generated_or_its_policy_forbids_it(pulled: list[Any]) -> None:
+    services = {
+        "cache": {"image": "public:1", "platform": "linux/amd64"},
+        "local": {"image": "public:2", "pull_policy": "never"},
+        "web": {"build": {"context": "/shop", "dockerfile_inline": "FROM x"}},
+    }
+    found = plan_stack("shop", Merged({"services": services}, all_services=services), "ingress")
+
+    with pytest.raises(BadStack, match=r"the images public:2, shop-web are not .*pull_policy is never"):
+        image_sources(engine(), found, print)
+
+    assert pulled == [services["cache"]]
+
+
+@pytest.mark.parametrize(
+    ("settings", "created_at", "has_environment"),
+    [
+        ({}, "/home/code/env", False),
+        ({"command": ["/usr/bin/env", "/opt/env/bin/python"]}, "/home/code/env", False),
+        ({"command": ["env/bin/python"]}, "/home/code/env", True),
+        ({"environment": {"VIRTUAL_ENV": "/code/env"}}, "/home/code/env", True),
+        ({}, "/code/env", True),
+    ],
+)
+def test_a_copy_lacks_git_and_the_environments_that_no_container_uses(tmp_path, settings, created_at, has_environment):
+    for name in ("app.py", "node_modules/a/index.js", ".git/HEAD", "env/pyvenv.cfg", "env/bin/activate"):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(f'VIRTUAL_ENV="{created_at}"')
+    os.truncate(tmp_path / ".git/HEAD", 250_000_000)
+    volumes = [{"type": "bind", "source": str(tmp_path), "target": "/code"}]
+    found = plan(services={"web": {"image": "w:1", "volumes": volumes, **settings}})
+
+    with tarfile.open(fileobj=io.BytesIO(provisioning._archive(found.mounts, found.left_out))) as archive:
+        names = {Path(member.name).name for member in archive if member.isfile()}
+
+    assert names == {"app.py", "index.js", *(["pyvenv.cfg", "activate"] if has_environment else [])}

@@ -1,0 +1,120 @@
+"""Chooses the service and the port that receive the requests of `load(stack)`."""
+
+from __future__ import annotations
+
+import dataclasses
+import time
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple
+
+from pytest_swarm.analysis.load_settings.settings import BadLoad, LoadSettings
+from pytest_swarm.cluster.compose.translation import BadStack
+from pytest_swarm.cluster.services.service import Service
+from pytest_swarm.cluster.services.task_ports import wait_until_listening
+from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.load.project.hosts import hosts_of
+from pytest_swarm.release.stack.port_discovery import discover_port, find_entrance
+from pytest_swarm.release.stack.project import Project, image_settings
+from pytest_swarm.release.stack.roles import Roles, exposed_by
+from pytest_swarm.runtime.errors import is_expected
+from swarm_loadgen.user_file.site import Address
+
+__tracebackhide__ = is_expected
+_HTTPS_PORT = 443
+_LISTEN_SECONDS = 30.0
+Ports = Mapping[str, Mapping[int, int]]
+"""By service, the target of each published port."""
+
+
+class Route(NamedTuple):
+    """The measured service, and the one in front of it, if any."""
+
+    service: Service
+    through: Service | None
+    settings: LoadSettings
+
+
+def wait_for_servers(swarm: Swarm, services: Mapping[str, Service], project: Project) -> None:
+    """Let the application's servers start. Without a healthcheck, one behind the entrance runs before it listens."""
+    roles = project.roles
+    images = image_settings(swarm, project.plan)
+    deadline = time.monotonic() + _LISTEN_SECONDS
+    with swarm.progress.durations.of("waiting for the servers"):
+        for name in roles.applications:
+            body = project.plan.all_services.get(name, {})
+            # A worker has the ports of the image that it shares with a server.
+            has_own_port = exposed_by(images.get(name, {})) and roles.with_same_image(name) == {name}
+            if body.get("ports") or body.get("expose") or has_own_port:
+                wait_until_listening(swarm, services[name], deadline - time.monotonic())
+
+
+def route_to(
+    swarm: Swarm,
+    services: Mapping[str, Service],
+    roles: Roles,
+    settings: LoadSettings,
+    *,
+    through: Service | None,
+    preferred: str,
+) -> Route:
+    """`preferred` is the service that the test has named, if any. Raises BadLoad."""
+    names = {services[name]: name for name in roles.members}
+    ports = {name: service.deployment.publish for service, name in names.items()}
+    port = settings.port
+    if through is None:
+        name, found = choose_entrance(roles, ports, _addresses(settings), preferred)
+        through = services[name]
+        port = port or found
+    if through in names:
+        measured = services[roles.behind(names[through], preferred)]
+    else:
+        measured = services[preferred or roles.likeliest(roles.applications)]
+    is_proxied = measured is not through
+    published = through.deployment.publish
+    if _HTTPS_PORT in published.values() or (port is None and len(published) > 1):
+        is_given = settings.scheme != "http"
+        settings, _ = discover_port(swarm, through, settings, port, is_proxied=is_proxied, scheme_is_given=is_given)
+    elif port is not None:
+        settings = dataclasses.replace(settings, port=port)
+    bypassed = [name for name in sorted(roles.proxies) if ports[name] and services[name] is not through]
+    if bypassed and not is_proxied:
+        swarm.progress.note(f"the load bypasses {bypassed[0]}: through={bypassed[0]!r} tests that proxy too")
+    return Route(measured, through if is_proxied else None, settings)
+
+
+def choose_entrance(roles: Roles, ports: Ports, addresses: Sequence[Address], preferred: str) -> tuple[str, int | None]:
+    """Return the service, and its published port if one of the load's `addresses` names it. Raises BadLoad."""
+    named = [found for address in addresses if (found := _owner_of(address, ports))]
+    if named:
+        return next((found for found in named if found[0] == preferred), named[0])
+    web = {name: own for name, own in ports.items() if own and name not in roles.stores | roles.tools}
+    applications = [preferred] if preferred else roles.applications
+    fronts = [name for name in applications if name in web] or [name for name in web if name in roles.proxies]
+    bodies = {name: {"ports": [{"published": port} for port in web[name]]} for name in fronts or web}
+    if not bodies:
+        service = roles.likeliest(applications)
+        raise BadLoad(f"the stack publishes no web port: give {service} or its proxy `ports:` in a second Compose file")
+    try:
+        return find_entrance(bodies, "", "")
+    except BadStack:
+        choices = ", ".join(f"port={port} ({name})" for name, own in web.items() for port in own)
+        raise BadLoad(f"several services could receive the requests: pass one of {choices}") from None
+
+
+def _owner_of(address: Address, ports: Ports) -> tuple[str, int] | None:
+    """A file that runs inside the stack names a service and its own port."""
+    host, port = address
+    for published, target in ports.get(host, {}).items():
+        if target == port:
+            return host, published
+    return next(((name, port) for name, own in ports.items() if port in own), None)
+
+
+def _addresses(settings: LoadSettings) -> list[Address]:
+    if settings.port is not None:
+        return [("", settings.port)]
+    if settings.destination is not None:
+        return [("", settings.destination.port)]
+    if settings.locustfile is not None:
+        return hosts_of(settings.locustfile, settings.options, settings.env)
+    return []

@@ -1,0 +1,161 @@
+"""Reads a team's project for `deploy_stack`: the version to deploy, and what a release without arguments changes."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+from collections.abc import Callable, Collection, Mapping, Sequence
+from pathlib import Path
+from typing import cast
+
+from pytest_swarm.analysis.audits.release.release import VersionNames
+from pytest_swarm.cluster.compose.compose_files import Merged, find_file, resolve
+from pytest_swarm.cluster.compose.plan import StackPlan, plan_stack, stack_name
+from pytest_swarm.cluster.compose.provisioning import StackCluster, image_sources
+from pytest_swarm.cluster.compose.selection import Selection
+from pytest_swarm.cluster.compose.translation import BadStack, Body
+from pytest_swarm.cluster.images.services import has_image
+from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.release.stack.changes import BuiltVersion
+from pytest_swarm.release.stack.discovery import unread_override
+from pytest_swarm.release.stack.git_ref import built_versions
+from pytest_swarm.release.stack.members import planned_members
+from pytest_swarm.release.stack.migrations import is_setup
+from pytest_swarm.release.stack.preparation import needs_of
+from pytest_swarm.release.stack.release_plan import ReleaseRequest
+from pytest_swarm.release.stack.roles import Roles, roles_of
+from pytest_swarm.release.stack.selected import selecting
+from pytest_swarm.runtime.errors import is_expected
+
+__tracebackhide__ = is_expected
+
+
+@dataclasses.dataclass(frozen=True)
+class ProjectOptions:
+    """The arguments of `deploy_stack`."""
+
+    files: Sequence[str | Path]
+    name: str
+    from_ref: str
+    migrate: tuple[str, ...] = dataclasses.field(repr=False)
+    seed: Sequence[str] = dataclasses.field(repr=False)
+    service: str
+    without: Sequence[str]
+    profiles: Sequence[str]
+
+
+@dataclasses.dataclass(frozen=True)
+class Project:
+    plan: StackPlan
+    roles: Roles
+    request: ReleaseRequest = dataclasses.field(default_factory=ReleaseRequest)
+    """What a release does unless its arguments say otherwise."""
+    next_plan: StackPlan | None = None
+    """The working tree, if the deployed version is a git ref."""
+    selection_files: Sequence[Path] = ()
+    doubt: Callable[[], str] = str
+    """If the working tree changes no service, this returns why a change may have been missed, or ""."""
+
+    def with_defaults(self, given: ReleaseRequest) -> ReleaseRequest:
+        default = self.request
+        request = dataclasses.replace(
+            default, images=given.images, updates=given.updates, migrate=given.migrate or default.migrate
+        )
+        if given.to:
+            request = dataclasses.replace(request, to=given.to, names=None)
+        if given.service and given.migrate:
+            return dataclasses.replace(request, service=given.service, command_service="", replaces_entrypoint=False)
+        return dataclasses.replace(request, service=given.service or default.service)
+
+
+def read_project(
+    swarm: Swarm, options: ProjectOptions, selection: Selection, resources: contextlib.ExitStack
+) -> Project:
+    """Load the images of both versions into the nodes. `resources` gets the checkouts. Raises BadStack."""
+    cluster = cast(StackCluster, swarm)
+    progress = swarm.progress
+    files = [find_file(Path(file)) for file in options.files]
+    if not files:
+        raise BadStack("deploy_stack needs a compose file")
+    name = options.name or stack_name(files[0].parent)
+    for override in unread_override(files):
+        progress.note(f"{override.name} is not read, as with `docker compose -f`: name it too if the stack needs it")
+    request = ReleaseRequest(migrate=options.migrate, service=options.service)
+    versions = None
+    with progress.durations.of("preparing the versions"):
+        added = resources.enter_context(selecting(selection, files, progress.note))
+        files += added
+        if options.from_ref:
+            building = built_versions(options.from_ref, files, request, cluster.host, None, progress, progress.note)
+            versions = resources.enter_context(building)
+            files = versions.old_files
+            request = versions.request
+        merged = read_stack(files, progress)
+        # A command or a new version must find a service's volumes. Otherwise tasks stay free to move, as in a drain.
+        is_pinned = options.from_ref or options.migrate or options.seed
+        pinned = list(merged.configuration["services"]) if is_pinned else []
+        plan = plan_stack(name, merged, swarm.engine.publish_mode(), updated=pinned)
+        plan = dataclasses.replace(plan, labels=cluster._new_labels())
+        next_plan = plan_next(swarm, plan, request.to) if request.to else None
+    load_stack_images(cluster, needs_of(plan, next_plan))
+    roles = observed_roles(swarm, plan, _own_services(merged, request.names))
+    project = Project(plan, roles, request, next_plan, added)
+    if versions is None:
+        return project
+    return dataclasses.replace(project, doubt=lambda: str(versions.nothing_to_release().doubt))
+
+
+def read_stack(files: Sequence[Path], progress: Callable[[str], None]) -> Merged:
+    """As `resolve`. A set-up step may exit, as it does under Compose; a swarm would run it again and again."""
+    merged = resolve(files, progress)
+    services = dict(merged.configuration["services"])
+    notes = []
+    for name, body in services.items():
+        if "deploy" not in body and is_setup(name, merged.all_services.get(name, {})):
+            services[name] = {**body, "deploy": {"restart_policy": {"condition": "on-failure"}}}
+            notes.append(f"{name} runs once here, but a swarm would restart it: give it a deploy.restart_policy")
+    configuration = {**merged.configuration, "services": services}
+    return dataclasses.replace(merged, configuration=configuration, notes=(*merged.notes, *notes))
+
+
+def plan_next(swarm: Swarm, plan: StackPlan, files: Sequence[Path]) -> StackPlan:
+    merged = read_stack(files, swarm.progress)
+    next_plan = plan_stack(plan.name, merged, swarm.engine.publish_mode(), None, plan.updated, plan)
+    return dataclasses.replace(next_plan, labels=plan.labels)
+
+
+def observed_roles(swarm: Swarm, plan: StackPlan, own: Collection[str] = ()) -> Roles:
+    return roles_of(planned_members(plan), plan.configuration["services"], image_settings(swarm, plan), own)
+
+
+def image_settings(swarm: Swarm, plan: StackPlan) -> dict[str, Body]:
+    """Return the configuration of each service's image in the nodes."""
+    from docker.errors import NotFound
+
+    found = {}
+    for name, body in plan.configuration["services"].items():
+        with contextlib.suppress(NotFound):  # the service's tasks report that
+            found[name] = swarm.api.inspect_image(body["image"]).get("Config") or {}
+    return found
+
+
+def _own_services(merged: Merged, names: VersionNames | None) -> set[str]:
+    """Return the services that build or mount the project's code. A worker often names another service's image."""
+    bodies: Mapping[str, Body] = merged.configuration["services"]
+    built = {body["image"] for body in bodies.values() if "build" in body and "image" in body}
+    built.update(names.old_images if names else ())
+    building = {name for name, body in bodies.items() if "build" in body or body["image"] in built}
+    return building or BuiltVersion(merged.folder, merged, {}).with_own_code()
+
+
+def load_stack_images(cluster: StackCluster, plan: StackPlan, *, is_release: bool = False) -> None:
+    """Load the plan's images, except those of `swarm_images`. Raises BadStack."""
+
+    def is_provided(tag: str, name: str) -> bool:
+        if tag in cluster.given_images:
+            return True
+        # The first deploy has built it, and the old version still runs it.
+        return is_release and not has_image(cluster.host, name) and has_image(cluster.nodes[0].client, tag)
+
+    images = {tag: name for tag, name in plan.images.items() if not is_provided(tag, name)}
+    cluster._load_stack_images(image_sources(cluster.host, dataclasses.replace(plan, images=images), cluster.progress))

@@ -1,0 +1,122 @@
+"""A team's test on the example shop: its own Compose file, its Locust file, and a git ref as the old version."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from pytest_swarm import BudgetBroken
+from pytest_swarm.cluster.images.python_base import ensure_python_image
+from pytest_swarm.runtime.messages import KEYWORDS
+from pytest_swarm.verdict.conclusion import verdict_of
+from tests.architecture.imports import ROOT
+
+pytestmark = pytest.mark.timeout(600)
+SHOP = ROOT / "examples/shop"
+DEVELOPMENT = """
+services:
+  web:
+    build: .
+    entrypoint: [sh, -c, "exec python3 web.py"]
+    environment: {DATABASE: /app/shop.db}
+    volumes: ["./app:/app"]
+    ports: ["9000:8080"]
+    deploy: {update_config: {order: start-first}}
+  absent:
+    image: absent:1
+    pull_policy: never
+"""
+SEED = "import sqlite3; sqlite3.connect('shop.db').executescript('insert into orders (item, address) values (1, 2)')"
+
+
+def commit(folder: Path) -> None:
+    identity = ["-c", "user.name=test", "-c", "user.email=test@example.com"]
+    for arguments in (["init", "-b", "main"], ["add", "-A"], [*identity, "commit", "-m", "The old version"]):
+        subprocess.run(["git", *arguments], cwd=folder, check=True, capture_output=True)
+
+
+def edit(file: Path, old: str, new: str) -> None:
+    assert old in file.read_text()
+    file.write_text(file.read_text().replace(old, new))
+
+
+@pytest.fixture
+def shop(tmp_path, swarm_host, monkeypatch) -> Path:
+    folder = shutil.copytree(SHOP, tmp_path / "shop", ignore=shutil.ignore_patterns("__pycache__", "swarm-report"))
+    edit(folder / "Dockerfile", "python:3.13-slim", ensure_python_image(swarm_host, progress=print))
+    commit(folder)
+    monkeypatch.chdir(folder)
+    return folder
+
+
+@pytest.mark.shutdown_check
+@pytest.mark.loss_budget(lost=0, abandoned=0)
+def test_without_a_change_every_task_of_the_project_is_replaced(swarm, load, shop):
+    stack = swarm.deploy_stack("compose.yml", from_ref="main")
+
+    with load(stack, locustfile="locustfile.py") as run:
+        stack.release()
+
+    assert [len(stack[name].tasks()) for name in ("web", "worker")] == [2, 2]
+    assert run.result.status == "passed"
+    assert "only replaced the tasks of web, worker" in " ".join(run.not_checked)
+
+
+@pytest.mark.loss_budget(lost=0)
+def test_each_version_mounts_its_own_code_and_both_use_the_seeded_database(swarm, load, shop):
+    (shop / "compose.yml").write_text(DEVELOPMENT)
+    shutil.copytree(shop / "releases/1", shop / "app", dirs_exist_ok=True)
+    commit(shop)
+    shutil.copytree(shop / "releases/3", shop / "app", dirs_exist_ok=True)
+    edit(shop / "app/web.py", 'os.environ["RELEASE"]', '"mounted"')
+    stack = swarm.deploy_stack(
+        "compose.yml", from_ref="main", migrate="python3 migrate.py", seed=f'python3 -c "{SEED}"', without="absent"
+    )
+
+    with load(stack, rate=20, path="/orders/1") as run:
+        stack.release()
+
+    assert run.versions == {"1", "mounted"}
+    assert run.result.status == "passed"
+    assert [migration.is_command for migration in run.result.audits.release.migrations] == [True]
+
+
+def rename_a_column(shop: Path) -> None:
+    edit(shop / "Dockerfile", "RELEASE=1", "RELEASE=2")
+
+
+def forget_the_migration(shop: Path) -> None:
+    edit(shop / "Dockerfile", "RELEASE=1", "RELEASE=3")
+    edit(shop / "compose.yml", "command: python3 migrate.py", "command: python3 migrate.py\n    deploy: {replicas: 0}")
+
+
+def stop_first(shop: Path) -> None:
+    edit(shop / "Dockerfile", "RELEASE=1", "RELEASE=3")
+    edit(shop / "compose.yml", "start-first", "stop-first")
+
+
+@pytest.mark.loss_budget(lost=0)
+@pytest.mark.parametrize(
+    ("fault", "code"),
+    [(rename_a_column, "migration"), (forget_the_migration, "migration-skipped"), (stop_first, "only-replica")],
+)
+def test_a_test_and_check_give_the_same_problem_codes(swarm, load, shop, tmp_path, fault, code):
+    fault(shop)
+    stack = swarm.deploy_stack("compose.yml", from_ref="main")
+    with pytest.raises(BudgetBroken), load(stack, locustfile="locustfile.py") as run:
+        stack.release()
+    stack.remove()
+    command = [sys.executable, "-m", "pytest_swarm", "check", "compose.yml", "--from", "main", "--nodes", "1"]
+    options = ["--locustfile", "locustfile.py", "--report-dir", str(tmp_path / "report"), "--no-shutdown-check"]
+
+    checked = subprocess.run([*command, *options], capture_output=True, text=True, check=False)
+
+    summary = json.loads((tmp_path / "report/summary.json").read_text())
+    of_check = {problem["code"] for problem in summary["runs"][0]["problems"]}
+    assert {problem.code for problem in verdict_of(run.result, KEYWORDS)[1]} == of_check, checked.stdout + run.explain()
+    assert code in of_check

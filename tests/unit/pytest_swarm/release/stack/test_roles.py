@@ -1,0 +1,71 @@
+"""Where the commands and the requests of a team's stack go."""
+
+import pytest
+
+from pytest_swarm import BadLoad, BadStack
+from pytest_swarm.release.stack.entrance import choose_entrance
+from pytest_swarm.release.stack.members import member_of
+from pytest_swarm.release.stack.roles import roles_of
+
+# name: image, published ports, dependencies, command
+SERVICES = {
+    "worker": ("app:1", {}, ["db"], ["celery", "worker"]),
+    "monitor": ("app:1", {5555: 5555}, ["db"], ["celery", "flower"]),
+    "web": ("app:1", {}, ["db"], []),
+    "api": ("api:1", {8001: 8000}, ["db"], []),
+    "pages": ("pages:1", {3000: 3000}, ["api"], []),
+    "edge": ("edge:1", {80: 80}, ["web"], []),
+    "db": ("own-db:1", {}, [], []),
+    "cache": ("redis:7", {6379: 6379}, [], []),
+    "charts": ("grafana/grafana:11", {3001: 3000}, [], []),
+}
+IMAGES = {"edge": {"Cmd": ["/usr/sbin/nginx", "-g", "daemon off;"]}, "db": {"ExposedPorts": {"5432/tcp": {}}}}
+PROXIED = "worker monitor web edge db cache charts"
+
+
+def roles(names):
+    bodies, members = {}, {}
+    for name in names.split():
+        image, ports, needs, command = SERVICES[name]
+        bodies[name] = {"image": image, "ports": [{"target": port} for port in ports.values()], "command": command}
+        members[name] = member_of(bodies[name], False, needs)
+    return roles_of(members, bodies, IMAGES, bodies.keys() - {"cache", "charts"})
+
+
+def entrance(names, *addresses, preferred=""):
+    return choose_entrance(roles(names), {name: SERVICES[name][1] for name in names.split()}, addresses, preferred)
+
+
+def test_a_restart_includes_workers_and_proxies_but_no_database_that_the_project_builds():
+    assert roles(PROXIED).own == {"worker", "monitor", "web", "edge"}
+
+
+@pytest.mark.parametrize(("names", "service"), [(PROXIED, "web"), ("pages api db", "api"), ("worker db", "worker")])
+def test_commands_run_in_the_server_that_has_the_database(names, service):
+    assert roles(names).command_service() == service
+
+
+def test_two_applications_with_a_database_are_ambiguous():
+    with pytest.raises(BadStack, match="could run in web or api: choose one with service='api'"):
+        roles("web edge api db").command_service()
+
+
+def test_requests_go_through_the_proxy_and_not_to_a_tool():
+    assert entrance(PROXIED) == ("edge", None)
+    assert roles(PROXIED).behind("edge") == "web"
+
+
+@pytest.mark.parametrize("address", [("localhost", 8001), ("api", 8000)])
+def test_the_host_of_the_load_chooses_among_several(address):
+    assert entrance("pages api db", address) == ("api", 8001)
+
+
+def test_an_ambiguous_entrance_lists_the_choices_unless_a_service_is_named():
+    with pytest.raises(BadLoad, match=r"one of port=3000 \(pages\), port=8001 \(api\)$"):
+        entrance("pages api db cache", ("localhost", 443))
+    assert entrance("pages api db", preferred="api") == ("api", None)
+
+
+def test_a_stack_without_a_web_port_says_what_to_add():
+    with pytest.raises(BadLoad, match="give web or its proxy `ports:`"):
+        entrance("web db cache")
