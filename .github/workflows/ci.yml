@@ -2,6 +2,7 @@ name: ci
 
 on:
   push:
+    branches: [main] # other branches run as pull requests
   pull_request:
   schedule:
     - cron: "17 3 * * 1"
@@ -41,7 +42,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.13", "3.14"]
+        python: ["3.11", "3.12", "3.13", "3.14"]
         versions: [locked]
         include:
           - python: "3.11"

@@ -9,6 +9,9 @@
 #         tests: tests/rollout
 #         engine: docker # your production orchestrator
 #         loss-budget: lost=0,abandoned=0,p99=2s
+#
+# To log in, build or write .env first, use the action in .github/actions/gate instead. This file repeats its steps,
+# because a copy cannot know where that action is. A test keeps the two equal.
 name: loss budget
 
 on:
@@ -61,25 +64,32 @@ jobs:
   gate:
     runs-on: ubuntu-latest
     timeout-minutes: 45
-    env:
-      SWARM_NODES: ${{ inputs.nodes }}
-      SWARM_ENGINE: ${{ inputs.engine }}
-      SWARM_LOSS_BUDGET: ${{ inputs.loss-budget }}
-      SWARM_FAIL_UNPROVEN: ${{ inputs.fail-unproven }}
-      SWARM_REPORT_DIR: swarm-report
-      # Scheduled runs are always on the default branch, but their event has no repository field.
-      ON_DEFAULT_BRANCH: ${{ github.event_name == 'schedule' || github.ref_name == github.event.repository.default_branch }}
     steps:
       - uses: actions/checkout@v6
       - uses: actions/setup-python@v6
         with:
           python-version: ${{ inputs.python-version }}
       - name: Install
+        id: install
         env:
           REQUIREMENTS: ${{ inputs.install }}
         run: |
           printf '%s\n' "$REQUIREMENTS" > "$RUNNER_TEMP/requirements.txt"
           python -m pip install --requirement "$RUNNER_TEMP/requirements.txt"
+      # actions/checkout fetches one commit, but from_ref="main" needs that branch and its merge base.
+      - name: Fetch the history
+        run: |
+          unshallow='if git rev-parse --is-shallow-repository | grep -q true; then
+            git fetch --quiet --unshallow --no-recurse-submodules origin "+refs/heads/*:refs/remotes/origin/*"
+          fi'
+          if ! { sh -c "$unshallow" && git submodule --quiet foreach --recursive "$unshallow"; }; then
+            echo "::warning::the history could not be fetched: if a test uses from_ref, check out with fetch-depth: 0"
+          fi
+          while read -r commit branch; do
+            if [ "$branch" != HEAD ] && ! git rev-parse --quiet --verify --end-of-options "$branch" > /dev/null; then
+              git update-ref "refs/heads/$branch" "$commit"
+            fi
+          done < <(git for-each-ref --format='%(objectname) %(refname:lstrip=3)' refs/remotes/origin)
       # Without this module, Docker's swarm mode has no routing mesh, and would be measured in host mode.
       - name: Load IPVS
         if: contains(inputs.engine, 'docker')
@@ -91,7 +101,15 @@ jobs:
           key: swarm-baseline-${{ inputs.baseline }}-${{ github.run_id }}-${{ github.run_attempt }}
           restore-keys: swarm-baseline-${{ inputs.baseline }}-
       - name: Update under load
+        id: tests
         env:
+          SWARM_NODES: ${{ inputs.nodes }}
+          SWARM_ENGINE: ${{ inputs.engine }}
+          SWARM_LOSS_BUDGET: ${{ inputs.loss-budget }}
+          SWARM_FAIL_UNPROVEN: ${{ inputs.fail-unproven }}
+          SWARM_REPORT_DIR: swarm-report
+          # Scheduled runs are always on the default branch, but their event has no repository field.
+          ON_DEFAULT_BRANCH: ${{ github.event_name == 'schedule' || github.ref_name == github.event.repository.default_branch }}
           TESTS: ${{ inputs.tests }}
           BASELINE: ${{ inputs.baseline }}
           COMPARE_FAIL: ${{ inputs.compare-fail }}
@@ -99,6 +117,7 @@ jobs:
           if [ -n "$BASELINE" ]; then
             if [ "$ON_DEFAULT_BRANCH" = true ]; then
               export SWARM_SAVE="$BASELINE"
+              echo "saves-baseline=true" >> "$GITHUB_OUTPUT"
             elif [ -e ".swarm/$BASELINE.json" ]; then
               export SWARM_COMPARE="$BASELINE" SWARM_COMPARE_FAIL="$COMPARE_FAIL"
             else
@@ -108,7 +127,7 @@ jobs:
           # Not quoted, because TESTS may hold several paths.
           # shellcheck disable=SC2086
           python -m pytest --junit-xml=swarm-report/junit.xml $TESTS
-      - if: inputs.baseline != '' && env.ON_DEFAULT_BRANCH == 'true'
+      - if: steps.tests.outputs.saves-baseline == 'true'
         uses: actions/cache/save@v5
         with:
           path: .swarm
@@ -119,5 +138,6 @@ jobs:
           name: ${{ inputs.report-name }}
           path: swarm-report
           if-no-files-found: ignore
-      - if: always()
+      - name: Clean up
+        if: always() && steps.install.outcome == 'success'
         run: pytest-swarm-cleanup

@@ -89,14 +89,7 @@ runs:
         done
         fetch_submodules . "$(git merge-base "$old" HEAD || echo "$old")"
         arguments=("--from=$SKEW_FROM" "--report-dir=$SKEW_REPORT_DIR" ${SKEW_RUN:+"--run=$SKEW_RUN"})
-        quoted="^'([^']*)'\$|^\"([^\"]*)\"\$"
-        while IFS=$' \t\r' read -r line; do
-          if [[ $line =~ ^(--?[[:alpha:]][[:alnum:]-]*)[[:blank:]]+(.*)$ ]]; then
-            option=${BASH_REMATCH[1]} value=${BASH_REMATCH[2]}
-            if [[ $value =~ $quoted ]]; then value=${BASH_REMATCH[1]}${BASH_REMATCH[2]}; fi
-            arguments+=("$option=$value")
-          elif [ -n "$line" ]; then
-            arguments+=("$line")
-          fi
-        done <<< "$SKEW_OPTIONS"$'\n'"$SKEW_FILES"
+        source "$GITHUB_ACTION_PATH/../arguments.sh"
+        add_arguments "$SKEW_OPTIONS"
+        add_arguments "$SKEW_FILES"
         exec "$RUNNER_TEMP/swarm-rollout/bin/swarm-rollout" skew "${arguments[@]}"

@@ -25,7 +25,7 @@ inputs:
     description: How long the load continues after the deploy
     default: 5s
   options:
-    description: Additional `swarm-rollout watch` options, one per line, such as --websocket=/cable
+    description: Additional `swarm-rollout watch` options, one per line, such as --cookies or --rate 10
     default: ""
   report-dir:
     description: Directory for the report
@@ -50,14 +50,11 @@ runs:
         WATCH_OPTIONS: ${{ inputs.options }}
         WATCH_REPORT_DIR: ${{ inputs.report-dir }}
       run: |
-        options=(--quiet "--loss-budget=$WATCH_LOSS_BUDGET" "--after=$WATCH_AFTER" "--report-dir=$WATCH_REPORT_DIR")
+        arguments=(--quiet "--loss-budget=$WATCH_LOSS_BUDGET" "--after=$WATCH_AFTER" "--report-dir=$WATCH_REPORT_DIR")
         if [ -n "$WATCH_UNDO" ]; then
-          options+=("--undo=$WATCH_UNDO")
+          arguments+=("--undo=$WATCH_UNDO")
         fi
-        while IFS= read -r option; do
-          if [ -n "$option" ]; then
-            options+=("$option")
-          fi
-        done <<< "$WATCH_OPTIONS"
-        exec "$RUNNER_TEMP/swarm-rollout/bin/swarm-rollout" watch "${options[@]}" "$WATCH_URL" \
+        source "$GITHUB_ACTION_PATH/../arguments.sh"
+        add_arguments "$WATCH_OPTIONS"
+        exec "$RUNNER_TEMP/swarm-rollout/bin/swarm-rollout" watch "${arguments[@]}" "$WATCH_URL" \
           -- bash --noprofile --norc -eo pipefail -c "$WATCH_RUN"

@@ -136,6 +136,7 @@ def test_the_action_checks_a_branch_against_its_base(shop: Path, tmp_path: Path)
     given = {"SKEW_FILES": "compose.yml\n", "SKEW_RUN": RUN[1], "SKEW_BASE": git(shop, "rev-parse", "main").strip()}
     given |= {"SKEW_FROM": "", "SKEW_HEAD": "", "SKEW_OPTIONS": "", "SKEW_REPORT_DIR": str(tmp_path / "report")}
     environment = os.environ | given | {"RUNNER_TEMP": str(tmp_path), "GITHUB_STEP_SUMMARY": str(tmp_path / "step.md")}
+    environment["GITHUB_ACTION_PATH"] = str(CHECKOUT / ".github/actions/skew")
 
     result = subprocess.run(
         ["bash", "-eo", "pipefail", "-c", step["run"]],

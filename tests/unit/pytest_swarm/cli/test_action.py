@@ -57,9 +57,10 @@ def installed(tmp_path: Path) -> None:
 def test_a_passing_run_prints_two_lines_and_writes_the_step_summary(tmp_path: Path) -> None:
     with scripted_server(shop) as server:
         url = f"http://127.0.0.1:{server.port}/"
+        options = "--rate 20\n-H 'X-Shop: the best'\n--timeout=9\n"
         script = 'echo "to $TARGET"\n[[ -o errexit && -o pipefail ]] && echo "it\'s strict"; touch new'
         ended = run(
-            DEPLOY, tmp_path, url=url, run=f"TARGET='the \"shop\"'\n{script}", after="1s", options="--rate=20\n"
+            DEPLOY, tmp_path, url=url, run=f"TARGET='the \"shop\"'\n{script}", after="1s", options=options
         )
 
     assert (ended.returncode, ended.stderr) == (0, "")

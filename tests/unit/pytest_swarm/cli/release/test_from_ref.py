@@ -304,6 +304,7 @@ def run_action(checkout: Path, **variables: str) -> list[str]:
     write(checkout.parent, {(program := "swarm-rollout/bin/swarm-rollout"): '#!/bin/sh\nprintf "%s\\n" "$@"'})
     (checkout.parent / program).chmod(0o755)
     environment = os.environ | {"SKEW_REPORT_DIR": "out", "RUNNER_TEMP": str(checkout.parent)} | variables
+    environment["GITHUB_ACTION_PATH"] = str(ACTION.parent)
     command = ["bash", "-eo", "pipefail", "-c", yaml.safe_load(ACTION.read_text())["runs"]["steps"][1]["run"]]
     result = subprocess.run(command, cwd=checkout, env=environment, capture_output=True, timeout=60, check=False)
     return result.stdout.decode().splitlines()

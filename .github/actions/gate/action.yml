@@ -1,0 +1,130 @@
+# Runs your rollout tests, and fails if an update loses more requests than allowed. Usage:
+#
+#   - uses: actions/checkout@v6
+#   - uses: actions/setup-python@v6
+#     with:
+#       python-version: "3.13"
+#   - run: cp .env.example .env # or log in to a registry, or build
+#   - uses: ./vendor/swarm-rollout/.github/actions/gate # a copy of this project: see docs/ci.md
+#     with:
+#       tests: tests/rollout
+name: enforce a loss budget
+description: Runs your rollout tests in a swarm on the runner, and fails if the loss budget is exceeded
+
+inputs:
+  tests:
+    description: Tests to run, separated by spaces
+    required: true
+  install:
+    description: Requirements of your tests, one per line, such as -r requirements.txt; the action adds this plugin
+    default: ""
+  loss-budget:
+    description: Loss budget for each load; a test's marker overrides it
+    default: lost=0,p99=2s
+  fail-unproven:
+    description: Fail a test whose load did not test the change, such as an update that replaced no task
+    default: "true"
+  nodes:
+    description: Number of cluster nodes
+    default: "4"
+  engine:
+    description: "Orchestrator that runs the cluster: docker (Docker's swarm mode) or swarmd"
+    default: swarmd
+  baseline:
+    description: Name of the baseline that the default branch saves; pull requests are compared with it (default none)
+    default: ""
+  compare-fail:
+    description: Maximum increase of each metric over the baseline
+    default: lost:0
+  report-name:
+    description: Name of the report artifact; must be unique for each call in a workflow
+    default: swarm-report
+
+runs:
+  using: composite
+  steps:
+    # The tests import the project's packages, so the plugin joins the job's Python environment.
+    - name: Install
+      id: install
+      env:
+        REQUIREMENTS: ${{ inputs.install }}
+      shell: bash
+      run: |
+        if ! python -c 'import sys; sys.exit(sys.version_info < (3, 11))'; then
+          echo "::error::the gate action needs Python 3.11 or later: put actions/setup-python before it"
+          exit 1
+        fi
+        # pip resolves a line such as `-r requirements.txt` from the folder of this file.
+        requirements=$(mktemp ./.swarm-requirements.XXXXXX)
+        trap 'rm "$requirements"' EXIT
+        printf '%s\n' "$REQUIREMENTS" > "$requirements"
+        python -m pip install --requirement "$requirements" "$GITHUB_ACTION_PATH/../../.."
+    # actions/checkout fetches one commit, but from_ref="main" needs that branch and its merge base.
+    - name: Fetch the history
+      shell: bash
+      run: |
+        unshallow='if git rev-parse --is-shallow-repository | grep -q true; then
+          git fetch --quiet --unshallow --no-recurse-submodules origin "+refs/heads/*:refs/remotes/origin/*"
+        fi'
+        if ! { sh -c "$unshallow" && git submodule --quiet foreach --recursive "$unshallow"; }; then
+          echo "::warning::the history could not be fetched: if a test uses from_ref, check out with fetch-depth: 0"
+        fi
+        while read -r commit branch; do
+          if [ "$branch" != HEAD ] && ! git rev-parse --quiet --verify --end-of-options "$branch" > /dev/null; then
+            git update-ref "refs/heads/$branch" "$commit"
+          fi
+        done < <(git for-each-ref --format='%(objectname) %(refname:lstrip=3)' refs/remotes/origin)
+    # Without this module, Docker's swarm mode has no routing mesh, and would be measured in host mode.
+    - name: Load IPVS
+      if: contains(inputs.engine, 'docker')
+      shell: bash
+      run: sudo modprobe ip_vs
+    - if: inputs.baseline != ''
+      uses: actions/cache/restore@v5
+      with:
+        path: .swarm
+        key: swarm-baseline-${{ inputs.baseline }}-${{ github.run_id }}-${{ github.run_attempt }}
+        restore-keys: swarm-baseline-${{ inputs.baseline }}-
+    - name: Update under load
+      id: tests
+      env:
+        SWARM_NODES: ${{ inputs.nodes }}
+        SWARM_ENGINE: ${{ inputs.engine }}
+        SWARM_LOSS_BUDGET: ${{ inputs.loss-budget }}
+        SWARM_FAIL_UNPROVEN: ${{ inputs.fail-unproven }}
+        SWARM_REPORT_DIR: swarm-report
+        # Scheduled runs are always on the default branch, but their event has no repository field.
+        ON_DEFAULT_BRANCH: ${{ github.event_name == 'schedule' || github.ref_name == github.event.repository.default_branch }}
+        TESTS: ${{ inputs.tests }}
+        BASELINE: ${{ inputs.baseline }}
+        COMPARE_FAIL: ${{ inputs.compare-fail }}
+      shell: bash
+      run: |
+        if [ -n "$BASELINE" ]; then
+          if [ "$ON_DEFAULT_BRANCH" = true ]; then
+            export SWARM_SAVE="$BASELINE"
+            echo "saves-baseline=true" >> "$GITHUB_OUTPUT"
+          elif [ -e ".swarm/$BASELINE.json" ]; then
+            export SWARM_COMPARE="$BASELINE" SWARM_COMPARE_FAIL="$COMPARE_FAIL"
+          else
+            echo "::notice::nothing to compare with: the default branch has not saved the baseline $BASELINE yet"
+          fi
+        fi
+        # Not quoted, because TESTS may hold several paths.
+        # shellcheck disable=SC2086
+        python -m pytest --junit-xml=swarm-report/junit.xml $TESTS
+    - if: steps.tests.outputs.saves-baseline == 'true'
+      uses: actions/cache/save@v5
+      with:
+        path: .swarm
+        key: swarm-baseline-${{ inputs.baseline }}-${{ github.run_id }}-${{ github.run_attempt }}
+    - if: always()
+      uses: actions/upload-artifact@v6
+      with:
+        name: ${{ inputs.report-name }}
+        path: swarm-report
+        if-no-files-found: ignore
+    - name: Clean up
+      if: always() && steps.install.outcome == 'success'
+      shell: bash
+      run: pytest-swarm-cleanup

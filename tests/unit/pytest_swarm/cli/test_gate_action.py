@@ -1,0 +1,145 @@
+"""The gate, as an action and as a reusable workflow. Its scripts run here with GitHub's shell options."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+
+from pytest_swarm.analysis.budget import Budget
+from pytest_swarm.plugin.options import resolve
+from pytest_swarm.release.stack.git_ref import checked_out
+from tests.unit.pytest_swarm.cli.release.test_from_ref import commit
+from tests.unit.pytest_swarm.release.stack.test_git_ref import git, write
+
+CHECKOUT = Path(__file__).parents[4]
+FOLDER = CHECKOUT / ".github/actions/gate"
+ACTION = yaml.safe_load((FOLDER / "action.yml").read_text())
+SCRIPTS = {step["name"]: step for step in ACTION["runs"]["steps"] if "run" in step}
+
+
+def run(name: str, *, on_default_branch: str = "false", **given: str) -> subprocess.CompletedProcess[str]:
+    """Run a step in the current folder, with these inputs."""
+    inputs = {key: declared.get("default", "") for key, declared in ACTION["inputs"].items()} | given
+    environment = os.environ | {"GITHUB_ACTION_PATH": str(FOLDER), "GITHUB_OUTPUT": "outputs"}
+    for variable, value in SCRIPTS[name].get("env", {}).items():
+        environment[variable] = re.sub(r"\$\{\{ inputs\.(\S+) }}", lambda found: inputs[found[1]], value)
+    environment["ON_DEFAULT_BRANCH"] = on_default_branch
+    command = ["bash", "--noprofile", "--norc", "-eo", "pipefail", "-c", SCRIPTS[name]["run"]]
+    return subprocess.run(command, env=environment, capture_output=True, text=True, timeout=300, check=False)
+
+
+def replace_python(script: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    write(Path.cwd(), {"bin/python": f"#!/bin/sh\n{script}\n"})
+    Path("bin/python").chmod(0o755)
+    monkeypatch.setenv("PATH", str(Path("bin").resolve()), prepend=os.pathsep)
+
+
+def test_the_workflow_has_the_steps_and_defaults_of_the_action() -> None:
+    workflow = yaml.safe_load((CHECKOUT / ".github/workflows/gate.yml").read_text())
+    _checkout, _python, _install, *steps = workflow["jobs"]["gate"]["steps"]
+    inputs = workflow[True]["workflow_call"]["inputs"]  # YAML parses the key `on` as a boolean
+
+    assert [step | {"shell": "bash"} if "run" in step else step for step in steps] == ACTION["runs"]["steps"][1:]
+    for name in inputs.keys() - {"install", "tests", "python-version"}:
+        assert str(inputs[name]["default"]).lower() == ACTION["inputs"][name]["default"]
+
+
+def test_nothing_that_users_type_is_pasted_into_a_script() -> None:
+    assert [name for name, step in SCRIPTS.items() if "${{" in step["run"]] == []
+
+
+@pytest.fixture
+def pull_request(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> str:
+    """Check out a pull request's merge commit as actions/checkout does, and return its base. `main` has moved on."""
+    monkeypatch.setenv("GIT_ALLOW_PROTOCOL", "file")
+    commit(library := tmp_path / "library", {"a": "old"})
+    commit(shop := tmp_path / "shop", {"app.py": ""})
+    git(shop, "submodule", "-q", "add", library.as_uri(), "lib")
+    base = commit(shop, {})
+    commit(shop, {"later": ""})
+    git(shop, "checkout", "-q", "--detach", base)
+    commit(library, {"a": "new"})
+    git(shop / "lib", "pull", "-q")
+    head = commit(shop, {})
+    merge = git(shop, "commit-tree", "-p", base, "-p", head, "-m", "Merge", "HEAD^{tree}").strip()
+    git(shop, "update-ref", "refs/pull/1/merge", merge)
+    git(tmp_path, "init", "-q", "runner")
+    git(runner := tmp_path / "runner", "remote", "add", "origin", shop.as_uri())
+    git(runner, "fetch", "-q", "--no-tags", "--depth=1", "origin", f"+{merge}:refs/remotes/pull/1/merge")
+    git(runner, "checkout", "-q", "refs/remotes/pull/1/merge")
+    git(runner, "submodule", "-q", "update", "--init", "--depth=1")
+    monkeypatch.chdir(runner)
+    return base
+
+
+def test_a_test_finds_the_base_branch_and_its_submodules(pull_request: str) -> None:
+    for _ in range(2):  # the second time, the clone is complete and has the branch
+        ended = run("Fetch the history")
+        assert (ended.returncode, ended.stdout, ended.stderr) == (0, "", "")
+
+    with checked_out("main", Path.cwd()) as (old, _):
+        assert old.base.commit == pull_request
+        assert (old.root / "lib/a").read_text() == "old"
+    assert git(Path.cwd(), "status", "--porcelain") == ""
+
+
+@pytest.mark.usefixtures("pull_request")
+def test_a_failed_fetch_does_not_stop_tests_that_need_no_history(tmp_path: Path) -> None:
+    (tmp_path / "shop").rename(tmp_path / "gone")
+
+    ended = run("Fetch the history")
+
+    assert ended.returncode == 0
+    assert ended.stdout.startswith("::warning::the history could not be fetched")
+
+
+@pytest.mark.parametrize(
+    ("on_default_branch", "saved", "expected"),
+    [("true", "main", ("main", None)), ("false", "main", (None, "main")), ("false", "other", (None, None))],
+)
+def test_pytest_gets_the_inputs_and_decides_the_status(
+    monkeypatch: pytest.MonkeyPatch, on_default_branch: str, saved: str, expected: tuple[str | None, str | None]
+) -> None:
+    replace_python('echo "$@" > arguments; env | grep ^SWARM_ > variables; exit 1', monkeypatch)
+    write(Path.cwd(), {f".swarm/{saved}.json": ""})
+
+    ended = run("Update under load", tests="a b", nodes="2", baseline="main", on_default_branch=on_default_branch)
+
+    variables = dict(line.split("=", 1) for line in Path("variables").read_text().splitlines())
+    options = resolve(lambda _: None, variables, lambda _: None)
+    assert ended.returncode == 1
+    assert Path("arguments").read_text() == "-m pytest --junit-xml=swarm-report/junit.xml a b\n"
+    assert (options.nodes, options.fail_unproven, options.loss_budget) == (2, True, Budget({"lost": 0, "p99": 2}))
+    assert (options.save, options.compare) == expected
+    assert Path("outputs").exists() is bool(options.save)
+
+
+def test_a_runner_without_a_recent_python_gets_advice(monkeypatch: pytest.MonkeyPatch) -> None:
+    replace_python("exit 1", monkeypatch)
+
+    ended = run("Install")
+
+    assert ended.returncode == 1
+    assert "put actions/setup-python before it" in ended.stdout
+
+
+@pytest.mark.soak
+def test_it_installs_the_plugin_beside_the_requirements_of_the_tests(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    subprocess.run([sys.executable, "-m", "venv", "environment"], check=True, timeout=120)
+    monkeypatch.setenv("PATH", str(tmp_path / "environment/bin"), prepend=os.pathsep)
+    write(tmp_path, {"requirements.txt": "execnet", "test_it.py": "import execnet\ndef test_it(swarm_engine): pass"})
+
+    installed = run("Install", install="-r requirements.txt")
+    tested = run("Update under load", tests="test_it.py")
+
+    assert (installed.returncode, tested.returncode) == (0, 0), installed.stderr + tested.stdout
+    assert Path("swarm-report/junit.xml").exists()
+    assert list(tmp_path.glob(".swarm-requirements.*")) == []
