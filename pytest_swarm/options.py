@@ -6,10 +6,12 @@ import dataclasses
 import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import Any, Literal, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
-from pytest_swarm.analysis.baseline import Tolerance, parse_tolerances
 from pytest_swarm.analysis.budget import Budget
+
+if TYPE_CHECKING:
+    from pytest_swarm.analysis.baseline import Tolerance
 
 Keep = Literal["never", "on-failure", "always"]
 ENGINES = ("orchestrator", "docker")
@@ -72,6 +74,12 @@ def _engines(text: str) -> tuple[str, ...]:
     if not set(names) <= set(ENGINES) or len(set(names)) < len(names):
         raise ValueError(f"expected one of {', '.join(ENGINE_NAMES.values())}, or several separated by commas")
     return names
+
+
+def _tolerances(text: str) -> Mapping[str, Tolerance]:
+    from pytest_swarm.analysis.baseline import parse_tolerances
+
+    return parse_tolerances(text)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -155,7 +163,7 @@ class Options:
     compare: str | None = _option(None, plain_name, "NAME", "compare the results with this baseline", group="baseline")
     compare_fail: Mapping[str, Tolerance] = _option(
         {},
-        parse_tolerances,
+        _tolerances,
         "FIGURE:RISE,...",
         "fail if a metric exceeds the baseline by more than this, such as lost:0,p99:10%",
         group="baseline",

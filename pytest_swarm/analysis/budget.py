@@ -9,13 +9,15 @@ import dataclasses
 import re
 from collections.abc import Callable, Container, Iterable, Mapping
 from decimal import ROUND_UP, Context
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal
 
-from pytest_swarm.analysis.held_connections import WebSockets
-from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.runtime.errors import SwarmError
 from pytest_swarm.runtime.values import parse_number, parse_seconds, short_repr
 from swarm_loadgen.record import LOST_CLASSES
+
+if TYPE_CHECKING:
+    from pytest_swarm.analysis.held_connections import WebSockets
+    from pytest_swarm.analysis.ledger import Ledger
 
 Unit = Literal["count", "ratio", "seconds"]
 

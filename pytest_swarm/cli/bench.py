@@ -38,8 +38,9 @@ from pytest_swarm.runtime.host.writable import write_atomically
 from pytest_swarm.runtime.messages import Dialect
 from pytest_swarm.runtime.one_line import one_line
 from pytest_swarm.session.clusters import session_cluster
+from pytest_swarm.session.comparison import has_regressed, load_baseline
 from pytest_swarm.session.reports import write_reports
-from pytest_swarm.session.session import Session, has_regressed, load_baseline
+from pytest_swarm.session.session import Session
 
 if TYPE_CHECKING:
     import docker

@@ -17,8 +17,9 @@ from pytest_swarm.runtime.host.entry_point import INTERRUPTED, UsageError
 from pytest_swarm.runtime.host.error_format import format_error
 from pytest_swarm.runtime.host.writable import write_problem
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
+from pytest_swarm.session.comparison import has_regressed, load_baseline
 from pytest_swarm.session.reports import remove_reports, write_reports
-from pytest_swarm.session.session import Session, has_regressed, load_baseline
+from pytest_swarm.session.session import Session
 from pytest_swarm.verdict.conclusion import verdict_of
 from pytest_swarm.verdict.model import Conclusion, Evidence, Problem, Word
 from pytest_swarm.verdict.text import brief, quiet, warnings

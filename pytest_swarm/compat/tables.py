@@ -681,8 +681,8 @@ RENAMED = {
     "pytest_swarm.plugin.markers": {"require_judgement": "require_completed_load"},
     "pytest_swarm.plugin.workers": {
         "judges": "is_controller",
-        "load_baseline": "pytest_swarm.session.session",
-        "has_regressed": "pytest_swarm.session.session",
+        "load_baseline": "pytest_swarm.session.comparison",
+        "has_regressed": "pytest_swarm.session.comparison",
     },
     "pytest_swarm.cluster.lifecycle.reuse": {
         "IMAGES_FILE": "pytest_swarm.cluster.lifecycle.folder:_IMAGES_FILE",

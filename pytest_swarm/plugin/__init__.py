@@ -1,25 +1,24 @@
 """The pytest front end, registered as `swarm_rollout`. This module has only the hooks.
 
-It must not import docker, tabulate or jinja2, so that `pytest --help` stays fast. No part of the plugin
-imports locust, which would patch the sockets of the whole pytest process.
+Every pytest run loads it, so the hooks import what they need only once a test or an option uses the plugin. No part of
+the plugin imports locust, which would patch the sockets of the whole pytest process.
 """
 
 from __future__ import annotations
 
 import dataclasses
 import os
-from collections.abc import Generator
+from collections.abc import Generator, Sequence
 from typing import Any
 
 import pytest
 
 from pytest_swarm.options import ENGINE_NAMES, Options
-from pytest_swarm.plugin import attempts, errors, failures, fixtures, locust_plugin, markers, options, workers
+from pytest_swarm.plugin import attempts, errors, fixtures, locust_plugin, markers, options, workers
 from pytest_swarm.plugin.stash import SESSION_KEY, session_of
-from pytest_swarm.runtime.host.entry_point import UsageError
 from pytest_swarm.runtime.messages import counted
 from pytest_swarm.runtime.progress import Progress
-from pytest_swarm.session.session import Session, has_regressed, load_baseline
+from pytest_swarm.session.session import Session
 
 _EXITS_WITHOUT_FAILURE = (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED)
 _FIXTURES_NAME = "pytest_swarm.fixtures"
@@ -68,9 +67,14 @@ def pytest_unconfigure(config: pytest.Config) -> None:
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:
-    if workers.is_controller(session.config):
+    own = session_of(session.config)
+    uses_files = own.options.report_dir or own.options.save or own.options.compare
+    if uses_files and workers.is_controller(session.config):
+        from pytest_swarm.runtime.host.entry_point import UsageError
+        from pytest_swarm.session.comparison import load_baseline
+
         try:
-            load_baseline(session_of(session.config))
+            load_baseline(own)
         except UsageError as error:
             raise pytest.UsageError(str(error)) from None
 
@@ -79,8 +83,11 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 def pytest_sessionfinish(session: pytest.Session) -> Generator[None]:
     workers.send_outcome(session.config)
     own = session_of(session.config)
-    if workers.is_controller(session.config) and has_regressed(own):
-        _fail(session)
+    if own.baseline is not None:
+        from pytest_swarm.session.comparison import has_regressed
+
+        if has_regressed(own):
+            _fail(session)
     own.has_failed = session.exitstatus not in _EXITS_WITHOUT_FAILURE
     yield
     # During the yield, `pytest_terminal_summary` has written the reports.
@@ -99,20 +106,25 @@ def pytest_testnodedown(node: Any) -> None:
 
 
 def pytest_report_header(config: pytest.Config) -> list[str]:
+    # A SWARM_HOST that a deploy script left in the environment must be visible.
     chosen = session_of(config).options
+    return _existing_swarm(chosen) if chosen.is_existing else []
+
+
+def pytest_report_collectionfinish(config: pytest.Config, items: Sequence[pytest.Item]) -> list[str]:
+    chosen = session_of(config).options
+    has_header = config.getoption("verbose") >= 0 and not config.getoption("no_header")
     if chosen.is_existing:
-        return _existing_swarm(chosen)
+        return [] if has_header else _existing_swarm(chosen)
+    boots = any("swarm_node_image" in getattr(item, "fixturenames", ()) for item in items)
+    return _local_cluster(chosen) if boots and has_header else []
+
+
+def _local_cluster(chosen: Options) -> list[str]:
     names = ", ".join(ENGINE_NAMES[engine] for engine in chosen.engines)
     engines = f"{'engine' if len(chosen.engines) == 1 else 'engines'} {names}"
     size = f"{counted(chosen.nodes, 'node')}, {counted(chosen.managers, 'manager')}"
     return [f"swarm: {size}, {engines}, keep {chosen.keep}"]
-
-
-def pytest_report_collectionfinish(config: pytest.Config) -> list[str]:
-    # With -q there is no header. A SWARM_HOST that a deploy script left in the environment must be visible.
-    chosen = session_of(config).options
-    is_quiet = config.getoption("verbose") < 0
-    return _existing_swarm(chosen) if is_quiet and chosen.is_existing else []
 
 
 def _existing_swarm(chosen: Options) -> list[str]:
@@ -181,7 +193,9 @@ def pytest_runtest_makereport(
     if report.failed and call.when == "call" and markers.LAST_REQUESTS_KEY in item.stash:
         report.sections.append(("last requests", "\n".join(item.stash[markers.LAST_REQUESTS_KEY]())))
     if report.failed:
-        failures.record_failure(session_of(item.config), item, report)
+        from pytest_swarm.plugin.failures import record_failure
+
+        record_failure(session_of(item.config), item, report)
     return report
 
 
@@ -197,6 +211,8 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
 
 def conclude(session: Session, reporter: pytest.TerminalReporter) -> None:
     """Write the reports, and print the section `swarm` if there is anything to show."""
+    if session.is_unused:
+        return
     from pytest_swarm.report.terminal import REGRESSION
     from pytest_swarm.session.reports import write_reports
 

@@ -6,7 +6,6 @@ import pytest
 
 from pytest_swarm.plugin import markers
 from pytest_swarm.plugin.stash import session_of
-from pytest_swarm.report.junit import is_own_property
 
 _HAD_FAILURE_KEY = pytest.StashKey[bool]()
 """Whether another test had failed before this test's first attempt."""
@@ -18,6 +17,8 @@ def begin_attempt(item: pytest.Item) -> None:
     if _HAD_FAILURE_KEY not in item.stash:
         item.stash[_HAD_FAILURE_KEY] = session.any_failed
         return
+    from pytest_swarm.report.junit import is_own_property
+
     test = item.nodeid
     for run in markers.ended_runs(item):
         session.notes.append(f"{test} ran again, so the reports omit its earlier {run.name}: {run.verdict}")

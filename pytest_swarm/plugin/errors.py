@@ -8,8 +8,6 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.runtime.host.engine_client import DockerUnavailable
-from pytest_swarm.runtime.host.error_format import advice_for, format_error
 from pytest_swarm.session.session import Session
 
 
@@ -19,6 +17,9 @@ def as_failure(session: Session) -> Iterator[None]:
     try:
         yield
     except Exception as error:
+        from pytest_swarm.runtime.host.engine_client import DockerUnavailable
+        from pytest_swarm.runtime.host.error_format import format_error
+
         if not (message := format_error(error, for_test=True)):
             raise
         session.progress.clear()
@@ -33,6 +34,8 @@ def shorten(item: pytest.Item, call: pytest.CallInfo[Any]) -> None:
     uses_cluster = "swarm_host" in getattr(item, "fixturenames", ())
     if call.excinfo is None or not uses_cluster or item.config.getoption("fulltrace"):
         return
+    from pytest_swarm.runtime.host.error_format import advice_for, format_error
+
     error = call.excinfo.value
     if advice_for(error):
         lines = [entry.lineno + 1 for entry in call.excinfo.traceback if entry.path == item.path]
@@ -47,6 +50,8 @@ def as_line(session: Session, reporter: pytest.TerminalReporter) -> Iterator[Non
     try:
         yield
     except Exception as error:
+        from pytest_swarm.runtime.host.error_format import format_error
+
         if not (message := format_error(error)):
             raise
         session.lacks_reports = True

@@ -22,8 +22,6 @@ from pytest_swarm.plugin.markers import (
     location_of,
 )
 from pytest_swarm.plugin.stash import session_of
-from pytest_swarm.report.junit import properties_of
-from pytest_swarm.runtime.host.engine_client import connect_host, docker_host_warning
 from pytest_swarm.runtime.signals import sigterm_as_interrupt
 from pytest_swarm.runtime.waiting import DeadlineExceeded
 
@@ -59,6 +57,8 @@ def swarm_images() -> Mapping[str, Path | str]:
 @pytest.fixture(scope="session")
 def swarm_host(request: pytest.FixtureRequest) -> Iterator[docker.DockerClient]:
     """A docker-py client of the engine that hosts the clusters. Without an engine, the test is skipped or fails."""
+    from pytest_swarm.runtime.host.engine_client import connect_host, docker_host_warning
+
     session = session_of(request.config)
     if session.options.is_existing:
         # An existing swarm needs no local engine.
@@ -291,8 +291,11 @@ def _swarm_isolation(request: pytest.FixtureRequest) -> Iterator[None]:
         yield from _isolate(request)
     finally:
         runs = ended_runs(request.node)
-        # Not record_property: under `-W error`, its warning about the JUnit family fails the test.
-        request.node.user_properties.extend(properties_of(run.result for run in runs))
+        if runs:
+            from pytest_swarm.report.junit import properties_of
+
+            # Not record_property: under `-W error`, its warning about the JUnit family fails the test.
+            request.node.user_properties.extend(properties_of(run.result for run in runs))
         # Read the operations again: a fault that outlasted its run got its end time only when it was healed.
         results = (dataclasses.replace(run.result, operations=tuple(run.operations)) for run in runs)
         session_of(request.config).runs.extend(results)

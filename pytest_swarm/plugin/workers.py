@@ -11,7 +11,6 @@ from typing import Any
 import pytest
 
 from pytest_swarm.plugin.stash import session_of
-from pytest_swarm.report.junit import figures_in, has_load
 from pytest_swarm.session.session import Session
 
 _WORKER_KEY = "swarm"
@@ -24,14 +23,18 @@ class FigureCollector:
         self._session = session
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        if report.when == "teardown":
-            if report.nodeid in self._session.tests_with_loads:  # the test ran again
-                earlier = self._session.figures.items()
-                self._session.figures = {key: kept for key, kept in earlier if key.rpartition(" ")[0] != report.nodeid}
-            if has_load(report.user_properties):
-                self._session.tests_with_loads.add(report.nodeid)
-            for run, figures in figures_in(report.user_properties).items():
-                self._session.figures[f"{report.nodeid} {run}"] = figures
+        if report.when != "teardown":
+            return
+        if report.nodeid in self._session.tests_with_loads:  # the test ran again
+            earlier = self._session.figures.items()
+            self._session.figures = {key: kept for key, kept in earlier if key.rpartition(" ")[0] != report.nodeid}
+        if not any(str(name).startswith("swarm.") for name, _ in report.user_properties):
+            return
+        from pytest_swarm.report.junit import figures_in
+
+        self._session.tests_with_loads.add(report.nodeid)
+        for run, figures in figures_in(report.user_properties).items():
+            self._session.figures[f"{report.nodeid} {run}"] = figures
 
 
 def is_controller(config: pytest.Config) -> bool:
@@ -42,14 +45,14 @@ def is_controller(config: pytest.Config) -> bool:
 def send_outcome(config: pytest.Config) -> None:
     """In a worker, pass its outcome to the controller."""
     output = getattr(config, "workeroutput", None)
-    if output is not None:
+    if output is not None and not session_of(config).is_unused:
         from pytest_swarm.session.outcome import outcome_of, to_message
 
         output[_WORKER_KEY] = to_message(outcome_of(session_of(config)))
 
 
 def take_outcome(session: Session, node: Any) -> None:
-    """In the controller, store a worker's outcome. A worker that crashed has sent none."""
+    """In the controller, store a worker's outcome. A worker that crashed, or did not use the plugin, has sent none."""
     message = getattr(node, "workeroutput", {}).get(_WORKER_KEY)
     if message is not None:
         from pytest_swarm.session.outcome import from_message

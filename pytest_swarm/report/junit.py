@@ -163,10 +163,6 @@ def is_own_property(name: object) -> bool:
     return bool(re.match(rf"({_PREFIX}|shutdown\d+)\.", str(name)))
 
 
-def has_load(properties: Iterable[tuple[str, object]]) -> bool:
-    return any(name.startswith(f"{_PREFIX}.") for name, _ in properties)
-
-
 def figures_in(properties: Iterable[tuple[str, object]]) -> Mapping[str, Figures]:
     """Return the metrics of each valid run among these properties, by the name of the run."""
     figures: dict[str, dict[str, float | None]] = defaultdict(dict)

@@ -3,25 +3,22 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from pytest_swarm.analysis.baseline import Comparison, Figures, compare, with_full_names
 from pytest_swarm.analysis.budget import ABANDONED_KEY
 from pytest_swarm.options import Options
-from pytest_swarm.runtime.host.entry_point import UsageError
-from pytest_swarm.runtime.host.writable import write_problem
 from pytest_swarm.runtime.messages import KEYWORDS, Dialect
 from pytest_swarm.runtime.progress import Progress
-from pytest_swarm.session import baseline_store
-from pytest_swarm.verdict.model import Conclusion
 
 if TYPE_CHECKING:
+    from pytest_swarm.analysis.baseline import Comparison, Figures
     from pytest_swarm.cluster.local import Cluster
     from pytest_swarm.measure.result import Result
     from pytest_swarm.report.failure_archive import FailureArchive
     from pytest_swarm.report.model import ProcessOutcome, ShutdownSummary
+    from pytest_swarm.verdict.model import Conclusion
 
 
 @dataclasses.dataclass
@@ -42,7 +39,7 @@ class Session:
     """The node ids of all tests that had a run, valid or not."""
     passed_tests: set[str] = dataclasses.field(default_factory=set)  # the node ids, in this process
     baseline: Mapping[str, Figures] | None = None
-    baseline_format: int = baseline_store.FORMAT
+    baseline_format: int | None = None
     baseline_docker_version: str = ""
     comparison: Comparison | None = None
     fails_on_baseline: bool = False  # whether the only run of a command has regressed
@@ -72,6 +69,13 @@ class Session:
         """The folder for failure archives, which outlive the cluster's own folder."""
         return (self.report_dir or (self.start_directory / self.options.storage).resolve()) / "failures"
 
+    @property
+    def is_unused(self) -> bool:
+        """Whether no test has used the plugin, and no option asks for a report on a baseline."""
+        has_results = self.clusters or self.runs or self.shutdowns or self.outcomes_of_workers
+        has_remarks = self.notes or self.kept_clusters or self.failure_archives or self.failures_not_archived
+        return not (has_results or has_remarks or self.comparison or self.options.save)
+
     def expects(self, run: Result) -> bool:
         """Whether the run's test has caught `BudgetBroken`, which every valid run over its budget raises."""
         is_caught = any(verdict.key != ABANDONED_KEY for verdict in run.broken)
@@ -80,31 +84,3 @@ class Session:
     def wants_to_keep_cluster(self) -> bool:
         keep = self.options.keep
         return keep == "always" or (keep == "on-failure" and self.any_failed)
-
-
-def load_baseline(session: Session) -> None:
-    """Read the baseline, and check the result folders, before anything runs. Raises UsageError."""
-    options = session.options
-    prefix = session.dialect.option_prefix
-    for name, folder in {"report-dir": options.report_dir, "storage": options.save and options.storage}.items():
-        if folder and (problem := write_problem(folder)):
-            raise UsageError(f"{prefix}{name} is {str(folder)!r}: {problem}")
-    if options.compare is not None:
-        try:
-            baseline = baseline_store.read(options.storage, options.compare, prefix)
-        except baseline_store.BadBaseline as error:
-            raise UsageError(f"{prefix}compare is {options.compare!r}: {error}") from None
-        session.baseline, session.baseline_format, session.baseline_docker_version = baseline
-
-
-def has_regressed(session: Session, measures: Callable[[str, str], bool] | None = None) -> bool:
-    """Compare the session with its baseline, if any, and return whether a metric rose beyond its tolerance."""
-    if session.baseline is None:
-        return False
-    baseline = session.baseline
-    ambiguous: tuple[str, ...] = ()
-    if session.baseline_format == baseline_store.SHORT_NAMES_FORMAT:
-        baseline, ambiguous = with_full_names(baseline, session.tests_with_loads)
-    comparison = compare(baseline, session.figures, session.options.compare_fail, measures)
-    session.comparison = dataclasses.replace(comparison, ambiguous=ambiguous)
-    return bool(session.comparison.regressions)

@@ -152,17 +152,26 @@ def test_repetitions_are_separate_tests(project: pytest.Pytester) -> None:
     result.stdout.fnmatch_lines(["*test_it[[]run1[]]", "*test_it[[]run2[]]", "*test_it[[]run3[]]"])
 
 
-def test_nothing_heavy_is_imported(project: pytest.Pytester) -> None:
+def test_an_unused_plugin_imports_little_and_prints_nothing(project: pytest.Pytester) -> None:
+    project.makepyfile(test_plain="def test_plain(record_property): record_property('owner', 'ann')")
     project.makeconftest(
         """
-        import sys
+        import pathlib, sys
 
-        def pytest_collection_finish():
-            heavy = {"docker", "testcontainers", "locust", "gevent", "tabulate", "rich", "jinja2"}
-            print("imported:", sorted(heavy & set(sys.modules)))
+        def pytest_unconfigure():
+            pathlib.Path("modules").write_text(" ".join(sys.modules))
         """
     )
-    project.runpytest_subprocess("--collect-only", "-s").stdout.fnmatch_lines(["imported: []"])
+
+    result = project.runpytest_subprocess("-m", "not cluster", "--swarm-nodes=2", "--swarm-loss-budget=lost=0")
+
+    result.assert_outcomes(passed=1, deselected=1)
+    modules = (project.path / "modules").read_text().split()
+    own = [name for name in modules if name.startswith(("pytest_swarm", "swarm_loadgen"))]
+    assert 0 < len(own) <= 30, own
+    assert not {"docker", "testcontainers", "locust", "gevent", "tabulate", "rich", "jinja2", "msgspec"} & set(modules)
+    assert [line for line in result.outlines if line.lstrip("= ").startswith("swarm")] == []
+    assert result.errlines == []
 
 
 def test_the_cleanup_reports_a_missing_engine(

@@ -59,9 +59,7 @@ def test_a_passing_run_prints_two_lines_and_writes_the_step_summary(tmp_path: Pa
         url = f"http://127.0.0.1:{server.port}/"
         options = "--rate 20\n-H 'X-Shop: the best'\n--timeout=9\n"
         script = 'echo "to $TARGET"\n[[ -o errexit && -o pipefail ]] && echo "it\'s strict"; touch new'
-        ended = run(
-            DEPLOY, tmp_path, url=url, run=f"TARGET='the \"shop\"'\n{script}", after="1s", options=options
-        )
+        ended = run(DEPLOY, tmp_path, url=url, run=f"TARGET='the \"shop\"'\n{script}", after="1s", options=options)
 
     assert (ended.returncode, ended.stderr) == (0, "")
     first, second, header, totals = ended.stdout.splitlines()

@@ -10,8 +10,8 @@ import pytest
 
 from pytest_swarm.options import Options
 from pytest_swarm.runtime.progress import Durations
+from pytest_swarm.session.comparison import has_regressed, load_baseline
 from pytest_swarm.session.reports import write_reports
-from pytest_swarm.session.session import has_regressed, load_baseline
 from tests.unit.pytest_swarm.rollouts import books, load_run, session_of
 
 NOTE = "the baseline was measured on Docker 26.1.5, and this session on Docker 28.5.2"
