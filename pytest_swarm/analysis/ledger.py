@@ -219,7 +219,7 @@ class Ledger:
         return format_sum(self.sent, self.requested, self.counts)
 
     def kinds_line(self) -> str:
-        """Format the counts of lost requests by kind."""
+        """Format the counts of lost requests by kind. Kept for users: an earlier reference lists it."""
         return f"lost: {format_kinds(self.kinds)}"
 
     def change_lines(self) -> list[str]:

@@ -183,7 +183,9 @@ class Cluster(Swarm, FaultMethods):
         **settings: Unpack[ServiceOptions],
     ) -> Service:
         """Create a service, and wait until all replicas are running. `publish` maps published to target TCP ports
-        (`{}` for none). By default, 8080 leads to 8080, or else to the lowest exposed port that speaks HTTP.
+        (`{}` for none). By default, the service is published on port 8080. Its target is the task's port 8080 if that
+        listens, and otherwise the image's lowest exposed port that speaks HTTP. If the first task shows that the target
+        was wrong, the service is removed and created again; `publish` avoids that.
         `endpoint_mode` is `"vip"`, or `"dnsrr"` for Docker without IPVS.
 
         Raises BadArgument, docker.errors.APIError if the swarm rejects the service, and DeadlineExceeded after

@@ -128,7 +128,7 @@ class Node:
         raise RuntimeError(f"{self.name}: {command} printed nothing")
 
     def open_socket_to_owner(self) -> None:
-        """Do nothing: the API socket always belongs to the user who runs pytest."""
+        """Do nothing: the API socket always belongs to the user who runs pytest. An earlier reference lists this."""
 
     def close(self) -> None:
         """Close the client's connections. The container keeps running."""

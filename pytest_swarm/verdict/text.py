@@ -166,14 +166,26 @@ def _accept_lines(lines: Sequence[str], *, is_cut: bool) -> list[str]:
 
 
 def _allotted(problem: Problem, lines: int) -> list[tuple[Evidence, int | None]]:
-    """Share the lines: the exception's, one for the first evidence of each other label, and the rest in order."""
+    """Return the evidence that fits into `lines`, each with its number of lines."""
+    granted = list(itertools.islice(_line_claims(problem), lines))
+    return [(evidence, granted.count(evidence)) for evidence in problem.evidence if evidence in granted]
+
+
+def _line_claims(problem: Problem) -> Iterator[Evidence]:
+    """Yield evidence once for each line that it may take, the most important line first."""
     first, others = problem.first_and_other_evidence()
     first.sort(key=lambda evidence: evidence.label != "log")
-    long = [evidence for evidence in first if len(evidence.text) > _TEXT_WIDTH and evidence.label != "requests"]
     others = [evidence for evidence in others if evidence.label not in ("requests", "test", "when")]
-    long_others = [evidence for evidence in others if len(evidence.text) > _TEXT_WIDTH]
-    claims = [*first[:1], *long[:1], *first[1:], *others, *long[1:], *long_others][:lines]
-    return [(evidence, claims.count(evidence)) for evidence in problem.evidence if evidence in claims]
+    long = [evidence for evidence in first if len(evidence.text) > _TEXT_WIDTH and evidence.label != "requests"]
+    # The main evidence, usually the exception, and a second line for the first long text.
+    yield from first[:1]
+    yield from long[:1]
+    # One line for each other label, and then for further evidence with the same labels.
+    yield from first[1:]
+    yield from others
+    # A second line for the remaining long texts.
+    yield from long[1:]
+    yield from (evidence for evidence in others if len(evidence.text) > _TEXT_WIDTH)
 
 
 def _evidence_lines(evidence: Evidence, most: int | None) -> list[str]:

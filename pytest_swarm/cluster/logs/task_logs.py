@@ -130,7 +130,6 @@ def healthcheck_output(nodes: Iterable[SwarmNode], service_id: str, redact: Call
     """Return the latest healthcheck output of an unhealthy task, such as a missing command, or ""."""
     filters = {"label": f"{SERVICE_LABEL}={service_id}"}
     results: list[tuple[str, str]] = []
-    errors: tuple[type[Exception], ...] = (*engine_errors(), KeyError)  # a container may be removed meanwhile
     for node in nodes:
         if node.is_down:
             continue
@@ -138,8 +137,9 @@ def healthcheck_output(nodes: Iterable[SwarmNode], service_id: str, redact: Call
             for container in node.client.api.containers(all=True, filters=filters):
                 health = node.client.api.inspect_container(container["Id"])["State"].get("Health") or {}
                 if health.get("Status") == "unhealthy":
-                    results += [(str(run["End"]), " ".join(redact(run["Output"]).split())) for run in health["Log"]]
-        except errors:
+                    runs = health.get("Log") or ()
+                    results += [(str(run["End"]), " ".join(redact(run["Output"]).split())) for run in runs]
+        except engine_errors():  # a container may be removed meanwhile
             continue
     outputs = [output for _, output in sorted(results) if output]
     return outputs[-1][-_MAX_OUTPUT_CHARACTERS:] if outputs else ""

@@ -61,7 +61,8 @@ def observed_port(cluster: Swarm, service: Service, exposed: Sequence[int], time
         # A running task's error only names a published port on which it does not listen.
         if any(not is_live(task) or (task["Status"].get("Err") and not is_running(task)) for task in tasks):
             return Done(expected_port(exposed))
-        for task in [task for task in tasks if state_of(task) in ("starting", "running")][:1]:
+        task = next((task for task in tasks if state_of(task) in ("starting", "running")), None)
+        if task is not None:
             listening = listening_ports(socket_tables(cluster, task))
             if DEFAULT_PORT in listening:
                 return Done(DEFAULT_PORT)
@@ -87,13 +88,15 @@ def _speaks_http(cluster: Swarm, task: ApiObject, port: int) -> bool:
 
 def _run_script(cluster: Swarm, task: ApiObject, script: str, *arguments: str) -> str:
     """Run a script on the task's node, with the task's PID as $1. Return its output, or "" if it fails."""
-    with contextlib.suppress(*engine_errors(), LookupError, RuntimeError, ValueError):
+    with contextlib.suppress(*engine_errors(), RuntimeError):
         node = cast(Node, cluster.node_of(task))
         if node.is_down:
             return ""
         pid = lookup(task, "Status.ContainerStatus.PID")
         if not pid:  # the status of a task that is still starting may lack its container
-            container = node.client.api.containers(filters={"label": f"com.docker.swarm.task.id={task['ID']}"})[0]
-            pid = node.client.api.inspect_container(container["Id"])["State"]["Pid"]
+            containers = node.client.api.containers(filters={"label": f"com.docker.swarm.task.id={task['ID']}"})
+            if not containers:
+                return ""
+            pid = node.client.api.inspect_container(containers[0]["Id"])["State"]["Pid"]
         return node.read_command(["sh", "-c", script, "sh", str(pid), *arguments])
     return ""

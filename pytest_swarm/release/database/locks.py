@@ -97,10 +97,12 @@ def waits_for_migration(sessions: Sequence[ServerSession], elapsed: float) -> It
             continue
         holder = _holder(session, sessions)
         tables = _tables(session)
+        first_table = tables[0] if tables else ""
         if holder is None:
-            yield BlockedQuery(session.seconds, "".join(tables[:1]))
+            yield BlockedQuery(session.seconds, first_table)
         elif holder.transaction_seconds <= limit:
-            table = "".join([*_named_in(holder, tables), *tables][:1])
+            shared = _named_in(holder, tables)
+            table = shared[0] if shared else first_table
             older = [query for query in running_queries(sessions) if _named_in(query, tables)]
             ahead = (_blockers(holder, sessions) or older) if holder.is_waiting else []
             yield BlockedQuery(session.seconds, table, holder.statement, ahead[0].statement if ahead else "")

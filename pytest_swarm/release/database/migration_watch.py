@@ -11,7 +11,7 @@ from msgspec import structs
 
 from pytest_swarm.analysis.audits.release.schema import LockWait, VanishedRows
 from pytest_swarm.analysis.budget import LOCK_SECONDS
-from pytest_swarm.release.database.container_access import read_errors
+from pytest_swarm.release.database.container_access import interpreting_output, read_errors
 from pytest_swarm.release.database.locks import MIN_WAIT_SECONDS, BlockedQuery
 from pytest_swarm.release.database.probes import DatabaseProbe
 from pytest_swarm.release.database.row_counts import Counts, vanished_rows
@@ -91,7 +91,8 @@ class MigrationWatch:
         began = previous = clock.now()
         while not has_ended.wait(_POLL_SECONDS):
             try:
-                waits = self._probe.waits(clock.now() - began + _POLL_SECONDS)
+                with interpreting_output():
+                    waits = self._probe.waits(clock.now() - began + _POLL_SECONDS)
             except read_errors() as error:
                 # A shorter gap cannot hide a lock that matters.
                 if clock.now() - previous > LOCK_SECONDS:

@@ -21,7 +21,7 @@ from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.measure.observers.stack_tasks import short_name, stack_services
 from pytest_swarm.release.database import sqlite_files
 from pytest_swarm.release.database.comparison import Snapshot, breaking_changes
-from pytest_swarm.release.database.container_access import Container, Unreadable, read_errors
+from pytest_swarm.release.database.container_access import Container, Unreadable, interpreting_output, read_errors
 from pytest_swarm.release.database.migration_watch import QUERY_SECONDS, MigrationWatch
 from pytest_swarm.release.database.probes import DatabaseProbe, ServerProbe, SqliteProbe
 from pytest_swarm.release.database.servers import DatabaseServer, log_in, server_processes
@@ -267,7 +267,8 @@ def stack_containers(swarm: Swarm, namespace: str) -> list[Container]:
     nodes = {node_id: swarm.node(name) for name, node_id in swarm.node_ids().items()}
     found = {}
     for task in swarm.api.tasks(filters={"service": list(names)}) if names else ():
-        if is_running(task) and not (node := nodes[task["NodeID"]]).is_down:
+        node = nodes.get(task.get("NodeID", ""))
+        if is_running(task) and node is not None and not node.is_down:
             name = names[task["ServiceID"]]
             found[name] = Container(name, node.client.api, task["Status"]["ContainerStatus"]["ContainerID"])
     return list(found.values())
@@ -337,7 +338,8 @@ def _gather(
     def run(key: _Key) -> None:
         with slots:
             try:
-                results[key] = jobs[key]()
+                with interpreting_output():
+                    results[key] = jobs[key]()
             except read_errors() as error:
                 problems[key] = one_line(error)
 

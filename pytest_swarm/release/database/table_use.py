@@ -8,7 +8,7 @@ from collections.abc import Collection
 
 from pytest_swarm.analysis.audits.release.schema import TableUse
 from pytest_swarm.release.database import statistics
-from pytest_swarm.release.database.container_access import read_errors
+from pytest_swarm.release.database.container_access import interpreting_output, read_errors
 from pytest_swarm.release.database.logins import POSTGRES
 from pytest_swarm.release.database.servers import DatabaseServer
 
@@ -92,7 +92,8 @@ class UseCounter:
     def _add(self, samples: list[statistics.UseSample], mysql_query: str = statistics.MYSQL_SAMPLE) -> bool:
         query = statistics.POSTGRES_SAMPLE if self._server.dialect == POSTGRES else mysql_query
         try:
-            samples.append(statistics.sample_of(self._server.query(query, self._database), self._database))
+            with interpreting_output():
+                samples.append(statistics.sample_of(self._server.query(query, self._database), self._database))
         except read_errors() as error:
             self._problem = f"its statistics could not be read: {self._server.explain(error, self._confidential)}"
             return False

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.measure.process import NOT_EXECUTABLE, NOT_FOUND
-from pytest_swarm.release.database.container_access import read_errors
+from pytest_swarm.release.database.container_access import interpreting_output, read_errors
 from pytest_swarm.release.database.sql.capture import MysqlLog, PostgresLog, start_logging
 from pytest_swarm.release.database.sql.recording import SqlRecording
 from pytest_swarm.release.skew.compose.backend import ComposeBackend
@@ -77,7 +77,8 @@ class StatementLogs:
     @contextlib.contextmanager
     def _noting(self, name: str) -> Iterator[None]:
         try:
-            yield
+            with interpreting_output():
+                yield
         except read_errors() as error:
             self.unreadable[name] = self._servers[name].server.explain(error, self._backend.confidential)
 

@@ -51,8 +51,9 @@ def _from_debian() -> bytes:
     if not shutil.which("apt-get"):
         return b""
     script = "apt-get download busybox-static && dpkg-deb --extract busybox-static_*.deb ."
-    with tempfile.TemporaryDirectory() as folder, contextlib.suppress(subprocess.SubprocessError, StopIteration):
+    with tempfile.TemporaryDirectory() as folder, contextlib.suppress(subprocess.SubprocessError):
         options = {"stdin": subprocess.DEVNULL, "capture_output": True, "timeout": _DOWNLOAD_SECONDS}
         subprocess.run(["sh", "-c", script], cwd=folder, check=True, **options)  # type: ignore[call-overload]
-        return next(Path(folder).glob("**/bin/busybox")).read_bytes()
+        if program := next(Path(folder).glob("**/bin/busybox"), None):
+            return program.read_bytes()
     return b""

@@ -73,8 +73,8 @@ class SuiteRunner:
             if route and port in routed:
                 route(connection)
                 return
-            with contextlib.suppress(KeyError, *engine_errors()):  # the service is being replaced
-                self._tunnel.carry(connection, f"{stack.live[port.service].address} {port.target}\n".encode())
+            with contextlib.suppress(*engine_errors()):  # the client then sees its connection close
+                self._tunnel.carry(connection, f"{self._address_of(port.service)} {port.target}\n".encode())
 
         with (
             guarding_compose({*services, *stack.project.before.all_services}) as variables,
@@ -119,7 +119,13 @@ class SuiteRunner:
         """The entrance's names lead to the gateway for all of its ports, but only one is the router's."""
         if self._router_port and port in self._routed_ports:
             return self._router_port
-        return self._tunnel.forward(self._stack.live[entrance.service].address, port)
+        return self._tunnel.forward(self._address_of(entrance.service), port)
+
+    def _address_of(self, service: str) -> str:
+        task = self._stack.live.get(service)
+        if task is None:
+            raise ConnectionRefusedError(f"{service} is being replaced")
+        return task.address
 
 
 def _hosts(names: Iterable[str], ports: Collection[int]) -> list[str]:

@@ -129,7 +129,7 @@ class ReverseTunnel(Tunnel):
             with socket.socket() as server:
                 server.settimeout(_IDLE_SECONDS)
                 server.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-                with contextlib.suppress(LookupError, *engine_errors()):  # the client then sees its connection close
+                with contextlib.suppress(*engine_errors()):  # the client then sees its connection close
                     server.connect(("127.0.0.1", local_port(int(port))))
                 self.carry(server, number + b"\n")
 

@@ -114,8 +114,12 @@ def find_request_path(
 
 
 def node_of(service: Service) -> str:
-    """Return the ID of a node that has the service's volumes. Raises StopIteration if no task was ever placed."""
-    return str(next(task["NodeID"] for task in sorted(service.tasks(), key=is_running)[::-1] if task.get("NodeID")))
+    """Return the ID of a node that has the service's volumes. Raises CopyFailed."""
+    placed = [task for task in service.tasks() if task.get("NodeID")]
+    if not placed:
+        raise CopyFailed(f"{service.name} cannot be copied, because none of its tasks was ever placed on a node")
+    running = [task for task in placed if is_running(task)]
+    return str((running or placed)[-1]["NodeID"])
 
 
 class SwarmCopy:
@@ -143,7 +147,7 @@ class SwarmCopy:
                 ports = {self._port: target} if service is entrance else {}
                 spec = copy_spec(self._specs[service.name], f"copy{self._port}", node_of(service), STACK_LABELS, ports)
                 self.ids[service.name] = self._path.cluster.create_service(spec)
-        except api_errors(StopIteration, DeadlineExceeded) as error:
+        except api_errors(DeadlineExceeded) as error:
             raise CopyFailed(f"a copy of {self._name} cannot be created: {one_line(error)}") from None
 
     def ready(self, probe: Probe, timeout: float) -> Version:

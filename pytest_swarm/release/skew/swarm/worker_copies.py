@@ -32,7 +32,7 @@ def new_workers(swarm: Swarm, changes: Mapping[str, ServiceChange]) -> Iterator[
                 ids[name] = swarm.create_service(spec)
             for service_id in ids.values():
                 swarm.service(service_id).wait_converged(timeout=START_SECONDS)
-        except api_errors(StopIteration, OperationFailed, DeadlineExceeded) as error:
+        except api_errors(OperationFailed, DeadlineExceeded) as error:
             raise CopyFailed(one_line(error)) from None
         yield ids
     finally:

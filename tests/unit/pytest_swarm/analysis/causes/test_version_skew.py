@@ -202,7 +202,9 @@ def test_version_skew_is_distinguished_from_similar_failures(
         right = NO_VERSIONS
 
     for seed in range(TIMES):
-        assert set(causes_of(trouble, seed, is_known=is_known)) <= right, f"seed {seed}"
+        found = set(causes_of(trouble, seed, is_known=is_known))
+        assert found, f"seed {seed} lost no request"
+        assert found <= right, f"seed {seed}"
 
 
 @pytest.mark.parametrize("path", ["/orders/{}", "/search/{}/shoes-of-our-shop"])
