@@ -165,7 +165,7 @@ def _with_legacy_builder(build: Build, host: docker.DockerClient, cause: str) ->
                 forcerm=True,
                 timeout=BUILD_SECONDS,
             )
-    except (APIError, BuildError, TypeError) as error:
+    except (APIError, BuildError) as error:
         if _ONLY_IN_BUILDKIT.search(reason := one_line(error)):
             raise needs_buildkit(reason.partition(". ")[0]) from None
         raise _failure(build, reason, _last_legacy_step(getattr(error, "build_log", ()))) from error

@@ -137,8 +137,11 @@ def _read_index(cache: Path, host: docker.DockerClient) -> _Index:
 
     try:
         index = _Index(**json.loads((cache / _INDEX).read_text(encoding="utf-8")))
+    except (OSError, ValueError, TypeError):  # it is missing, damaged, or of another version
+        return _new_volume(cache, host)
+    try:
         host.api.inspect_volume(index.volume)
-    except (OSError, ValueError, TypeError, NotFound):
+    except (OSError, ValueError, NotFound):
         return _new_volume(cache, host)
     return index
 
