@@ -128,7 +128,7 @@ def _value_of(path: str, members: Sequence[Any]) -> str:
     if not all(map(_is_scalar, scalars)) or any(map(_is_volatile, scalars)):
         return ""
     # Sorted, because an unordered database query may return its rows in another order after a restart.
-    return keyed_hash("\n".join(sorted(map(ascii, scalars))).encode(), 2)
+    return keyed_hash("\n".join(sorted(map(ascii, scalars))).encode())
 
 
 def _is_scalar(value: Any) -> bool:

@@ -25,9 +25,9 @@ HASH_KEY = bytearray(os.urandom(16))
 """Without the key, a hash cannot be reversed by brute force. A remote worker overwrites it with its master's."""
 
 
-def keyed_hash(content: bytes, size: int = 4) -> str:
+def keyed_hash(content: bytes) -> str:
     """Return a short hash that is comparable only within one load."""
-    return hashlib.blake2b(content, key=HASH_KEY, digest_size=size).hexdigest()
+    return hashlib.blake2b(content, key=HASH_KEY, digest_size=4).hexdigest()
 
 
 def safe_text(text: str, mask: Mask, *, is_html: bool = False) -> str:
@@ -49,7 +49,7 @@ def safe_name(name: str, mask: Mask) -> str:
     """Return the name of a JSON member or a cookie, or a comparable hash if the name is not safe to show."""
     if len(name) <= _MAX_NAME_LENGTH and name.isprintable() and mask(name) == name:
         return name
-    return f"#{keyed_hash(name.encode(errors='replace'), 2)}"
+    return f"#{keyed_hash(name.encode(errors='replace'))}"
 
 
 def safe_location(location: str, mask: Mask) -> str:

@@ -7,6 +7,8 @@ import json
 
 import pytest
 
+from swarm_loadgen.json_shape import json_shape
+from swarm_loadgen.masking import Mask
 from swarm_loadgen.record import ANSWERED
 from tests.unit.workloads.generator.swarm_loadgen.deploys import COUNT, Reply, deploy, document, page, record_of
 
@@ -135,3 +137,10 @@ def test_text_is_read_in_its_declared_charset(
     assert record.shape is not None
     assert record.shape.title == text
     assert record_of(reply, contains=f"{text}!").error == "without-text"
+
+
+def test_different_values_get_different_hashes(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A collision hides a change. With two bytes, about 30 pairs of these would collide."""
+    monkeypatch.setattr("swarm_loadgen.server_text.HASH_KEY", bytes(16))
+
+    assert len({json_shape({"price": price}, Mask())[1] for price in range(2000)}) == 2000
