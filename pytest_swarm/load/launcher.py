@@ -233,10 +233,11 @@ class ProcessLauncher:
             self._run_locust(_builtin_command(self.files), {})
 
     def start_control(self) -> str:
-        with socket.create_server((_LOOPBACK, 0)) as free:
-            port = free.getsockname()[1]
-        self._control = self._run(["-P", "-m", _CONTROL_MODULE, str(port), _LOOPBACK], {}, subprocess.DEVNULL)
-        return f"{_LOOPBACK}:{port}"
+        # The process inherits the socket: another one could take a port that is free while Python starts.
+        with socket.socket() as bound:
+            bound.bind((_LOOPBACK, 0))
+            self._control = self._run(["-P", "-m", _CONTROL_MODULE], {}, subprocess.DEVNULL, stdin=bound.fileno())
+            return f"{_LOOPBACK}:{bound.getsockname()[1]}"
 
     def start(self, config: Config, environment: Mapping[str, str]) -> None:
         _write_config(Path(self.files), config)
@@ -276,14 +277,16 @@ class ProcessLauncher:
         with self._log.open("wb") as log:
             self._locust = self._run(arguments, environment, log)
 
-    def _run(self, arguments: Sequence[str], environment: Mapping[str, str], output: Any) -> subprocess.Popen[bytes]:
+    def _run(
+        self, arguments: Sequence[str], environment: Mapping[str, str], output: Any, stdin: int = subprocess.DEVNULL
+    ) -> subprocess.Popen[bytes]:
         inherited = python_path() if self._project else []
         # Bytecode caching stays on: compiling Locust takes longer than importing it.
         return subprocess.Popen(
             [sys.executable, *arguments],
             env={**os.environ, **environment, "PYTHONPATH": os.pathsep.join([self.files, *map(str, inherited)])},
             cwd=self._project.working_directory if self._project else self.results,
-            stdin=subprocess.DEVNULL,
+            stdin=stdin,
             stdout=output,
             stderr=subprocess.STDOUT,
             # Ctrl-C must reach only the plugin, which stops these processes in order.

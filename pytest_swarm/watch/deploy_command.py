@@ -32,6 +32,8 @@ from pytest_swarm.watch.url_target import UrlTarget
 
 _POLL_SECONDS = 0.05
 _CHECK_SECONDS = 0.25
+_HEARTBEAT_SECONDS = 0.4
+"""A running load generator records a request at least this often, if only to the control target."""
 _URGENT_DRAIN_SECONDS = 0.5
 """How long in-flight requests are waited for when this process is about to be killed."""
 _STOP_MARGIN_SECONDS = 30.0
@@ -60,7 +62,7 @@ class DeployCommand:
         self._undo_result: Undo | None = None
         self._has_finished = self._is_half_done = self._has_survived = self._is_stopping = False
         self._undo_outlasts_load = self._is_interruptible = False
-        self._next_check = 0.0
+        self._next_check = self._measured_until = 0.0
         self._broken_limits: Sequence[Verdict] = ()
         self._load_failure = ""
 
@@ -161,6 +163,7 @@ class DeployCommand:
             return
         try:
             failure = self._target.generator.failure()
+            self._measured_until = self._target.generator.measured_until().time
             if self._is_stopping:
                 failure = "" if self._target.generator.has_output else failure
             elif self._may_undo:
@@ -202,7 +205,14 @@ class DeployCommand:
         after = self._target.options.after
         self._console.progress(f"{prefix}sending requests for another {after:g} s")
         seconds = cooldown_for(self._target.generator.reader.records(), after)
-        self._wait(lambda: bool(self._load_failure) or is_done(), seconds)
+        end = time.time() + seconds
+
+        def has_cooled_down() -> bool:
+            # The clock alone does not tell: a stalled load generator has sent nothing during that time.
+            return time.time() >= end and self._measured_until >= end - _HEARTBEAT_SECONDS
+
+        timeout = seconds + self._target.workload.request_timeout
+        self._wait(lambda: bool(self._load_failure) or is_done() or has_cooled_down(), timeout)
 
     def _roll_back(self, deploy: RunningCommand) -> Undo:
         broke = time.time()

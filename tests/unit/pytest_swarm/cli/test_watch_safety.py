@@ -9,6 +9,7 @@ import os
 import pty
 import re
 import signal
+import socket
 import subprocess
 import sys
 import threading
@@ -159,7 +160,7 @@ def test_an_undo_before_any_new_version_gets_a_warning(capfd):
     output, errors = capfd.readouterr()
     assert errors.startswith("warning: if the budget breaks before the deploy has replaced anything")
     assert "warning: no response had shown a new version before the undo" in errors
-    assert "not saved: only a passing run becomes baseline main" in output
+    assert "not saved: only a passing run becomes baseline main" in output, the_run()["findings"]
     assert not Path(".swarm/main.json").exists()
 
 
@@ -186,6 +187,36 @@ def locust_pid(monkeypatch):
         Path("locust").write_text(str(place._locust.pid))
 
     monkeypatch.setattr(ProcessLauncher, "_run_locust", noting)
+
+
+@pytest.mark.usefixtures("locust_pid")
+def test_the_load_outlasts_a_stall_of_the_generator_after_the_undo(monkeypatch):
+    stop_sending = pytest_swarm.load.generator.LoadGenerator.stop_sending
+    states = []
+
+    def noting(generator):
+        states.append(psutil.Process(int(Path("locust").read_text())).status())
+        stop_sending(generator)
+
+    monkeypatch.setattr(pytest_swarm.load.generator.LoadGenerator, "stop_sending", noting)
+    undo = "kill -STOP $(cat locust); rm new; (sleep 1; kill -CONT $(cat locust)) &"
+    with site() as url:
+        main(arguments(url, "touch new; sleep 60", "--undo", undo))
+
+    (state,) = states
+    assert state != psutil.STATUS_STOPPED
+    assert [finding for finding in the_run()["findings"] if finding["severity"] == "invalid"] == []
+
+
+def test_the_port_of_the_control_target_cannot_be_taken_while_it_starts(tmp_path):
+    launcher = ProcessLauncher(tmp_path / "load", tmp_path, None)
+    launcher.prepare(has_locustfile=True)
+    try:
+        host, port = launcher.start_control().split(":")
+        with pytest.raises(OSError, match="in use"):
+            socket.create_server((host, int(port))).close()
+    finally:
+        launcher.stop()
 
 
 @pytest.mark.usefixtures("locust_pid")
