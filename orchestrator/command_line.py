@@ -45,7 +45,7 @@ _STANDARD_RECORD_ATTRIBUTES = frozenset(vars(logging.makeLogRecord({}))) | {"mes
 def build_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="swarmd",
-        description="Adds a swarm mode with zero-downtime updates to this machine's Docker Engine.",
+        description="Adds a swarm mode that drains tasks during updates to this machine's Docker Engine.",
         epilog=_EPILOG,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )

@@ -1,6 +1,6 @@
 """Writes `docs/reference.md` from the code: the fixtures, and what `tests/reference_contents.py` selects.
 
-It also writes `docs/reference-commands.md`, which `tests/command_reference.py` renders.
+It also writes the pages that `tests/command_reference.py` and `tests/finding_reference.py` render.
 
     python -m tests.reference
 
@@ -22,7 +22,7 @@ import pytest_swarm
 from pytest_swarm.analysis.load_settings.settings import LoadSettings
 from pytest_swarm.plugin import fixtures
 from pytest_swarm.watch.url_workload import WatchOptions
-from tests import command_reference
+from tests import command_reference, finding_reference
 from tests import reference_contents as contents
 
 PAGE = Path(__file__).parents[1] / "docs" / "reference.md"
@@ -153,10 +153,12 @@ def _constants(cls: type) -> dict[str, object]:
 
 
 def _exception(cls: type) -> str:
-    standard = next(base for base in cls.__mro__ if base.__module__ == "builtins")
+    known = [base for base in cls.__mro__[1:] if base.__module__ == "builtins" or base.__name__ in pytest_swarm.__all__]
+    implied = {ancestor for base in known for ancestor in base.__mro__[1:]}
+    bases = ", ".join(base.__name__ for base in known if base not in implied)
     # A reader who meets the exception sees its message.
     meaning = re.sub(r"[.;] [Tt]he (one-line )?message .*", ".", _first_paragraph(_definition(cls)))
-    return _item(f"{cls.__name__}({standard.__name__})", meaning)
+    return _item(f"{cls.__name__}({bases})", meaning)
 
 
 def _definition(cls: type) -> ast.ClassDef:
@@ -289,3 +291,4 @@ def _item(code: str, text: str) -> str:
 if __name__ == "__main__":
     PAGE.write_text(page(), encoding="utf-8")
     command_reference.PAGE.write_text(command_reference.page(), encoding="utf-8")
+    finding_reference.PAGE.write_text(finding_reference.page(), encoding="utf-8")

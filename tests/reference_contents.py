@@ -9,7 +9,8 @@ INTRODUCTION = """\
 
 Fixtures need no import; import the classes as in `from pytest_swarm import Cluster`. Times are in seconds. An argument
 may also be a duration such as `"30s"`, one item for a list, or `KEY=VALUE` texts for a dict. Any other type, or a
-misspelt keyword, raises `BadArgument` (a load: `BadLoad`) at once. The names here [are stable](upgrading.md)."""
+misspelt keyword, raises `BadArgument` (a load: `BadLoad`) at once. The names here [are stable](upgrading.md).
+The [codes of findings](reference-findings.md) have their own page."""
 
 MEMBERS: dict[type, str] = {
     pytest_swarm.Cluster: """deploy create_network deploy_stack service dns nodes leader node api load_images drain
@@ -55,28 +56,42 @@ NOTES: dict[type, str] = {
 
 SHARED_SETTINGS = {
     "rate": "Requests per second, on a fixed schedule: an open load.",
-    "method headers body json": "The request. A body makes POST the default; only `json` also sets a Content-Type.",
-    "body_bytes body_seconds": "The size of a generated body; the duration of its upload.",
+    "method": "The HTTP method. With a body, the default is POST.",
+    "headers": "The headers of each request.",
+    "body": "The body, as text or bytes. It is sent as it is, so give its Content-Type in `headers`.",
+    "json": "A value to send as a JSON body, with that Content-Type.",
+    "body_bytes": "Send a generated body of this size.",
+    "body_seconds": "Spread the upload of the body over this time.",
+    "connect_timeout": "How long a request may wait for its connection. In `watch`, the default is `timeout`.",
+    "read_timeout": "How long a request may wait for its response. In `watch`, the default is `timeout`.",
     "expect": 'Successful statuses, such as `(200, 404)` (default: 2xx; `watch`: `"200-399"`).',
-    "contains until": "Text that a response must contain, or end with.",
-    "status_only": "Infer no losses from content.",
-    "cookies assets": "Keep cookies; request the page's assets.",
-    "connect_to insecure cacert": "As in curl; `cacert` is the `Path` of a PEM file, or its text.",
+    "contains": "Text that a response must contain.",
+    "until": "Text that a response must end with.",
+    "status_only": "Infer no losses from the content of a response, such as an error page with the status 200.",
+    "cookies": "Keep cookies between requests.",
+    "assets": "Also request the page's assets.",
+    "connect_to": "Connect to another address than that of the URL, as curl's `--connect-to` does.",
+    "insecure": "Accept any TLS certificate.",
+    "cacert": "The CA certificates to verify the server with: the `Path` of a PEM file, or its text.",
     "read_back read_back_contains read_back_timeout": "[Read each write back](writes.md).",
     "websocket websocket_message websocket_heartbeat": "[Hold WebSockets open](services.md).",
     "workers remote_workers master_address": "[Share the load among processes](workers.md).",
 }
-"""The keywords of both `load` and `watch`, a few related ones in each row."""
+"""The keywords of both `load` and `watch`. They share a row only if one description fits all."""
 
 LOAD_SETTINGS = {
-    "users requests": "A closed load's clients, and their total; `requests=None` outlasts the block.",
-    "deadline failure_pause first_source_port": "Its time limit, pause after a failure, and first client port.",
+    "users": "The number of clients in a closed load. Each sends its next request when the previous one has ended.",
+    "requests": "How many requests a closed load sends in total. With `None`, it outlasts the `with` block.",
+    "deadline": "The time limit of a closed load.",
+    "failure_pause": "How long a client of a closed load pauses after a failed request.",
+    "first_source_port": "The first of the fixed ports from which the clients of a closed load connect.",
     "duration": "How long a load with `rate`, `users` or `locustfile` lasts.",
-    "late_after minimum_rate": "The run is invalid if an open load is this late, or any load this slow.",
+    "late_after": "The run is invalid if a request of an open load is this far behind its schedule.",
+    "minimum_rate": "The run is invalid if it sends fewer requests per second.",
     "url": "The URL as users request it.",
-    "scheme port path": "Instead of `url` (default: the first published port), with any certificate.",
+    "scheme port path": "An alternative to `url`. The default port is the first published one, and any TLS "
+    "certificate is accepted.",
     "targets": 'The nodes that get requests, in turn: their names, `"all-nodes"` or `"task-nodes"`.',
-    "connect_timeout read_timeout": "The timeouts of each request.",
     "longest_request": "How long a request must survive [the stop of a task](shutdown.md#longer-requests).",
     "keep_alive": "Reuse connections (default: one for each request).",
     "stream": "Hold event streams open at this path.",
@@ -85,5 +100,8 @@ LOAD_SETTINGS = {
 }
 """The keywords that `watch` lacks."""
 
-WATCH_SETTINGS = {"after timeout": "How long requests continue after the block; the timeout of each."}
+WATCH_SETTINGS = {
+    "after": "How long requests continue after the `with` block.",
+    "timeout": "Sets both `connect_timeout` and `read_timeout`.",
+}
 """The keywords that `load` lacks."""

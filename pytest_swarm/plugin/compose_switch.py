@@ -11,6 +11,7 @@ import pytest
 from pytest_swarm.analysis.load_settings.settings import parse_settings
 from pytest_swarm.cluster.compose.selection import Selection
 from pytest_swarm.cluster.compose.translation import BadStack
+from pytest_swarm.load.keyword_files import with_files_read
 from pytest_swarm.plugin.errors import as_failure
 from pytest_swarm.release.skew.compose.chosen_stack import chosen_stack
 from pytest_swarm.release.skew.compose.deployment import ComposeConfig, deployed
@@ -20,6 +21,7 @@ from pytest_swarm.release.stack.changes import NothingToRelease
 from pytest_swarm.release.stack.release_plan import ReleaseRequest, parse_command
 from pytest_swarm.runtime.arguments import read, reads_arguments
 from pytest_swarm.runtime.errors import is_expected
+from pytest_swarm.runtime.values import Duration
 from pytest_swarm.session.session import Session
 
 __tracebackhide__ = is_expected
@@ -38,31 +40,40 @@ class ComposeSwitch:
         self,
         files: str | Path | Sequence[str | Path] = (),
         *images: str,
+        update: Mapping[str, str] | None = None,
         to: str | Path | Sequence[str | Path] = (),
         from_ref: str = "",
         migrate: str | Sequence[str] = (),
         seed: str | Sequence[str] = (),
+        service: str = "",
         profiles: Sequence[str] = (),
         services: Sequence[str] = (),
         without: Sequence[str] = (),
         through: str = "",
+        start_timeout: Duration | None = None,
         url: str | None = None,
+        path: str | None = None,
         headers: Mapping[str, str] | None = None,
+        insecure: bool = False,
+        cacert: str | Path | None = None,
     ) -> str:
-        """Start the old version, and return the base URL. The arguments are those of `swarm-rollout skew`."""
+        """Start the old version, and return the base URL. Each argument has the meaning of that option of
+        `swarm-rollout skew`. `update` maps services to their new images.
+        """
         progress = self._session.progress
         enter = self._cleanup.enter_context
         named, new = ([Path(path) for path in read("files", paths, Sequence[str | Path])] for paths in (files, to))
         selection = Selection(tuple(profiles), tuple(services), tuple(without))
         with as_failure(self._session):
-            if not (images or new or from_ref) or (new and from_ref):
+            if not (images or update or new or from_ref) or (new and from_ref):
                 raise BadStack("serve() needs a new image, or either to= or from_ref=")
-            workload = parse_settings({"headers": dict(headers or {}), **({"url": url} if url else {})})
+            request = {"url": url, "path": path, "headers": headers, "insecure": insecure, "cacert": cacert}
+            workload = parse_settings(with_files_read({name: value for name, value in request.items() if value}))
             engine = enter(connected())
-            release = ReleaseRequest(images, to=tuple(new), migrate=parse_command(migrate))
+            release = ReleaseRequest(images, dict(update or {}), tuple(new), parse_command(migrate), service)
             seeds = [parse_command(line, "seed") for line in read("seed", seed, Sequence[str]) if line.strip()]
             config = ComposeConfig(
-                named, release, workload, through, seeds=seeds, selection=selection, from_ref=from_ref
+                named, release, workload, through, start_timeout, seeds=seeds, selection=selection, from_ref=from_ref
             )
             try:
                 with contextlib.ExitStack() as started:

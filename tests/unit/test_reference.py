@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 import pytest_swarm
-from tests import command_reference
+from tests import command_reference, finding_reference
 from tests import reference_contents as contents
 from tests.commands import COMMANDS
 from tests.documents import DOCUMENTS, examples, inline
@@ -26,6 +26,13 @@ LISTED = {
 
 def test_the_reference_is_that_of_the_code() -> None:
     assert PAGE.read_text("utf-8") == page(), "run `make reference`"
+
+
+def test_the_codes_of_findings_are_those_of_the_code() -> None:
+    text = finding_reference.PAGE.read_text("utf-8")
+
+    assert text == finding_reference.page(), "run `make reference`"
+    assert re.findall(r"`(\S+)` \| [A-Z_]+ \|", text) == [], "describe these in tests/finding_reference.py"
 
 
 def test_each_exported_name_is_on_the_page() -> None:

@@ -63,6 +63,8 @@ class SharedOptions(TypedDict, total=False):
     json: Any
     body_bytes: Annotated[int, integer_between(0, 2**31)]
     body_seconds: Duration
+    connect_timeout: Duration
+    read_timeout: Duration
     cookies: bool
     assets: bool
     connect_to: str | Sequence[str]
@@ -99,8 +101,6 @@ class LoadOptions(SharedOptions, total=False):
     port: Port | None
     path: str
     first_source_port: Port | None
-    connect_timeout: Duration
-    read_timeout: Duration
     longest_request: Duration | None
     keep_alive: bool
     stream: str | None

@@ -11,7 +11,7 @@ import pytest
 # pytester unloads the modules that its run imports, and some extension modules cannot be imported twice.
 import pytest_swarm.plugin.watch
 import pytest_swarm.session.reports  # noqa: F401
-from pytest_swarm.plugin.watch import WatchKeywords
+from pytest_swarm.plugin.watch import WatchKeywords, _parse
 from pytest_swarm.watch import rate_selection
 
 HEADER = """
@@ -170,3 +170,9 @@ def test_a_raised_rate_drops_after_the_request_limit(
     monkeypatch.setattr(rate_selection, "settle_rate", lambda tried, slow, fast: (tried, ""))
 
     run_tests(pytester, LONG_DEPLOY).assert_outcomes(passed=1)
+
+
+def test_the_timeouts_of_a_load_override_the_timeout_for_both() -> None:
+    _, workload = _parse("http://127.0.0.1/", {"timeout": 7, "read_timeout": "3s"})
+
+    assert (workload.connect_timeout, workload.read_timeout) == (7, 3)

@@ -10,11 +10,13 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import MagicMock, Mock, patch
 
+import certifi
 import pytest
 import yaml
 
 from pytest_swarm.analysis.audits.release.release import VersionNames
-from pytest_swarm.cli.main import main
+from pytest_swarm.cli.main import _parser, main
+from pytest_swarm.cli.release.check_config import skew_config
 from pytest_swarm.cluster.compose.compose_files import resolve
 from pytest_swarm.cluster.compose.translation import BadStack
 from pytest_swarm.plugin.compose_switch import ComposeSwitch
@@ -84,6 +86,34 @@ def test_the_fixture_finds_the_file_and_selects_services(shop: Path) -> None:
 
     with contextlib.ExitStack() as cleanup, pytest.raises(pytest.skip.Exception, match="nothing to release"):
         ComposeSwitch(cleanup, MagicMock()).serve(from_ref="main", without=["tool"])
+
+
+@pytest.mark.usefixtures("shop")
+def test_the_fixture_reads_its_arguments_as_the_command_does() -> None:
+    options = "--update=web=shop:2 --service=web --start-timeout=1m --path=/up --run=true"
+    expected = skew_config(_parser().parse_args(["skew", *options.split()]))[0].stack
+
+    config = config_of_fixture(update={"web": "shop:2"}, service="web", start_timeout="1m", path="/up")
+
+    assert (config.release, config.start_timeout, config.workload.path) == (expected.release, 60, "/up")
+
+
+@pytest.mark.usefixtures("shop")
+def test_the_fixture_takes_the_trust_of_a_certificate() -> None:
+    site = {"from_ref": "main", "url": "https://localhost/"}
+
+    assert config_of_fixture(**site, insecure=True).workload.insecure
+    assert config_of_fixture(**site, cacert=Path(certifi.where())).workload.cacert.startswith("-----BEGIN")
+
+
+def config_of_fixture(**keywords: Any) -> Any:
+    with (
+        patch("pytest_swarm.plugin.compose_switch.chosen_stack", side_effect=BadStack("far enough")) as chosen,
+        contextlib.ExitStack() as cleanup,
+        pytest.raises(pytest.fail.Exception, match="far enough"),
+    ):
+        ComposeSwitch(cleanup, MagicMock()).serve(**keywords)
+    return chosen.call_args.args[1]
 
 
 def test_the_fixture_names_an_obstacle_that_only_the_old_version_has(shop: Path) -> None:
