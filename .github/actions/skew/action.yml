@@ -63,7 +63,7 @@ runs:
         fetch() { # FOLDER DEPTH REF...; a complete clone stays complete
           local depth=
           if is_shallow "$1"; then depth=--depth=$2; fi
-          git -C "$1" fetch --quiet --no-recurse-submodules $depth origin --end-of-options "${@:3}"
+          git -C "$1" fetch --quiet --no-recurse-submodules ${depth:+"$depth"} origin --end-of-options "${@:3}"
         }
         fetch_submodules() { # FOLDER COMMIT
           local commit path
