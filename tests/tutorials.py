@@ -12,6 +12,7 @@ from tests.documents import CHECKOUT, tokens
 from tests.printed import unwrapped
 
 TUTORIALS = (CHECKOUT / "README.md", CHECKOUT / "docs/first-test.md")
+RECIPES = CHECKOUT / "docs/recipes.md"
 
 
 class Step(NamedTuple):
@@ -23,12 +24,12 @@ class Step(NamedTuple):
 
 
 def steps_of(page: Path) -> Iterator[Step]:
-    """A Python block names its file in its first line, and a diff applies to the last file."""
+    """A block names its file in its first line, and a diff applies to the last file."""
     files: dict[str, str] = {}
     name = ""
     for block in tokens(page):
         first_line, _, rest = block.content.partition("\n")
-        if block.info == "python":
+        if block.info in ("python", "yaml") and first_line.startswith("# "):
             name = first_line.removeprefix("# ")
             files[name] = block.content
         elif block.info == "diff":

@@ -30,7 +30,7 @@ class Project:
     user: Mapping[str, Any]
     """Arguments for subprocess; empty if this process is not root either."""
 
-    def pytest(self, *arguments: str) -> subprocess.CompletedProcess[str]:
+    def pytest(self, *arguments: str, timeout: float = RUN_SECONDS) -> subprocess.CompletedProcess[str]:
         command = [str(self.python), "-m", "pytest", *arguments]
         # Like a user's shell: without the outer session's settings, except for the Docker version.
         environment = {name: value for name, value in os.environ.items() if not name.startswith(("SWARM_", "PYTEST_"))}
@@ -44,7 +44,7 @@ class Project:
             env=environment,
             capture_output=True,
             text=True,
-            timeout=RUN_SECONDS,
+            timeout=timeout,
             check=False,
             **self.user,
         )

@@ -11,8 +11,9 @@ import pytest
 from pytest_swarm import Load
 from pytest_swarm.cluster.local import Cluster
 from tests.cluster.correct_service import write_build_folder
+from tests.cluster.example_shop import SHOP
 from tests.documents import CHECKOUT, Example, examples
-from tests.tutorials import TUTORIALS
+from tests.tutorials import RECIPES, TUTORIALS
 
 pytestmark = [pytest.mark.cluster, pytest.mark.shutdown_check]
 
@@ -21,7 +22,7 @@ EXAMPLES = {
     "docs/shutdown.md": ("test_the_new_version_shuts_down_gracefully", "test_an_export_survives_a_stop"),
     "docs/services.md": ("test_a_new_setting_loses_nothing",),
     "docs/faults.md": ("test_a_worker_dies", "test_failover"),
-    "docs/stacks.md": ("test_release_and_rollback_lose_nothing",),
+    "docs/your-stack.md": ("test_release_and_rollback_lose_nothing",),
 }
 COMPOSE_FILE = """
 services:
@@ -72,7 +73,8 @@ def test_every_example_with_a_test_is_covered() -> None:
     # test_replay.py and test_lost_jobs.py have the applications that these pages need.
     left_out = [each for each in left_out if each.path.name not in ("version-skew.md", "writes.md")]
     # test_tutorials.py runs these pages as a whole.
-    left_out = [example for example in left_out if example.path not in TUTORIALS]
+    left_out = [example for example in left_out if example.path not in (*TUTORIALS, RECIPES)]
+    left_out = [example for example in left_out if example.source != (SHOP / "test_release.py").read_text()]
     # test_service_options.py has a server with WebSockets.
     left_out = [each for each in left_out if "websocket=" not in each.source]
     assert [each.name for each in left_out if ": ..." not in each.source and "(watch)" not in each.source] == []

@@ -1,18 +1,26 @@
-"""The README and the tutorial run as printed for a new user, and show their real output."""
+"""The README, the tutorial and the recipes run as printed for a new user, and show their real output."""
 
 from __future__ import annotations
 
+import dataclasses
+import subprocess
+import sys
 import tempfile
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 import pytest
 
+from pytest_swarm.cluster.images.services import has_image
+from pytest_swarm.runtime.host.folders import cache_directory
 from tests.cluster.correct_service import write_build_folder
+from tests.cluster.example_shop import SHOP, copy_shop
 from tests.cluster.new_user import Project, chown_to, install_wheel, unprivileged_user
-from tests.tutorials import TUTORIALS, Step, missing_passages, steps_of
+from tests.cluster.proxies.images import CADDY, ensure_archive
+from tests.documents import examples
+from tests.tutorials import RECIPES, TUTORIALS, Step, missing_passages, steps_of
 
-pytestmark = [pytest.mark.cluster, pytest.mark.weekly]
+pytestmark = [pytest.mark.cluster, pytest.mark.weekly, pytest.mark.usefixtures("caddy_image")]
 
 STEPS = {f"{page.stem}-{number}": step for page in TUTORIALS for number, step in enumerate(steps_of(page), 1)}
 
@@ -32,8 +40,44 @@ def project(swarm_node_image: str, swarm_sample_images: Mapping[str, Path]) -> I
         yield Project(folder, install_wheel(home, user), user)
 
 
+@pytest.fixture(scope="module")
+def caddy_image(swarm_host) -> Iterator[None]:
+    """Caddy's binary stands in for the registry's image, unless the engine has that."""
+    if has_image(swarm_host, "caddy:2"):
+        yield
+        return
+    archive = str(ensure_archive(CADDY, cache_directory()))
+    swarm_host.api.import_image_from_file(archive, repository="caddy", tag="2", changes=["ENV PATH=/"])
+    yield
+    swarm_host.api.remove_image("caddy:2")
+
+
+@pytest.fixture(scope="module")
+def shop(project: Project, swarm_host) -> Project:
+    folder = copy_shop(project.directory.with_name("shop"), swarm_host)
+    if project.user:
+        chown_to(project.user, folder, folder)
+    return dataclasses.replace(project, directory=folder)
+
+
+@pytest.mark.timeout(900)
+def test_every_recipe_passes(shop: Project) -> None:
+    subprocess.run([sys.executable, SHOP / "build_images.py"], check=True)
+    files = {f"test_recipe_{example.line}.py": example.source for example in examples("python", [RECIPES])}
+    for name, source in files.items():
+        (shop.directory / name).write_text(source)
+
+    result = shop.pytest("--swarm-nodes=1", "--swarm-fail-unproven", *files, timeout=800)
+
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert f"{len(files)} passed" in result.stdout
+
+
 @pytest.mark.parametrize("step", STEPS.values(), ids=STEPS)
-def test_a_step_prints_what_its_page_shows(project: Project, step: Step) -> None:
+def test_a_step_prints_what_its_page_shows(project: Project, shop: Project, step: Step) -> None:
+    if "test_release.py" in step.arguments:
+        assert step.files["test_release.py"].endswith((SHOP / "test_release.py").read_text())
+        project = shop
     for name, source in step.files.items():
         (project.directory / name).write_text(source)
 

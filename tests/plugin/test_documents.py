@@ -122,7 +122,9 @@ def test_a_documented_command_is_accepted(
     program, arguments = Path(words[0]).name, words[1:]
     in_checkout = any((CHECKOUT / word.partition("::")[0]).exists() for word in arguments)
     if program == "pytest" and not in_checkout:
-        pytester.makepyfile(test_update="def test_one(): pass", test_app="def test_one(): pass")
+        pytester.makepyfile(
+            **dict.fromkeys(("test_update", "test_app", "test_stack", "test_release"), "def test_one(): pass")
+        )
         # In-process, because there are many commands and imports dominate each run.
         result = pytester.runpytest_inprocess(*arguments, "--collect-only", "-q", "-p", "no:cacheprovider")
         assert result.ret == pytest.ExitCode.OK, result.outlines + result.errlines
@@ -196,6 +198,9 @@ def test_a_documented_ini_file_is_accepted(example: Example, pytester: pytest.Py
 def test_a_workflow_passes_valid_inputs(example: Example) -> None:
     """A workflow calls the gate as a separate job, or the action as a step."""
     source = yaml.safe_load(example.source)
+    if example.source.startswith("# compose.yml"):
+        assert example.path in TUTORIALS, "only a tutorial's Compose file is run"
+        return
     if "script" in (job := next(iter(source.values())) if isinstance(source, dict) else {}):  # GitLab
         program, *arguments = words_of(job["script"][-1])
         parse(Path(program).name, arguments)

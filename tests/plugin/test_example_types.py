@@ -15,6 +15,7 @@ from tests.reference import fixture_types
 ARGUMENT_TYPES = {
     **fixture_types(),
     "swarm": "Cluster",  # the examples are not written for an existing swarm
+    "request": "pytest.FixtureRequest",
     "base_url": "str",
     "order": 'Literal["stop-first", "start-first"]',
     "shop": "Service",

@@ -312,9 +312,8 @@ def _export(repository: Path, commit: str, root: Path, index: Path) -> None:
 
 
 def _copy_working_tree(repository: Path, root: Path) -> None:
-    untracked = _files(repository, "--others")
-    environments = tuple(name.removesuffix("pyvenv.cfg") for name in untracked if name.endswith("/pyvenv.cfg"))
-    for name in [*_files(repository, "--cached"), *(name for name in untracked if not name.startswith(environments))]:
+    untracked = ignored_files.without_by_products(_files(repository, "--others"))
+    for name in [*_files(repository, "--cached"), *untracked]:
         source = repository / name
         target = root / name
         if (source / ".git").exists():

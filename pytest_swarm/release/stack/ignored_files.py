@@ -18,6 +18,7 @@ _MAX_SETTINGS_FILES = 100
 _MAX_NAMED = 5
 _ENVIRONMENTS = frozenset([".venv", "venv", "node_modules"])
 """Ignored folders that the tests of any version need."""
+_BY_PRODUCTS = frozenset([".swarm", "swarm-report", "__pycache__"])
 _TOOL_OUTPUT = re.compile(r"(?:^|/)(?:htmlcov|coverage|[\w-]+-report|\.tox|\.nox|\.husky)(?:/|$)|\.pyc$")
 """No service needs these, so their absence explains no failure."""
 
@@ -29,6 +30,14 @@ def outermost(names: Iterable[str]) -> list[str]:
         return next((folder for folder in reversed(path.parents) if folder.name in _ENVIRONMENTS), path)
 
     return list(dict.fromkeys(str(environment_of(Path(name))) for name in names))
+
+
+def without_by_products(untracked: Sequence[str]) -> list[str]:
+    """Leave out what testing itself adds to a working tree, which the project's .gitignore may not know."""
+    environments = tuple(name.removesuffix("pyvenv.cfg") for name in untracked if name.endswith("/pyvenv.cfg"))
+    return [
+        name for name in untracked if not name.startswith(environments) and _BY_PRODUCTS.isdisjoint(name.split("/"))
+    ]
 
 
 def copy_settings(working_tree: Path, names: Iterable[str], old: Path, new: Path) -> list[str]:

@@ -11,13 +11,11 @@ from pathlib import Path
 import pytest
 
 from pytest_swarm import BudgetBroken
-from pytest_swarm.cluster.images.python_base import ensure_python_image
 from pytest_swarm.runtime.messages import KEYWORDS
 from pytest_swarm.verdict.conclusion import verdict_of
-from tests.architecture.imports import ROOT
+from tests.cluster.example_shop import commit, copy_shop, edit
 
 pytestmark = pytest.mark.timeout(600)
-SHOP = ROOT / "examples/shop"
 DEVELOPMENT = """
 services:
   web:
@@ -34,22 +32,9 @@ services:
 SEED = "import sqlite3; sqlite3.connect('shop.db').executescript('insert into orders (item, address) values (1, 2)')"
 
 
-def commit(folder: Path) -> None:
-    identity = ["-c", "user.name=test", "-c", "user.email=test@example.com"]
-    for arguments in (["init", "-b", "main"], ["add", "-A"], [*identity, "commit", "-m", "The old version"]):
-        subprocess.run(["git", *arguments], cwd=folder, check=True, capture_output=True)
-
-
-def edit(file: Path, old: str, new: str) -> None:
-    assert old in file.read_text()
-    file.write_text(file.read_text().replace(old, new))
-
-
 @pytest.fixture
 def shop(tmp_path, swarm_host, monkeypatch) -> Path:
-    folder = shutil.copytree(SHOP, tmp_path / "shop", ignore=shutil.ignore_patterns("__pycache__", "swarm-report"))
-    edit(folder / "Dockerfile", "python:3.13-slim", ensure_python_image(swarm_host, progress=print))
-    commit(folder)
+    folder = copy_shop(tmp_path / "shop", swarm_host)
     monkeypatch.chdir(folder)
     return folder
 
@@ -103,7 +88,7 @@ def stop_first(shop: Path) -> None:
 @pytest.mark.loss_budget(lost=0)
 @pytest.mark.parametrize(
     ("fault", "code"),
-    [(rename_a_column, "migration"), (forget_the_migration, "migration-skipped"), (stop_first, "only-replica")],
+    [(rename_a_column, "migration"), (forget_the_migration, "migration-skipped"), (stop_first, "only-replica-stopped")],
 )
 def test_a_test_and_check_give_the_same_problem_codes(swarm, load, shop, tmp_path, fault, code):
     fault(shop)
