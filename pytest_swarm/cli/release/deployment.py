@@ -94,8 +94,9 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
             series.prepare()
         _require_free_names(cluster, plan)
         progress(f"deploying the stack {plan.name}")
+        # Otherwise the command may be meant for the new version alone.
         is_of_both = bool(config.release.names or config.seeds)
-        commands = InitialCommands(main, config.release.migrate, config.seeds, needs_empty_server=not is_of_both)
+        commands = InitialCommands(main, config.release.migrate, config.seeds) if is_of_both else InitialCommands()
         roles = observed_roles(cluster, plan)
         first = FirstDeploy(cluster, plan, roles, commands, notes, config.start_timeout, MIGRATION_SECONDS)
         with starting():
@@ -115,7 +116,9 @@ def on_new_cluster(config: DeploymentConfig, reporter: Reporter) -> Iterator[Dep
         )
         notes(note)
         hint = _reuse_hint(options, plan.name, cluster.boot_times.total)
-        request = dataclasses.replace(plans.request, service=main, replaces_entrypoint=first.replaces_entrypoint)
+        request = dataclasses.replace(
+            plans.request, service=main, command_service=commands.service, replaces_entrypoint=first.replaces_entrypoint
+        )
         with starting():  # this waits for one-shot services that the file does not declare
             release = prepare(cluster, dict(stack), request, plan, plans.new)
         notes(*caveats_of(stack))

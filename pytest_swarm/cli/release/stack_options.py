@@ -116,7 +116,7 @@ def _add_release_options(add: Callable[..., object]) -> None:
     add("--update", action="append", default=[], type=_update, metavar="SERVICE=IMAGE", help=text)
     text = "Compose file of the new version; several files are merged"
     add("--to", action="append", default=[], type=Path, metavar="FILE", help=text)
-    text = "command to run in the new image before the update, and first in the old one if that has no tables"
+    text = "command to run in the new image before the update; an old version without tables may run it first"
     add("--migrate", metavar="COMMAND", help=text)
     text = "service to measure, and to run --migrate in (default: the changed one that receives the requests)"
     add("--service", default="", metavar="SERVICE", help=text)

@@ -122,7 +122,7 @@ def plan_stack(
     notes = [*merged.notes, *kept, *notes, *adaptation.adapt_tasks(services), *adaptation.proxy_caveats(services)]
     notes += _publish_on_hosts(services) if publish_mode == "host" else []
     networks, network_notes = adaptation.adapt_networks(configuration)
-    folders = {str(mount.path) for mount in mounts if mount.is_data}
+    folders = {str(mount.path) for mount in mounts if mount.is_data or _is_database(mount)}
     machine_of, volume_notes = adaptation.colocate_services(configuration, folders, updated)
     placement = adaptation.adapt_placement(services, machine_of)
     payloads, missing_payloads = _payloads(configuration, given or {})
@@ -151,6 +151,10 @@ def plan_stack(
         left_out=left_out,
         earlier_copies=earlier_copies,
     )
+
+
+def _is_database(mount: Mount) -> bool:
+    return mount.origin is Origin.COPY and mount.path.suffix.lower() in (".db", ".sqlite", ".sqlite3")
 
 
 def is_one_shot(body: Mapping[str, Any], is_awaited: bool) -> bool:

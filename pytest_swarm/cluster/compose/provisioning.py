@@ -89,6 +89,10 @@ def image_sources(host: docker.DockerClient, plan: StackPlan, progress: Callable
     for tag, image in plan.images.items():
         if found := next((name for name in (image, *plan.other_names.get(tag, ())) if has_image(host, name)), None):
             sources[tag] = found
+            if tag in plan.builds:
+                progress(
+                    f"using the local image {found}, as `docker compose up` does: `docker compose build` renews it"
+                )
         elif tag not in plan.builds:
             sources[tag] = image
             if reason := _pull(plan, tag, progress):

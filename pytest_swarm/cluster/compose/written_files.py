@@ -19,14 +19,14 @@ _WAL_VERSION = slice(18, 19)
 
 
 def share(old: Path, new: Path, changed: Collection[str]) -> list[str]:
-    """Link the written files, except those that the release has `changed`.
+    """Link the databases, and the written files that the release has not `changed`.
 
     Return the databases that cannot be shared: in WAL mode, each folder would get a log of its own.
     """
     unshared = []
     for file in _files(old):
         name = str(file.relative_to(old))
-        if name in changed or name.endswith("-journal"):
+        if name.endswith("-journal"):
             continue
         # The old version still runs, and a file may be a folder in the new one.
         with contextlib.suppress(FileNotFoundError, NotADirectoryError, IsADirectoryError):
@@ -37,7 +37,7 @@ def share(old: Path, new: Path, changed: Collection[str]) -> list[str]:
             if is_database and head[_WAL_VERSION] == b"\2":
                 if is_written or Path(f"{file}-wal").exists():
                     unshared.append(name)
-            elif is_database or is_written:
+            elif is_database or (is_written and name not in changed):
                 _create_like(file.parent, (new / name).parent)
                 (new / name).unlink(missing_ok=True)
                 os.link(file, new / name)

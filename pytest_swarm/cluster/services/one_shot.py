@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import re
 import secrets
 import time
 from collections.abc import Mapping, Sequence
@@ -98,16 +99,17 @@ def is_temporary(spec: Mapping[str, Any]) -> bool:
     return (spec.get("Labels") or {}).get(SERVICE_LABEL) == _OWNER
 
 
-def run_once(swarm: Swarm, spec: Spec, timeout: float, *, is_command: bool = False) -> TaskExit:
+def run_once(swarm: Swarm, spec: Spec, timeout: float, *, stops_server: bool = False) -> TaskExit:
     """Run a copy of the service until its tasks exit, for at most `timeout` seconds, and remove it.
 
     An engine sometimes rejects a task for reasons of its own. Nothing has run then, so one more attempt is safe.
+    With `stops_server`, a task also ends if its entrypoint starts a server instead of the command.
     """
-    ended = _attempt(swarm, spec, timeout, is_command)
-    return _attempt(swarm, spec, timeout, is_command) if ended.was_rejected else ended
+    ended = _attempt(swarm, spec, timeout, stops_server)
+    return _attempt(swarm, spec, timeout, stops_server) if ended.was_rejected else ended
 
 
-def _attempt(swarm: Swarm, spec: Spec, timeout: float, is_command: bool) -> TaskExit:
+def _attempt(swarm: Swarm, spec: Spec, timeout: float, stops_server: bool) -> TaskExit:
     temporary = temporary_spec(spec, secrets.token_hex(3))
     redact = OutputFilter(spec, swarm.confidential)
     name = temporary["Name"]
@@ -116,7 +118,7 @@ def _attempt(swarm: Swarm, spec: Spec, timeout: float, is_command: bool) -> Task
             service_id = _create(swarm, temporary)
         except api_errors(DeadlineExceeded) as error:
             return TaskExit(redact(f"the swarm did not accept it: {one_line(error)}"))
-        failure = _wait_for_exit(swarm, service_id, timeout, is_command and swarm.network is not None)
+        failure = _wait_for_exit(swarm, service_id, timeout, stops_server and swarm.network is not None)
         keep_log(swarm, LoggedService(service_id, spec, "migration"))
         if not failure:
             return TaskExit()
@@ -161,7 +163,7 @@ def _create(swarm: Swarm, spec: Spec) -> str:
         raise
 
 
-def _wait_for_exit(swarm: Swarm, service_id: str, timeout: float, may_ignore_command: bool) -> str:
+def _wait_for_exit(swarm: Swarm, service_id: str, timeout: float, stops_server: bool) -> str:
     next_look = time.monotonic() + _SERVER_SECONDS
 
     def poll(*, until_started: bool) -> Done[str] | NotYet:
@@ -170,7 +172,7 @@ def _wait_for_exit(swarm: Swarm, service_id: str, timeout: float, may_ignore_com
             tasks = swarm.api.tasks(filters={"service": service_id})
             if until_started and any(state_of(task) not in _WAITING_STATES for task in tasks):
                 return Done("")
-            if may_ignore_command and time.monotonic() > next_look:
+            if stops_server and time.monotonic() > next_look:
                 next_look = time.monotonic() + _SERVER_SECONDS
                 if any(_runs_server(swarm, task) for task in tasks if state_of(task) == "running"):
                     return Done(_STARTED_SERVER)
@@ -199,10 +201,11 @@ def _runs_server(swarm: Swarm, task: ApiObject) -> bool:
 
 
 def is_command_ignored(entrypoint: Sequence[str], command: Sequence[str], processes: Sequence[str]) -> bool:
-    """`processes` has the command lines of a task. An entrypoint without children may itself do the work."""
+    """`processes` has the command lines of a task."""
+    # The entrypoint has the command as its arguments, and may pass those on to the server.
     others = [line for line in processes if " ".join([entrypoint[-1], command[0]]) not in line]
-    last_word = " ".join(command).split()[-1]
-    return bool(others) and not any(last_word in line for line in others)
+    last_word = re.split(r"[\s/]", " ".join(command).strip())[-1]
+    return not any(last_word in re.split(r"[\s/]", line) for line in others)
 
 
 def _was_rejected(swarm: Swarm, service_id: str) -> bool:

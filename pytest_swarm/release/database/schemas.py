@@ -13,7 +13,7 @@ from typing import NamedTuple, TypeVar
 
 from msgspec import structs
 
-from pytest_swarm.analysis.audits.release.schema import SchemaAudit, SchemaChange, TableUse, VanishedRows
+from pytest_swarm.analysis.audits.release.schema import LockWait, SchemaAudit, SchemaChange, TableUse, VanishedRows
 from pytest_swarm.cluster.services.conditions import is_running
 from pytest_swarm.cluster.services.service_spec import image_of
 from pytest_swarm.cluster.swarm import Swarm
@@ -61,6 +61,7 @@ class Schemas:
         self._problems: dict[str, str] = {}
         self._period: _Period | None = None
         self._watches: dict[str, MigrationWatch] = {}
+        self._earlier_locks: tuple[LockWait, ...] = ()
         self._vanished: list[VanishedRows] = []
         self._unwatched: dict[str, str] = {}
 
@@ -112,12 +113,12 @@ class Schemas:
 
     @contextlib.contextmanager
     def watching_migration(self) -> Iterator[None]:
-        """Count the rows around the block, and sample the locks during it. A later use replaces the result."""
+        """Count the rows around the block, and sample the locks during it. A later use adds to the result."""
+        self._earlier_locks = self._locks()
         probes, problems = self._probes(self._before)
         watches = self._watches = {name: MigrationWatch(name, probe) for name, probe in probes.items()}
         _gather({name: watch.await_long_query for name, watch in watches.items()}, QUERY_SECONDS + _COUNT_SECONDS)
         counted, uncounted = _gather({name: watch.count_before for name, watch in watches.items()})
-        self._vanished = []
         self._unwatched = problems | uncounted
         try:
             with contextlib.ExitStack() as sampling:
@@ -167,9 +168,12 @@ class Schemas:
             changes=tuple(changes),
             not_compared=self._problems | problems,
             vanished_rows=tuple(self._vanished),
-            locks=tuple(lock for watch in self._watches.values() for lock in watch.locks) if self._watches else None,
+            locks=self._locks() if self._watches else None,
             not_watched={name: "; ".join(reasons) for name, reasons in gaps.items() if name in after},
         )
+
+    def _locks(self) -> tuple[LockWait, ...]:
+        return (*self._earlier_locks, *(lock for watch in self._watches.values() for lock in watch.locks))
 
     def _probes(self, services: Collection[str]) -> tuple[dict[str, DatabaseProbe], dict[str, str]]:
         try:
@@ -190,7 +194,7 @@ class Schemas:
         probes, problems = self._probes(services)
         jobs = {name: functools.partial(self._watches[name].count_after, probe) for name, probe in probes.items()}
         found, uncounted = _gather(jobs)
-        self._vanished = [rows for name in sorted(found) for rows in found[name]]
+        self._vanished += [rows for name in sorted(found) for rows in found[name]]
         self._unwatched |= problems | uncounted
 
     def _expected(self) -> dict[str, str]:

@@ -60,9 +60,12 @@ def route_to(
     """`preferred` is the service that the test has named, if any. Raises BadLoad."""
     names = {services[name]: name for name in roles.members}
     ports = {name: service.deployment.publish for service, name in names.items()}
+    addresses = _addresses(settings)
+    preferred = preferred and roles.server_for(preferred)
+    preferred = next((host for host, _ in addresses if host in roles.applications), preferred)
     port = settings.port
     if through is None:
-        name, found = choose_entrance(roles, ports, _addresses(settings), preferred)
+        name, found = choose_entrance(roles, ports, addresses, preferred)
         through = services[name]
         port = port or found
     if through in names:
@@ -88,7 +91,9 @@ def choose_entrance(roles: Roles, ports: Ports, addresses: Sequence[Address], pr
     if named:
         return next((found for found in named if found[0] == preferred), named[0])
     web = {name: own for name, own in ports.items() if own and name not in roles.stores | roles.tools}
-    applications = [preferred] if preferred else roles.applications
+    applications = [host for host, _ in addresses if host in ports]
+    if not applications:
+        applications = [preferred] if preferred else roles.applications
     fronts = [name for name in applications if name in web] or [name for name in web if name in roles.proxies]
     bodies = {name: {"ports": [{"published": port} for port in web[name]]} for name in fronts or web}
     if not bodies:
@@ -104,9 +109,8 @@ def choose_entrance(roles: Roles, ports: Ports, addresses: Sequence[Address], pr
 def _owner_of(address: Address, ports: Ports) -> tuple[str, int] | None:
     """A file that runs inside the stack names a service and its own port."""
     host, port = address
-    for published, target in ports.get(host, {}).items():
-        if target == port:
-            return host, published
+    if host in ports:
+        return next(((host, published) for published, target in ports[host].items() if target == port), None)
     return next(((name, port) for name, own in ports.items() if port in own), None)
 
 

@@ -39,8 +39,6 @@ class InitialCommands:
     service: str = ""
     migrate: tuple[str, ...] = dataclasses.field(default=(), repr=False)
     seeds: tuple[tuple[str, ...], ...] = dataclasses.field(default=(), repr=False)
-    needs_empty_server: bool = False
-    """Whether `migrate` may be meant for the new version alone, so that only an empty database server calls for it."""
 
 
 @dataclasses.dataclass
@@ -85,10 +83,7 @@ class FirstDeploy:
         needed = dependencies_of([name], members) - application
         self._start([other for other in needed if application.isdisjoint(dependencies_of([other], members))])
         self._wait_until_ready(self._services)
-        tables = self._tables()
-        if self.commands.needs_empty_server and not tables:
-            return
-        if has_application_tables(tables, [name, *members[name].depends_on]):
+        if has_application_tables(self._tables(), [name, *members[name].depends_on]):
             self.swarm.progress.note("the old version has tables, so only the new one runs the migration command")
             return
         self.swarm.progress("migrating the old version")
@@ -122,7 +117,7 @@ class FirstDeploy:
 
         def attempt(*, replaces_entrypoint: bool) -> TaskExit:
             once = with_command(spec, command, node, replaces_entrypoint=replaces_entrypoint)
-            return run_once(self.swarm, once, MIGRATION_SECONDS, is_command=True)
+            return run_once(self.swarm, once, MIGRATION_SECONDS, stops_server=True)
 
         ended = attempt(replaces_entrypoint=self.replaces_entrypoint)
         if not ended.failure or self.replaces_entrypoint or not (ended.is_server or self._has_only_entrypoint(spec)):

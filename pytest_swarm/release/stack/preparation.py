@@ -125,10 +125,12 @@ def _migration(
     step: PlannedMigration, specs: Mapping[str, Spec], services: Mapping[str, Service], request: ReleaseRequest
 ) -> Migration:
     spec = specs[step.service]
-    if step.command:
-        node = node_of(services[step.service])
-        spec = with_command(spec, step.command, node, replaces_entrypoint=request.replaces_entrypoint)
-    return Migration(step.service, spec, bool(step.command), step.needs)
+    if not step.command:
+        return Migration(step.service, spec, needs=step.needs)
+    node = node_of(services[step.service])
+    first = with_command(spec, step.command, node, replaces_entrypoint=request.replaces_entrypoint)
+    direct = with_command(spec, step.command, node, replaces_entrypoint=True) if request.command_service else None
+    return Migration(step.service, first, is_command=True, needs=step.needs, direct_spec=direct)
 
 
 def _skipped_migrations(

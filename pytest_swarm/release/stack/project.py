@@ -98,7 +98,9 @@ def read_project(
         plan = dataclasses.replace(plan, labels=cluster._new_labels())
         next_plan = plan_next(swarm, plan, request.to) if request.to else None
     load_stack_images(cluster, needs_of(plan, next_plan))
-    roles = observed_roles(swarm, plan, _own_services(merged, request.names))
+    roles = observed_roles(swarm, plan, _built_services(merged, request.names))
+    mounting = BuiltVersion(merged.folder, merged, {}).with_own_code() - roles.stores - roles.proxies - roles.tools
+    roles = dataclasses.replace(roles, own=roles.own | mounting)
     project = Project(plan, roles, request, next_plan, added)
     if versions is None:
         return project
@@ -139,13 +141,12 @@ def image_settings(swarm: Swarm, plan: StackPlan) -> dict[str, Body]:
     return found
 
 
-def _own_services(merged: Merged, names: VersionNames | None) -> set[str]:
-    """Return the services that build or mount the project's code. A worker often names another service's image."""
+def _built_services(merged: Merged, names: VersionNames | None) -> set[str]:
+    """A worker often names the image that another service builds."""
     bodies: Mapping[str, Body] = merged.configuration["services"]
     built = {body["image"] for body in bodies.values() if "build" in body and "image" in body}
     built.update(names.old_images if names else ())
-    building = {name for name, body in bodies.items() if "build" in body or body["image"] in built}
-    return building or BuiltVersion(merged.folder, merged, {}).with_own_code()
+    return {name for name, body in bodies.items() if "build" in body or body["image"] in built}
 
 
 def load_stack_images(cluster: StackCluster, plan: StackPlan, *, is_release: bool = False) -> None:

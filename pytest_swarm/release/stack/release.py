@@ -64,6 +64,8 @@ class Migration:
     is_command: bool = False
     needs: tuple[str, ...] = ()
     """The new and changed long-running services that must be up to date before it runs."""
+    direct_spec: Spec | None = dataclasses.field(default=None, repr=False)
+    """Runs the command in place of an entrypoint that ignores it."""
 
     def __str__(self) -> str:
         return f"the migration command of {self.name}" if self.is_command else f"the one-shot service {self.name}"
@@ -223,7 +225,9 @@ class Release:
         self._update([name for name in migration.needs if name not in added and name not in self._old_tasks])
         self._wait_for(added, CONVERGE_SECONDS)
         started = clock.now()
-        ended = run_once(self.swarm, migration.spec, timeout, is_command=migration.is_command)
+        ended = run_once(self.swarm, migration.spec, timeout, stops_server=migration.direct_spec is not None)
+        if ended.is_server and migration.direct_spec is not None:
+            ended = run_once(self.swarm, migration.direct_spec, timeout)
         name = "failed migration" if ended.failure else "migration"
         operation = Operation(name, started, clock.now(), has_failed=bool(ended.failure))
         self.swarm.operations.append(operation)

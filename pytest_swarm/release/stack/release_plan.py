@@ -36,7 +36,7 @@ class ReleaseRequest:
     """The main service, if the user has chosen it."""
     names: VersionNames | None = None
     command_service: str = ""
-    """Where `migrate` runs, if not in the main service."""
+    """Where the commands of the first deploy ran, if it had any. `migrate` then runs in the same way."""
     replaces_entrypoint: bool = False
     """Whether `migrate` runs in place of the service's entrypoint."""
     restart: frozenset[str] = frozenset()

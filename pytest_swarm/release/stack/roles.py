@@ -11,6 +11,7 @@ from pytest_swarm.release.stack.accessories import is_accessory, is_store
 from pytest_swarm.release.stack.release_plan import (
     Member,
     ReleaseRequest,
+    are_related,
     dependencies_of,
     have_one_build,
     main_service,
@@ -42,9 +43,7 @@ class Roles:
     def command_service(self) -> str:
         """Return the service in which a migration runs. Raises BadStack if several programs could be meant."""
         with_store = [name for name in self.members if self.stores.intersection(self.members[name].depends_on)]
-        serving = {name for name, member in self.members.items() if member.publishes}
-        serving.update(name for proxy in self.proxies for name in self.members[proxy].depends_on)
-        candidates = _preferring(self.applications, serving, with_store)
+        candidates = _preferring(self.applications, self._servers(), with_store)
         chosen = self.likeliest(candidates)
         if not self.with_same_image(chosen).issuperset(candidates):
             template = "the commands could run in {names}: choose one with {use.service:{chosen!r}}"
@@ -59,6 +58,15 @@ class Roles:
         indirect = dependencies_of([entrance], self.members)
         return preferred or self.likeliest(_preferring(self.applications, indirect, direct))
 
+    def server_for(self, service: str) -> str:
+        """Return the service, or for a worker the server that shares its image."""
+        siblings = [name for name in self.applications if name in self.with_same_image(service)]
+        return _preferring([service, *siblings], self._servers())[0]
+
+    def _servers(self) -> set[str]:
+        publishing = {name for name, member in self.members.items() if member.publishes}
+        return publishing.union(*(self.members[proxy].depends_on for proxy in self.proxies))
+
     def likeliest(self, names: Sequence[str]) -> str:
         return main_service(ReleaseRequest(), self.members, names, "")
 
@@ -71,15 +79,20 @@ def roles_of(
     members: Mapping[str, Member], bodies: Mapping[str, Body], images: Mapping[str, Body], own: Collection[str]
 ) -> Roles:
     """`images` has the configuration of each service's image, if known: a project may build its database or proxy."""
-    stores = set()
+    stores = set[str]()
     proxies = set()
-    tools = set()
+    tools = set[str]()
+    awaited = {name for member in members.values() for name in member.depends_on}
     for name, body in bodies.items():
         image = images.get(name, {})
         ports = body.get("ports") or [{"target": port} for port in exposed_by(image)]
         programs = _programs(body, image)
         if is_store({**body, "ports": ports}):
-            stores.add(name)
+            # A job or a sidecar may use a store's image for its client programs.
+            needed = [members[other] for other in dependencies_of([name], members)]
+            has_server = any(are_related(members[name], other) for other in needed)
+            is_client = members[name].is_one_shot or (has_server and name not in awaited)
+            (tools if is_client else stores).add(name)
         elif is_accessory(name, body) or _TOOLS & {name, *programs}:
             tools.add(name)
         elif _PROXIES & programs:

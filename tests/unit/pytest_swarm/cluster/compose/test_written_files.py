@@ -25,6 +25,7 @@ def checkouts(tmp_path):
     new = shutil.copytree(old, tmp_path / "new")
     (new / "changed.py").write_text("new")
     (new / "removed.py").unlink()
+    execute(new / "tracked.db", "create table of_a_local_run (b)")
     return old, new, differing_files(old, new, ())
 
 

@@ -9,7 +9,7 @@ import pytest
 from docker.errors import APIError
 
 from pytest_swarm.cluster.logs import task_logs
-from pytest_swarm.cluster.services.one_shot import TaskExit, run_once
+from pytest_swarm.cluster.services.one_shot import TaskExit, is_command_ignored, run_once
 from tests.unit.pytest_swarm.memory_swarm import MemorySwarm
 
 
@@ -52,3 +52,17 @@ def test_only_a_rejected_task_is_retried_and_only_once(states: list[str], has_fa
 
         assert (bool(ended.failure), len(swarm.api.next_states)) == (has_failed, unused)
         assert list(swarm.api.by_name) == ["web"]
+
+
+@pytest.mark.parametrize(
+    ("entrypoint", "processes", "is_ignored"),
+    [
+        ("/start", ["python /bin/uvicorn app:app --proxy-headers"], True),
+        ("/start", ["sh /start alembic upgrade head", "gunicorn app"], True),
+        ("python app.py", ["python app.py alembic upgrade head"], True),
+        ("/start", ["sh /start alembic upgrade head", "python /bin/alembic upgrade head"], False),
+        ("/start", ["python /bin/alembic upgrade head"], False),
+    ],
+)
+def test_a_command_is_ignored_if_no_process_runs_it(entrypoint, processes, is_ignored) -> None:
+    assert is_command_ignored(entrypoint.split(), ["alembic", "upgrade", "head"], processes) is is_ignored

@@ -16,6 +16,7 @@ SERVICES = {
     "pages": ("pages:1", {3000: 3000}, ["api"], []),
     "edge": ("edge:1", {80: 80}, ["web"], []),
     "db": ("own-db:1", {}, [], []),
+    "backup": ("redis:7", {}, ["cache"], ["sh", "backup.sh"]),
     "cache": ("redis:7", {6379: 6379}, [], []),
     "charts": ("grafana/grafana:11", {3001: 3000}, [], []),
 }
@@ -58,6 +59,18 @@ def test_requests_go_through_the_proxy_and_not_to_a_tool():
 @pytest.mark.parametrize("address", [("localhost", 8001), ("api", 8000)])
 def test_the_host_of_the_load_chooses_among_several(address):
     assert entrance("pages api db", address) == ("api", 8001)
+
+
+def test_a_host_that_names_an_unpublished_service_leads_to_its_proxy():
+    assert entrance("web edge pages api db", ("web", 3000)) == ("edge", None)
+
+
+def test_a_worker_that_runs_the_commands_is_not_measured():
+    assert roles(PROXIED).server_for("worker") == "web"
+
+
+def test_a_client_with_the_image_of_a_store_is_no_store():
+    assert roles("backup cache db").stores == {"cache", "db"}
 
 
 def test_an_ambiguous_entrance_lists_the_choices_unless_a_service_is_named():
