@@ -93,7 +93,7 @@ def prepare(
         added={name: new[name] for name in steps.lasting if name not in old},
         migrations=[_migration(step, old | new, services, request) for step in steps.migrations],
         kept=steps.kept,
-        same_code=_same_code(swarm, old, new) if plan and swarm.nodes else (),
+        same_code=_same_code(swarm, old, new, request) if plan and swarm.nodes else (),
         skipped_migrations=_skipped_migrations(plan, next_plan, request),
         names=request.names,
         is_restart=is_restart,
@@ -143,7 +143,7 @@ def _skipped_migrations(
     return plan_dormant(plan.all_services, final.all_services, active, request, can_run=False).skipped
 
 
-def _same_code(swarm: Swarm, old: Mapping[str, Spec], new: Mapping[str, Spec]) -> tuple[SameCode, ...]:
+def _same_code(swarm: Swarm, old: Mapping[str, Spec], new: Mapping[str, Spec], request: ReleaseRequest) -> tuple[SameCode, ...]:
     """Every node of a local cluster has the images of both versions."""
 
     def version(spec: Spec) -> ServiceVersion:
@@ -151,7 +151,8 @@ def _same_code(swarm: Swarm, old: Mapping[str, Spec], new: Mapping[str, Spec]) -
         return ServiceVersion(pinned_image_of(spec), with_image(spec, "image"), mounts)
 
     changes = {name: (version(old[name]), version(spec)) for name, spec in new.items() if name in old}
-    return same_code(swarm.api, STACK_LABELS, changes)
+    # With a git ref, the mounts are part of each version.
+    return same_code(swarm.api, STACK_LABELS, changes, with_unchanged=request.names is None)
 
 
 def _let_one_shots_exit(

@@ -41,8 +41,10 @@ def same_code(
     api: docker.APIClient,
     labels: Mapping[str, str],
     changes: Mapping[str, tuple[ServiceVersion, ServiceVersion]],
+    *,
+    with_unchanged: bool = False,
 ) -> tuple[SameCode, ...]:
-    """Return the services whose versions are equal, and the shared mounts that hide changed code."""
+    """Return the services whose versions are equal, and the shared mounts that hide changed (or any) code."""
     found = []
     for name, (old, new) in changes.items():
         old_image = api.inspect_image(old.image)
@@ -54,8 +56,11 @@ def same_code(
         after = _mounts(new, new_image)
         if shared := [target for target, source in after.items() if source and source == before.get(target)]:
             old_files, new_files = (_files_in(api, labels, version, shared) for version in (old, new))
-            hiding = [target for target in sorted(shared) if _hides(target, after, old_files, new_files)]
-            found += [SameCode(name, str(target)) for target in hiding]
+            for target in sorted(shared):
+                if _hides(target, after, old_files, new_files):
+                    found.append(SameCode(name, str(target)))
+                elif with_unchanged and _hides(target, after, set(), new_files):
+                    found.append(SameCode(name, str(target), is_changed=False))
     return tuple(found)
 
 

@@ -78,7 +78,8 @@ def untested_services(release: ReleaseAudit) -> Iterator[str]:
 
 
 def hidden_code(release: ReleaseAudit) -> list[RunFinding]:
-    return [Missing.CODE_HIDDEN(service=code.service, mount=code.mount) for code in release.same_code if code.mount]
+    hidden = [code for code in release.same_code if code.mount and code.is_changed]
+    return [Missing.CODE_HIDDEN(service=code.service, mount=code.mount) for code in hidden]
 
 
 def _same_code(release: ReleaseAudit) -> Iterator[RunFinding]:

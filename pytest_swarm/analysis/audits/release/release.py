@@ -47,6 +47,10 @@ class ReleaseCode(FindingKind):
         Severity.NOTE,
         "the release had no new version, and only replaced the tasks of {services}: version skew was not tested",
     )
+    CODE_MOUNTED = (
+        Severity.NOTE,
+        "{service} mounts {mount} over code that both images share, so the mounted code ran instead of the image's",
+    )
     NO_PAUSE = (
         Severity.NOTE,
         "the old version did not serve alone after the migration: remove {use.requests} and {use.duration} for that",
@@ -104,6 +108,7 @@ class SameCode(Struct, frozen=True, forbid_unknown_fields=True):
 
     service: str
     mount: Annotated[str, Meta(description="The mount that hides the new code; empty if the images are equal.")] = ""
+    is_changed: Annotated[bool, Meta(description="False if both images have the same code below the mount.")] = True
 
 
 class SkippedMigration(Struct, frozen=True, forbid_unknown_fields=True):
@@ -181,6 +186,9 @@ class ReleaseAudit(Audit, frozen=True, kw_only=True):
             yield ReleaseCode.CHANGES_NOT_RELEASED(reason=self.untested_changes)
         if self.is_restart:
             yield ReleaseCode.ONLY_RESTARTED(services=", ".join(service.name for service in self.services))
+        for code in self.same_code:
+            if not code.is_changed:
+                yield ReleaseCode.CODE_MOUNTED(service=code.service, mount=code.mount)
         if self.skipped_pause:
             yield ReleaseCode.NO_PAUSE()
 
