@@ -7,6 +7,6 @@ import ast
 
 def keywords_in(config: str) -> dict[str, object]:
     """Return the keywords of `deploy` in the text."""
-    text = config.partition("# in swarm.deploy()\n")[2].partition("\n")[0]
+    text = config.partition("# in swarm.deploy()")[2].partition("\n")[2].partition("\n")[0]
     call = ast.parse(f"deploy({text}\n)", mode="eval").body
     return {keyword.arg: ast.literal_eval(keyword.value) for keyword in call.keywords}

@@ -83,7 +83,7 @@ class Code(FindingKind):
     NO_IPVS = (
         _UNPROVEN,
         "this kernel has no IPVS, so {service} has no virtual IP here: a proxy that resolves its name once loses "
-        "requests that it would not lose on your servers",
+        "requests that it would not lose with a virtual IP",
     )
     LOST_ONLY_BEFORE = (
         _UNPROVEN,

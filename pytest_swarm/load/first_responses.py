@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import urllib.parse
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
 
 from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
@@ -18,6 +18,7 @@ from swarm_loadgen.record import (
     HEADERS_TOO_LARGE,
     HTTP_ERROR,
     LOST_CLASSES,
+    MISSING_ASSET,
     ONLY_HTTP2,
     REFUSED,
     TIMED_OUT,
@@ -75,6 +76,14 @@ def is_unserved(record: ClientRecord) -> bool:
 def began_unserved(records: Sequence[ClientRecord], replicas: int) -> bool:
     """Whether the first request of some replica may have failed. Requests go to the replicas in turn."""
     return any(map(is_unserved, sorted(records, key=lambda record: record.scheduled)[:replicas]))
+
+
+def missing_assets(records: Iterable[ClientRecord], replicas: int) -> set[str]:
+    """Return the assets that some replica may still lack. They share the replicas' turns with the pages."""
+    errors = defaultdict(list)
+    for record in records:
+        errors[record.path].append(record.error)
+    return {path for path, seen in errors.items() if MISSING_ASSET in seen[-3 * replicas :]}
 
 
 def lacks_route(records: Iterable[ClientRecord]) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import math
 import time
@@ -24,10 +25,11 @@ from pytest_swarm.measure.measurement import clear_results
 from pytest_swarm.measure.result import MeasureConfig
 from pytest_swarm.runtime.errors import is_expected
 from pytest_swarm.runtime.messages import Message
-from pytest_swarm.runtime.waiting import Done, NotYet, wait_until
+from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
 
 __tracebackhide__ = is_expected
 _ROUTE_SECONDS = 1.0
+_ASSETS_SECONDS = 15.0
 _MAX_REDIRECTS = 3
 _MAX_LOWERINGS = 3
 
@@ -78,6 +80,8 @@ class ServiceLoad:
         self._leave_out_first_start()
         self._follow_redirects()
         self.generator.require_success(self.explain_failure)
+        if self.workload.assets and self._start_deadline:
+            self._wait_for_assets()
         if self.workload.on_overload != "continue" and self.workload.rate is not None and self.workload.is_open_ended:
             self._avoid_overload()
         if isinstance(self.generator, UserFileGenerator):
@@ -138,6 +142,25 @@ class ServiceLoad:
             if wait_until(outcome, what=what, timeout=2 * START_SECONDS):
                 self.swarm.progress(f"the first requests met the start of {self.service.name}: the load starts again")
                 self._restart(self.workload)
+
+    def _wait_for_assets(self) -> None:
+        """Assets that are missing before the change are not counted, so give the first tasks time to build theirs."""
+
+        def missing() -> set[str]:
+            return first_responses.missing_assets(self.generator.reader.records(), self._tasks.replicas)
+
+        def settled() -> Done[None] | NotYet:
+            paths = missing()
+            return NotYet(f"{len(paths)} are missing") if paths and not self.generator.has_ended() else Done(None)
+
+        if not (at_first := missing()):
+            return
+        with contextlib.suppress(DeadlineExceeded):  # the verdict lists the broken links
+            wait_until(settled, what=f"the assets of {self.service.name}", timeout=_ASSETS_SECONDS)
+        if at_first - missing() or not self.workload.is_open_ended:
+            self.swarm.progress(f"the first tasks of {self.service.name} lacked assets: the load starts again")
+            self._restart(self.workload)
+            self.generator.require_success(self.explain_failure)
 
     def _follow_redirects(self) -> None:
         visited = [self.workload.path]

@@ -7,9 +7,7 @@ from collections.abc import Sequence
 
 from pytest_swarm.analysis.audits.collection import Audits
 from pytest_swarm.analysis.audits.release.replay import ReplayAudit
-from pytest_swarm.analysis.causes.causes import Cause, LossCause, ServiceFacts, find_causes
-from pytest_swarm.analysis.causes.fixes import Form
-from pytest_swarm.analysis.causes.proxies import recognise, version_of
+from pytest_swarm.analysis.causes.causes import Cause, LossCause
 from pytest_swarm.analysis.causes.stalls import migration_stalls
 from pytest_swarm.analysis.entry import ServerEvent
 from pytest_swarm.analysis.findings import Code, RunFinding
@@ -17,23 +15,17 @@ from pytest_swarm.analysis.guards import Expectations, LoadOutput
 from pytest_swarm.analysis.ledger import Ledger, balance
 from pytest_swarm.analysis.phases import Operation, images_in_service, split_into_phases, with_first_served
 from pytest_swarm.analysis.reachability import ServiceRoute, route_findings
-from pytest_swarm.analysis.task_lifetimes import lifetimes_of
 from pytest_swarm.analysis.user_file.audit import audit_locustfile
 from pytest_swarm.analysis.user_file.steady_failures import with_steady_failures
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.load.first_responses import diagnose
-from pytest_swarm.load.launcher import has_local_network
+from pytest_swarm.measure.loss_causes import LossInspection
 from pytest_swarm.measure.observers.held_connections import add_disconnects
-from pytest_swarm.measure.observers.proxy_upstreams import finds_tasks
 from pytest_swarm.measure.observers.server_log import first_served
-from pytest_swarm.measure.observers.service_inspection import add_container_facts, program_of
-from pytest_swarm.measure.observers.stale_addresses import find_stale_addresses
 from pytest_swarm.measure.result import Observation, ServiceInfo
 from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.measure.service_observers import ServiceObservers
 from pytest_swarm.runtime import clock
-
-_MAX_SERVER_HEADERS = 10
 
 
 @dataclasses.dataclass(frozen=True, kw_only=True)
@@ -58,12 +50,15 @@ def observe(
     ledger, early_cuts = _ledger_of(load, observers, ended)
     causes: tuple[LossCause, ...] = ()
     if ledger.lost:
-        facts = _facts_of_losses(load, observers, ended)
-        causes = find_causes(ledger, lifetimes_of(load.service.transitions), facts, replay.causes() if replay else None)
-        stale = {finding.cause for finding in causes} & {Cause.PROXY, Cause.STALE_ADDRESS}
-        lacks_virtual_ip = bool(stale) and not facts.proxy_finds_tasks and _lacks_virtual_ip(load, facts.form)
+        inspection = LossInspection(load, [observers.measured, *observers.others], ledger, ended.output.reads)
+        replayed = replay.causes() if replay else None
+        causes = inspection.causes(replayed, has_stale_upstreams=bool(route.has_stale_upstreams))
+        of_change = [found for found in causes if found.cause is not Cause.FAILS_ANYWAY]
         route = dataclasses.replace(
-            route, has_stale_address=Cause.STALE_ADDRESS in stale, lacks_virtual_ip=lacks_virtual_ip
+            route,
+            has_stale_address=any(found.cause in (Cause.STALE_ADDRESS, Cause.PROXY) for found in causes),
+            # With any other cause, the update also loses requests on a kernel that has IPVS.
+            lacks_virtual_ip=bool(of_change) and all(found.needs_ipvs for found in of_change),
         )
     findings = [*route_findings(ledger, operations, route), *load.findings, *early_cuts]
     if ledger.lost == ledger.sent > 0:
@@ -121,36 +116,3 @@ def _ledger_of(load: ServiceLoad, observers: ServiceObservers, ended: EndedLoad)
     if load.workload.locustfile is not None:
         ledger = with_steady_failures(ledger)
     return add_disconnects(ledger, observers.held, 0.0, finished)
-
-
-def _facts_of_losses(load: ServiceLoad, observers: ServiceObservers, ended: EndedLoad) -> ServiceFacts:
-    facts = observers.facts
-    records = ended.output.records
-    if load.is_proxied:
-        servers = list(dict.fromkeys(record.server for record in records if record.server))
-        image = load.entrance.deployment.image
-        proxy = recognise(image, [program_of(load.swarm, load.entrance), *servers[:_MAX_SERVER_HEADERS]])
-        is_stale = bool(ended.route.has_stale_upstreams)
-        facts = dataclasses.replace(facts, proxy=proxy, proxy_version=version_of(image), has_stale_upstreams=is_stale)
-        proxy_finds_tasks = finds_tasks(load.swarm, load.entrance, load.service, facts)
-        facts = dataclasses.replace(facts, proxy_finds_tasks=proxy_finds_tasks)
-    has_cookies = any(record.shape and record.shape.had_cookies for record in records)
-    has_session = has_cookies or "authorization" in map(str.lower, load.workload.headers)
-    facts = dataclasses.replace(facts, has_session=has_session, stops=observers.stopped_tasks.facts())
-    published = frozenset(port for service in load.swarm.services for port in service.published_ports)
-    own = {*load.service.published_ports, *load.entrance.published_ports}
-    facts = dataclasses.replace(facts, other_ports=published - own)
-    # A known proxy has its own rules and advice.
-    callers = [load.service, load.entrance] if load.is_proxied and facts.proxy is None else [load.service]
-    facts = dataclasses.replace(facts, stale_addresses=find_stale_addresses(load.swarm, callers, ended.began))
-    return add_container_facts(facts, load.swarm, load.service, load.workload.path)
-
-
-def _lacks_virtual_ip(load: ServiceLoad, form: Form) -> bool:
-    """Whether the service uses DNS round robin only because this kernel has no IPVS."""
-    deployment = load.service.deployment
-    if not has_local_network(load.swarm):
-        return False
-    if form is Form.DEPLOY:
-        return deployment.lacks_ipvs
-    return deployment.endpoint_mode == "dnsrr" and load.swarm.engine.publish_mode() == "host"

@@ -15,7 +15,7 @@ from pytest_swarm.measure.observers.connections import ConnectionFollower
 from pytest_swarm.measure.observers.held_connections import STREAMS, WEBSOCKETS, HeldConnections
 from pytest_swarm.measure.observers.server_log import LogCollector
 from pytest_swarm.measure.observers.service_inspection import facts_from_spec, form_of
-from pytest_swarm.measure.observers.stopped_tasks import StoppedTasks
+from pytest_swarm.measure.observers.watched_services import WatchedService, watch_others
 from pytest_swarm.measure.saved_logs import read_logs
 from pytest_swarm.measure.service_load import ServiceLoad
 from pytest_swarm.measure.stack_watch import SchemaSource, StackWatch
@@ -30,13 +30,15 @@ class ServiceObservers:
         service = self._service = load.service
         self._results = load.config.results
         self._running = contextlib.ExitStack()
-        spec = service.inspect()["Spec"]
+        before = service.inspect()
+        spec = before["Spec"]
         self.policy = update_policy(spec)
         facts = facts_from_spec(spec, swarm.engine, is_proxied=load.is_proxied)
         self.facts = dataclasses.replace(facts, form=form_of(swarm, spec))
         self.earlier_orchestration = swarm.orchestration
         self.held = [HeldConnections(kind, self._results) for kind in (WEBSOCKETS, STREAMS)]
-        self.stopped_tasks = StoppedTasks(swarm)
+        self.measured = WatchedService(swarm, service, before)
+        self.others = watch_others(swarm, service, load.entrance)
         self.logs = LogCollector(swarm.nodes if has_local_network(swarm) else (), service.id)
         self.stack = StackWatch(swarm, service, spec, schemas)
         # Behind a proxy, the client's connections end at the proxy.
@@ -55,7 +57,9 @@ class ServiceObservers:
         for start in starts:
             start.result()
         self._running.enter_context(self.stack.watching())
-        self._running.enter_context(self._service.observer.follow(self.stopped_tasks.on_tasks))
+        self._running.enter_context(self._service.observer.follow(self.measured.tasks.on_tasks))
+        for other in self.others:
+            self._running.enter_context(other.service.observer.listen(other.tasks.on_tasks))
         self.stack.before_change()
 
     def stop(self, output: LoadOutput) -> list[ServerEvent]:

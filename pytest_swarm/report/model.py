@@ -194,6 +194,7 @@ class CauseSummary(_Part):
     code: Annotated[str, about("A stable identifier of the cause.")] = ""
     message: Annotated[str, about("The cause as reports show it; the wording may change.")] = ""
     first: Annotated[str, about("The first failed response and its version, if known.")] | UnsetType = UNSET
+    service: Annotated[str, about("The service to fix, if others than the measured one changed.")] | UnsetType = UNSET
 
 
 class FindingSummary(_Part):

@@ -105,6 +105,7 @@ def summarize_run(
                 requests=list(cause.requests),
                 advice=cause.advice,
                 compose=cause.lines,
+                service=cause.service or msgspec.UNSET,
                 first=cause.first or msgspec.UNSET,
             )
             for cause in run.causes

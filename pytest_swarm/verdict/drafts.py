@@ -66,6 +66,8 @@ class Draft:
     """Whether it made the update or the rollback fail, which no budget allows."""
     known_changes: Sequence[SchemaChange] | None = None
     """The schema changes that cause it, if its source knows more than the exceptions say."""
+    service: str = ""
+    """The full name of the service that lost its requests."""
 
     def add(self, label: str, *texts: str) -> None:
         self.evidence += [Evidence(label, text) for text in texts if text]

@@ -14,6 +14,7 @@ from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
 from pytest_swarm.verdict.locustfile_problems import LocustfileExplainer
 from pytest_swarm.verdict.loss_problems import loss_drafts
 from pytest_swarm.verdict.outcome import Measured, Status
+from pytest_swarm.verdict.scope import has_untested_assets
 from pytest_swarm.verdict.shutdown_problems import ShutdownExplainer
 from pytest_swarm.verdict.stack_problems import ServicesExplainer
 from pytest_swarm.verdict.wording import Versions
@@ -32,6 +33,9 @@ class LossesExplainer(Explainer):
     def closing_notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
         if run.service is None or run.status is not Status.PASSED or run.ledger.lost:
             return
+        if has_untested_assets(run):
+            option = dialect.use("assets", "True")
+            yield f"the page's scripts and styles were not requested: test them with {option}"
         yield resolution_line(run.ledger)
         for finding in run.findings:
             if finding.severity is Severity.NOTE and finding.kind in COMMON_LIMITS:

@@ -89,9 +89,7 @@ def _of_finding(finding: LossCause) -> Iterator[Draft]:
     for entry in finding.losses:
         by_route[_route(entry) if finding.cause in VERSION_SKEW_CAUSES else None].append(entry)
     for route, entries in by_route.items():
-        draft = draft_of_cause(finding.cause)
-        draft.fix = finding.advice
-        draft.config = finding.config
+        draft = _draft_with_fix(finding)
         draft.losses = entries
         draft.add("change", finding.difference)
         if route:
@@ -100,6 +98,25 @@ def _of_finding(finding: LossCause) -> Iterator[Draft]:
             # Only this sentence names the version.
             draft.add("first", finding.first.partition(", ")[2].removesuffix("."))
         yield draft
+    for hidden in finding.hidden:
+        draft = _draft_with_fix(hidden)
+        draft.add("when", f"while {finding.service or 'its caller'} lost requests, which are counted there")
+        draft.steps = {Step.ROLLOUT}
+        yield draft
+
+
+def _draft_with_fix(finding: LossCause) -> Draft:
+    draft = draft_of_cause(finding.cause)
+    draft.fix = finding.advice
+    draft.config = finding.config
+    draft.service = finding.full_name
+    if finding.service:
+        draft.title = f"At {finding.service}, {finding.message}"
+    for label, text in finding.evidence:
+        draft.add(label, text)
+    if finding.needs_ipvs:
+        draft.add("kernel", "without IPVS, the service has no virtual IP here; one would prevent these losses")
+    return draft
 
 
 def _add_first_warm_up(drafts: Sequence[Draft], run: Measured) -> None:
@@ -171,7 +188,8 @@ def describe_losses(draft: Draft, run: Measured) -> None:
 def _stopped_version(draft: Draft, run: Measured) -> str:
     """Name the version whose tasks stopped: an update stops the old one, and a rollback the new one."""
     versions = Versions.of(run)
-    images = [image for finding in run.causes if finding.code == draft.code for image in finding.stopped_images]
+    own = [finding for finding in run.causes if (finding.code, finding.full_name) == (draft.code, draft.service)]
+    images = [image for finding in own for image in finding.stopped_images]
     names = list(dict.fromkeys(versions.age(image) or image for image in images))
     if not names:
         return ""

@@ -24,6 +24,13 @@ def reads_one_page(run: Measured) -> bool:
     return routes <= 1 and not (writes or is_logged_in)
 
 
+def has_untested_assets(run: Measured) -> bool:
+    """Whether the built-in load got an HTML page. A Locust file and recorded routes decide on their own requests."""
+    if run.settings.assets or run.settings.locustfile or run.settings.routes:
+        return False
+    return any(entry.record.shape and "html" in entry.record.shape.media_type for entry in run.ledger.entries)
+
+
 def format_coverage(routes: int, writes: int, is_logged_in: bool | None) -> str:
     return f"{counted(routes, 'route')}, {counted(writes, 'write')}, {_login(is_logged_in)}"
 

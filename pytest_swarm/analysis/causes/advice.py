@@ -5,83 +5,26 @@ To add a cause, add one member to `Cause`, a rule to `cause_rules.py` or `versio
 
 from __future__ import annotations
 
-import dataclasses
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from enum import Enum
-from typing import NamedTuple
 
-from pytest_swarm.analysis.causes import fixes
-from pytest_swarm.analysis.causes.fixes import Fix
-from pytest_swarm.analysis.causes.healthchecks import default_check
-from pytest_swarm.analysis.causes.proxies import NGINX, NGINX_FASTCGI, TRAEFIK, traefik_label
+from pytest_swarm.analysis.causes import fixes, proxy_advice, start_advice
+from pytest_swarm.analysis.causes.advice_context import AdviceContext
+from pytest_swarm.analysis.causes.fixes import Advice as Advice
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts
 from pytest_swarm.analysis.causes.skew_causes import SkewCause
 from pytest_swarm.analysis.causes.stops import Ending, Stop
 
-Advice = tuple[str, Sequence[Fix]]
-"""What to do, and the settings for it."""
-_MIN_PAUSE_SECONDS = 10
 
-
-class _AdviceContext(NamedTuple):
-    facts: ServiceFacts
-    max_latency: float
-    stale_seconds: float
-    stop: Stop
-
-
-def _for_proxy(context: _AdviceContext) -> Advice:
-    facts = context.facts
-    proxy = context.facts.proxy or NGINX
-    if facts.proxy:
-        title = proxy.title
-        advice = proxy.advice
-    else:
-        title = "The proxy"
-        advice = (
-            "Configure the proxy to re-resolve the service name and to retry on another task."
-            " nginx re-resolves a name that is in a variable:"
-        )
-    if facts.proxy is NGINX and not facts.has_stale_upstreams:
-        advice = "Make nginx resolve the service's own name, every second:"
-    if context.stale_seconds:
-        advice = f"{_describe_staleness(title, context)} {advice}"
-    if proxy is TRAEFIK:
-        return advice, [_traefik_fix(facts)]
-    template = NGINX_FASTCGI.lines if proxy is NGINX and not facts.speaks_http else proxy.lines
-    return advice, [Fix(template.format(name=facts.name, port=facts.target_port))]
-
-
-def _describe_staleness(title: str, context: _AdviceContext) -> str:
-    observed = f"{title} kept routing to a task for {context.stale_seconds:.1f} s after its shutdown began"
-    if context.facts.has_stale_upstreams:
-        return f"{observed}, and still did so at the end."
-    # A stop falls anywhere between two of the proxy's lookups, so on average a run shows half of their interval.
-    pause = max(_MIN_PAUSE_SECONDS, math.ceil(2 * context.stale_seconds))
-    return (
-        f"{observed}. A pause of {pause} s before the server's stop signal, within a longer grace period, would cover"
-        " that. Or change the proxy."
-    )
-
-
-def _traefik_fix(facts: ServiceFacts) -> Fix:
-    label = traefik_label(facts.proxy_version, facts.labels)
-    keyword = f'labels={{"{label}": "true"}}'
-    if not facts.is_dnsrr:
-        return Fix(TRAEFIK.lines.format(label=label, endpoint=""), keyword)
-    # With this label, Traefik drops a service that has no virtual IP.
-    return Fix(TRAEFIK.lines.format(label=label, endpoint="  endpoint_mode: vip\n"), f'endpoint_mode="vip", {keyword}')
-
-
-def _for_stale_address(context: _AdviceContext) -> Advice:
+def _for_stale_address(context: AdviceContext) -> Advice:
     advice = "Make it resolve the name for each new connection, whatever the TTL, or connect to a virtual IP."
     addresses = context.facts.stale_addresses
     observed = [f"{stale.caller} kept connecting to a stopped task of {stale.callee}." for stale in addresses]
     return " ".join([*dict.fromkeys(observed), advice]), []
 
 
-def _for_shutdown(context: _AdviceContext) -> Advice:
+def _for_shutdown(context: AdviceContext) -> Advice:
     """A longer grace period helps only a task that was killed while it was finishing its requests."""
     task = context.stop.facts
     ending = context.stop.ending
@@ -90,6 +33,11 @@ def _for_shutdown(context: _AdviceContext) -> Advice:
     if task.is_behind_shell:
         return f"{observed}A shell starts the service and does not forward {task.signal}: use `exec` there.", []
     has_wrong_signal = task.server is not None and task.server.signal != task.signal
+    new = context.facts.newest
+    if task.server is not None and has_wrong_signal and new.signal == task.server.signal:
+        return f"{observed}The new version already stops on {new.signal}, so only the old one loses these.", []
+    if ending is Ending.KILLED_FINISHING and new.grace_seconds >= needed > task.grace_seconds:
+        return f"{observed}The new version already has {new.grace_seconds:g} s, so only the old one loses these.", []
     if ending is Ending.KILLED_FINISHING and not has_wrong_signal:
         return f"{observed}It was still finishing requests, so raise that period:", [fixes.stop_grace_period(needed)]
     if task.server is not None and (has_wrong_signal or task.server.setting):
@@ -116,46 +64,11 @@ def _describe_ending(stop: Stop) -> str:
     return f"The task was killed (exit code {stop.facts.exit_code}) at the end of {grace_period}. "
 
 
-def _for_errors_while_stopping(context: _AdviceContext) -> Advice:
+def _for_errors_while_stopping(context: AdviceContext) -> Advice:
     return (
         f"On {context.stop.facts.signal}, first close the listener and finish the in-flight requests."
         " Only then close what they need, such as database pools."
     ), []
-
-
-def _for_one_replica(context: _AdviceContext) -> Advice:
-    advice = "Start the new task first"
-    if context.facts.has_host_ports:
-        advice += ", with ports of `mode: ingress`: two tasks cannot bind the same host port"
-    if context.facts.shares_data:
-        advice += ", if two tasks can safely share its volumes"
-    return _update_config(context, advice, fixes.update_config("order", "start-first"))
-
-
-def _update_config(context: _AdviceContext, advice: str, fix: Fix) -> Advice:
-    """Add a healthcheck if the orchestrator would otherwise stop the old task before the new one listens."""
-    if context.facts.has_healthcheck or context.facts.awaits_listening:
-        return f"{advice}:", [fix]
-    healthcheck_advice, healthcheck = _healthcheck(context)
-    return f"{advice}. {healthcheck_advice}", [fix, *healthcheck]
-
-
-def _healthcheck(context: _AdviceContext, advice: str = "Add a healthcheck") -> Advice:
-    facts = context.facts
-    if facts.check is None:
-        check = default_check(facts.target_port, speaks_http=facts.speaks_http)
-        return f"{advice} (the image needs {check[0]}):", [fixes.healthcheck(check)]
-    if not facts.check:
-        problem = f"No program in the image can reach 127.0.0.1:{facts.target_port}"
-        return f"{advice}. {problem}: install curl, or make the service listen on that address.", []
-    return f"{advice}:", [fixes.healthcheck(facts.check)]
-
-
-def _for_errors_at_start(context: _AdviceContext) -> Advice:
-    """The task was already listening, so a check that only connects would pass too early."""
-    if context.facts.check and "://" not in context.facts.check[-1]:
-        context = context._replace(facts=dataclasses.replace(context.facts, check=None))
-    return _healthcheck(context)
 
 
 class Cause(Enum):
@@ -166,11 +79,11 @@ class Cause(Enum):
 
     code: str
     message: str
-    advice: str | Callable[[_AdviceContext], Advice]
+    advice: str | Callable[[AdviceContext], Advice]
     skew: SkewCause | None
 
     def __new__(
-        cls, value: str, code: str, what: str | SkewCause, advice: str | Callable[[_AdviceContext], Advice] = ""
+        cls, value: str, code: str, what: str | SkewCause, advice: str | Callable[[AdviceContext], Advice] = ""
     ) -> Cause:
         cause = object.__new__(cls)
         cause._value_ = value
@@ -207,13 +120,13 @@ class Cause(Enum):
         "the only replica was stopped before the next one served",
         "only-replica-stopped",
         "the only replica was stopped before its replacement was ready",
-        _for_one_replica,
+        start_advice.for_one_replica,
     )
     ALL_REPLICAS = (
         "all replicas were stopped before the next ones served",
         "all-replicas-stopped",
         "all replicas were stopped before their replacements were ready",
-        lambda context: _update_config(context, "Replace one task at a time", fixes.update_config("parallelism", 1)),
+        start_advice.for_all_replicas,
     )
     NO_TASK_LEFT = (
         "the service had no task left",
@@ -225,14 +138,19 @@ class Cause(Enum):
         "the proxy in front asked a task that was gone",
         "stale-upstream",
         "the proxy sent requests to a stopped task",
-        _for_proxy,
+        proxy_advice.for_stale_upstream,
+    )
+    MARKED_DOWN = (
+        "the proxy had marked its upstream as failed",
+        "upstream-marked-down",
+        "the proxy had marked its upstream as failed",
+        proxy_advice.for_marked_upstream,
     )
     PROXY_DOWN = (
         "the proxy itself refused connections",
         "proxy-down",
         "the proxy itself refused connections",
-        "If the proxy was updated too, give it the order start-first. If it was restarted, read its log, and keep its"
-        " healthcheck independent of the service behind it.",
+        start_advice.for_proxy_down,
     )
     STALE_ADDRESS = (
         "a caller kept the address of a stopped task",
@@ -262,13 +180,13 @@ class Cause(Enum):
         "a new task got requests before it listened",
         "not-listening",
         "a new task received traffic before it was listening",
-        _healthcheck,
+        start_advice.for_missing_healthcheck,
     )
     NOT_READY = (
         "a new task returned errors while it was starting",
         "not-ready",
         "a new task returned errors while it was starting",
-        _for_errors_at_start,
+        start_advice.for_errors_at_start,
     )
     BACKLOG_FULL = (
         "a running task did not accept connections in time",
@@ -281,7 +199,7 @@ class Cause(Enum):
         "a new task got requests before it could serve, though its healthcheck had passed",
         "healthy-too-early",
         "a new task passed its healthcheck before it was ready",
-        lambda context: _healthcheck(context, "Make the healthcheck request what clients request"),
+        start_advice.for_weak_healthcheck,
     )
     OLD_VERSION_BROKEN = ("the old version failed once the new one had begun", "old-version-failed", SkewCause.STARTUP)
     OLD_VERSION_MIGRATED = (
@@ -324,12 +242,18 @@ class Cause(Enum):
         "missing-asset",
         SkewCause.ASSETS,
     )
+    ASSETS_NOT_READY = (
+        "a task lacked the assets of its own version",
+        "assets-not-ready",
+        "a task lacked the assets of its own version",
+        "All tasks ran the same version. Build the assets into the image, or finish them before the server listens,"
+        " with the same names in every task.",
+    )
     OVERLOADED = (
         "the service had too much to do while its tasks were replaced",
         "overloaded",
         "the service was overloaded while its tasks were replaced",
-        "Keep more tasks serving, with the order start-first or a lower parallelism. If database connections ran out,"
-        " reserve some for the additional tasks.",
+        start_advice.for_overload,
     )
     FAILS_ANYWAY = (
         "the route also fails without the update",
@@ -368,20 +292,24 @@ class Cause(Enum):
 VERSION_SKEW_CAUSES = frozenset(cause for cause in Cause if cause.skew)
 QUOTING_CAUSES = VERSION_SKEW_CAUSES | {Cause.DURING_MIGRATION, Cause.OVERLOADED, Cause.OWN_FAILURE, Cause.UNEXPLAINED}
 """The first failed response of these explains the others, so the finding quotes it."""
+DOWN_CAUSES = frozenset({Cause.ONE_REPLICA, Cause.ALL_REPLICAS, Cause.PROXY_DOWN})
+"""The service had no task to serve these requests."""
 START_CAUSES = frozenset({Cause.NOT_LISTENING, Cause.NOT_READY, Cause.HEALTHY_TOO_EARLY})
 """These losses belong to the version whose task started."""
 STOP_CAUSES = frozenset({Cause.STOPPED_BUSY, Cause.ERRORS_WHILE_STOPPING, Cause.CLOSED_IDLE})
 """These losses belong to the version whose task stopped."""
 
 
+def settings_for(cause: Cause, context: AdviceContext) -> Advice:
+    return (cause.advice, []) if isinstance(cause.advice, str) else cause.advice(context)
+
+
 def advice_for_cause(
     cause: Cause, facts: ServiceFacts, max_latency: float, stale_seconds: float = 0.0, stop: Stop | None = None
 ) -> tuple[str, str]:
-    """Return the advice, and its settings in the service's form.
+    """Return the advice, and the settings of its first fix in the service's form.
 
     `stale_seconds` is how long a proxy kept using a task after its shutdown began.
     """
-    if isinstance(cause.advice, str):
-        return cause.advice, ""
-    advice, settings = cause.advice(_AdviceContext(facts, max_latency, stale_seconds, stop or Stop()))
-    return advice, fixes.render(settings, facts.form)
+    advice, settings = settings_for(cause, AdviceContext(facts, max_latency, stale_seconds, stop or Stop()))
+    return advice, fixes.render([fix for fix in settings if not fix.is_alternative], facts.form)

@@ -11,8 +11,8 @@ from http import HTTPStatus
 
 from pytest_swarm.analysis.causes.advice import VERSION_SKEW_CAUSES, Cause
 from pytest_swarm.analysis.causes.circumstances import EXIT_LAG_SECONDS, MAX_STARTUP_SECONDS, Loss
-from pytest_swarm.analysis.causes.proxies import NGINX, TRAEFIK
-from pytest_swarm.analysis.responses.changes import endpoint_of
+from pytest_swarm.analysis.causes.proxies import NGINX
+from pytest_swarm.analysis.causes.upstream_errors import Failure
 from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS
 from swarm_loadgen.record import HTTP_ERROR, REFUSED, TIMED_OUT
 
@@ -20,7 +20,9 @@ Rule = Callable[[Loss], Cause | None]
 
 _CRASH_LAG_SECONDS = 3.0  # clients notice a crash at once, managers only when the node reports it
 _REFUSAL_SECONDS = 1.0  # a faster gateway error means connection refused; if no task is left, a proxy waits longer
+_WITHDRAWAL_SECONDS = 1.0  # a proxy with current routes sends a task nothing this long after its withdrawal
 _STALE_SECONDS = 30.0  # how long a load balancer may still route to a task that has exited
+_NEVER_SENT = (Failure.NOT_CONNECTED, Failure.NO_NAME, Failure.NO_UPSTREAM)
 
 
 def cause_of(loss: Loss) -> Cause:
@@ -35,9 +37,7 @@ def rejected_by_application(loss: Loss) -> Cause | None:
     """A Locust file's requests depend on its users' state, so a 4xx is no sign of a start or a stop."""
     if loss.run.ledger.users_started is None or loss.entry.request_class != HTTP_ERROR:
         return None
-    # Traefik responds with 404 while a service has no task.
-    may_be_of_proxy = loss.facts.proxy is TRAEFIK and _excerpt(loss) == "404 page not found"
-    if loss.record.status not in range(400, 500) or may_be_of_proxy:
+    if loss.record.status not in range(400, 500) or loss.is_from_proxy:
         return None
     return loss.skew_cause if loss.skew_cause in VERSION_SKEW_CAUSES else Cause.REJECTED
 
@@ -46,21 +46,16 @@ def node_died(loss: Loss) -> Cause | None:
     return Cause.NODE_DIED if any(operation.killed for operation in loss.operations) else None
 
 
-def at_another_service(loss: Loss) -> Cause | None:
-    """A Locust file sent the request to another service's port, so this service's tasks do not explain its loss."""
-    port = loss.record.target.rpartition(":")[2]
-    return Cause.UNEXPLAINED if port in map(str, loss.facts.other_ports) else None
-
-
 def stale_address(loss: Loss) -> Cause | None:
-    """The request failed in a caller while that was connecting to a stopped task."""
-    if loss.faults or loss.was_refused or loss.is_from_proxy:
+    """The request failed in a caller while that was connecting to a stopped task. Known proxies have other rules."""
+    if loss.faults or loss.was_refused or loss.facts.proxy or _had_no_task(loss):
         return None
     for address in loss.facts.stale_addresses:
         # Refused attempts leave no trace, so the address counts as used until a later request succeeds.
         used_until = loss.run.next_success(address.until + NEAR_SECONDS)
         if address.since <= loss.ended and loss.began < used_until:
-            return Cause.STALE_ADDRESS
+            is_proxy = loss.facts.is_measured and loss.facts.is_from_proxy(loss.record)
+            return Cause.PROXY if is_proxy else Cause.STALE_ADDRESS
     return None
 
 
@@ -75,7 +70,7 @@ def errors_until_first_success(loss: Loss) -> Cause | None:
 
 
 def version_skew(loss: Loss) -> Cause | None:
-    if loss.faults:
+    if loss.faults or (loss.facts.is_proxied and loss.is_server_error and _had_no_task(loss)):
         return None
     if loss.is_migrating and loss.skew_cause is Cause.UNEXPLAINED:
         return Cause.DURING_MIGRATION
@@ -121,8 +116,11 @@ def backlog_full(loss: Loss) -> Cause | None:
 
 
 def proxy_refused(loss: Loss) -> Cause | None:
-    """The client connects to the proxy, so the state of the service's tasks cannot explain a refusal."""
-    return Cause.PROXY_DOWN if loss.facts.is_proxied and loss.entry.request_class == REFUSED else None
+    """The load goes through this service to the measured one."""
+    is_front = loss.facts.is_entrance and not loss.facts.is_measured
+    if is_front and loss.entry.request_class == REFUSED and (loss.gap or not loss.starting_tasks):
+        return Cause.PROXY_DOWN
+    return None
 
 
 def behind_proxy(loss: Loss) -> Cause | None:
@@ -141,10 +139,9 @@ def nothing_changed(loss: Loss) -> Cause | None:
 
 
 def no_replica_ready(loss: Loss) -> Cause | None:
-    if not (loss.was_refused and loss.facts.order == "stop-first" and loss.facts.is_replaced_at_once):
-        return None
-    running = [task for task in loss.run.tasks if task.started <= loss.ended and not task.has_left_by(loss.ended)]
-    return _replicas_stopped(loss) if all(loss.run.is_starting(task, loss.ended) for task in running) else None
+    if loss.was_refused and loss.gap and loss.began <= loss.gap.until + MAX_STARTUP_SECONDS:
+        return _replicas_stopped(loss)
+    return None
 
 
 def old_task_not_ready(loss: Loss) -> Cause | None:
@@ -159,74 +156,118 @@ def old_task_not_ready(loss: Loss) -> Cause | None:
 
 
 def task_stopped(loss: Loss) -> Cause | None:
-    entry = loss.entry
-    if loss.was_refused or entry.request_class == REFUSED or not _met_a_stop(loss):
+    if loss.was_refused or not _met_a_stop(loss) or not _reached_stopping_task(loss):
         return None
     # The HTTP ingress also returns 502 for a request that its task dropped.
     if _is_error_of_task(loss) and loss.record.status != HTTPStatus.BAD_GATEWAY:
         return Cause.ERRORS_WHILE_STOPPING
-    was_idle = loss.record.reused and entry.is_logged and not entry.received
+    was_idle = loss.record.reused and loss.is_logged and not loss.was_received
     return Cause.CLOSED_IDLE if was_idle else Cause.STOPPED_BUSY
 
 
 def route_hangs(loss: Loss) -> Cause | None:
-    """A task that is only starting would serve the route later."""
-    if loss.entry.request_class != TIMED_OUT or loss.was_refused or loss.facts.is_proxied or _met_a_stop(loss):
+    """A task that is only starting would serve the route later, as would the successor of one that has stopped."""
+    if not _timed_out(loss) or loss.was_refused or (loss.known_tasks and _met_a_stop(loss)):
         return None
-    last_success = loss.run.last_successes.get(endpoint_of(loss.record), -math.inf)
-    return Cause.HANGS if last_success < loss.ended else None
+    since = min([loss.ended, *(task.finished for task in loss.exits_in_flight)])
+    return Cause.HANGS if loss.next_success(since) == math.inf else None
 
 
 def task_starting(loss: Loss) -> Cause | None:
-    return _not_ready(loss) if loss.starting_tasks else None
+    """If the request's task is unknown, its outage must not be older than the new task."""
+    for task in loss.starting_tasks:
+        if loss.known_tasks or task.started - task.near <= loss.outage.since + loss.record.seconds or loss.gap:
+            return _not_ready(loss)
+    return None
+
+
+def service_removed(loss: Loss) -> Cause | None:
+    has_left = all(task.has_left_by(loss.ended) for task in loss.run.tasks)
+    return Cause.PROXY if loss.facts.is_removed and has_left else None
+
+
+def caller_logged_cut(loss: Loss) -> Cause | None:
+    """A request that a stale proxy sent to a withdrawn task is the proxy's loss, also if the task accepted it."""
+    stopping = [task for task in loss.possible_tasks if task.has_left_by(loss.ended)]
+    stopping = [task for task in stopping if loss.began <= task.finished]
+    if loss.failure is not Failure.CUT or not stopping:
+        return None
+    was_sent_late = all(task.left_service + _WITHDRAWAL_SECONDS < loss.began for task in stopping)
+    return Cause.PROXY if was_sent_late and _may_keep_addresses(loss) else Cause.STOPPED_BUSY
+
+
+def caller_logged_no_upstream(loss: Loss) -> Cause | None:
+    """A proxy that knows only stopped tasks is right to mark them as failed."""
+    if loss.failure is not Failure.NO_UPSTREAM:
+        return None
+    return Cause.PROXY if _may_keep_addresses(loss) and _follows_a_stop(loss) else Cause.MARKED_DOWN
+
+
+def caller_logged_address(loss: Loss) -> Cause | None:
+    """The state of the task at the logged address decides."""
+    if loss.account is None or not loss.known_tasks:
+        return None
+    task = loss.known_tasks[0]
+    if not task.has_left_by(loss.ended):
+        return route_hangs(loss) or task_starting(loss) or Cause.UNEXPLAINED
+    was_in_flight = loss.failure is not Failure.NOT_CONNECTED and loss.began < task.left_service
+    return Cause.STOPPED_BUSY if was_in_flight else Cause.PROXY
+
+
+def proxy_kept_connecting(loss: Loss) -> Cause | None:
+    """The proxy's kernel has unanswered connection attempts to a stopped task from that time."""
+    for address in loss.facts.stale_addresses:
+        if _had_no_upstream(loss) and address.since <= loss.began <= address.until + NEAR_SECONDS:
+            return Cause.PROXY
+    return None
 
 
 def logged_request_cut(loss: Loss) -> Cause | None:
     """A request fails as soon as its task exits, unless the proxy misses the exit. Then only the log shows its task."""
     has_task_exited = any(task.task in loss.entry.task_ids for task in loss.exits_in_flight)
-    if loss.entry.received and (loss.ended_with_task or has_task_exited):
+    if loss.was_received and (loss.ended_with_task or has_task_exited):
         return Cause.STOPPED_BUSY
     return None
 
 
 def between_tasks(loss: Loss) -> Cause | None:
     """All old tasks were stopping, and their replacements were not serving yet."""
-    run = loss.run
-    serving_since = [task.started for task in run.tasks if not task.has_left_by(loss.ended)]
-    if not loss.facts.is_replaced_at_once or len(serving_since) == len(run.tasks):
-        return None
-    is_refusal = loss.is_gateway_error and loss.record.seconds < _REFUSAL_SECONDS
-    if is_refusal and run.reaches_new_tasks and loss.facts.order == "stop-first":
-        # A replacement refused the proxy, so it counts as serving only after a success.
-        serving_since = list(map(run.next_success, serving_since))
-    if any(moment <= loss.ended for moment in serving_since):
+    if not _had_no_task(loss):
         return None
     was_in_flight = _was_cut_without_log(loss) and loss.record.seconds > EXIT_LAG_SECONDS
     return Cause.STOPPED_BUSY if was_in_flight else _replicas_stopped(loss)
 
 
+def replacement_not_serving(loss: Loss) -> Cause | None:
+    """The outage of a gap goes on until the replacement listens, and the proxy has found it."""
+    gap = loss.gap
+    if gap is None or loss.next_success(loss.began) == math.inf:
+        return None
+    return _replicas_stopped(loss) if loss.outage.since <= gap.until or _was_refused_upstream(loss) else None
+
+
 def new_tasks_never_reached(loss: Loss) -> Cause | None:
-    """This covers any failure, because a proxy that waits for stale upstreams soon has no connection left."""
-    if loss.follows_an_exit and not loss.run.reaches_new_tasks and loss.facts.listens:
-        return Cause.PROXY
-    return None
+    """This covers a cut too, because a proxy that waits for stale upstreams soon has no connection left."""
+    if _is_error_of_task(loss) or not _may_keep_addresses(loss):
+        return None
+    return Cause.PROXY if loss.follows_an_exit and not loss.run.reaches_new_tasks and loss.facts.listens else None
 
 
 def unlogged_request_cut(loss: Loss) -> Cause | None:
-    return Cause.STOPPED_BUSY if loss.is_gateway_error and _was_cut_without_log(loss) else None
+    return Cause.STOPPED_BUSY if _was_cut_without_log(loss) else None
 
 
 def new_task_refused_proxy(loss: Loss) -> Cause | None:
-    was_refused = _had_no_upstream(loss) and loss.record.seconds < _REFUSAL_SECONDS
-    if was_refused and loss.starting_tasks and (_uses_virtual_ip(loss) or not loss.facts.has_healthcheck):
-        return _not_ready(loss)
+    """Without the caller's word for it, a passed healthcheck outweighs the moment."""
+    is_logged_refusal = loss.failure is Failure.NOT_CONNECTED and not _may_keep_addresses(loss)
+    if is_logged_refusal or (_was_refused_upstream(loss) and not loss.facts.has_healthcheck and not task_stopped(loss)):
+        return task_starting(loss)
     return None
 
 
 def stale_upstream(loss: Loss) -> Cause | None:
     """A graceful server closes its listener long before it exits, so a withdrawn task is enough."""
-    follows_a_stop = any(task.has_left_by(loss.ended) for task in loss.run.tasks)
-    if _had_no_upstream(loss) and follows_a_stop and not _uses_virtual_ip(loss):
+    if _had_no_upstream(loss) and _follows_a_stop(loss) and _may_keep_addresses(loss):
         return Cause.PROXY
     return None
 
@@ -234,7 +275,6 @@ def stale_upstream(loss: Loss) -> Cause | None:
 RULES: Sequence[Rule] = (
     rejected_by_application,
     node_died,
-    at_another_service,
     stale_address,
     errors_until_first_success,
     version_skew,
@@ -254,9 +294,16 @@ RULES: Sequence[Rule] = (
 )
 """The rules with the strongest evidence come first."""
 PROXY_RULES: Sequence[Rule] = (
+    service_removed,
     logged_request_cut,
+    caller_logged_cut,
     between_tasks,
+    caller_logged_no_upstream,
+    caller_logged_address,
+    proxy_kept_connecting,
+    replacement_not_serving,
     new_tasks_never_reached,
+    route_hangs,
     unlogged_request_cut,
     new_task_refused_proxy,
     stale_upstream,
@@ -270,8 +317,25 @@ def _met_a_stop(loss: Loss) -> bool:
     return has_exited or any(task.stop_requested <= loss.ended + task.near for task in loss.known_tasks)
 
 
-def _excerpt(loss: Loss) -> str:
-    return loss.record.shape.first_words if loss.record.shape else ""
+def _reached_stopping_task(loss: Loss) -> bool:
+    """The request's task is known, or an established connection failed, and such failures ended with the task."""
+    if loss.known_tasks or loss.was_cut:
+        return True
+    if loss.failure in _NEVER_SENT or _timed_out(loss) or (loss.is_from_proxy and _may_keep_addresses(loss)):
+        return False
+    return any(task.has_left_by(loss.outage.until) and loss.outage.until <= task.finished for task in loss.run.tasks)
+
+
+def _had_no_task(loss: Loss) -> bool:
+    return loss.gap is not None and loss.began <= loss.gap.until
+
+
+def _follows_a_stop(loss: Loss) -> bool:
+    return any(task.has_left_by(loss.ended) for task in loss.run.tasks)
+
+
+def _timed_out(loss: Loss) -> bool:
+    return loss.entry.request_class == TIMED_OUT or loss.failure is Failure.NO_RESPONSE
 
 
 def _is_error_of_task(loss: Loss) -> bool:
@@ -279,17 +343,28 @@ def _is_error_of_task(loss: Loss) -> bool:
 
 
 def _was_cut_without_log(loss: Loss) -> bool:
-    return loss.ended_with_task and not loss.entry.is_logged
+    """The proxy was waiting for a task, and reported a broken connection when that exited."""
+    is_broken = loss.record.status == HTTPStatus.BAD_GATEWAY or loss.was_cut
+    return is_broken and loss.failure not in _NEVER_SENT and loss.ended_with_task and not loss.is_logged
+
+
+def _was_refused_upstream(loss: Loss) -> bool:
+    return loss.is_from_proxy and loss.record.seconds < _REFUSAL_SECONDS
 
 
 def _had_no_upstream(loss: Loss) -> bool:
-    return loss.is_gateway_error or loss.entry.request_class == TIMED_OUT
+    return loss.is_from_proxy or loss.entry.request_class == TIMED_OUT
 
 
-def _uses_virtual_ip(loss: Loss) -> bool:
-    """nginx resolves a name only once. If it still reaches the new tasks, it uses the service's virtual IP."""
+def _may_keep_addresses(loss: Loss) -> bool:
+    """Whether the caller may hold the addresses of tasks, rather than a virtual IP or the result of a fresh lookup."""
     facts = loss.facts
-    return facts.proxy is NGINX and not (facts.is_dnsrr or facts.proxy_finds_tasks) and loss.run.reaches_new_tasks
+    if facts.routing.finds_tasks or facts.has_stale_upstreams:
+        return True
+    if facts.routing.finds_tasks is None:
+        # nginx resolves a name only once. If it still reaches the new tasks, it uses the virtual IP.
+        return facts.is_dnsrr or not (facts.proxy is NGINX and loss.run.reaches_new_tasks)
+    return facts.is_dnsrr and facts.proxy is not None and not facts.proxy.resolves_each_connection
 
 
 def _replicas_stopped(loss: Loss) -> Cause:
@@ -302,4 +377,4 @@ def _not_ready(loss: Loss) -> Cause:
     has_healthcheck = bool(versions[0].healthcheck) if versions else loss.facts.has_healthcheck
     if has_healthcheck:
         return Cause.HEALTHY_TOO_EARLY
-    return Cause.NOT_READY if _is_error_of_task(loss) else Cause.NOT_LISTENING
+    return Cause.NOT_READY if _is_error_of_task(loss) or loss.failure is Failure.NO_RESPONSE else Cause.NOT_LISTENING

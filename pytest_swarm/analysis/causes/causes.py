@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import dataclasses
-import math
 import textwrap
-from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
-from pytest_swarm.analysis.causes.advice import QUOTING_CAUSES, START_CAUSES, STOP_CAUSES, advice_for_cause
+from pytest_swarm.analysis.causes import evidence, fixes
+from pytest_swarm.analysis.causes.advice import DOWN_CAUSES, QUOTING_CAUSES, START_CAUSES, STOP_CAUSES, settings_for
 from pytest_swarm.analysis.causes.advice import Cause as Cause
-from pytest_swarm.analysis.causes.cause_rules import cause_of
-from pytest_swarm.analysis.causes.circumstances import Circumstances, Loss
+from pytest_swarm.analysis.causes.advice_context import AdviceContext
+from pytest_swarm.analysis.causes.blame import Blame, Replayed, blames_of
+from pytest_swarm.analysis.causes.circumstances import Circumstances
 from pytest_swarm.analysis.causes.fixes import Form
+from pytest_swarm.analysis.causes.paths import path_to
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts as ServiceFacts
 from pytest_swarm.analysis.causes.stops import Stop, stop_behind
 from pytest_swarm.analysis.causes.version_skew import describe_first_failure, skew_causes, version_changes
@@ -20,6 +21,12 @@ from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 
+ObservedService = tuple[Sequence[TaskLifetime], ServiceFacts]
+FixTrial = Callable[[ServiceFacts, Sequence[Entry]], ServiceFacts]
+"""Adds what works in a task of the service. Its healthcheck must detect these error responses."""
+_STALE_CAUSES = (Cause.PROXY, Cause.STALE_ADDRESS)
+_NEED_A_TRIAL = DOWN_CAUSES | START_CAUSES | {Cause.PROXY}
+_OF_ONE_SERVICE = _NEED_A_TRIAL | STOP_CAUSES | {Cause.MARKED_DOWN}
 _EXAMPLES = 3
 
 
@@ -42,6 +49,16 @@ class LossCause:
     """For losses at a stop, the images of the tasks that stopped."""
     difference: str = ""
     """How the old and the new version differ in what caused the losses."""
+    service: str = ""
+    """The service that the fix is for, if several changed or it is not the measured one."""
+    full_name: str = ""
+    """The name in the swarm of the service that lost the requests."""
+    evidence: tuple[tuple[str, str], ...] = ()
+    """Observations with their labels, such as the proxy's log line."""
+    hidden: tuple[LossCause, ...] = ()
+    """The faults of services further along the path, which would have lost the same requests."""
+    needs_ipvs: bool = False
+    """Whether a virtual IP, which the service lacks only on this kernel, would have prevented the losses."""
 
     @property
     def code(self) -> str:
@@ -57,7 +74,8 @@ class LossCause:
         return self.own_lines or self.lines
 
     def __str__(self) -> str:
-        text = " ".join(filter(None, [f"{self.count} lost because {self.message}.", self.first, self.advice]))
+        where = f" at {self.service}" if self.service else ""
+        text = " ".join(filter(None, [f"{self.count} lost{where} because {self.message}.", self.first, self.advice]))
         return f"{text}\n{textwrap.indent(self.config, '    ')}" if self.config else text
 
 
@@ -65,25 +83,23 @@ def find_causes(
     ledger: Ledger,
     lives: Sequence[TaskLifetime],
     facts: ServiceFacts,
-    replayed: Mapping[tuple[str, str, int | None], Cause] | None = None,
+    replayed: Replayed | None = None,
+    *,
+    others: Sequence[ObservedService] = (),
+    try_fixes: FixTrial = lambda facts, _: facts,
 ) -> tuple[LossCause, ...]:
-    """Group lost requests by cause, most frequent first. Losses before the change are omitted: it did not cause any.
+    """Group lost requests by service and cause, most frequent first. Losses before the change are omitted.
 
     What a Locust file loses anyway comes last.
-    `replayed` has the causes that a replay has established, by method, route and status.
+    `lives` and `facts` are those of the measured service.
     """
     steady = [entry for entry in ledger.losses if entry.fails_anyway]
     if steady:
         # As evidence, they would make healthy tasks look faulty.
         ledger = dataclasses.replace(ledger, entries=tuple(entry for entry in ledger.entries if not entry.fails_anyway))
-    run = Circumstances(ledger, lives, facts, skew_causes(ledger, lives, facts))
-    losses: dict[Cause, list[Entry]] = defaultdict(list)
-    for entry in ledger.losses:
-        if not (run.change_started < math.inf and entry.was_lost_before):
-            known = (replayed or {}).get((entry.record.method, entry.record.path, entry.record.status))
-            losses[known or cause_of(Loss(entry, run))].append(entry)
-    ranked = sorted(losses.items(), key=lambda item: -len(item[1]))
-    findings = [_finding(cause, entries, run, replayed=cause in (replayed or {}).values()) for cause, entries in ranked]
+    services = [Circumstances(ledger, lives, facts, skew_causes(ledger, lives, facts))]
+    services += [Circumstances(ledger, *other, {}) for other in others]
+    findings = list(_findings(services, replayed or {}, try_fixes))
     if steady:
         examples = tuple(entry.record.request_id for entry in steady[:_EXAMPLES])
         findings.append(
@@ -92,30 +108,77 @@ def find_causes(
     return tuple(findings)
 
 
-def _finding(cause: Cause, entries: Sequence[Entry], run: Circumstances, *, replayed: bool) -> LossCause:
-    facts = dataclasses.replace(run.facts, has_stale_upstreams=not run.reaches_new_tasks)
-    # An interrupted request would have taken at least as long as it ran.
-    interrupted = entries if cause is Cause.STOPPED_BUSY else ()
-    max_latency = max((entry.record.seconds for entry in (*run.successes, *interrupted)), default=1.0)
-    stale_seconds = max(_since_last_stop(entry, run.tasks) for entry in entries)
-    stop = stop_behind(entries, run.tasks, facts.stops) if cause in STOP_CAUSES else Stop()
-    advice, own_lines = advice_for_cause(cause, facts, max_latency, stale_seconds, stop)
-    _, lines = advice_for_cause(cause, dataclasses.replace(facts, form=Form.COMPOSE), max_latency, stale_seconds, stop)
+def _findings(services: Sequence[Circumstances], replayed: Replayed, try_fixes: FixTrial) -> Iterator[LossCause]:
+    blames = blames_of(services, replayed)
+    reported = {(blame.losses[0].facts.name, blame.cause) for blame in blames}
+    errors = [loss for blame in blames if blame.cause in START_CAUSES for loss in blame.losses]
+    errors = [loss for loss in errors if loss.record.status and not loss.is_from_proxy]
+
+    def explain(blame: Blame) -> LossCause:
+        facts = blame.losses[0].facts
+        if blame.cause in _NEED_A_TRIAL:
+            facts = try_fixes(facts, [loss.entry for loss in errors if loss.facts.name == facts.name])
+        return _finding(blame, facts, services, replayed=blame.cause in replayed.values())
+
+    for blame in blames:
+        hidden = []
+        for name, (cause, loss) in blame.hidden.items():
+            if (name, cause) not in reported:
+                reported.add((name, cause))
+                hidden.append(dataclasses.replace(explain(Blame(cause, [loss])), count=0, requests=(), losses=()))
+        yield dataclasses.replace(explain(blame), hidden=tuple(hidden))
+
+
+def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances], *, replayed: bool) -> LossCause:
+    cause = blame.cause
+    run = blame.losses[0].run
+    entries = [loss.entry for loss in blame.losses]
+    context = _context(blame, facts)
+    advice, settings = settings_for(cause, context)
+    is_named = not facts.is_measured or (cause in _OF_ONE_SERVICE and any(other.changes for other in services[1:]))
+    service = facts.name if is_named else ""
+    preferred = [fix for fix in settings if not fix.is_alternative]
+    own_lines = fixes.render(preferred, facts.form, service)
+    if alternative := [fix for fix in settings if fix.is_alternative]:
+        own_lines += f"{fixes.ALTERNATIVE}{fixes.render(alternative, facts.form, facts.name)}"
     first = ""
     # The copies of a check start after the migration, so the time of their first clash would point to it.
     if cause in QUOTING_CAUSES and not (replayed and cause is Cause.VERSIONS_CLASH):
         first = describe_first_failure(entries, list(version_changes(run.ledger, run.tasks)))
+    rows = list(evidence.account_of_caller(blame.losses))
+    if cause is Cause.UNEXPLAINED:
+        rows += evidence.state_at(blame.losses[0], path_to(entries[0].record.target, services))
+    is_stale_name = cause in _STALE_CAUSES and not (facts.routing.finds_tasks or facts.is_removed)
     return LossCause(
         cause=cause,
         count=len(entries),
         requests=tuple(entry.record.request_id for entry in entries[:_EXAMPLES]),
         advice=advice,
-        lines=lines,
+        lines=fixes.render(preferred, Form.COMPOSE),
         first=first,
         losses=entries,
         own_lines=own_lines,
-        stopped_images=stop.images,
+        stopped_images=context.stop.images,
         difference=_difference(cause, run),
+        service=service,
+        full_name=facts.full_name,
+        evidence=tuple(rows),
+        needs_ipvs=is_stale_name and facts.lacks_virtual_ip,
+    )
+
+
+def _context(blame: Blame, facts: ServiceFacts) -> AdviceContext:
+    run = blame.losses[0].run
+    entries = [loss.entry for loss in blame.losses]
+    was_replaced = any(loss.gap for loss in blame.losses)
+    facts = dataclasses.replace(facts, has_stale_upstreams=not run.reaches_new_tasks, was_replaced=was_replaced)
+    # An interrupted request would have taken at least as long as it ran.
+    interrupted = entries if blame.cause is Cause.STOPPED_BUSY else ()
+    return AdviceContext(
+        facts=facts,
+        max_latency=max((entry.record.seconds for entry in (*run.successes, *interrupted)), default=1.0),
+        stale_seconds=max(_since_last_stop(loss.entry, loss.possible_tasks) for loss in blame.losses),
+        stop=stop_behind(entries, run.tasks, facts.stops) if blame.cause in STOP_CAUSES else Stop(),
     )
 
 

@@ -6,27 +6,39 @@ import dataclasses
 import functools
 import math
 from bisect import bisect_left
+from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from http import HTTPStatus
+from typing import NamedTuple
 
 from pytest_swarm.analysis.causes.advice import Cause
+from pytest_swarm.analysis.causes.outages import Outage, outages_of
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts
+from pytest_swarm.analysis.causes.upstream_errors import Failure, UpstreamError
 from pytest_swarm.analysis.causes.version_skew import is_migration
 from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation, operations_in
-from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.analysis.responses.changes import Endpoint, endpoint_of
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
-from swarm_loadgen.record import ANSWERED, HTTP_ERROR
+from swarm_loadgen.record import ANSWERED, CLOSED_EARLY, HTTP_ERROR, REFUSED, RESET, TRUNCATED
 
 EXIT_LAG_SECONDS = 0.3  # the delay until the exit of a task is observed
 MAX_STARTUP_SECONDS = 30.0
 _TAIL_SECONDS = 3.0  # the end of a run; the load continues longer than this after a proxy drops its stale upstreams
+_LOG_LAG_SECONDS = 0.5  # between a caller's log line and the client's record of the same failure
+
+
+class Gap(NamedTuple):
+    """No task was in service between the withdrawal of `last` and the start of the next one."""
+
+    last: TaskLifetime
+    until: float
 
 
 @dataclasses.dataclass(frozen=True)
 class Circumstances:
-    """What is known of a whole run."""
+    """What is known of one service in a whole run."""
 
     ledger: Ledger
     tasks: Sequence[TaskLifetime]
@@ -50,9 +62,57 @@ class Circumstances:
         return {task_id: _sent(entry) for entry in reversed(self.successes) for task_id in entry.task_ids}
 
     @functools.cached_property
-    def last_successes(self) -> Mapping[Endpoint, float]:
-        """When the last successful request of each route was sent."""
-        return {endpoint_of(entry.record): _sent(entry) for entry in self.successes}
+    def route_successes(self) -> Mapping[Endpoint, Sequence[Entry]]:
+        by_route = defaultdict(list)
+        for entry in self.successes:
+            by_route[endpoint_of(entry.record)].append(entry)
+        return by_route
+
+    @functools.cached_property
+    def served_since(self) -> Mapping[tuple[TaskLifetime, Endpoint], float]:
+        """When each task first served each route: it is known to have had the request, or no other task ran."""
+        served: dict[tuple[TaskLifetime, Endpoint], float] = {}
+        for entry in self.successes:
+            tasks = self.tasks_of(entry) or [task for task in self.tasks if task.may_serve_at(_sent(entry))]
+            if len(tasks) == 1:
+                served.setdefault((tasks[0], endpoint_of(entry.record)), entry.record.finished)
+        return served
+
+    @functools.cached_property
+    def outages(self) -> Mapping[str, Outage]:
+        return outages_of(self.ledger.entries)
+
+    @functools.cached_property
+    def changes(self) -> list[float]:
+        """When tasks started, were withdrawn or exited, after the warm-up."""
+        moments = [moment for task in self.tasks for moment in (task.started, task.left_service, task.finished)]
+        return [moment for moment in moments if self.untouched_until <= moment < math.inf]
+
+    @property
+    def untouched_until(self) -> float:
+        """A removal, or a change by another client, is no operation, but follows the warm-up too."""
+        return self.ledger.untouched_until if math.isfinite(self.ledger.untouched_until) else self.change_started
+
+    @functools.cached_property
+    def gaps(self) -> list[Gap]:
+        gaps = []
+        for last in self.tasks:
+            left = last.left_service
+            until = min((task.started for task in self.tasks if task.left_service > left), default=-math.inf)
+            # One poll may see both changes.
+            if until > left or (until == left and self.facts.order == "stop-first"):
+                gaps.append(Gap(last, until))
+        return [gap for gap in gaps if gap.until > self.ledger.began]
+
+    @functools.cached_property
+    def independent_routes(self) -> set[Endpoint]:
+        """The routes that succeeded while the service had no task."""
+        return {
+            endpoint_of(entry.record)
+            for gap in self.gaps
+            for entry in self.successes
+            if gap.last.finished < _sent(entry) and entry.record.finished < gap.until - gap.last.near
+        }
 
     @functools.cached_property
     def failing_before(self) -> set[str]:
@@ -87,7 +147,7 @@ class Circumstances:
 
     def is_starting(self, task: TaskLifetime, moment: float) -> bool:
         """Whether the task is so new that it may not be listening yet."""
-        predates_change = task.started < self.change_started <= moment
+        predates_change = task.started < self.untouched_until <= moment
         return not predates_change and task.started - task.near <= moment <= task.started + MAX_STARTUP_SECONDS
 
     def next_success(self, moment: float) -> float:
@@ -108,13 +168,66 @@ class Loss:
         self.ended = entry.record.finished
         self.operations: set[Operation] = {*entry.phase.operations, *entry.ended_in.operations}
         self.faults = [operation for operation in self.operations if operation.is_fault]
-        self.was_refused = entry.record.stage == "connect"
-        self.is_gateway_error = entry.record.status in GATEWAY_STATUSES
-        self.is_from_proxy = run.facts.is_proxied and self.is_gateway_error
+        self.was_refused = entry.record.stage == "connect" or entry.request_class == REFUSED
+        self.was_cut = entry.request_class in (RESET, CLOSED_EARLY, TRUNCATED)
+        self.is_server_error = (entry.record.status or 0) >= HTTPStatus.INTERNAL_SERVER_ERROR
+        self.route = endpoint_of(entry.record)
+        # Only the measured service's request log is read.
+        self.is_logged = entry.is_logged and run.facts.is_measured
+        self.was_received = self.is_logged and bool(entry.received)
+        self.account = self._account()
+        self.failure = self.account.failure if self.account else None
+        self.is_from_proxy = run.facts.is_from_proxy(entry.record) or self.account is not None
         self.skew_cause = run.skew_causes.get(entry.record.request_id)
-        self.known_tasks = run.tasks_of(entry)
+        self.known_tasks = run.tasks_of(entry) or self._tasks_at_logged_address()
         # If the request's task is unknown, it may have been any of them.
         self.possible_tasks = self.known_tasks or run.tasks
+
+    def _account(self) -> UpstreamError | None:
+        """Return what the service's caller logged when the request failed."""
+        may_be_logged = self.facts.is_from_proxy(self.record) if self.facts.proxy else self.is_server_error
+        if not may_be_logged:
+            return None
+        errors = self.facts.upstream_errors
+        index = bisect_left(errors, self.ended, key=lambda error: error.time)
+        near = [
+            error for error in errors[max(index - 2, 0) : index + 2] if abs(error.time - self.ended) <= _LOG_LAG_SECONDS
+        ]
+        return min(
+            near, key=lambda error: (error.failure is Failure.UNSTATED, abs(error.time - self.ended)), default=None
+        )
+
+    def _tasks_at_logged_address(self) -> list[TaskLifetime]:
+        """Addresses are reused, so this is the last task that had it."""
+        owners = {key for key, task in self.facts.stops.items() if self.logged_upstream in task.addresses}
+        return [task for task in self.run.tasks if task.task in owners and task.started - task.near <= self.ended][-1:]
+
+    @property
+    def logged_upstream(self) -> str:
+        return self.account.upstream if self.account else ""
+
+    @property
+    def outage(self) -> Outage:
+        return self.run.outages[self.record.request_id]
+
+    @property
+    def seconds_from_a_change(self) -> float:
+        """The time between the start of the outage and the nearest change of a task."""
+        return min((abs(moment - self.outage.since) for moment in self.run.changes), default=math.inf)
+
+    @property
+    def gap(self) -> Gap | None:
+        """The last time without a task in service, unless the route has succeeded since."""
+        for gap in reversed(self.run.gaps):
+            if gap.last.has_left_by(self.ended) and self.began < self.next_success(gap.until):
+                return gap
+        return None
+
+    def next_success(self, moment: float) -> float:
+        """Return when the next successful request of this route was sent; infinity if none was."""
+        successes = self.run.route_successes.get(self.route, ())
+        index = bisect_left(successes, moment, key=_sent)
+        return _sent(successes[index]) if index < len(successes) else math.inf
 
     @property
     def is_migrating(self) -> bool:
@@ -123,7 +236,9 @@ class Loss:
 
     @property
     def starting_tasks(self) -> list[TaskLifetime]:
-        return [task for task in self.possible_tasks if self.run.is_starting(task, self.ended)]
+        """The new tasks that had not yet served this route."""
+        new = [task for task in self.possible_tasks if self.run.is_starting(task, self.ended)]
+        return [task for task in new if self.began < self.run.served_since.get((task, self.route), math.inf)]
 
     @property
     def follows_an_exit(self) -> bool:

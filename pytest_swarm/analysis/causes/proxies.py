@@ -17,13 +17,23 @@ class Proxy:
     title: str
     advice: str
     lines: str
+    logging: str = ""
+    """What makes it log why a request failed."""
+    own_503: str = "^text/html"
+    """Matches the media type and the first words of its own 503, unlike most that it passes on."""
+    without_checks: str = ""
+    """The template of an upstream that it never marks as failed."""
+    resolves_each_connection: bool = False
 
 
 _RESOLVE_AND_RETRY = "Resolve the tasks every second, and retry on another task when one does not respond:"
 TRAEFIK = Proxy(
     "Traefik",
-    "Traefik polls for tasks only every 15 s. Route to the service's virtual IP, which the swarm keeps current:",
+    "Traefik polls for tasks, by default every 15 s. Route to the service's virtual IP, which the swarm keeps current:",
     'deploy:\n{endpoint}  labels:\n    {label}: "true"',
+    logging="--accesslog or --log.level=DEBUG",
+    own_503=" (no available server|Service Unavailable)$",
+    resolves_each_connection=True,
 )
 NGINX = Proxy(
     "nginx",
@@ -34,15 +44,20 @@ NGINX = Proxy(
     "# rewrite ^/api/(.*)$ /$1 break;\n"
     "# proxy_redirect http://$proxy_host/ /api/;\n"
     "proxy_redirect http://$proxy_host/ /;",
+    logging="`error_log stderr;`",
+    own_503="(?!)",
+    without_checks="# in the upstream block, for each server\nserver {name}:{port} max_fails=0;",
 )
-NGINX_FASTCGI = dataclasses.replace(
-    NGINX, lines="resolver 127.0.0.11 valid=1s;\nset $to {name}:{port};\nfastcgi_pass $to;"
-)
+NGINX_OTHER_PROTOCOL = "resolver 127.0.0.11 valid=1s;\nset $to {name}:{port};\n{protocol}_pass $to;"
 CADDY = Proxy(
     "Caddy",
     _RESOLVE_AND_RETRY,
     "reverse_proxy {{\n  dynamic a tasks.{name} {port} {{\n    refresh 1s\n  }}\n"
     "  lb_try_duration 5s\n  transport http {{\n    dial_timeout 1s\n  }}\n}}",
+    logging="its default log on stderr",
+    own_503="^ $",
+    without_checks="# without fail_duration and health_uri\nreverse_proxy {name}:{port} {{\n  lb_try_duration 5s\n}}",
+    resolves_each_connection=True,
 )
 HAPROXY = Proxy(
     "haproxy",
@@ -50,10 +65,27 @@ HAPROXY = Proxy(
     "resolvers docker\n  nameserver dns 127.0.0.11:53\n  hold valid 1s\n  hold obsolete 0s\n  timeout resolve 1s\n"
     "backend {name}\n  timeout connect 1s\n  option redispatch 1\n"
     "  server-template {name} 10 tasks.{name}:{port} check inter 1s resolvers docker init-addr none",
+    logging="`log stdout format raw local0` and `option httplog`",
+    without_checks="# without check and observe\nserver {name} {name}:{port}",
+)
+VARNISH = Proxy(
+    "Varnish",
+    "Varnish resolves a backend's name only when it loads its VCL. Reload that while the old and the new task both run,"
+    " or use a director of vmod_dynamic.",
+    "",
+    logging="varnishlog in its image",
+    without_checks='# without .probe\nbackend default {{ .host = "{name}"; .port = "{port}"; }}',
 )
 _VERSION = re.compile(r":v?(\d+)\.(\d+)\.?(\d*)")
 _SWARM_LABELS_SINCE = (3, 2, 2)
-_BY_KEYWORD = {"traefik": TRAEFIK, "nginx": NGINX, "openresty": NGINX, "caddy": CADDY, "haproxy": HAPROXY}
+_BY_KEYWORD = {
+    "traefik": TRAEFIK,
+    "nginx": NGINX,
+    "openresty": NGINX,
+    "caddy": CADDY,
+    "haproxy": HAPROXY,
+    "varnish": VARNISH,
+}
 
 
 def recognise(image: str, banners: Iterable[str]) -> Proxy | None:

@@ -4,11 +4,16 @@ from __future__ import annotations
 
 import dataclasses
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from http import HTTPStatus
 
 from pytest_swarm.analysis.causes.fixes import Form
 from pytest_swarm.analysis.causes.healthchecks import Command
-from pytest_swarm.analysis.causes.proxies import Proxy
+from pytest_swarm.analysis.causes.proxies import TRAEFIK, Proxy
+from pytest_swarm.analysis.causes.proxy_config import Routing
+from pytest_swarm.analysis.causes.upstream_errors import UpstreamError
+from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
+from swarm_loadgen.record import ClientRecord
 
 SHELLS = ("sh", "ash", "dash", "bash", "ksh", "zsh")
 """A shell does not forward signals to the command that it waits for."""
@@ -64,7 +69,12 @@ class TaskFacts:
     """Whether the main process is a shell, which does not forward the signal."""
     exit_code: int | None = None
     """None if the task was deleted before its exit was observed."""
-    healthcheck: tuple[str, ...] = ()
+    healthcheck: tuple[str, ...] = dataclasses.field(default=(), repr=False)
+    entrypoint: tuple[str, ...] = dataclasses.field(default=(), repr=False)
+    """What a wrapper must start. Setting an entrypoint discards the image's CMD, but not the service's."""
+    version: int = 0
+    """Equal for tasks whose containers have the same specification."""
+    addresses: frozenset[str] = frozenset()
 
 
 @dataclasses.dataclass(frozen=True)
@@ -90,12 +100,13 @@ class ServiceFacts:
     is_proxied: bool = False
     proxy: Proxy | None = None
     proxy_version: tuple[int, ...] = ()
-    proxy_finds_tasks: bool = False
-    """Whether the proxy is known to look up the tasks itself, instead of the service's name."""
+    routing: Routing = dataclasses.field(default_factory=Routing)
     has_stale_upstreams: bool = False
     """Whether the proxy still used stale upstreams at the end, so that its responses prove nothing about new tasks."""
     name: str = "web"
     """The service's DNS name on its networks."""
+    full_name: str = ""
+    """Its name in the swarm, which starts with that of its stack."""
     form: Form = Form.COMPOSE
     listens: bool = True
     """Whether all tasks were listening when the load ended, as far as is known."""
@@ -116,9 +127,53 @@ class ServiceFacts:
     """Whether the requests carry a session."""
     stops: Mapping[str, TaskFacts] = dataclasses.field(default_factory=dict)
     """The tasks that ran during the load, by id."""
-    other_ports: frozenset[int] = frozenset()
-    """The published ports of neither this service nor its proxy."""
     stale_addresses: Sequence[StaleAddress] = ()
+    """The stopped tasks of this service to which a caller kept connecting."""
+    is_measured: bool = True
+    is_entrance: bool = False
+    """Whether the load's requests go to this service, unless they name the port of another."""
+    own_ports: frozenset[int] = frozenset()
+    """The published ports at which a Locust file reaches it without the entrance."""
+    is_proxy: bool = False
+    """Whether it is a known proxy in front of other services."""
+    caller: str = ""
+    callees: frozenset[str] = frozenset()
+    """The services to which its tasks were seen to connect."""
+    upstream_errors: Sequence[UpstreamError] = dataclasses.field(default=(), repr=False)
+    """What its caller logged about this service or an unnamed one, in the order of time."""
+    log: Sequence[tuple[float, str]] = dataclasses.field(default=(), repr=False)
+    redact: Callable[[str], str] = str
+    """Masks the secrets in a log line or a command."""
+    container_labels: Mapping[str, str] = dataclasses.field(default_factory=dict, repr=False)
+    rollback_order: str = ""
+    """Empty unless the service was rolled back."""
+    was_replaced: bool = False
+    """Whether it had no task in service for a while, although none had failed."""
+    is_removed: bool = False
+    lacks_ipvs: bool = False
+    """Whether the orchestrator has no virtual IPs on this kernel."""
+    lacks_virtual_ip: bool = False
+    """Whether the service uses DNS round robin only for that reason."""
+    lacks_spare_node: bool = False
+    """Whether its ports are in host mode only for that reason, and bound on every node."""
+    has_shell: bool = False
+    served_path: str = "/"
+    """A path that succeeded under the load."""
+
+    @property
+    def newest(self) -> TaskFacts:
+        """The version that appeared last. After a rollback, that is still the one to fix."""
+        versions = {task.version: task for task in self.stops.values()}
+        return next(reversed(versions.values()), TaskFacts())
+
+    def is_from_proxy(self, record: ClientRecord) -> bool:
+        """Whether the proxy itself returned this error, for lack of a response."""
+        shape = record.shape
+        if self.proxy is TRAEFIK and shape and shape.first_words == "404 page not found":
+            return True  # it has no route while a service has no task
+        if self.proxy and shape and record.status == HTTPStatus.SERVICE_UNAVAILABLE:
+            return re.search(self.proxy.own_503, f"{shape.media_type} {shape.first_words}") is not None
+        return self.is_proxied and record.status in GATEWAY_STATUSES
 
     @property
     def is_replaced_at_once(self) -> bool:

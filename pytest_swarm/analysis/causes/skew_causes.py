@@ -120,7 +120,8 @@ class SkewCause(_MessageAndFix, enum.Enum):
     )
     ASSETS = (
         "pages of one version load assets that the other version lacks",
-        "keep the previous release's assets beside the new ones, or serve them from shared storage",
+        "serve the assets of both releases from shared storage: publish the new ones before the update, because old "
+        "tasks get requests for them too, and keep the previous ones afterwards",
     )
     CHANGED_REQUEST = (
         "the new version rejects a request that the old version accepts",

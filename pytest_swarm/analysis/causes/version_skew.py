@@ -21,7 +21,6 @@ from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.kinds import MISSING_ASSET
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.analysis.phases import Operation, operations_in
-from pytest_swarm.analysis.reachability import GATEWAY_STATUSES
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
 from swarm_loadgen.ids import path_without_ids
 from swarm_loadgen.record import ANSWERED, DUPLICATE, HTTP_ERROR, SIGNED_OUT, ClientRecord
@@ -76,11 +75,14 @@ class _Hypothesis(NamedTuple):
 
 def skew_causes(ledger: Ledger, tasks: Sequence[TaskLifetime], facts: ServiceFacts) -> Mapping[str, Cause]:
     """Return the causes of the losses that the service's own responses explain, by request id."""
+    missing_asset = Cause.FILE_UNKNOWN
     if any(operation.images for operation in operations_in(ledger.phases)):
         signed_out = Cause.SESSION_UNKNOWN if facts.has_session else Cause.LOGIN_ASKED
     else:
         signed_out = Cause.SESSION_GONE if facts.has_session else Cause.UNEXPLAINED
-    by_error = {SIGNED_OUT: signed_out, **dict.fromkeys(MISSING_ASSET, Cause.FILE_UNKNOWN)}
+        if len({task.version for task in facts.stops.values()}) == 1:
+            missing_asset = Cause.ASSETS_NOT_READY
+    by_error = {SIGNED_OUT: signed_out, **dict.fromkeys(MISSING_ASSET, missing_asset)}
     causes = {
         entry.record.request_id: by_error[entry.record.error]
         for entry in ledger.losses
@@ -148,7 +150,7 @@ def _by_endpoint(ledger: Ledger, change: VersionChange, facts: ServiceFacts) -> 
             entry.request_class == HTTP_ERROR
             and record.stage == "done"
             and record.error not in (SIGNED_OUT, *MISSING_ASSET)
-            and not (facts.is_proxied and record.status in GATEWAY_STATUSES)
+            and not facts.is_from_proxy(record)
         )
         if is_from_service and change.since <= record.scheduled < change.until:
             groups[record.method, path_without_ids(record.path)].append(entry)

@@ -10,8 +10,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+from pytest_swarm.analysis.audits.release.quotes import LogLine
 from pytest_swarm.cluster.logs.log_files import LogSource, RawLog, log_files
-from pytest_swarm.cluster.logs.log_lines import TIMESTAMP, split_lines, without_statements
+from pytest_swarm.cluster.logs.log_lines import TIMESTAMP, parse_lines, split_lines, without_statements
 from pytest_swarm.cluster.logs.task_logs import LogReader
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.one_line import one_line
@@ -57,6 +58,14 @@ class LogArchive:
                 known = self._logs.get(log.source.path, log)
                 is_behind = log.error and len(log.lines) < len(known.lines)
                 self._logs[log.source.path] = dataclasses.replace(known, error=log.error) if is_behind else log
+
+    def lines_of(self, service: str) -> list[LogLine]:
+        """Return the unmasked lines of a service's own tasks, in the order of their times."""
+        with self._lock:
+            logs = [
+                log for log in self._logs.values() if log.source.spec.get("Name") == service and not log.source.role
+            ]
+        return parse_lines(line for log in logs for line in log.lines)
 
     def add_problem(self, problem: str) -> None:
         """Record why the logs of whole services are missing."""

@@ -1,6 +1,6 @@
 """Polls a service's tasks and records each state change.
 
-A poll costs the managers and this process ten milliseconds, so the fast rate is used only inside `follow`.
+A poll costs the managers and this process ten milliseconds, so the fast rate is used only on demand.
 """
 
 from __future__ import annotations
@@ -29,6 +29,8 @@ class TaskObserver:
     def __init__(self, list_tasks: Callable[[], Tasks]) -> None:
         self._list_tasks = list_tasks
         self._followers: list[Follower | None] = []
+        self._listeners: list[Follower] = []
+        self._is_changing = False
         self._latest: dict[str, Transition] = {}
         self._last_poll = math.inf  # when the last successful poll began
         self._transitions: list[Transition] = []
@@ -57,6 +59,20 @@ class TaskObserver:
         finally:
             self._followers.remove(follower)
 
+    @contextlib.contextmanager
+    def listen(self, listener: Follower) -> Iterator[None]:
+        """As `follow`, but poll at the fast rate only while a task is starting or stopping."""
+        self._listeners.append(listener)
+        self._wake.set()
+        try:
+            yield
+        finally:
+            self._listeners.remove(listener)
+
+    def record_removal(self) -> None:
+        """End the tasks of a removed service, after `stop`."""
+        self._record((), clock.now())
+
     @property
     def is_followed(self) -> bool:
         return bool(self._followers)
@@ -69,7 +85,8 @@ class TaskObserver:
         from docker.errors import DockerException, NotFound
 
         while True:
-            self._wake.wait(_FAST_POLL_SECONDS if self._followers else _IDLE_POLL_SECONDS)
+            is_fast = self._followers or (self._listeners and self._is_changing)
+            self._wake.wait(_FAST_POLL_SECONDS if is_fast else _IDLE_POLL_SECONDS)
             self._wake.clear()
             if self._stopped:
                 return
@@ -82,7 +99,7 @@ class TaskObserver:
                 continue  # the leader may be changing; the next poll sees what this one missed
             self._record(tasks, clock.now())
             self._last_poll = began
-            for follower in filter(None, tuple(self._followers)):
+            for follower in filter(None, (*self._followers, *self._listeners)):
                 follower(tasks)
 
     def _record(self, tasks: Tasks, now: float) -> None:
@@ -94,6 +111,9 @@ class TaskObserver:
                 slot = int(task.get("Slot") or 0)
                 node = task.get("NodeID") or ""
                 self._add(Transition(now, task["ID"], slot, node, *states, unseen_seconds=unseen))
+        self._is_changing = any(
+            (task["Status"]["State"] == "running") != (task["DesiredState"] == "running") for task in tasks
+        )
         listed = {task["ID"] for task in tasks}
         for last in tuple(self._latest.values()):
             if last.state == "running" and last.task not in listed:

@@ -186,6 +186,7 @@ class Service:
         with contextlib.suppress(NotFound):
             submit(lambda: self.cluster.api.remove_service(self.id), what=f"removal of {self.name}", timeout=timeout)
             self._is_removed = True
+            self.observer.record_removal()
         self.cluster.forget(self)
 
     def wait_removed(self, timeout: Duration = CONVERGE_SECONDS) -> None:

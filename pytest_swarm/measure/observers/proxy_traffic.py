@@ -26,7 +26,7 @@ from pytest_swarm.measure.observers.service_inspection import read_proc
 from pytest_swarm.runtime import clock
 from pytest_swarm.runtime.host.engine_client import engine_errors
 from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
-from swarm_loadgen.record import ANSWERED, LOST_CLASSES, UNSENT, ClientRecord
+from swarm_loadgen.record import ANSWERED, LOST_CLASSES, ClientRecord
 
 if TYPE_CHECKING:
     from pytest_swarm.cluster.local import Cluster
@@ -169,17 +169,20 @@ class ArrivalCounter:
         self._began = clock.now()
 
     def finish(self, records: Iterable[ClientRecord]) -> PacketCount | None:
-        """Return the requests sent and the packets received since `start`; None if the counters cannot be read."""
+        """Return the successes and the packets received since `start`; None if the counters cannot be read."""
         ended = clock.now()
         if self._before is None or (after := self._packets()) is None:
             return None
-        requests = sum(record.request_class != UNSENT and self._began <= record.scheduled < ended for record in records)
+        # A request that timed out in a busy caller says nothing about where that forwards.
+        requests = sum(
+            record.request_class == ANSWERED and self._began <= record.scheduled < ended for record in records
+        )
         packets = sum(count - self._before.get(task, 0) for task, count in after.items())
         return PacketCount(requests, packets, self._listens())
 
     def _listens(self) -> bool:
         """Return False only if it is certain that no task accepts connections."""
-        with contextlib.suppress(*engine_errors(), RuntimeError, KeyError, ValueError):
+        with contextlib.suppress(*engine_errors(), RuntimeError):
             running = list(filter(is_running, self._service.tasks()))
             tables = (socket_tables(self._cluster, task) for task in running)
             return not running or any(not table or listening_ports(table) for table in tables)
@@ -187,7 +190,7 @@ class ArrivalCounter:
 
     def _packets(self) -> Mapping[str, int] | None:
         if has_local_network(self._cluster):
-            with contextlib.suppress(*engine_errors(), RuntimeError, KeyError, ValueError):
+            with contextlib.suppress(*engine_errors(), RuntimeError):
                 running = filter(is_running, self._service.tasks())
                 return {task["ID"]: packets_in(read_proc(self._cluster, task, "net/dev")) for task in running}
         return None

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
+import json
 import re
 import signal
-import time
-from collections.abc import Mapping, Set
+from collections.abc import Iterable, Mapping, Set
 from typing import TYPE_CHECKING, Any
 
 from pytest_swarm.analysis.causes.fixes import Form
-from pytest_swarm.analysis.causes.healthchecks import Command, candidate_checks
 from pytest_swarm.analysis.causes.service_facts import (
     INITS,
     PHP_FPM,
@@ -28,7 +27,7 @@ from pytest_swarm.cluster.services.service_spec import NAMESPACE_LABEL, image_of
 from pytest_swarm.cluster.services.task_ports import socket_tables
 from pytest_swarm.load.launcher import has_local_network
 from pytest_swarm.runtime.host.engine_client import engine_errors
-from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_until
+from pytest_swarm.runtime.nested import lookup
 
 if TYPE_CHECKING:
     from pytest_swarm.cluster.engines import Engine
@@ -36,9 +35,6 @@ if TYPE_CHECKING:
     from pytest_swarm.cluster.services.service import Service
     from pytest_swarm.cluster.swarm import Swarm
 
-_CANNOT_RUN = (126, 127, 128)  # exit statuses of a command that the container lacks
-_CHECK_SECONDS = 5.0
-_ALL_CHECKS_SECONDS = 20.0
 _BEFORE_COMMAND = re.compile(r"-\w*c|--|[^-].*|")
 """What may precede a command: a shell's `-c`, an init's `--` or an entrypoint, but no other option."""
 _CAUGHT_SIGNALS = re.compile(r"^SigCgt:\s*([0-9a-f]+)$", re.MULTILINE)
@@ -60,6 +56,7 @@ def facts_from_spec(spec: Mapping[str, Any], engine: Engine, *, is_proxied: bool
         # Within a stack, other services use the name from the compose file.
         name=str(spec.get("Name") or "web").removeprefix(f"{labels.get(NAMESPACE_LABEL, '')}_"),
         labels=frozenset(labels),
+        container_labels=lookup(spec, "TaskTemplate.ContainerSpec.Labels") or {},
         is_dnsrr=endpoint.get("Mode") == "dnsrr",
         awaits_listening=engine.name == "orchestrator" and labels.get("swarm.readiness") != "off",
         shares_data=any(mount.get("Type") != "tmpfs" and not mount.get("ReadOnly") for mount in mounts),
@@ -95,26 +92,28 @@ def signal_name(given: str) -> str:
     return f"SIG{given.upper().removeprefix('SIG')}"
 
 
-def add_container_facts(facts: ServiceFacts, cluster: Swarm, service: Service, path: str = "/") -> ServiceFacts:
-    """Add facts from the image and a running container. Never runs a command in an existing swarm's containers."""
-    with contextlib.suppress(*engine_errors(), KeyError, RuntimeError, ValueError):
+def add_container_facts(facts: ServiceFacts, cluster: Swarm, service: Service) -> ServiceFacts:
+    """Add facts from the image and a running container."""
+    with contextlib.suppress(*engine_errors(), RuntimeError):
         spec = service.inspect()["Spec"]
         if not has_local_network(cluster):
             image = cluster.api.inspect_image(image_of(spec))["Config"]
             server = _server_of_command(spec["TaskTemplate"]["ContainerSpec"], image)
             return _with_server(_with_healthcheck(facts, spec, image), server)
-        if running := [task for task in service.tasks() if is_running(task)]:
+        if running := on_live_nodes(cluster, filter(is_running, service.tasks())):
             facts = _with_healthcheck(facts, spec, _container_config(cluster, running[0]))
             facts = _with_server(facts, _server_of_process(*_main_process(cluster, running[0])))
             if not service.published_ports:
                 ports = [listening_ports(tables) for task in running if (tables := socket_tables(cluster, task))]
                 port = min(set().union(*ports), default=facts.target_port)
                 facts = dataclasses.replace(facts, target_port=port, listens=all(ports))
-            if facts.listens:
-                facts = dataclasses.replace(
-                    facts, check=_find_healthcheck(cluster, running[0], facts.target_port, path)
-                )
     return facts
+
+
+def on_live_nodes(cluster: Swarm, tasks: Iterable[Mapping[str, Any]]) -> list[Mapping[str, Any]]:
+    """A request to a node that a fault keeps down would hang."""
+    down = {cluster.node_ids().get(node.name) for node in cluster.nodes if node.is_down}
+    return [task for task in tasks if task.get("NodeID") not in down]
 
 
 def _with_server(facts: ServiceFacts, server: KnownServer | None) -> ServiceFacts:
@@ -124,7 +123,10 @@ def _with_server(facts: ServiceFacts, server: KnownServer | None) -> ServiceFact
 def declared_stop(task: Mapping[str, Any], image: Mapping[str, Any]) -> TaskFacts:
     """Return how a task is stopped, according to its specification and the configuration of its image."""
     container = task["Spec"]["ContainerSpec"]
+    arguments = () if container.get("Args") or container.get("Command") else image.get("Cmd") or ()
     return TaskFacts(
+        entrypoint=(*(container.get("Command") or image.get("Entrypoint") or ()), *arguments),
+        version=hash(json.dumps(container, sort_keys=True)),
         image=tag_or_digest(container["Image"]),
         signal=signal_name(container.get("StopSignal") or image.get("StopSignal") or "SIGTERM"),
         grace_seconds=stop_grace_seconds({"TaskTemplate": task["Spec"]}),
@@ -159,16 +161,23 @@ def _server_of_process(program: str, caught: Set[str]) -> KnownServer | None:
 
 def _container_config(cluster: Cluster, task: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return the container's configuration, which includes the image's."""
-    container = task["Status"]["ContainerStatus"]["ContainerID"]
+    container = container_of(task)
     return dict(cluster.node_of(task).client.api.inspect_container(container)["Config"])
 
 
-def program_of(cluster: Swarm, service: Service) -> str:
-    """Return the name of the program that the service's tasks run, or "" if that cannot be read."""
-    if has_local_network(cluster):
-        with contextlib.suppress(*engine_errors(), LookupError, RuntimeError, StopIteration, ValueError):
-            return _main_process(cluster, next(filter(is_running, service.tasks())))[0]
-    return ""
+def container_of(task: Mapping[str, Any]) -> str:
+    return str(_container_status(task, "ContainerID"))
+
+
+def pid_of(task: Mapping[str, Any]) -> int:
+    return int(_container_status(task, "PID"))
+
+
+def _container_status(task: Mapping[str, Any], field: str) -> Any:
+    """Raises RuntimeError if the node has not reported it."""
+    if value := lookup(task, f"Status.ContainerStatus.{field}"):
+        return value
+    raise RuntimeError(f"the task's status has no {field}")
 
 
 def _main_process(cluster: Cluster, task: Mapping[str, Any]) -> tuple[str, set[str]]:
@@ -176,8 +185,7 @@ def _main_process(cluster: Cluster, task: Mapping[str, Any]) -> tuple[str, set[s
     program, caught = process_of(read_proc(cluster, task, "status", "cmdline"))
     if program not in INITS:
         return program, caught
-    pid = task["Status"]["ContainerStatus"]["PID"]
-    child = int(read_proc(cluster, task, f"task/{pid}/children").split()[0])
+    child = int(read_proc(cluster, task, f"task/{pid_of(task)}/children").partition(" ")[0])
     return process_of(read_proc(cluster, task, "status", "cmdline", pid=child))
 
 
@@ -192,39 +200,5 @@ def process_of(text: str) -> tuple[str, set[str]]:
 
 def read_proc(cluster: Cluster, task: Mapping[str, Any], *files: str, pid: int | None = None) -> str:
     """Read files from /proc on the task's node, by default those of the task's main process."""
-    pid = pid or int(task["Status"]["ContainerStatus"]["PID"])
+    pid = pid or pid_of(task)
     return cluster.node_of(task).read_command(["cat", *(f"/proc/{pid}/{file}" for file in files)])
-
-
-def _find_healthcheck(cluster: Cluster, task: Mapping[str, Any], port: int, path: str) -> Command | None:
-    """Return the first healthcheck that passes in the task; an empty command if all fail, None on timeout."""
-    api = cluster.node_of(task).client.api
-    container = task["Status"]["ContainerStatus"]["ContainerID"]
-    missing: set[str] = set()
-    deadline = time.monotonic() + _ALL_CHECKS_SECONDS
-    for check in candidate_checks(port, path):
-        if check[0] in missing:
-            continue
-        if time.monotonic() > deadline:
-            return None
-        status = _exit_status(api, container, check)
-        if status == 0:
-            return check
-        if status in _CANNOT_RUN:
-            missing.add(check[0])
-    return ()
-
-
-def _exit_status(api: Any, container: str, command: Command) -> int | None:
-    """Run a command in a container and return its exit status, or None on timeout."""
-    run = api.exec_create(container, list(command))["Id"]
-    with contextlib.suppress(*engine_errors()):  # the exit status also shows a failure to start
-        api.exec_start(run, detach=True)
-
-    def exited() -> Done[int] | NotYet:
-        status = api.exec_inspect(run)["ExitCode"]
-        return NotYet("still running") if status is None else Done(int(status))
-
-    with contextlib.suppress(DeadlineExceeded):
-        return wait_until(exited, what="the healthcheck", timeout=_CHECK_SECONDS, interval=0.05)
-    return None

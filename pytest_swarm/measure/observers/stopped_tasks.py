@@ -17,8 +17,10 @@ from pytest_swarm.cluster.services.conditions import ApiObject, is_running, stat
 from pytest_swarm.cluster.services.service_spec import image_of
 from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.launcher import has_local_network
-from pytest_swarm.measure.observers.service_inspection import declared_stop, inspected_stop
+from pytest_swarm.measure.observers.connections import task_addresses
+from pytest_swarm.measure.observers.service_inspection import container_of, declared_stop, inspected_stop, on_live_nodes
 from pytest_swarm.runtime.host.engine_client import engine_errors
+from pytest_swarm.runtime.nested import lookup
 
 _INSPECTION_SECONDS = 2.0  # an inspection takes longer only on a node that a fault has frozen
 _EXITED = ("shutdown", "complete", "failed")
@@ -31,12 +33,14 @@ class StoppedTasks:
         self._swarm = swarm
         self._ran: dict[str, ApiObject] = {}
         """The latest state of each task that was seen running, oldest task first."""
+        self._addresses: dict[str, frozenset[str]] = {}
         self._inspections: dict[str, threading.Thread] = {}
         self._versions: dict[str, TaskFacts] = {}
 
     def on_tasks(self, tasks: Sequence[ApiObject]) -> None:
         for task in tasks:
             if state_of(task) == "running" or task["ID"] in self._ran:
+                self._addresses.setdefault(task["ID"], task_addresses(task))
                 self._ran[task["ID"]] = task
         for task in self._ran.values():
             if not is_running(task) and (version := _version_of(task)) not in self._inspections:
@@ -51,8 +55,16 @@ class StoppedTasks:
             version = _version_of(task)
             if version not in self._versions:
                 self._versions[version] = self._declared(task)
-            facts[task_id] = dataclasses.replace(self._versions[version], exit_code=self._exit_code(task))
+            facts[task_id] = dataclasses.replace(
+                self._versions[version], exit_code=self._exit_code(task), addresses=self._addresses[task_id]
+            )
         return facts
+
+    def running(self) -> list[ApiObject]:
+        """Return the tasks that ran at the last poll and can be inspected, oldest first."""
+        with contextlib.suppress(*engine_errors(), RuntimeError):
+            return on_live_nodes(self._swarm, filter(is_running, dict(self._ran).values()))
+        return []
 
     def _start_inspection(self, version: str) -> None:
         alive = [task for task in self._ran.values() if state_of(task) == "running" and _version_of(task) == version]
@@ -66,25 +78,25 @@ class StoppedTasks:
         if not has_local_network(self._swarm):
             return
         for task in tasks:
-            with contextlib.suppress(*engine_errors(), LookupError, RuntimeError, ValueError):
+            with contextlib.suppress(*engine_errors(), RuntimeError):
                 self._versions[version] = inspected_stop(self._swarm, task)
                 return
 
     def _exit_code(self, task: ApiObject) -> int | None:
         if state_of(task) not in _EXITED:
             return None
-        with contextlib.suppress(*engine_errors(), KeyError, ValueError):
-            status = task["Status"]["ContainerStatus"]
+        with contextlib.suppress(*engine_errors(), RuntimeError):
             if self._swarm.engine.name == "docker":
-                return int(status["ExitCode"])
+                code = lookup(task, "Status.ContainerStatus.ExitCode")
+                return None if code is None else int(code)
             # swarmd reports 0 for every task that it has stopped, so only the container has the exit code.
             if has_local_network(self._swarm) and not (node := self._swarm.node_of(task)).is_down:
-                return int(node.client.api.inspect_container(status["ContainerID"])["State"]["ExitCode"])
+                return int(node.client.api.inspect_container(container_of(task))["State"]["ExitCode"])
         return None
 
     def _declared(self, task: ApiObject) -> TaskFacts:
         image = {}
-        with contextlib.suppress(*engine_errors(), KeyError):
+        with contextlib.suppress(*engine_errors(), RuntimeError):
             image = self._swarm.api.inspect_image(image_of({"TaskTemplate": task["Spec"]}))["Config"]
         return declared_stop(task, image)
 

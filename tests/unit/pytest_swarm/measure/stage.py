@@ -193,6 +193,7 @@ def behind_a_proxy(stage: Stage) -> LoadRun:
         id="proxy", name="front", published_ports=[80], deployment=Deployment("proxy:1", "proxy")
     )
     proxy.inspect, proxy.tasks = stage.run.service.inspect, list
+    proxy.observer = SimpleNamespace(listen=contextlib.nullcontext)
     whole = stage.run
     target = ServiceTarget(whole.cluster, whole.service, "load2", proxy)
     return LoadRun(Measurement(target, whole.settings, MeasureConfig("test", stage.results, name="load2")))

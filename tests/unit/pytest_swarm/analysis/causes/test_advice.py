@@ -129,7 +129,7 @@ def test_a_service_from_deploy_gets_keywords() -> None:
     ],
 )
 def test_the_other_settings_are_keywords_of_deploy_too(cause: Cause, keywords: str) -> None:
-    facts = dataclasses.replace(DEPLOYED, check=("true",), proxy=TRAEFIK, is_dnsrr=True)
+    facts = dataclasses.replace(DEPLOYED, parallelism=0, check=("true",), proxy=TRAEFIK, is_dnsrr=True)
 
     assert advice_for_cause(cause, facts, 1.0)[1] == f"# in swarm.deploy()\n{keywords}"
 
@@ -168,21 +168,14 @@ def test_a_healthcheck_is_advised_as_it_was_tried() -> None:
     assert yaml.safe_load(lines)["healthcheck"]["test"] == ["CMD", *check]
 
     advice, _ = advice_for_cause(Cause.NOT_LISTENING, FACTS, 1.0)
-    assert advice == "Add a healthcheck (the image needs curl):"
+    assert advice == "Add a healthcheck (not tried in a task; the image needs curl):"
 
     advice, lines = advice_for_cause(Cause.NOT_LISTENING, dataclasses.replace(FACTS, check=()), 1.0)
     assert ("No program in the image can reach 127.0.0.1:8080: install curl" in advice, lines) == (True, "")
-
-
-def test_an_unknown_proxy_may_be_nginx() -> None:
-    advice, lines = advice_for_cause(Cause.PROXY, FACTS, 1.0)
-
-    assert advice.endswith("nginx re-resolves a name that is in a variable:")
-    assert "set $to http://api:8080;" in lines
 
 
 def test_errors_at_the_start_need_a_healthcheck_that_sends_a_request() -> None:
     facts = dataclasses.replace(FACTS, check=("nc", "-z", "127.0.0.1", "80"))
 
     assert '"nc"' in advice_for_cause(Cause.NOT_LISTENING, facts, 1.0)[1]
-    assert "the image needs curl" in advice_for_cause(Cause.NOT_READY, facts, 1.0)[0]
+    assert advice_for_cause(Cause.NOT_READY, facts, 1.0)[1] == ""

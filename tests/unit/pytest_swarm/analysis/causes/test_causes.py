@@ -40,7 +40,7 @@ RECENT = TaskLifetime(2, 15.0, math.inf)
             (OLD, NEW, OTHER),
             dataclasses.replace(TWO, has_healthcheck=True),
             Cause.HEALTHY_TOO_EARLY,
-            "start_period",
+            "",
         ),
         (
             lost("refused", 25.1, "connect"),

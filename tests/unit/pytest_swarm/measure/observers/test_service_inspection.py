@@ -12,6 +12,7 @@ from pytest_swarm.analysis.causes.fixes import Form
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts, server_named
 from pytest_swarm.cluster.engines import engine_named
 from pytest_swarm.cluster.services.listening_ports import listening_ports
+from pytest_swarm.measure.observers.fix_trials import with_trials
 from pytest_swarm.measure.observers.service_inspection import (
     add_container_facts,
     declared_stop,
@@ -74,7 +75,7 @@ def swarm_of(
     node = SimpleNamespace(client=SimpleNamespace(api=container), read_command=read, is_down=False)
     spec = {"Spec": {"TaskTemplate": {"ContainerSpec": {"Image": "shop:1"}}}}
     service = SimpleNamespace(tasks=lambda: [TASK], published_ports=published, inspect=lambda: spec)
-    return SimpleNamespace(network="net", node_of=lambda task: node), service
+    return SimpleNamespace(network="net", nodes=(), node_of=lambda task: node), service
 
 
 def test_a_port_counts_only_if_it_is_reachable_from_outside() -> None:
@@ -88,6 +89,8 @@ def test_a_port_counts_only_if_it_is_reachable_from_outside() -> None:
         (("wget", "node"), "http://127.0.0.1:8080/orders", "wget"),
         (("wget", "node"), "http://127.0.0.1:8080/", "wget"),
         (("curl", "php"), "fsockopen", "php"),
+        (("curl",), "Host: shop.test", "curl"),
+        (("python3",), "GET /orders", "python3"),
         (("curl",), "nothing", None),
         ((), "", None),
     ],
@@ -95,7 +98,9 @@ def test_a_port_counts_only_if_it_is_reachable_from_outside() -> None:
 def test_a_healthcheck_is_tried_before_it_is_advised(
     programs: tuple[str, ...], passing: str, check: str | None
 ) -> None:
-    facts = add_container_facts(FACTS, *swarm_of(Container(programs, passing, {}), {7: NGINX}), "/orders")
+    cluster, service = swarm_of(Container(programs, passing, {}), {7: NGINX})
+
+    facts = with_trials(add_container_facts(FACTS, cluster, service), cluster, [TASK], ["/orders"], ["shop.test"])
 
     assert facts.target_port == 8080
     assert facts.check is not None
@@ -107,6 +112,8 @@ def test_no_healthcheck_is_tried_without_a_listening_port() -> None:
 
     facts = add_container_facts(FACTS, *swarm_of(container, {7: NGINX}, sockets="none"))
     published = add_container_facts(FACTS, *swarm_of(container, {7: NGINX}, sockets="none", published=(443,)))
+
+    facts = with_trials(facts, swarm_of(container, {})[0], [TASK], ["/"], [])
 
     assert (facts.listens, facts.check) == (False, None)
     assert (published.listens, published.target_port) == (True, 80)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import ANY
 
 from pytest_swarm.analysis.causes.service_facts import TaskFacts
 from pytest_swarm.cluster.engines import engine_named
@@ -32,7 +33,9 @@ def test_a_version_is_inspected_while_it_stops_and_its_exit_code_is_added() -> N
     del processes[1]
     stopped.on_tasks([task(1, "shop:1", "shutdown", "shutdown", 137), task(2, "shop:2")])
 
-    assert stopped.facts()["task1"] == TaskFacts("shop:1", grace_seconds=3.0, is_behind_shell=True, exit_code=137)
+    assert stopped.facts()["task1"] == TaskFacts(
+        "shop:1", grace_seconds=3.0, is_behind_shell=True, exit_code=137, version=ANY
+    )
 
 
 def test_a_task_that_exits_between_two_polls_is_described_by_its_image_and_its_container() -> None:
@@ -49,4 +52,4 @@ def test_a_task_that_exits_between_two_polls_is_described_by_its_image_and_its_c
     stopped.on_tasks([task(1, "shop:1")])
     stopped.on_tasks([task(1, "shop:1", "shutdown", "shutdown")])
 
-    assert stopped.facts() == {"task1": TaskFacts("shop:1", "SIGQUIT", 3.0, exit_code=143)}
+    assert stopped.facts() == {"task1": TaskFacts("shop:1", "SIGQUIT", 3.0, exit_code=143, version=ANY)}

@@ -8,8 +8,9 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.analysis.task_lifetimes import Transition
-from pytest_swarm.measure.observers.stale_addresses import find_stale_addresses
+from pytest_swarm.analysis.causes.service_facts import TaskFacts
+from pytest_swarm.analysis.task_lifetimes import TaskLifetime
+from pytest_swarm.measure.observers.outgoing import read_outgoing, stale_addresses
 
 ATTEMPT = (
     "tcp      6 {} SYN_SENT src=10.0.1.7 dst={} sport=47072 dport=8080 [UNREPLIED] "
@@ -26,17 +27,16 @@ def test_only_an_attempt_to_reach_a_stopped_task_counts(
     expires_in: int, address: str, stale_seconds: list[int]
 ) -> None:
     now = time.time()
-    old = {"ID": "old", "NetworksAttachments": [{"Addresses": ["10.0.1.2/24"]}]}
-    history = [
-        Transition(now - ago, "old", 1, "n1", state, state) for ago, state in ((60, "running"), (20, "shutdown"))
-    ]
-    backend = SimpleNamespace(name="backend", transitions=history, tasks=lambda: [old])
+    backend: Any = SimpleNamespace(
+        service=SimpleNamespace(name="backend"),
+        lifetimes=[TaskLifetime(1, now - 60, now - 20, task="old")],
+        stops={"old": TaskFacts(addresses=frozenset({"10.0.1.2"}))},
+    )
     running = {"DesiredState": "running", "Status": {"State": "running", "ContainerStatus": {"PID": 7}}}
-    web: Any = SimpleNamespace(name="web", transitions=(), tasks=lambda: [running])
     node = SimpleNamespace(read_command=lambda command: ATTEMPT.format(expires_in, address))
-    swarm: Any = SimpleNamespace(network="net", services=[web, backend], node_of=lambda task: node)
+    swarm: Any = SimpleNamespace(network="net", node_of=lambda task: node)
 
-    found = find_stale_addresses(swarm, [web], now - 30)
+    found = list(stale_addresses("web", read_outgoing(swarm, [running]), backend))
 
     assert [round(stale.until - stale.since) for stale in found] == stale_seconds
     assert all((stale.caller, stale.callee) == ("web", "backend") for stale in found)

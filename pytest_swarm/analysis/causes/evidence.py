@@ -1,0 +1,50 @@
+"""Words what was observed when requests were lost: the caller's log, the tasks' states and their logs. Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+from pytest_swarm.analysis.causes.circumstances import MAX_STARTUP_SECONDS, Circumstances, Loss
+from pytest_swarm.analysis.causes.upstream_errors import without_request
+from pytest_swarm.analysis.log_errors import last_message, relevant_line, shortened
+from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS, TaskLifetime
+
+Row = tuple[str, str]
+"""A label and a text."""
+_TASKS_SHOWN = 6
+_LOG_LAG_SECONDS = 0.1
+
+
+def account_of_caller(losses: Sequence[Loss]) -> Iterator[Row]:
+    """Quote the first line with the most frequent reason, or say that a proxy logged none."""
+    facts = losses[0].facts
+    accounts = [loss.account for loss in losses if loss.account]
+    if accounts:
+        counts = Counter(account.failure for account in accounts)
+        line = max(accounts, key=lambda account: counts[account.failure]).line
+        yield "log", f"{facts.caller}: {shortened(without_request(facts.redact(line)))}"
+    elif facts.proxy and any(loss.is_from_proxy for loss in losses):
+        yield "seen", f"no line of {facts.proxy.title}'s log explains these; it needs {facts.proxy.logging}"
+
+
+def state_at(loss: Loss, path: Sequence[Circumstances]) -> Iterator[Row]:
+    """Describe each service on the path at the end of a request."""
+    for run in path:
+        facts = run.facts
+        recent = [task for task in run.tasks if task.since <= loss.ended <= task.finished + MAX_STARTUP_SECONDS]
+        states = [f"task {task.slot} {_state(task, loss.ended)}" for task in recent[-_TASKS_SHOWN:]]
+        yield "tasks", f"{facts.name}, at the first loss: {', '.join(states) or 'none running'}"
+        lines = [text for time, text in facts.log if -NEAR_SECONDS <= time - loss.ended <= _LOG_LAG_SECONDS]
+        if line := relevant_line(lines, facts.redact) or last_message(lines, facts.redact):
+            yield "log", f"{facts.name}: {without_request(line)}"
+
+
+def _state(task: TaskLifetime, moment: float) -> str:
+    if task.finished <= moment:
+        return f"{'failed' if task.has_failed else 'exited'} {moment - task.finished:.1f} s earlier"
+    if task.stop_requested <= moment:
+        return f"stopping for {moment - task.stop_requested:.1f} s"
+    if task.started <= moment:
+        return f"running for {moment - task.started:.1f} s"
+    return f"starting for {moment - task.since:.1f} s"

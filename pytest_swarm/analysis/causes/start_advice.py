@@ -1,0 +1,98 @@
+"""The update order and the healthcheck that a service still lacks. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from pytest_swarm.analysis.causes import fixes
+from pytest_swarm.analysis.causes.advice_context import AdviceContext
+from pytest_swarm.analysis.causes.fixes import Advice, Fix
+from pytest_swarm.analysis.causes.healthchecks import combined, default_check, requested_paths
+
+
+def for_one_replica(context: AdviceContext) -> Advice:
+    facts = context.facts
+    sections = ["update_config"] if facts.order != "start-first" else []
+    if facts.rollback_order == "stop-first":
+        sections.append("rollback_config")
+    if not sections:
+        return "The order start-first is already set, but did not apply to this stop. Run a second replica.", []
+    advice = "Start the new task first"
+    if facts.order == "start-first":
+        advice = "Updates already start the new task first. Do so in a rollback too"
+    if facts.has_host_ports:
+        advice += ", with ports of `mode: ingress`: two tasks cannot bind the same host port"
+    if facts.shares_data:
+        advice += ", if two tasks can safely share its volumes"
+    if facts.lacks_spare_node:
+        advice += ". Without IPVS, its port is bound on the node, so the test needs one more node"
+    return with_healthcheck(context, advice, [fixes.start_first(sections)])
+
+
+def for_all_replicas(context: AdviceContext) -> Advice:
+    if context.facts.parallelism == 1:
+        return for_one_replica(context)
+    return with_healthcheck(context, "Replace one task at a time", [fixes.update_config("parallelism", 1)])
+
+
+def for_proxy_down(context: AdviceContext) -> Advice:
+    if context.facts.was_replaced:
+        return for_all_replicas(context)
+    return "Read the proxy's log. If it was restarted, keep its healthcheck independent of the service behind it.", []
+
+
+def for_overload(context: AdviceContext) -> Advice:
+    facts = context.facts
+    remedies = ["the order start-first"] if facts.order != "start-first" else []
+    remedies.append("more replicas" if facts.parallelism == 1 else "a lower parallelism")
+    return (
+        f"Keep more tasks serving, with {' or '.join(remedies)}. If database connections ran out, reserve some for the"
+        " additional tasks."
+    ), []
+
+
+def with_healthcheck(context: AdviceContext, advice: str, settings: Sequence[Fix]) -> Advice:
+    """End the sentence, and add a missing healthcheck: the next run would otherwise ask for it."""
+    facts = context.facts
+    if not settings:
+        return f"{advice}.", []
+    if facts.has_healthcheck or (facts.awaits_listening and not facts.check):
+        return f"{advice}:", settings
+    healthcheck_advice, healthcheck = for_missing_healthcheck(context)
+    return f"{advice}. {healthcheck_advice}", [*settings, *healthcheck]
+
+
+def for_missing_healthcheck(context: AdviceContext) -> Advice:
+    facts = context.facts
+    if facts.check is None:
+        check = default_check(facts.target_port, facts.served_path, speaks_http=facts.speaks_http)
+        return f"Add a healthcheck (not tried in a task; the image needs {check[0]}):", [fixes.healthcheck(check)]
+    if not facts.check:
+        problem = f"No program in the image can reach 127.0.0.1:{facts.target_port}"
+        return f"Add a healthcheck. {problem}: install curl, or make the service listen on that address.", []
+    return "Add a healthcheck:", [fixes.healthcheck(facts.check)]
+
+
+def for_errors_at_start(context: AdviceContext) -> Advice:
+    """The task was already listening, so a check that only connects would pass too early."""
+    if context.facts.check and not requested_paths(context.facts.check):
+        return (
+            "Add a healthcheck of a route that fails until the task is ready. No program in the image got a success"
+            " from a failed route without a login, so add such a route, or install curl."
+        ), []
+    return for_missing_healthcheck(context)
+
+
+def for_weak_healthcheck(context: AdviceContext) -> Advice:
+    """The existing check stays a part of the new one, which therefore cannot be weaker."""
+    facts = context.facts
+    existing = facts.newest.healthcheck
+    paths = requested_paths(facts.check or ())
+    if not (facts.check and paths):
+        return "Make the existing healthcheck fail until the task can serve what clients request.", []
+    if paths[0] in requested_paths(existing):
+        return f"The healthcheck already requests {paths[0]}. Make that route fail until the whole task is ready.", []
+    advice = f"Make the healthcheck also request {paths[0]}"
+    if not (facts.has_shell and existing):
+        return f"{advice}.", []
+    return f"{advice}:", [fixes.healthcheck(combined(list(map(facts.redact, existing)), facts.check))]

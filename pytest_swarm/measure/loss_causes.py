@@ -1,0 +1,173 @@
+"""Inspects the services on the requests' paths after a load with losses, and finds the causes."""
+
+from __future__ import annotations
+
+import dataclasses
+import math
+from collections.abc import Sequence
+from concurrent.futures import ThreadPoolExecutor
+
+from pytest_swarm.analysis.causes.blame import Replayed
+from pytest_swarm.analysis.causes.causes import LossCause, ServiceFacts, find_causes
+from pytest_swarm.analysis.causes.fixes import Form
+from pytest_swarm.analysis.causes.healthchecks import paths_to_check
+from pytest_swarm.analysis.causes.paths import callers_from
+from pytest_swarm.analysis.causes.proxy_config import Routing, routing_of
+from pytest_swarm.analysis.entry import Entry
+from pytest_swarm.analysis.ledger import Ledger
+from pytest_swarm.cluster.confidential import OutputFilter, secrets_in_spec
+from pytest_swarm.load.launcher import has_local_network
+from pytest_swarm.measure.observers.fix_trials import with_trials
+from pytest_swarm.measure.observers.outgoing import read_outgoing, stale_addresses
+from pytest_swarm.measure.observers.proxy_inspection import Caller, inspect_caller
+from pytest_swarm.measure.observers.service_inspection import add_container_facts, facts_from_spec, form_of
+from pytest_swarm.measure.observers.watched_services import WatchedService, owner_of
+from pytest_swarm.measure.service_load import ServiceLoad
+from pytest_swarm.runtime.nested import lookup
+from swarm_loadgen.config import SAFE_METHODS
+from swarm_loadgen.request import Request
+from swarm_loadgen.user_file.reports import Read
+
+_MAX_SERVER_HEADERS = 10
+_THREADS = 4
+
+
+class LossInspection:
+    """The first of `services` is the measured one. `reads` are the successful requests of a Locust file."""
+
+    def __init__(
+        self, load: ServiceLoad, services: Sequence[WatchedService], ledger: Ledger, reads: Sequence[Read]
+    ) -> None:
+        self._load = load
+        self._swarm = load.swarm
+        self._ledger = ledger
+        self._reads = reads
+        self._measured = services[0]
+        self._entrance = next((found for found in services if found.service.id == load.entrance.id), services[0])
+        self._by_name = {service.name: service for service in reversed(services)}
+        self._services = list(reversed(self._by_name.values()))
+        self._inspected: dict[str, Caller] = {}
+        self._tried: dict[str, ServiceFacts] = {}
+        with ThreadPoolExecutor(_THREADS) as threads:
+            tables = threads.map(lambda service: read_outgoing(self._swarm, service.running), self._services)
+            self._outgoing = dict(zip(self._services, tables, strict=True))
+        self._callees = {service.name: self._callees_of(service) for service in self._services}
+        if self._measured.name not in callers_from([self._entrance.name], self._callees):
+            self._callees[self._entrance.name].add(self._measured.name)
+        ports = {entry.record.target.rpartition(":")[2] for entry in ledger.losses}
+        direct = [service.name for service in self._services if ports & set(map(str, self._own_ports(service)))]
+        self._callers = callers_from(direct, self._callees) | callers_from([self._entrance.name], self._callees)
+        specs = [spec for service in services for spec in (service.before["Spec"], service.spec)]
+        self._secrets = {*self._swarm.confidential, *(value for spec in specs for value in secrets_in_spec(spec))}
+
+    def causes(self, replayed: Replayed | None, *, has_stale_upstreams: bool) -> tuple[LossCause, ...]:
+        has_cookies = any(entry.record.shape and entry.record.shape.had_cookies for entry in self._ledger.entries)
+        facts = dataclasses.replace(
+            self._facts(self._measured),
+            has_session=has_cookies or "authorization" in map(str.lower, self._load.workload.headers),
+            has_stale_upstreams=has_stale_upstreams,
+        )
+        on_paths = [self._by_name[name] for name in self._callers if name != self._measured.name]
+        others = [(service.lifetimes, self._facts(service)) for service in on_paths]
+        return find_causes(self._ledger, self._measured.lifetimes, facts, replayed, others=others, try_fixes=self._try)
+
+    def _callees_of(self, caller: WatchedService) -> set[str]:
+        owners = (owner_of(address, math.inf, self._services) for address in self._outgoing[caller].ports)
+        return {owner.name for owner in owners if owner and owner is not caller}
+
+    def _own_ports(self, service: WatchedService) -> frozenset[int]:
+        """A Locust file's requests for the measured service's ports go to the entrance."""
+        return frozenset(() if service in (self._measured, self._entrance) else service.service.published_ports)
+
+    def _inspect(self, caller: WatchedService) -> Caller:
+        if caller.name not in self._inspected:
+            entries = self._ledger.entries if caller is self._entrance else ()
+            banners = list(dict.fromkeys(entry.record.server for entry in entries if entry.record.server))
+            self._inspected[caller.name] = inspect_caller(self._swarm, caller, banners[:_MAX_SERVER_HEADERS])
+        return self._inspected[caller.name]
+
+    def _facts(self, watched: WatchedService) -> ServiceFacts:
+        swarm = self._swarm
+        service = watched.service
+        caller = self._by_name.get(self._callers[watched.name])
+        callees = self._callees[watched.name]
+        facts = facts_from_spec(watched.spec, swarm.engine, is_proxied=caller is not None)
+        form = form_of(swarm, watched.spec)
+        is_host_mode = has_local_network(swarm) and swarm.engine.forces_host_mode
+        lacks_ipvs = is_host_mode and swarm.engine.needs_ipvs
+        rollback_order = lookup(watched.after, "Spec.RollbackConfig.Order") or "stop-first"
+        facts = dataclasses.replace(
+            facts,
+            name=watched.name,
+            full_name=service.name,
+            form=form,
+            stops=watched.stops,
+            log=watched.log,
+            redact=OutputFilter(watched.spec, self._secrets),
+            is_measured=watched is self._measured,
+            is_entrance=watched is self._entrance,
+            own_ports=self._own_ports(watched),
+            callees=frozenset(callees),
+            is_proxy=bool(callees) and self._inspect(watched).proxy is not None,
+            is_removed=service not in swarm.services,
+            rollback_order=rollback_order if watched.was_rolled_back else "",
+            lacks_ipvs=lacks_ipvs,
+            lacks_virtual_ip=service.deployment.lacks_ipvs if form is Form.DEPLOY else lacks_ipvs and facts.is_dnsrr,
+            lacks_spare_node=is_host_mode and bool(service.published_ports) and facts.replicas >= len(swarm.nodes),
+        )
+        facts = add_container_facts(facts, swarm, service)
+        if watched.stops and has_local_network(swarm):
+            facts = dataclasses.replace(facts, has_healthcheck=bool(facts.newest.healthcheck))
+        return self._behind(caller, watched, facts) if caller else facts
+
+    def _behind(self, caller: WatchedService, watched: WatchedService, facts: ServiceFacts) -> ServiceFacts:
+        """Add how the caller reaches the service, and what it says about that."""
+        inspected = self._inspect(caller)
+        outgoing = self._outgoing[caller]
+        used = [address for address in outgoing.ports if owner_of(address, math.inf, self._services) is watched]
+        labels = watched.spec.get("Labels") or {}
+        routing = routing_of(inspected.proxy, inspected.config, watched.names, labels, facts.container_labels)
+        errors = [
+            error
+            for error in inspected.errors
+            if not error.upstream or owner_of(error.upstream, error.time, self._services) is watched
+        ]
+        return dataclasses.replace(
+            facts,
+            caller=caller.name,
+            proxy=inspected.proxy,
+            proxy_version=inspected.version,
+            routing=_as_observed(routing, used, watched.virtual_ips),
+            upstream_errors=errors,
+            stale_addresses=list(stale_addresses(caller.service.name, outgoing, watched)),
+            target_port=min((outgoing.ports[address] for address in used), default=facts.target_port),
+        )
+
+    def _try(self, facts: ServiceFacts, errors: Sequence[Entry]) -> ServiceFacts:
+        if facts.name not in self._tried:
+            settings = self._load.workload
+            routes = {read.name: read.path for read in sorted(self._reads, key=lambda read: read.seconds)}
+            if settings.locustfile is None:
+                records = (entry.record for entry in self._ledger.entries if not entry.is_lost)
+                routes = {record.path: record.path for record in records if record.method in SAFE_METHODS}
+                if not settings.routes:  # the other requests are for assets, whose names change with each release
+                    routes = {name: path for name, path in routes.items() if name == settings.shown_path}
+            paths = paths_to_check(routes, {entry.record.path for entry in errors}, facts.redact)
+            sent = [Request(headers=read.headers) for read in self._reads[:1]] or [settings.request]
+            hosts = [request.host_header for request in sent if not _is_address(request.host_header)]
+            running = self._by_name[facts.name].running
+            self._tried[facts.name] = with_trials(facts, self._swarm, running, paths, [*hosts, "localhost"])
+        tried = self._tried[facts.name]
+        return dataclasses.replace(facts, check=tried.check, has_shell=tried.has_shell, served_path=tried.served_path)
+
+
+def _is_address(host: str) -> bool:
+    """A node's address differs in the next cluster."""
+    return host.partition(":")[0].replace(".", "").isdecimal()
+
+
+def _as_observed(routing: Routing, used: Sequence[str], virtual_ips: frozenset[str]) -> Routing:
+    """Where the configuration does not say whether a caller bypasses the virtual IP, its connections do."""
+    if routing.finds_tasks is not None or not used:
+        return routing
+    return dataclasses.replace(routing, finds_tasks=bool(virtual_ips) and virtual_ips.isdisjoint(used))

@@ -1,0 +1,62 @@
+"""Finds out whether a caller is a known proxy, and reads its configuration and its account of failed requests."""
+
+from __future__ import annotations
+
+import contextlib
+import dataclasses
+import itertools
+import json
+from collections.abc import Sequence
+from pathlib import Path
+
+from pytest_swarm.analysis.causes.proxies import VARNISH, Proxy, recognise, version_of
+from pytest_swarm.analysis.causes.upstream_errors import UpstreamError, upstream_errors, varnish_lines
+from pytest_swarm.cluster.services.conditions import ApiObject
+from pytest_swarm.cluster.swarm import Swarm
+from pytest_swarm.load.launcher import has_local_network
+from pytest_swarm.measure.observers import proxy_files
+from pytest_swarm.measure.observers.service_inspection import container_of, pid_of
+from pytest_swarm.measure.observers.watched_services import WatchedService
+from pytest_swarm.runtime.host.engine_client import engine_errors
+
+_VARNISHLOG = ("timeout", "5", "varnishlog", "-d", "-b", "-g", "raw", "-i", "FetchError,Timestamp")
+
+
+@dataclasses.dataclass(frozen=True)
+class Caller:
+    proxy: Proxy | None
+    version: tuple[int, ...]
+    config: str = dataclasses.field(repr=False)
+    errors: Sequence[UpstreamError] = dataclasses.field(repr=False)
+
+
+def inspect_caller(swarm: Swarm, caller: WatchedService, banners: Sequence[str]) -> Caller:
+    """`banners` are the Server and Via headers of its responses."""
+    program, argv, config = _read_process(swarm, caller.running)
+    image = caller.service.deployment.image
+    proxy = recognise(image, [program, *banners])
+    log = _varnish_log(swarm, caller.running, argv) if proxy is VARNISH else caller.log
+    return Caller(proxy, version_of(image), config, list(upstream_errors(log)))
+
+
+def _read_process(swarm: Swarm, tasks: Sequence[ApiObject]) -> tuple[str, Sequence[str], str]:
+    if tasks and has_local_network(swarm):
+        source = Path(proxy_files.__file__).read_text("utf-8")
+        with contextlib.suppress(*engine_errors(), RuntimeError):
+            found = json.loads(swarm.node_of(tasks[0]).read_command(["python3", "-ISc", source, str(pid_of(tasks[0]))]))
+            return found["program"], found["argv"], found["config"]
+    return "", (), ""
+
+
+def _varnish_log(swarm: Swarm, tasks: Sequence[ApiObject], argv: Sequence[str]) -> list[tuple[float, str]]:
+    """Varnish logs to shared memory, which its own tool reads."""
+    if not has_local_network(swarm):
+        return []
+    instance = next((pair for pair in itertools.pairwise(argv) if pair[0] == "-n"), ())
+    lines: list[tuple[float, str]] = []
+    for task in tasks:
+        with contextlib.suppress(*engine_errors(), RuntimeError):
+            api = swarm.node_of(task).client.api
+            output = api.exec_start(api.exec_create(container_of(task), [*_VARNISHLOG, *instance])["Id"])
+            lines += varnish_lines(output.decode(errors="replace"))
+    return sorted(lines)
