@@ -17,6 +17,7 @@ from pytest_swarm.analysis.entry import Entry
 from pytest_swarm.analysis.ledger import Ledger
 from pytest_swarm.cluster.confidential import OutputFilter, secrets_in_spec
 from pytest_swarm.load.launcher import has_local_network
+from pytest_swarm.measure.observers.connections import task_addresses
 from pytest_swarm.measure.observers.fix_trials import with_trials
 from pytest_swarm.measure.observers.outgoing import read_outgoing, stale_addresses
 from pytest_swarm.measure.observers.proxy_inspection import Caller, inspect_caller
@@ -125,6 +126,7 @@ class LossInspection:
         inspected = self._inspect(caller)
         outgoing = self._outgoing[caller]
         used = [address for address in outgoing.ports if owner_of(address, math.inf, self._services) is watched]
+        reached = [not task_addresses(task).isdisjoint(used) for task in watched.running]
         labels = watched.spec.get("Labels") or {}
         routing = routing_of(inspected.proxy, inspected.config, watched.names, labels, facts.container_labels)
         errors = [
@@ -135,6 +137,7 @@ class LossInspection:
         return dataclasses.replace(
             facts,
             caller=caller.name,
+            is_reached_by_caller=bool(reached) and all(reached),
             proxy=inspected.proxy,
             proxy_version=inspected.version,
             routing=_as_observed(routing, used, watched.virtual_ips),

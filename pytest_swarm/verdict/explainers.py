@@ -14,6 +14,7 @@ from pytest_swarm.verdict.explainer import ExplainedRun, Explainer, Topic
 from pytest_swarm.verdict.locustfile_problems import LocustfileExplainer
 from pytest_swarm.verdict.loss_problems import loss_drafts
 from pytest_swarm.verdict.outcome import Measured, Status
+from pytest_swarm.verdict.same_stop import with_one_explanation
 from pytest_swarm.verdict.scope import has_untested_assets
 from pytest_swarm.verdict.shutdown_problems import ShutdownExplainer
 from pytest_swarm.verdict.stack_problems import ServicesExplainer
@@ -29,6 +30,9 @@ class LossesExplainer(Explainer):
 
     def symptoms(self, run: ExplainedRun) -> Iterable[Draft]:
         return loss_drafts(run, Versions.of(run))
+
+    def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
+        return with_one_explanation(drafts, run.audits.shutdown) if run.audits.shutdown else drafts
 
     def closing_notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
         if run.service is None or run.status is not Status.PASSED or run.ledger.lost:

@@ -44,7 +44,7 @@ def at_the_entrance(suspects: Suspects) -> Suspects:
     """The client's own connection failed. A TCP proxy also passes on a cut, so that needs a cause at the entrance."""
     first = suspects[0]
     was_cut = first.loss.was_cut and first.cause not in VAGUE_CAUSES
-    if not first.loss.facts.is_proxied and (first.loss.was_refused or was_cut):
+    if first.loss.was_refused or was_cut:
         return [first, *without_a_task(suspects[1:])]
     return []
 

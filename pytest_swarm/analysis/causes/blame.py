@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import dataclasses
 import functools
-import math
 from collections.abc import Mapping, Sequence
 
 from pytest_swarm.analysis.causes.advice import DOWN_CAUSES, START_CAUSES, Cause
@@ -36,7 +35,7 @@ def blames_of(services: Sequence[Circumstances], replayed: Replayed) -> list[Bla
     blames: dict[tuple[str, Cause], Blame] = {}
     previous: dict[Outage, Suspect] = {}
     for entry in sorted(measured.ledger.losses, key=lambda entry: entry.record.scheduled):
-        if measured.change_started < math.inf and entry.was_lost_before:
+        if entry.was_lost_before:
             continue
         record = entry.record
         culprit, *hidden = culprits_among(_suspects(entry, path_of(record.target)))

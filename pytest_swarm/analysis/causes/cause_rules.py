@@ -169,7 +169,10 @@ def route_hangs(loss: Loss) -> Cause | None:
     """A task that is only starting would serve the route later, as would the successor of one that has stopped."""
     if not _timed_out(loss) or loss.was_refused or (loss.known_tasks and _met_a_stop(loss)):
         return None
-    since = min([loss.ended, *(task.finished for task in loss.exits_in_flight)])
+    exits = loss.exits_in_flight
+    if loss.facts.is_proxied and _may_keep_addresses(loss):
+        exits = [task for task in loss.run.tasks if task.finished < math.inf]
+    since = min(loss.ended, max((task.finished for task in exits), default=math.inf))
     return Cause.HANGS if loss.next_success(since) == math.inf else None
 
 
@@ -248,7 +251,7 @@ def replacement_not_serving(loss: Loss) -> Cause | None:
 
 def new_tasks_never_reached(loss: Loss) -> Cause | None:
     """This covers a cut too, because a proxy that waits for stale upstreams soon has no connection left."""
-    if _is_error_of_task(loss) or not _may_keep_addresses(loss):
+    if _is_error_of_task(loss) or loss.facts.is_reached_by_caller or not _may_keep_addresses(loss):
         return None
     return Cause.PROXY if loss.follows_an_exit and not loss.run.reaches_new_tasks and loss.facts.listens else None
 

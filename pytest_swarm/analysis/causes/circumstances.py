@@ -8,7 +8,6 @@ import math
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from http import HTTPStatus
 from typing import NamedTuple
 
 from pytest_swarm.analysis.causes.advice import Cause
@@ -170,7 +169,7 @@ class Loss:
         self.faults = [operation for operation in self.operations if operation.is_fault]
         self.was_refused = entry.record.stage == "connect" or entry.request_class == REFUSED
         self.was_cut = entry.request_class in (RESET, CLOSED_EARLY, TRUNCATED)
-        self.is_server_error = (entry.record.status or 0) >= HTTPStatus.INTERNAL_SERVER_ERROR
+        self.is_server_error = entry.record.status in range(500, 600)
         self.route = endpoint_of(entry.record)
         # Only the measured service's request log is read.
         self.is_logged = entry.is_logged and run.facts.is_measured

@@ -137,6 +137,8 @@ class ServiceFacts:
     is_proxy: bool = False
     """Whether it is a known proxy in front of other services."""
     caller: str = ""
+    is_reached_by_caller: bool = False
+    """Whether that has connected to the address of every task that runs at the end."""
     callees: frozenset[str] = frozenset()
     """The services to which its tasks were seen to connect."""
     upstream_errors: Sequence[UpstreamError] = dataclasses.field(default=(), repr=False)

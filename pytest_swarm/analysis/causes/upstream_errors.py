@@ -27,7 +27,7 @@ class Failure(enum.Enum):
     )
     NO_RESPONSE = r"upstream timed out|timeout awaiting response| sH[-A-Z]{2} \d+/|first byte timeout"
     CUT = (
-        r'upstream prematurely closed|(?:"msg": ?|error=|caused by: |\t)"?(?:unexpected )?EOF|server closed idle conn'
+        r'upstream prematurely closed|(?:^|error=|caused by: |\t)"?(?:unexpected )?EOF|server closed idle conn'
         r"| S[HD][-A-Z]{2} \d+/|FetchError.*(?:eof|EOF)|onnection reset by peer|ECONNRESET|RemoteDisconnected"
     )
     UNSTATED = r'" 50[24] \d+ .*@\w+" "\w+://|"DownstreamStatus":50[24]'
@@ -36,11 +36,12 @@ class Failure(enum.Enum):
 
 _PATTERNS = {failure: re.compile(failure.value) for failure in Failure}
 _UPSTREAM = re.compile(
-    r'(?:upstream: "\w+://|dial tcp |dial tcp: lookup |(?:->|-\\u003e)(?=\d)|@\w+" "\w+://|"ServiceAddr":"'
+    r'(?:upstream: "\w+://|dial tcp |dial tcp: lookup |->(?=\d)|@\w+" "\w+://|"ServiceAddr":"'
     r"|E(?:CONNREFUSED|HOSTUNREACH|NOTFOUND) |\*\d+ (?=\S+ could not be resolved))([\w.-]+)"
 )
 _COLOURS = re.compile(r"\x1b\[[0-9;]*m")
 _REQUEST_DETAILS = re.compile(r', client: .*?(?=, upstream: |$)|, host: ".*|[,{] ?"request": ?\{.*|\?[^\s"]+')
+_CADDY_MESSAGE = re.compile(r'"logger":"http\.log\.error[^"]*","msg":"([^"]*)')
 _VARNISH_RECORD = re.compile(r"^ *(\d+) (FetchError|Timestamp) +b (?:\w+: (\d+\.\d+) )?(.*)", re.MULTILINE)
 
 
@@ -66,7 +67,8 @@ def upstream_errors(log: Iterable[tuple[float, str]]) -> Iterator[UpstreamError]
 
 def without_request(line: str) -> str:
     """Remove the request's headers and query, which are long and may be private."""
-    return _REQUEST_DETAILS.sub("", line)
+    caddy = _CADDY_MESSAGE.search(line)
+    return _REQUEST_DETAILS.sub("", caddy[1].replace(r"\u003e", ">") if caddy else line)
 
 
 def varnish_lines(records: str) -> Iterator[tuple[float, str]]:

@@ -12,8 +12,10 @@ import pytest
 
 from pytest_swarm.analysis.causes import cause_rules, circumstances
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.proxies import NGINX, TRAEFIK
+from pytest_swarm.analysis.causes.proxies import CADDY, NGINX, TRAEFIK
+from pytest_swarm.analysis.causes.proxy_config import Routing
 from pytest_swarm.analysis.causes.service_facts import StaleAddress, TaskFacts
+from pytest_swarm.analysis.causes.upstream_errors import Failure, UpstreamError
 from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
@@ -54,6 +56,7 @@ class Scene:
     skew: Cause | None = None
     users_started: float | None = None
     shape: Shape | None = None
+    warmed_up: float = -math.inf
 
 
 def loss_in(settings: dict, module: ModuleType = circumstances) -> circumstances.Loss:
@@ -72,7 +75,7 @@ def loss_in(settings: dict, module: ModuleType = circumstances) -> circumstances
     records[0].shape = scene.shape
     events = [received(number, task=f"web.1.{scene.task if number == 0 else 'x'}") for number in scene.log]
     ledger = balance(records, events, split_into_phases(0.0, 99.0, scene.operations), len(records), led_to)
-    ledger = replace(ledger, users_started=scene.users_started)
+    ledger = replace(ledger, users_started=scene.users_started, untouched_until=scene.warmed_up)
     lost_id = records[0].request_id
     run = module.Circumstances(ledger, scene.tasks, facts, {lost_id: scene.skew})
     return module.Loss(next(entry for entry in ledger.entries if entry.record.request_id == lost_id), run)
@@ -91,6 +94,17 @@ def rule(name: str, fires: dict, cause: Cause, **variants: dict) -> None:
 
 NEW_SERVES = [(32.0, "new", "answered")]
 BOTH_SERVE = [(1.0, "old", "answered"), *NEW_SERVES]
+PROXIED = {"outcome": 502, "is_proxied": True}
+BY_NAME = {"routing": Routing(finds_tasks=False)}
+ADDRESSES = {name: TaskFacts(addresses=frozenset({name})) for name in ("old", "new", "other")}
+IN_GAP = {"at": 25.2, "replicas": 1, "tasks": [OLD, NEW]}
+
+
+def logged(failure: Failure, upstream: str = "", at: float = 28.0, seconds: float = 0.5) -> dict:
+    """The proxy logs the loss. Each task's address is its name."""
+    errors = [UpstreamError(at + seconds, failure, upstream)]
+    return PROXIED | {"at": at, "seconds": seconds, "upstream_errors": errors, "stops": ADDRESSES}
+
 
 rule("cause_of", REFUSED, Cause.NOT_LISTENING, no_rule={"at": 21.0, "cause": Cause.UNEXPLAINED})
 rule(
@@ -111,11 +125,17 @@ rule(
     Cause.HANGS,
     reset={"outcome": "reset"},
     connecting={"stage": "connect"},
-    proxied={"is_proxied": True},
-    at_a_stop={"at": 24.8},
+    proxied={"is_proxied": True, "cause": Cause.HANGS},
+    timeout_of_proxy=logged(Failure.NO_RESPONSE) | {"cause": Cause.HANGS},
+    after_the_update={"at": 50.0, "others": NEW_SERVES, "cause": Cause.HANGS},
+    maybe_stale={"at": 50.0, "others": NEW_SERVES, "is_proxied": True},
+    virtual_ip=BY_NAME | {"at": 50.0, "others": NEW_SERVES, "is_proxied": True, "cause": Cause.HANGS},
+    at_its_stop={"at": 24.8, "task": "old"},
+    at_a_running_task={"task": "new", "cause": Cause.HANGS},
+    across_a_stop={"at": 24.0, "seconds": 30.0, "cause": Cause.HANGS},
+    served_after_the_stop={"at": 24.0, "seconds": 30.0, "others": NEW_SERVES},
     recovers={"others": NEW_SERVES},
 )
-rule("at_another_service", {"other_ports": {8080}}, Cause.UNEXPLAINED, own_port={"other_ports": {80}})
 rule("node_died", {"operations": [replace(FAULT, killed=("n2",))]}, Cause.NODE_DIED, alive={"operations": [FAULT]})
 rule(
     "stale_address",
@@ -123,7 +143,10 @@ rule(
     Cause.STALE_ADDRESS,
     fault={"operations": [FAULT]},
     refused=REFUSED,
-    error_of_proxy={"is_proxied": True, "outcome": 502},
+    known_proxy={"proxy": NGINX},
+    unknown_proxy=PROXIED | {"cause": Cause.PROXY},
+    behind_the_measured_service=PROXIED | {"is_measured": False, "cause": Cause.STALE_ADDRESS},
+    no_other_task=IN_GAP,
     error_of_caller={"is_proxied": True, "outcome": 500, "cause": Cause.STALE_ADDRESS},
     earlier={"at": 22.0},
     after_a_success={"at": 71.0},
@@ -146,6 +169,10 @@ rule(
     {"skew": Cause.UNEXPLAINED},
     Cause.UNEXPLAINED,
     no_pattern={"skew": None},
+    no_task=PROXIED | IN_GAP,
+    with_a_task=PROXIED | {"cause": Cause.UNEXPLAINED},
+    own_response=IN_GAP | {"outcome": 500, "cause": Cause.UNEXPLAINED},
+    signed_out=PROXIED | IN_GAP | {"outcome": 401, "cause": Cause.UNEXPLAINED},
     fault={"operations": [FAULT]},
     migration={"operations": [MIGRATION], "cause": Cause.DURING_MIGRATION},
     known_in_migration={"operations": [MIGRATION], "skew": Cause.OWN_FAILURE, "cause": Cause.OWN_FAILURE},
@@ -164,7 +191,7 @@ rule(
     "no_task_left",
     REFUSED | {"tasks": [OLD]},
     Cause.NO_TASK_LEFT,
-    connected={"stage": "head"},
+    connected={"stage": "head", "outcome": "reset"},
     unknown_tasks={"tasks": []},
     one_left={"tasks": [OLD, OTHER]},
 )
@@ -190,9 +217,12 @@ rule(
 )
 rule(
     "proxy_refused",
-    REFUSED | {"is_proxied": True},
+    REFUSED | {"is_entrance": True, "is_measured": False, "tasks": [OLD, NEW]},
     Cause.PROXY_DOWN,
-    direct={"is_proxied": False},
+    measured={"is_measured": True},
+    at_its_own_port={"is_entrance": False},
+    starting={"tasks": [OLD, NEW, OTHER]},
+    unchanged={"tasks": [OTHER], "cause": Cause.PROXY_DOWN},
     proxy_is_busy={"outcome": "timed-out"},
 )
 rule("behind_proxy", {"is_proxied": True, "has_stale_upstreams": True}, Cause.PROXY, direct={"is_proxied": False})
@@ -211,9 +241,14 @@ rule(
     Cause.ONE_REPLICA,
     all_at_once={"replicas": 2, "parallelism": 0, "cause": Cause.ALL_REPLICAS},
     not_started_yet={"tasks": [OLD, replace(NEW, started=35.0)], "cause": Cause.ONE_REPLICA},
-    connected={"stage": "head"},
-    start_first={"order": "start-first"},
-    one_at_a_time={"replicas": 2},
+    connected={"stage": "head", "outcome": "reset"},
+    started_first={"tasks": [OLD, replace(NEW, started=24.0)]},
+    in_one_poll={"tasks": [OLD, replace(NEW, started=25.0)], "cause": Cause.ONE_REPLICA},
+    start_first_in_one_poll={"tasks": [OLD, replace(NEW, started=25.0)], "order": "start-first"},
+    before_the_stop={"at": 21.0},
+    after_a_success={"at": 33.0, "others": BOTH_SERVE},
+    before_the_load={"others": []},
+    much_later={"at": 60.0},
     one_serves={"tasks": [OLD, NEW, OTHER]},
 )
 rule(
@@ -237,7 +272,14 @@ rule(
     before_the_exit={"task": "old", "tasks": [WITHDRAWN], "cause": Cause.STOPPED_BUSY},
     error={"outcome": 503, "cause": Cause.ERRORS_WHILE_STOPPING},
     error_of_ingress={"outcome": 502, "cause": Cause.STOPPED_BUSY},
-    error_of_proxy={"outcome": 503, "is_proxied": True, "cause": Cause.STOPPED_BUSY},
+    error_of_proxy=PROXIED | BY_NAME | {"outcome": 503, "cause": Cause.STOPPED_BUSY},
+    maybe_stale_proxy=PROXIED,
+    never_connected=logged(Failure.NOT_CONNECTED, at=24.8) | BY_NAME,
+    timeout={"outcome": "timed-out"},
+    timeout_at_the_task={"outcome": "timed-out", "task": "old", "cause": Cause.STOPPED_BUSY},
+    errors_go_on={"outcome": 503, "others": [(26.5, "", 503)]},
+    cuts_go_on={"others": [(26.5, "", "reset")], "cause": Cause.STOPPED_BUSY},
+    log_of_another_service={"reused": True, "log": [1], "is_measured": False, "cause": Cause.STOPPED_BUSY},
     error_without_status={"outcome": "http-error", "cause": Cause.STOPPED_BUSY},
     truncated={"outcome": "truncated", "status": 200, "cause": Cause.STOPPED_BUSY},
     idle={"reused": True, "log": [1], "cause": Cause.CLOSED_IDLE},
@@ -250,6 +292,14 @@ rule(
     {"task": "new"},
     Cause.NOT_LISTENING,
     old_task={"task": "other"},
+    no_operation={"task": "other", "operations": [], "warmed_up": 20.0},
+    has_served={"others": [(27.0, "new", "answered")]},
+    has_served_alone={"others": [(27.0, "", "answered")], "tasks": [OLD, NEW]},
+    another_may_have_served={"others": [(27.0, "", "answered")], "cause": Cause.NOT_LISTENING},
+    older_outage={"task": "", "others": [(21.0, "", "reset")]},
+    older_outage_at_the_task={"others": [(21.0, "", "reset")], "cause": Cause.NOT_LISTENING},
+    outage_of_a_gap={"task": "", "tasks": [OLD, NEW], "others": [(24.0, "", "reset")], "cause": Cause.NOT_LISTENING},
+    slow_for_the_proxy=logged(Failure.NO_RESPONSE) | {"cause": Cause.NOT_READY},
     before_the_change={"task": "other", "at": 5.0, "cause": Cause.NOT_LISTENING},
     earlier={"at": 21.0},
     error={"outcome": 503, "cause": Cause.NOT_READY},
@@ -261,21 +311,82 @@ rule(
     {"at": 24.5, "log": [0]},
     Cause.STOPPED_BUSY,
     not_received={"log": [1]},
+    received_by_another_service={"is_measured": False},
     earlier={"at": 21.0},
     later={"at": 24.75},
     timeout_at_another_task={"seconds": 9.0, "task": "other"},
     timeout_at_the_task={"seconds": 9.0, "task": "old", "cause": Cause.STOPPED_BUSY},
 )
 rule(
-    "between_tasks",
-    {"outcome": 502, "replicas": 1, "tasks": [OLD, NEW]},
-    Cause.ONE_REPLICA,
-    one_at_a_time={"replicas": 2},
-    none_stopped={"tasks": [NEW]},
+    "service_removed",
+    {"is_removed": True, "tasks": [OLD]},
+    Cause.PROXY,
+    exists={"is_removed": False},
+    earlier={"at": 21.0},
+)
+rule(
+    "caller_logged_cut",
+    logged(Failure.CUT, at=24.5),
+    Cause.STOPPED_BUSY,
+    not_connected=logged(Failure.NOT_CONNECTED, at=24.5),
+    another_task=logged(Failure.CUT, "other", at=24.5),
+    after_the_exit=logged(Failure.CUT),
+    line_of_another_request={"seconds": 2.0},
+    sent_late={"tasks": [WITHDRAWN], "cause": Cause.PROXY},
+    kept_connection=BY_NAME | {"tasks": [WITHDRAWN], "cause": Cause.STOPPED_BUSY},
+    error_of_a_caller={"outcome": 500, "cause": Cause.STOPPED_BUSY},
+    passed_on_by_a_proxy={"outcome": 500, "proxy": NGINX},
+    no_response={"outcome": "reset"},
+)
+rule(
+    "caller_logged_no_upstream",
+    logged(Failure.NO_UPSTREAM) | BY_NAME,
+    Cause.MARKED_DOWN,
+    not_connected=logged(Failure.NOT_CONNECTED),
+    only_old_tasks={"routing": Routing(finds_tasks=True), "cause": Cause.PROXY},
+    none_stopped={"routing": Routing(finds_tasks=True), "tasks": [OTHER], "cause": Cause.MARKED_DOWN},
+)
+rule(
+    "caller_logged_address",
+    logged(Failure.UNSTATED, "old"),
+    Cause.PROXY,
+    no_line={"upstream_errors": [], "task": "old"},
+    virtual_ip=logged(Failure.UNSTATED, "10.0.0.2"),
+    new_task=logged(Failure.NOT_CONNECTED, "new") | {"cause": Cause.NOT_LISTENING},
+    running_task=logged(Failure.NOT_CONNECTED, "other") | {"cause": Cause.UNEXPLAINED},
+    hanging_task=logged(Failure.NO_RESPONSE, "other") | {"others": [], "cause": Cause.HANGS},
+    in_flight=logged(Failure.UNSTATED, "old", at=24.5) | {"cause": Cause.STOPPED_BUSY},
+    connecting_at_the_exit=logged(Failure.NOT_CONNECTED, "old", at=24.5) | {"cause": Cause.PROXY},
+    address_reused_later={
+        "stops": dict.fromkeys(("old", "new"), ADDRESSES["old"]),
+        "tasks": [OLD, replace(NEW, started=35.0)],
+        "cause": Cause.PROXY,
+    },
+)
+rule(
+    "proxy_kept_connecting",
+    PROXIED | {"stale_addresses": [StaleAddress("edge", "web", 24.0, 35.0)]},
+    Cause.PROXY,
     error_of_task={"outcome": 500},
+    earlier={"at": 22.0},
+    later={"at": 40.0},
+)
+rule(
+    "replacement_not_serving",
+    PROXIED | IN_GAP | {"at": 28.0},
+    Cause.ONE_REPLICA,
+    no_gap={"tasks": [OLD, NEW, OTHER]},
+    never_recovers={"others": [(1.0, "", "answered")]},
     slow={"seconds": 2.0},
-    stale_proxy={"has_stale_upstreams": True},
-    start_first={"order": "start-first"},
+    error_of_task={"outcome": 500},
+    same_outage={"outcome": 500, "others": [(25.5, "", 500), *NEW_SERVES], "cause": Cause.ONE_REPLICA},
+)
+rule(
+    "between_tasks",
+    PROXIED | IN_GAP,
+    Cause.ONE_REPLICA,
+    one_serves={"tasks": [OLD, NEW, OTHER]},
+    replaced={"at": 28.0},
     in_flight={"at": 24.5, "cause": Cause.STOPPED_BUSY},
     refused_at_the_exit={"at": 24.6, "seconds": 0.2, "cause": Cause.ONE_REPLICA},
 )
@@ -286,6 +397,9 @@ rule(
     before_the_exit={"at": 21.0},
     reached={"others": NEW_SERVES},
     not_listening={"listens": False},
+    error_of_task={"outcome": 500},
+    virtual_ip=BY_NAME,
+    connected={"is_reached_by_caller": True},
 )
 rule(
     "unlogged_request_cut",
@@ -294,6 +408,8 @@ rule(
     error_of_task={"outcome": 500},
     later={"at": 28.0},
     logged={"log": [1]},
+    never_connected=logged(Failure.NOT_CONNECTED, at=24.5),
+    tcp_proxy={"outcome": "reset", "cause": Cause.STOPPED_BUSY},
 )
 rule(
     "new_task_refused_proxy",
@@ -303,11 +419,15 @@ rule(
     slow={"seconds": 2.0},
     much_later={"at": 60.0},
     healthcheck={"has_healthcheck": True},
-    virtual_ip={"has_healthcheck": True, "proxy": NGINX, "cause": Cause.HEALTHY_TOO_EARLY},
+    virtual_ip=BY_NAME | {"has_healthcheck": True},
+    logged=logged(Failure.NOT_CONNECTED) | BY_NAME | {"has_healthcheck": True, "cause": Cause.HEALTHY_TOO_EARLY},
+    maybe_stale=logged(Failure.NOT_CONNECTED) | {"has_healthcheck": True},
+    logged_by_a_caller=logged(Failure.NOT_CONNECTED) | {"outcome": 500, "cause": Cause.NOT_LISTENING},
+    at_a_stop=BY_NAME | {"at": 24.8},
 )
 rule(
     "stale_upstream",
-    {"outcome": 502, "proxy": TRAEFIK},
+    PROXIED | {"proxy": TRAEFIK},
     Cause.PROXY,
     timeout={"outcome": "timed-out", "cause": Cause.PROXY},
     before_the_exit={"tasks": [WITHDRAWN], "cause": Cause.PROXY},
@@ -315,7 +435,14 @@ rule(
     earlier={"at": 21.0},
     virtual_ip={"proxy": NGINX},
     dns_round_robin={"proxy": NGINX, "is_dnsrr": True, "cause": Cause.PROXY},
-    resolves_tasks={"proxy": NGINX, "proxy_finds_tasks": True, "cause": Cause.PROXY},
+    resolves_tasks={"proxy": NGINX, "routing": Routing(finds_tasks=True), "cause": Cause.PROXY},
+    by_name=BY_NAME | {"proxy": NGINX},
+    seen_at_stale_addresses=BY_NAME | {"has_stale_upstreams": True, "cause": Cause.PROXY},
+    resolves_once=BY_NAME | {"proxy": NGINX, "is_dnsrr": True, "cause": Cause.PROXY},
+    resolves_each_connection=BY_NAME | {"proxy": CADDY, "is_dnsrr": True},
+    application=BY_NAME | {"proxy": None, "is_dnsrr": True},
+    own_503={"outcome": 503, "shape": Shape("text/plain", first_words="no available server"), "cause": Cause.PROXY},
+    passed_on_503={"outcome": 503, "shape": Shape("text/plain", first_words="warming up")},
     never_recovers={"proxy": NGINX, "others": [], "cause": Cause.PROXY},
 )
 
@@ -336,7 +463,7 @@ def passes(rules: ModuleType, losses: object) -> bool:
         return all(
             getattr(rules, name)(loss) is cause for (name, _, cause), loss in zip(CASES.values(), losses, strict=True)
         )
-    except (AttributeError, LookupError, TypeError):
+    except (AttributeError, ValueError, LookupError, TypeError):
         return False
 
 
@@ -347,9 +474,17 @@ def test_no_condition_of_a_rule_can_be_removed() -> None:
     assert [description for description, mutant in mutants(cause_rules) if passes(mutant, losses)] == []
 
 
+def has_right_history(module: ModuleType) -> bool:
+    """Check what only the choice among services reads."""
+    tasks = [OLD, replace(NEW, started=35.0)]
+    runs = [loss_in({"tasks": tasks, "others": [(at, "", "answered")]}, module).run for at in (1.0, 30.0, 40.0)]
+    return set(runs[0].changes) == {25.0, 35.0} and [len(run.independent_routes) for run in runs] == [0, 1, 0]
+
+
 def test_no_condition_of_the_circumstances_can_be_removed() -> None:
     def survives(module: ModuleType) -> bool:
-        return passes(cause_rules, (loss_in(settings, module) for _, settings, _ in CASES.values()))
+        losses = (loss_in(settings, module) for _, settings, _ in CASES.values())
+        return passes(cause_rules, losses) and has_right_history(module)
 
     assert survives(circumstances)
     assert [description for description, mutant in mutants(circumstances) if survives(mutant)] == []

@@ -1,0 +1,108 @@
+"""Pastes each kind of fix into a service or a proxy, and asks again: no fix may be printed twice."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+import yaml
+
+from pytest_swarm.analysis.causes.advice import Cause, advice_for_cause
+from pytest_swarm.analysis.causes.proxies import CADDY, HAPROXY, NGINX, TRAEFIK, VARNISH, Proxy
+from pytest_swarm.analysis.causes.proxy_config import Routing, routing_of
+from pytest_swarm.analysis.causes.service_facts import ServiceFacts, TaskFacts, server_named
+from pytest_swarm.analysis.causes.stops import Ending, Stop
+from pytest_swarm.runtime.nested import lookup
+
+OLD = TaskFacts(entrypoint=("serve",), healthcheck=("CMD", "true"), exit_code=137)
+CHECK = ("curl", "-f", "http://127.0.0.1:80/items")
+FACTS = ServiceFacts(1, "stop-first", has_healthcheck=True, check=CHECK, has_shell=True, stops={"old": OLD})
+ROUTER = {"traefik.http.routers.web.rule": "Path(`/`)", "traefik.http.routers.web.middlewares": "auth"}
+POLLING = {"proxy": TRAEFIK, "routing": Routing(True, 15.0, "swarm")}
+DOCKER_PROVIDER = {"proxy": TRAEFIK, "routing": Routing(True, provider="docker"), "container_labels": ROUTER}
+
+
+def pasted(facts: ServiceFacts, lines: str) -> ServiceFacts:
+    if not lines.split()[0].endswith(":"):
+        return replace(facts, routing=routing_of(facts.proxy, lines, ["web"], {}, {}))
+    keys = yaml.safe_load(lines.replace("$$", "$"))
+    if "traefik" in lines:
+        routing = routing_of(TRAEFIK, "", ["web"], lookup(keys, "deploy.labels") or {}, keys.get("labels", {}))
+        facts = replace(facts, routing=routing)
+    old = facts.newest
+    new = TaskFacts(
+        signal=keys.get("stop_signal", old.signal),
+        grace_seconds=float(keys.get("stop_grace_period", "10s").removesuffix("s")),
+        entrypoint=tuple(keys.get("entrypoint", old.entrypoint)),
+        healthcheck=tuple(lookup(keys, "healthcheck.test") or old.healthcheck),
+    )
+    return replace(
+        facts,
+        stops={"new": new},
+        has_healthcheck=facts.has_healthcheck or "healthcheck" in keys,
+        order=lookup(keys, "deploy.update_config.order") or facts.order,
+        rollback_order=lookup(keys, "deploy.rollback_config.order") or facts.rollback_order,
+        parallelism=lookup(keys, "deploy.update_config.parallelism") or facts.parallelism,
+        is_dnsrr=facts.is_dnsrr and not lookup(keys, "deploy.endpoint_mode"),
+    )
+
+
+@pytest.mark.parametrize(
+    ("cause", "changes", "fixes"),
+    [
+        (Cause.ONE_REPLICA, {"has_healthcheck": False}, ["start-first\nhealthcheck"]),
+        (Cause.ONE_REPLICA, {"order": "start-first", "rollback_order": "stop-first"}, ["deploy:\n  rollback_config"]),
+        (Cause.ALL_REPLICAS, {"parallelism": 0}, ["parallelism", "start-first"]),
+        (Cause.PROXY_DOWN, {"was_replaced": True}, ["start-first"]),
+        (Cause.HEALTHY_TOO_EARLY, {}, ["true && curl"]),
+        (Cause.HEALTHY_TOO_EARLY, {"check": ("nc", "-z", "127.0.0.1", "80")}, []),
+        (Cause.STOPPED_BUSY, {}, ["stop_grace_period"]),
+        (Cause.STOPPED_BUSY, {"stops": {"old": replace(OLD, server=server_named("nginx"))}}, ["SIGQUIT"]),
+        (Cause.PROXY, {"proxy": NGINX}, ["resolver", "sleep 12"]),
+        (Cause.PROXY, {"proxy": NGINX, "routing": Routing(protocol="uwsgi")}, ["uwsgi_pass", "sleep 12"]),
+        (Cause.PROXY, {"proxy": CADDY}, ["dynamic a", "sleep 12"]),
+        (Cause.PROXY, {"proxy": HAPROXY}, ["server-template", "sleep 12"]),
+        (Cause.PROXY, POLLING, ["lbswarm", "sleep 20"]),
+        (Cause.PROXY, POLLING | {"lacks_ipvs": True}, ["sleep 20"]),
+        (Cause.PROXY, POLLING | {"lacks_ipvs": True, "has_shell": False}, []),
+        (Cause.PROXY, DOCKER_PROVIDER, ["middlewares: auth,web-retry"]),
+        (Cause.PROXY, {"proxy": VARNISH, "is_dnsrr": True, "has_stale_upstreams": True}, ["endpoint_mode: vip"]),
+        (Cause.PROXY, {"proxy": VARNISH, "is_dnsrr": True, "has_stale_upstreams": True, "lacks_ipvs": True}, []),
+        (Cause.PROXY, {}, ["sleep 14"]),
+    ],
+)
+def test_an_applied_fix_is_followed_by_the_next_one_or_none(cause: Cause, changes: dict, fixes: list[str]) -> None:
+    facts = replace(FACTS, **changes)
+    stop = Stop(facts.newest, Ending.KILLED_FINISHING)
+
+    for fix in fixes:
+        _, lines = advice_for_cause(cause, facts, 15.0, 7.0, stop)
+        assert fix in lines
+        facts = pasted(facts, lines)
+
+    assert advice_for_cause(cause, facts, 15.0, 7.0, stop)[1] == ""
+
+
+def test_a_longer_pause_replaces_the_wrapper() -> None:
+    facts = pasted(FACTS, advice_for_cause(Cause.PROXY, FACTS, 1.0, 7.0)[1])
+
+    _, lines = advice_for_cause(Cause.PROXY, facts, 1.0, 20.0)
+
+    assert "sleep 40" in lines
+    assert yaml.safe_load(lines)["entrypoint"][3:] == ["sh", "serve"]
+
+
+@pytest.mark.parametrize(
+    ("proxy", "config", "routing"),
+    [
+        (NGINX, "# was tasks.web\nproxy_pass http://web:80;", Routing(False)),
+        (NGINX, "resolver 127.0.0.11 valid=12s; set $a tasks.web;", Routing(True, 12.0)),
+        (NGINX, "resolver 127.0.0.11 valid=1s; proxy_pass http://web;", Routing(False, 1.0)),
+        (NGINX, "proxy_pass http://tasks.web-admin;", Routing()),
+        (NGINX, "uwsgi_pass web:80;", Routing(False, protocol="uwsgi")),
+        (TRAEFIK, "- url: http://web:80", Routing(False, provider="file")),
+        (None, "UPSTREAM=tasks.web", Routing(True)),
+    ],
+)
+def test_the_configuration_shows_what_is_applied(proxy: Proxy | None, config: str, routing: Routing) -> None:
+    assert routing_of(proxy, config, ["web"], {}, {}) == routing
