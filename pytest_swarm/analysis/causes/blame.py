@@ -10,7 +10,7 @@ from pytest_swarm.analysis.causes.advice import DOWN_CAUSES, START_CAUSES, Cause
 from pytest_swarm.analysis.causes.attribution import VAGUE_CAUSES, Suspect, Suspects, culprits_among
 from pytest_swarm.analysis.causes.cause_rules import cause_of, task_crashed
 from pytest_swarm.analysis.causes.circumstances import Circumstances, Loss
-from pytest_swarm.analysis.causes.outages import Outage
+from pytest_swarm.analysis.causes.loss_outages import Outage
 from pytest_swarm.analysis.causes.paths import path_to
 from pytest_swarm.analysis.entry import Entry
 

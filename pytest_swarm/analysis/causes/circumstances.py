@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from pytest_swarm.analysis.causes.advice import Cause
-from pytest_swarm.analysis.causes.outages import Outage, outages_of
+from pytest_swarm.analysis.causes.loss_outages import Outage, outages_of
 from pytest_swarm.analysis.causes.service_facts import ServiceFacts
 from pytest_swarm.analysis.causes.upstream_errors import Failure, UpstreamError
 from pytest_swarm.analysis.causes.version_skew import is_migration

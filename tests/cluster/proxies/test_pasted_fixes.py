@@ -35,9 +35,11 @@ def start_with(start: Callable[..., Service], name: str, lines: str) -> Service:
 
 def release(load: Load, front: Service, services: Sequence[Service], fixes: dict[str, dict]) -> LoadRun:
     """Update all services at once. The release itself brings the fixes."""
-    with load(services[0], through=front, url=f"http://{HOST}/items", rate=10, late_after=5) as run:
-        with ThreadPoolExecutor() as threads:
-            list(threads.map(lambda service: service.update(force=True, **fixes.get(service.name, {})), services))
+    with (
+        load(services[0], through=front, url=f"http://{HOST}/items", rate=10, late_after=5) as run,
+        ThreadPoolExecutor() as threads,
+    ):
+        list(threads.map(lambda service: service.update(force=True, **fixes.get(service.name, {})), services))
     print(run.explain())  # noqa: T201
     return run
 

@@ -9,7 +9,7 @@ from types import ModuleType
 
 import pytest
 
-from pytest_swarm.analysis.causes import attribution, blame, causes, circumstances, outages
+from pytest_swarm.analysis.causes import attribution, blame, causes, circumstances, loss_outages
 from pytest_swarm.analysis.causes.causes import Cause, LossCause, ServiceFacts, find_causes
 from pytest_swarm.analysis.causes.proxies import NGINX
 from pytest_swarm.analysis.causes.proxy_config import Routing
@@ -135,7 +135,7 @@ def test_a_loss_belongs_to_the_service_that_explains_it(scene: dict, expected: s
 
 @pytest.mark.parametrize(
     ("module", "user", "name"),
-    [(attribution, blame, "culprits_among"), (blame, causes, "blames_of"), (outages, circumstances, "outages_of")],
+    [(attribution, blame, "culprits_among"), (blame, causes, "blames_of"), (loss_outages, circumstances, "outages_of")],
 )
 def test_no_condition_can_be_removed(
     module: ModuleType, user: ModuleType, name: str, monkeypatch: pytest.MonkeyPatch
