@@ -15,6 +15,7 @@ from pytest_swarm.cluster.swarm import Swarm
 from pytest_swarm.load.project.hosts import hosts_of
 from pytest_swarm.release.stack.port_discovery import discover_port, find_entrance
 from pytest_swarm.release.stack.project import Project, image_settings
+from pytest_swarm.release.stack.release_plan import dependencies_of
 from pytest_swarm.release.stack.roles import Roles, exposed_by
 from pytest_swarm.runtime.errors import is_expected
 from swarm_loadgen.user_file.site import Address
@@ -94,7 +95,10 @@ def choose_entrance(roles: Roles, ports: Ports, addresses: Sequence[Address], pr
     applications = [host for host, _ in addresses if host in ports]
     if not applications:
         applications = [preferred] if preferred else roles.applications
-    fronts = [name for name in applications if name in web] or [name for name in web if name in roles.proxies]
+    fronts = [name for name in applications if name in web]
+    if len(fronts) != 1:
+        proxies = [name for name in web if name in roles.proxies]
+        fronts = [name for name in proxies if dependencies_of([name], roles.members).issuperset(fronts)] or fronts
     bodies = {name: {"ports": [{"published": port} for port in web[name]]} for name in fronts or web}
     if not bodies:
         service = roles.likeliest(applications)

@@ -15,6 +15,7 @@ SERVICES = {
     "api": ("api:1", {8001: 8000}, ["db"], []),
     "pages": ("pages:1", {3000: 3000}, ["api"], []),
     "edge": ("edge:1", {80: 80}, ["web"], []),
+    "balancer": ("nginx:1", {81: 80}, ["pages"], []),
     "db": ("own-db:1", {}, [], []),
     "backup": ("redis:7", {}, ["cache"], ["sh", "backup.sh"]),
     "cache": ("redis:7", {6379: 6379}, [], []),
@@ -63,6 +64,10 @@ def test_the_host_of_the_load_chooses_among_several(address):
 
 def test_a_host_that_names_an_unpublished_service_leads_to_its_proxy():
     assert entrance("web edge pages api db", ("web", 3000)) == ("edge", None)
+
+
+def test_a_proxy_in_front_of_all_applications_is_not_ambiguous():
+    assert entrance("balancer pages api db") == ("balancer", None)
 
 
 def test_a_worker_that_runs_the_commands_is_not_measured():
