@@ -269,6 +269,10 @@ def _local_image(name: str, reference: str, host: docker.DockerClient) -> Image:
         raise BadImage(name, f"cannot look up the local image {reference!r}: {one_line(error)}") from None
 
 
+def is_cached(cache: Path, image_id: str) -> bool:
+    return _cached(cache, image_id).path.exists()
+
+
 def _cached(cache: Path, image_id: str) -> Archive:
     """Return the image's place in the cache. The file may not exist yet."""
     return Archive(cache / f"{_SAVED_PREFIX}{image_id.rpartition(':')[2][:24]}.tar", is_saved=True, image_id=image_id)

@@ -21,6 +21,7 @@ from pytest_swarm.cluster.images.services import (
     Archive,
     BadImage,
     Found,
+    is_cached,
     keeps_ids,
     load_archive,
     save_images,
@@ -196,7 +197,7 @@ def _load(
     engine: docker.DockerClient, images: Mapping[str, Found], host: docker.DockerClient, cache: Path, progress: Progress
 ) -> dict[str, str]:
     """Load the images, transferring shared layers once. Return their IDs in `engine` by fingerprint."""
-    in_host = {key: image for key, image in images.items() if not isinstance(image, Archive)}
+    in_host = {key: image for key, image in images.items() if not (isinstance(image, Archive) or is_cached(cache, key))}
     ids = {}
     if in_host and keeps_ids(host):
         engine.api.load_image(stream_images(host, list(in_host)))

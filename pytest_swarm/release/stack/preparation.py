@@ -143,7 +143,9 @@ def _skipped_migrations(
     return plan_dormant(plan.all_services, final.all_services, active, request, can_run=False).skipped
 
 
-def _same_code(swarm: Swarm, old: Mapping[str, Spec], new: Mapping[str, Spec], request: ReleaseRequest) -> tuple[SameCode, ...]:
+def _same_code(
+    swarm: Swarm, old: Mapping[str, Spec], new: Mapping[str, Spec], request: ReleaseRequest
+) -> tuple[SameCode, ...]:
     """Every node of a local cluster has the images of both versions."""
 
     def version(spec: Spec) -> ServiceVersion:
