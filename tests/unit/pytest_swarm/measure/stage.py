@@ -129,6 +129,7 @@ class Stage:
             nodes=[SimpleNamespace(name="n1", is_down=False)],
             node=lambda name: SimpleNamespace(address="10.0.0.1"),
             operations=[],
+            running_loads=[],
             owner=owner,
             directory=results / "cluster",
             host=SimpleNamespace(containers=self.container, version=lambda: {"Arch": "amd64"}),
@@ -193,6 +194,7 @@ def behind_a_proxy(stage: Stage) -> LoadRun:
         id="proxy", name="front", published_ports=[80], deployment=Deployment("proxy:1", "proxy")
     )
     proxy.inspect, proxy.tasks = stage.run.service.inspect, list
+    proxy.observer = SimpleNamespace(listen=contextlib.nullcontext)
     whole = stage.run
     target = ServiceTarget(whole.cluster, whole.service, "load2", proxy)
     return LoadRun(Measurement(target, whole.settings, MeasureConfig("test", stage.results, name="load2")))
