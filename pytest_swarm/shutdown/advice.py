@@ -146,7 +146,10 @@ def _seen(cause: ShutdownCause, stop: ObservedStop, direct: ObservedStop | None)
     seen = f"{stop.server.title} (PID {stop.server.pid}) {_behaviour(cause, stop)}"
     if direct is None:
         return seen
-    return f"{seen}; with {direct.signal} sent straight to it, it abandoned {direct.abandoned or 'none'}"
+    outcome = f"abandoned {direct.abandoned or 'none'}"
+    if direct.gave_up_seconds and not direct.abandoned:
+        outcome = f"waited, but gave up on a slow client after {direct.gave_up_seconds:.0f} s"
+    return f"{seen}; with {direct.signal} sent straight to it, it {outcome}"
 
 
 def _behaviour(cause: ShutdownCause, stop: ObservedStop) -> str:

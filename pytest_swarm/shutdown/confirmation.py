@@ -74,7 +74,7 @@ def stop_with_signal(stop_task: Callable[[Attempt], ObservedStop], first: Observ
     if seconds := _control_seconds(stop):
         attempt = dataclasses.replace(attempt, control_seconds=seconds)
         stop = stop_task(attempt)
-    if signal != first.signal and stop.has_evidence and not stop.abandoned:
+    if signal != first.signal and first.is_repaired_by(stop):
         return stop_task(attempt)
     return stop
 

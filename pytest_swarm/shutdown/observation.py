@@ -166,6 +166,17 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
         return hold.was_released and hold.status > 0 and not self.has_error(hold)
 
     @property
+    def gave_up_seconds(self) -> float:
+        """When the server ended a hold for which it had waited, even if it finished another; 0 if it did not."""
+        early = [hold.ended for hold in self.holds if not hold.was_released and hold.ended >= WAITED_SECONDS]
+        return min(early, default=0.0)
+
+    def is_repaired_by(self, other: ObservedStop) -> bool:
+        """Whether the other stop is correct, and ends no request that this one leaves alone until SIGKILL."""
+        shortens = self.was_killed and 0 < other.gave_up_seconds < self.first_loss
+        return other.has_evidence and not (other.abandoned or shortens)
+
+    @property
     def hidden_cut_seconds(self) -> float:
         """When the server cut its in-flight requests after a pause; 0 if it was not seen to."""
         holds = _deciding(self.holds_past_pause)

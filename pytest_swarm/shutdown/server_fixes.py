@@ -114,7 +114,7 @@ class ServerFixes:
 
     def _stop_signal(self) -> Remedy | None:
         tried = self.other_signal
-        if tried is None or tried.signal == self.stop.signal or tried.abandoned or not tried.has_evidence:
+        if tried is None or tried.signal == self.stop.signal or not self.stop.is_repaired_by(tried):
             return None
         server = self.stop.server.known_server or self.stop.server
         text = f"{server.title} shuts down gracefully on {tried.signal}, not on {self.stop.signal}:"

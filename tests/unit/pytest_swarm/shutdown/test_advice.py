@@ -12,7 +12,7 @@ from pytest_swarm.analysis.audits.shutdown import ShutdownFault
 from pytest_swarm.analysis.causes.fixes import Form
 from pytest_swarm.shutdown.advice import FaultEvidence, fault_of
 from pytest_swarm.shutdown.definition import ServiceDefinition
-from pytest_swarm.shutdown.observation import FailedRequest, ObservedStop
+from pytest_swarm.shutdown.observation import FailedRequest, HeldRequest, ObservedStop
 from pytest_swarm.shutdown.processes import ObservedProcess
 from tests.unit.pytest_swarm.shutdown.observations import (
     NODE,
@@ -414,3 +414,11 @@ def test_a_development_server_in_a_script_is_known_by_its_header(command: str, i
     found = fault(serving_until_killed(tree(command, handles=False), server_header="Werkzeug/3.0 Python/3.12"))
 
     assert ("gunicorn" in found.fix) == is_named
+
+
+def test_a_signal_that_ends_uploads_before_the_grace_period_is_advised_only_if_they_are_cut_today() -> None:
+    holds = (HeldRequest("response", -0.3, 9.0, True, 200), HeldRequest("head", -0.3, 5.0, False, 400))
+    tried = clean(signal="SIGINT", holds=holds)
+
+    assert fault(serving_until_killed(), tried).config == ""
+    assert fault(cut(), tried).config == 'stop_signal="SIGINT"'
