@@ -291,7 +291,10 @@ class ObservedStop(ProcessTree, frozen=True, kw_only=True):
         """
         if failure.read is None and not failure.status:
             last_alike = self.last_new if failure.previous is None else self.last_reused
-            return self.was_killed and self.is_near_exit(last_alike) and failure.ended >= self.exit_seconds
+            # Its workers may all be in use during the last second.
+            never_stopped = last_alike >= HOLD_SECONDS and not self.has_stopped_listening
+            was_serving = never_stopped or self.is_near_exit(last_alike)
+            return self.was_killed and was_serving and failure.ended >= self.exit_seconds
         read = failure.sent if failure.read is None else failure.read
         is_still_served = failure.previous is not None and failure.previous > self.first_closed + _SEPARATE_SECONDS
         if read <= 0 or is_still_served:

@@ -61,8 +61,7 @@ class PauseWatch:
         # The task may exit at any step.
         with contextlib.suppress(OSError):
             if time.monotonic() < deadline and self._serves_as_usual():
-                at_dependency = any(hold.kind == "dependency" for hold in first_holds)
-                self._placement.place(is_second_opinion=False, at_dependency=at_dependency)
+                self._placement.repeat([hold.kind for hold in first_holds], deadline)
                 self._holds = self._placement.confirmed(self._clients.adopt)
                 self._hold_past_reaction(deadline)
 

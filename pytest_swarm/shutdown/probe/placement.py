@@ -6,7 +6,7 @@ import contextlib
 import os
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from pytest_swarm.shutdown.probe.exchange import Client, ProbeRoute
 from pytest_swarm.shutdown.probe.holds import ConnectionUser, Hold, HoldMaker, NotHeld
@@ -44,10 +44,27 @@ class Placement:
         else:
             self._hold_clients(is_second_opinion)
 
-    def hold_dependency(self) -> Hold | None:
+    def repeat(self, kinds: Iterable[str], deadline: float) -> None:
+        """Open kinds that the server has carried before. None may keep its only worker beyond the deadline."""
+        makers = {
+            "response": self._maker.response,
+            "head": self._maker.head,
+            "body": self._maker.body,
+            "pipeline": self._maker.pipeline,
+        }
+        for kind in kinds:
+            timeout = min(_FIRST_SECONDS, deadline - time.monotonic())
+            if timeout <= 0:
+                return
+            if kind != "dependency":
+                self._open(makers[kind], timeout)
+            elif self.hold_dependency(timeout) is None:
+                return  # the late head alone would prove nothing
+
+    def hold_dependency(self, timeout: float = _FIRST_SECONDS) -> Hold | None:
         """Return None if the route does not wait for another service."""
         try:
-            self.holds.append(self._maker.dependency(_FIRST_SECONDS, self._latency))
+            self.holds.append(self._maker.dependency(timeout, self._latency))
         except NotHeld:
             return None
         except OSError as error:
@@ -89,8 +106,6 @@ class Placement:
 
     def confirmed(self, next_user: ConnectionUser) -> list[Hold]:
         """Return the holds that the kernel shows in flight now, and close the others."""
-        if any(hold.kind == "dependency" and not hold.is_held for hold in self.holds):
-            self.move_to_clients()  # the late head alone would prove nothing
         for hold in tuple(self.holds):
             if hold.is_held and (hold.is_read or hold.kind == "pipeline"):
                 hold.next_user = next_user

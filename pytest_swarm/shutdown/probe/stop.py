@@ -121,10 +121,13 @@ class Stop:
         return Placement(maker, self._route, self._latency, self._processes)
 
     def _watch_pause(self, clients: BusyClients, holds: list[Hold], sockets: SocketLookup) -> PauseWatch:
-        """Without holds, the route is so slow that the busy clients show what follows a pause."""
+        """Without holds, the route is so slow that the busy clients show what follows a pause.
+
+        Without a handler in PID 1, nothing can follow.
+        """
         seconds = min(self._latest_release, _MAX_PAUSE_SECONDS)
         pause = PauseWatch(self._new_placement(sockets, seconds), self._route, clients, self._has_sleep_ended)
-        if holds:
+        if holds and self._processes[0].handles_signal:
             pause.start(holds, clients.signalled + seconds)
         return pause
 
@@ -160,7 +163,14 @@ class Stop:
             self._at_dependency = False
         self._placement.place(is_second_opinion=self._plan["is_second_opinion"], at_dependency=self._at_dependency)
         time.sleep(self._plan["lead_seconds"])
-        return self._steady_clients()
+        clients = self._steady_clients()
+        if any(hold.kind == "dependency" and not hold.is_held for hold in self._placement.holds):
+            # The handler has given up already, and the late head alone would prove nothing.
+            clients.finish(_EXIT_SECONDS)
+            self._has_failed_control = True
+            self._placement.move_to_clients()
+            return self._steady_clients()
+        return clients
 
     def _passes_control(self) -> bool:
         """Whether the requests survive a hold at the dependency without a signal. A query may have a timeout."""

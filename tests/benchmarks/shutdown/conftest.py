@@ -38,6 +38,7 @@ def deploy_one(swarm: Cluster) -> Callable[..., Service]:
         spec = service_spec(Deployment(image, name, replicas=1))
         spec = swarm._configuring(spec, read_options("deploy", keywords, ()))(spec)
         spec["TaskTemplate"]["RestartPolicy"] = {"Condition": "any", "Delay": 1}
+        spec["EndpointSpec"] = {"Mode": "dnsrr"}  # the check needs no published port
         service = swarm.service(swarm.create_service(spec))
         service.wait_converged()
         return service

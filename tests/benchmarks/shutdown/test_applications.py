@@ -32,7 +32,7 @@ def test_the_verdict_equals_the_truth(swarm: Cluster, deploy_one, record, name: 
     swarm.deploy(
         DATABASES[program.database], name="db", replicas=1, env=DATABASE_ENV, healthcheck=healthcheck, **private
     )
-    web = deploy_one(program.image, **private)
+    web = deploy_one(program.image, networks=private["networks"])
 
     audits = [check(web, port=program.port, path=program.path) for _ in range(RUNS)]
 

@@ -156,3 +156,9 @@ def test_a_handler_in_flight_overrules_a_slow_client(slow_client, status, after,
     stop = at_dependency(status, holds=(*at_dependency(status, after).holds, slow_client))
 
     assert (stop.abandoned, stop.has_evidence) == (abandoned, has_evidence)
+
+
+def test_requests_that_queue_for_a_server_that_never_stopped_accepting_are_abandoned() -> None:
+    queued = FailedRequest(9.0, None, 10.01, 0, False)
+
+    assert clean(was_killed=True, exit_seconds=10.0, last_listening=10.0, last_new=1.6, failures=(queued,)).abandoned

@@ -194,3 +194,12 @@ def test_a_response_that_is_cut_after_its_start_is_abandoned(stopped: Stop, resp
     seen = stopped("at-once", 0.4, response=response)
 
     assert (seen.status, seen.abandoned > 0, seen.has_evidence) == (200, True, False)
+
+
+@pytest.mark.parametrize("trap", [pytest.param("", marks=pytest.mark.weekly), "trap true TERM; "])
+def test_a_hold_past_a_pause_does_not_hide_that_one_worker_serves_until_sigkill(stopped: Stop, trap: str) -> None:
+    """Only PID 1 survives a signal without a handler, so the first shell ignores it."""
+    seen = stopped("one-worker", 0.0, grace=3.0, shell=f"trap '' TERM; {trap}\"$@\"; true")
+
+    assert seen.was_killed
+    assert seen.is_near_exit(seen.last_new)
