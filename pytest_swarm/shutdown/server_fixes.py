@@ -130,6 +130,8 @@ class ServerFixes:
         if known.is_timeout:
             settings += self._grace_for(seconds)
         text = known.text.format(seconds=seconds, port=self.stop.port)
+        if settings and command is None:
+            text += ", and raise the grace period"
         return Remedy(text + (":" if settings else "."), settings)
 
     def _longer_time(self, cause: ShutdownCause) -> Remedy | None:
