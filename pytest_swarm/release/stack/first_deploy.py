@@ -30,6 +30,8 @@ from pytest_swarm.runtime.waiting import DeadlineExceeded, Done, NotYet, wait_un
 __tracebackhide__ = is_expected
 _NOT_STARTED = LIVE_STATES - {"starting", "running"}
 _SETUP_SECONDS = 60.0
+_HEALTHY_SECONDS = 35.0
+"""By default, the first healthcheck runs after 30 s."""
 
 
 @dataclasses.dataclass(frozen=True)
@@ -106,6 +108,9 @@ class FirstDeploy:
         self._wait_until_ready(setups)
         service = self._services[name]
         wait_until_listening(self.swarm, service, self.timeout or _SETUP_SECONDS)
+        # A seed may call the application, which its name reaches only once it is healthy.
+        with contextlib.suppress(DeadlineExceeded, OperationFailed):
+            service.wait_converged(timeout=_HEALTHY_SECONDS)
         for number, command in enumerate(self.commands.seeds, 1):
             self.swarm.progress("seeding the old version")
             ended = self._run(service.inspect()["Spec"], command, node_of(service))
