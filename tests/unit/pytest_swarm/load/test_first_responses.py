@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from pytest_swarm.load.first_responses import diagnose, has_success, warm_up_timeout
+from pytest_swarm.load.first_responses import diagnose, has_success, missing_assets, warm_up_timeout
 from pytest_swarm.runtime.messages import Dialect
-from swarm_loadgen.record import ClientRecord, Shape
+from swarm_loadgen.record import MISSING_ASSET, ClientRecord, Shape
 
 
 def ended(fate: str, status: int | None = None, **more: Any) -> ClientRecord:
@@ -86,3 +86,10 @@ def test_a_starting_service_gets_more_time_than_one_that_rejects_the_request() -
     )
     assert not has_success(wrong)
     assert has_success([*wrong, ended("answered", 200)])
+
+
+def test_an_asset_has_settled_once_every_replica_may_have_served_it() -> None:
+    records = [ended("http-error", 404, path="/a.css", error=MISSING_ASSET), *[ended("answered", path="/a.css")] * 3]
+
+    assert missing_assets(records, replicas=1) == set()
+    assert missing_assets(records, replicas=2) == {"/a.css"}

@@ -13,6 +13,7 @@ from pytest_swarm.analysis.causes.advice import Cause
 from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.phases import Replacement
 from pytest_swarm.verdict.problems import problems_of
+from swarm_loadgen.record import Shape
 from tests.unit.pytest_swarm.verdict.releases import UPDATE, release
 
 
@@ -56,3 +57,28 @@ def test_queues_are_mentioned_only_if_a_worker_was_replaced(new_task: str, has_w
 
     assert ("Celery" in problem.config) is has_worker
     assert problem.title.startswith("Stored data is wrong" if has_worker else "Background work was dropped")
+
+
+@pytest.mark.parametrize(
+    ("media_type", "assets", "has_note"),
+    [("text/html", False, True), ("text/html", True, False), ("application/json", False, False)],
+)
+def test_a_pass_on_a_page_says_that_its_assets_were_not_requested(
+    media_type: str, assets: bool, has_note: bool
+) -> None:
+    run = release()
+    run.ledger.entries[0].record.shape = Shape(media_type)
+
+    text = dataclasses.replace(run, settings=dataclasses.replace(run.settings, rate=10, assets=assets)).explain()
+
+    assert ("assets=True" in text) is has_note
+
+
+def test_a_service_that_was_down_behind_another_has_its_own_problem() -> None:
+    run = release(Audits(), (Cause.ONE_REPLICA, range(160, 165)))
+    api = dataclasses.replace(run.causes[0], service="api", losses=())
+    web = dataclasses.replace(run.causes[0], service="web", hidden=(api,))
+
+    problems = problems_of(dataclasses.replace(run, causes=(web,)))
+
+    assert [(problem.title.partition(",")[0], problem.lost) for problem in problems] == [("At web", 5), ("At api", 0)]

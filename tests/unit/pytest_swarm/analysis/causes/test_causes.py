@@ -13,6 +13,7 @@ from pytest_swarm.analysis.connection_tracking import TaskPlace
 from pytest_swarm.analysis.ledger import ClientRecord, balance
 from pytest_swarm.analysis.phases import Operation, Replacement, split_into_phases
 from pytest_swarm.analysis.task_lifetimes import TaskLifetime
+from swarm_loadgen.record import MISSING_ASSET
 from tests.unit.pytest_swarm.analysis.losses import NEW, OLD, OTHER, TWO, UPDATE, lost
 from tests.unit.pytest_swarm.books import record
 
@@ -181,3 +182,12 @@ def test_a_difference_of_the_versions_is_named_if_it_bears_on_the_cause(
     (finding,) = find_causes(ledger, lives, dataclasses.replace(TWO, stops={"old": old, "new": TaskFacts()}))
 
     assert finding.difference == difference
+
+
+@pytest.mark.parametrize(("new_version", "cause"), [(0, Cause.ASSETS_NOT_READY), (1, Cause.FILE_UNKNOWN)])
+def test_a_missing_asset_is_version_skew_only_with_two_versions(new_version: int, cause: Cause) -> None:
+    loss = dataclasses.replace(lost("http-error", 27.0, "done", 404), error=MISSING_ASSET)
+    ledger = balance([loss], [], split_into_phases(0.0, 61.0, [UPDATE]), 1)
+    facts = dataclasses.replace(TWO, stops={"old": TaskFacts(), "new": TaskFacts(version=new_version)})
+
+    assert [finding.cause for finding in find_causes(ledger, (OLD, NEW, OTHER), facts)] == [cause]

@@ -124,3 +124,17 @@ def test_a_loss_before_the_poll_that_shows_its_cause_belongs_to_the_replacement(
 
     assert slots_replaced_at(phase_at(split_into_phases(0.0, 20.0, [update]), lost_at), lost_at) == slots
     assert update.replacements[0].started == update.started
+
+
+def test_a_listener_gets_the_tasks_and_a_removal_ends_them() -> None:
+    polls: queue.Queue = queue.Queue()
+    observer = TaskObserver(lambda: [TASK])
+    observer.start()
+    with observer.listen(polls.put):
+        assert polls.get(timeout=10) == [TASK]
+        assert not observer.is_followed
+    observer.stop()
+
+    observer.record_removal()
+
+    assert [transition.state for transition in observer.transitions] == ["running", "removed"]
