@@ -21,6 +21,7 @@ from pytest_swarm.cluster.images.services import (
     Archive,
     BadImage,
     Found,
+    is_cached,
     keeps_ids,
     load_archive,
     save_images,
@@ -137,8 +138,11 @@ def _read_index(cache: Path, host: docker.DockerClient) -> _Index:
 
     try:
         index = _Index(**json.loads((cache / _INDEX).read_text(encoding="utf-8")))
+    except (OSError, ValueError, TypeError):  # it is missing, damaged, or of another version
+        return _new_volume(cache, host)
+    try:
         host.api.inspect_volume(index.volume)
-    except (OSError, ValueError, TypeError, NotFound):
+    except (OSError, ValueError, NotFound):
         return _new_volume(cache, host)
     return index
 
@@ -193,7 +197,7 @@ def _load(
     engine: docker.DockerClient, images: Mapping[str, Found], host: docker.DockerClient, cache: Path, progress: Progress
 ) -> dict[str, str]:
     """Load the images, transferring shared layers once. Return their IDs in `engine` by fingerprint."""
-    in_host = {key: image for key, image in images.items() if not isinstance(image, Archive)}
+    in_host = {key: image for key, image in images.items() if not (isinstance(image, Archive) or is_cached(cache, key))}
     ids = {}
     if in_host and keeps_ids(host):
         engine.api.load_image(stream_images(host, list(in_host)))

@@ -74,10 +74,6 @@ class TaskObserver:
         self._record((), clock.now())
 
     @property
-    def is_followed(self) -> bool:
-        return bool(self._followers)
-
-    @property
     def transitions(self) -> tuple[Transition, ...]:
         return tuple(self._transitions)
 

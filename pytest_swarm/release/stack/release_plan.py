@@ -35,6 +35,12 @@ class ReleaseRequest:
     service: str = ""
     """The main service, if the user has chosen it."""
     names: VersionNames | None = None
+    command_service: str = ""
+    """Where the commands of the first deploy ran, if it had any. `migrate` then runs in the same way."""
+    replaces_entrypoint: bool = False
+    """Whether `migrate` runs in place of the service's entrypoint."""
+    restart: frozenset[str] = frozenset()
+    """The services whose tasks are replaced if the release changes nothing."""
 
 
 @dataclasses.dataclass(frozen=True)
