@@ -137,6 +137,7 @@ class LossInspection:
         return dataclasses.replace(
             facts,
             caller=caller.name,
+            is_lost_to_caller=bool(used and reached) and not any(reached) and watched.virtual_ips.isdisjoint(used),
             is_reached_by_caller=bool(reached) and all(reached),
             proxy=inspected.proxy,
             proxy_version=inspected.version,
@@ -149,14 +150,15 @@ class LossInspection:
     def _try(self, facts: ServiceFacts, errors: Sequence[Entry]) -> ServiceFacts:
         if facts.name not in self._tried:
             settings = self._load.workload
-            routes = {read.name: read.path for read in sorted(self._reads, key=lambda read: read.seconds)}
+            reads = sorted(self._reads, key=lambda read: (read.port not in facts.own_ports, read.seconds))
+            routes = {read.name: read.path for read in reads}
             if settings.locustfile is None:
                 records = (entry.record for entry in self._ledger.entries if not entry.is_lost)
                 routes = {record.path: record.path for record in records if record.method in SAFE_METHODS}
                 if not settings.routes:  # the other requests are for assets, whose names change with each release
                     routes = {name: path for name, path in routes.items() if name == settings.shown_path}
             paths = paths_to_check(routes, {entry.record.path for entry in errors}, facts.redact)
-            sent = [Request(headers=read.headers) for read in self._reads[:1]] or [settings.request]
+            sent = [Request(headers=read.headers) for read in reads[:1]] or [settings.request]
             hosts = [request.host_header for request in sent if not _is_address(request.host_header)]
             running = self._by_name[facts.name].running
             self._tried[facts.name] = with_trials(facts, self._swarm, running, paths, [*hosts, "localhost"])

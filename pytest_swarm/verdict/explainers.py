@@ -32,7 +32,9 @@ class LossesExplainer(Explainer):
         return loss_drafts(run, Versions.of(run))
 
     def complete(self, run: ExplainedRun, drafts: list[Draft], dialect: Dialect) -> list[Draft]:
-        return with_one_explanation(drafts, run.audits.shutdown) if run.audits.shutdown else drafts
+        for audit in run.audits.shutdown.of_each_service() if run.audits.shutdown else ():
+            drafts = with_one_explanation(drafts, audit)
+        return drafts
 
     def closing_notes(self, run: ExplainedRun, dialect: Dialect) -> Iterator[str]:
         if run.service is None or run.status is not Status.PASSED or run.ledger.lost:

@@ -22,7 +22,7 @@ def with_one_explanation(drafts: list[Draft], audit: ShutdownAudit) -> list[Draf
     at_stop = [draft for draft in own if draft.code in _AT_A_STOP]
     checked = next((draft for draft in drafts if draft.title == capitalized(audit.headline)), None)
     if checked is None:
-        for draft in at_stop:
+        for draft in at_stop if fault.is_certain else ():
             draft.add("seen", f"the shutdown check found that {fault.title}")
             draft.fix = fault.fix
             draft.config = fault.config

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Iterator, Sequence
 
 from pytest_swarm.analysis.audits.shutdown import ShutdownAudit
@@ -76,11 +77,8 @@ def shutdown_drafts(run: Measured) -> Iterator[Draft]:
 
 def credit_new_version(run: Measured, drafts: Sequence[Draft]) -> None:
     """Replace the fix for requests that the old version lost as it stopped, if the new one does not need it."""
-    audit = run.audits.shutdown
-    if audit is None or audit.fault_of_old is None:
-        return
-    for draft in drafts:
-        if draft.code in _FIXED_BY_A_SHUTDOWN:
+    for audit, draft in itertools.product(_audits(run), drafts):
+        if audit.fault_of_old and draft.code in _FIXED_BY_A_SHUTDOWN and draft.service in ("", audit.service):
             draft.add("seen", f"only in the old version, {audit.fault_of_old.title}")
             draft.fix = _RELEASE_IS_THE_FIX
             draft.config = ""

@@ -21,6 +21,9 @@ def _for_stale_address(context: AdviceContext) -> Advice:
     advice = "Make it resolve the name for each new connection, whatever the TTL, or connect to a virtual IP."
     addresses = context.facts.stale_addresses
     observed = [f"{stale.caller} kept connecting to a stopped task of {stale.callee}." for stale in addresses]
+    if not observed:
+        kept = f"{context.facts.caller} never connected to a new task of {context.facts.name}."
+        return f"{kept} Give its connections a timeout, and reconnect by name after a failure.", []
     return " ".join([*dict.fromkeys(observed), advice]), []
 
 
@@ -185,7 +188,7 @@ class Cause(Enum):
     NOT_READY = (
         "a new task returned errors while it was starting",
         "not-ready",
-        "a new task returned errors while it was starting",
+        "a new task received traffic before it was ready",
         start_advice.for_errors_at_start,
     )
     BACKLOG_FULL = (

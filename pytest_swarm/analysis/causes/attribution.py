@@ -10,12 +10,14 @@ from typing import NamedTuple
 
 from pytest_swarm.analysis.causes.advice import DOWN_CAUSES, VERSION_SKEW_CAUSES, Cause
 from pytest_swarm.analysis.causes.circumstances import Loss
+from pytest_swarm.analysis.causes.upstream_errors import Failure
 from pytest_swarm.analysis.task_lifetimes import NEAR_SECONDS
 
 _OF_THE_RUN = {
     *(Cause.NODE_DIED, Cause.TASK_KILLED, Cause.FAULT, Cause.DURING_MIGRATION, Cause.REJECTED),
     *(Cause.SESSION_UNKNOWN, Cause.SESSION_GONE, Cause.LOGIN_ASKED, Cause.FILE_UNKNOWN, Cause.ASSETS_NOT_READY),
 }
+_NEED_A_FIX_ANYWAY = (Cause.NOT_LISTENING, Cause.NOT_READY, Cause.MARKED_DOWN, Cause.PROXY)
 VAGUE_CAUSES = frozenset({Cause.OWN_FAILURE, Cause.UNEXPLAINED})
 
 
@@ -52,13 +54,19 @@ def at_the_entrance(suspects: Suspects) -> Suspects:
 def named_in_a_log(suspects: Suspects) -> Suspects:
     """A caller logged that it failed at an address of this service. Callers further out only pass that on."""
     for index, suspect in reversed(list(enumerate(suspects))):
-        if suspect.loss.logged_upstream and suspect.cause not in VAGUE_CAUSES:
+        # A service that is slow to respond may be waiting for another.
+        is_named = suspect.loss.logged_upstream and suspect.loss.failure is not Failure.NO_RESPONSE
+        if is_named and suspect.cause not in VAGUE_CAUSES:
             return [suspect, *without_a_task(suspects[index + 1 :])]
     return []
 
 
 def without_a_task(suspects: Suspects) -> Suspects:
     return [suspect for suspect in suspects if suspect.cause in DOWN_CAUSES]
+
+
+def at_a_stale_address(suspects: Suspects) -> Suspects:
+    return [suspect for suspect in suspects if suspect.cause is Cause.STALE_ADDRESS]
 
 
 def of_the_versions(suspects: Suspects) -> Suspects:
@@ -73,8 +81,7 @@ def changing(suspects: Suspects) -> Suspects:
     found = [suspect for suspect in found if suspect.loss.seconds_from_a_change <= nearest + NEAR_SECONDS]
     # A passed healthcheck is evidence for its task.
     found = [suspect for suspect in found if suspect.cause is not Cause.HEALTHY_TOO_EARLY] or found
-    all_lack_a_healthcheck = all(suspect.cause in (Cause.NOT_LISTENING, Cause.NOT_READY) for suspect in found)
-    if len(found) > 1 and not all_lack_a_healthcheck:
+    if len(found) > 1 and not all(suspect.cause in _NEED_A_FIX_ANYWAY for suspect in found):
         return [Suspect(Cause.UNEXPLAINED, fallback(suspects)[0].loss)]
     return found
 
@@ -89,6 +96,7 @@ CHOICES: Sequence[Callable[[Suspects], Suspects]] = (
     at_the_entrance,
     named_in_a_log,
     without_a_task,
+    at_a_stale_address,
     of_the_versions,
     changing,
     fallback,

@@ -21,6 +21,7 @@ Rule = Callable[[Loss], Cause | None]
 _CRASH_LAG_SECONDS = 3.0  # clients notice a crash at once, managers only when the node reports it
 _REFUSAL_SECONDS = 1.0  # a faster gateway error means connection refused; if no task is left, a proxy waits longer
 _WITHDRAWAL_SECONDS = 1.0  # a proxy with current routes sends a task nothing this long after its withdrawal
+_SIGNAL_SECONDS = 2.0  # Docker signals a task this long after its withdrawal
 _STALE_SECONDS = 30.0  # how long a load balancer may still route to a task that has exited
 _NEVER_SENT = (Failure.NOT_CONNECTED, Failure.NO_NAME, Failure.NO_UPSTREAM)
 
@@ -47,15 +48,18 @@ def node_died(loss: Loss) -> Cause | None:
 
 
 def stale_address(loss: Loss) -> Cause | None:
-    """The request failed in a caller while that was connecting to a stopped task. Known proxies have other rules."""
+    """The request failed in a caller that still used a stopped task. Known proxies have other rules."""
     if loss.faults or loss.was_refused or loss.facts.proxy or _had_no_task(loss):
         return None
+    is_proxy = loss.facts.is_measured and loss.facts.is_from_proxy(loss.record)
+    cause = Cause.PROXY if is_proxy else Cause.STALE_ADDRESS
+    if loss.facts.is_lost_to_caller and loss.follows_an_exit and loss.next_success(loss.began) == math.inf:
+        return cause
     for address in loss.facts.stale_addresses:
         # Refused attempts leave no trace, so the address counts as used until a later request succeeds.
         used_until = loss.run.next_success(address.until + NEAR_SECONDS)
         if address.since <= loss.ended and loss.began < used_until:
-            is_proxy = loss.facts.is_measured and loss.facts.is_from_proxy(loss.record)
-            return Cause.PROXY if is_proxy else Cause.STALE_ADDRESS
+            return cause
     return None
 
 
@@ -129,7 +133,7 @@ def behind_proxy(loss: Loss) -> Cause | None:
 
 
 def nothing_changed(loss: Loss) -> Cause | None:
-    if loss.operations or (loss.was_refused and loss.starting_tasks):
+    if loss.operations or loss.is_from_proxy or (loss.was_refused and loss.starting_tasks):
         return None
     for task in loss.run.tasks:
         for moment in (task.started, task.finished):
@@ -176,8 +180,18 @@ def route_hangs(loss: Loss) -> Cause | None:
     return Cause.HANGS if loss.next_success(since) == math.inf else None
 
 
+def left_hanging(loss: Loss) -> Cause | None:
+    """A task's network may go before its connections are closed. Then only requests from before its signal time out."""
+    if not _timed_out(loss) or loss.was_refused or loss.known_tasks:
+        return None
+    has_ended_at_a_stop = any(abs(loss.outage.until - task.left_service) <= _SIGNAL_SECONDS for task in loss.run.tasks)
+    return Cause.STOPPED_BUSY if loss.exits_in_flight and has_ended_at_a_stop else None
+
+
 def task_starting(loss: Loss) -> Cause | None:
     """If the request's task is unknown, its outage must not be older than the new task."""
+    if _timed_out(loss) and loss.exits_in_flight and not loss.known_tasks and loss.facts.has_healthcheck:
+        return None  # it may as well have waited for the task that exited
     for task in loss.starting_tasks:
         if loss.known_tasks or task.started - task.near <= loss.outage.since + loss.record.seconds or loss.gap:
             return _not_ready(loss)
@@ -293,6 +307,7 @@ RULES: Sequence[Rule] = (
     no_replica_ready,
     old_task_not_ready,
     task_stopped,
+    left_hanging,
     task_starting,
 )
 """The rules with the strongest evidence come first."""
@@ -307,6 +322,7 @@ PROXY_RULES: Sequence[Rule] = (
     replacement_not_serving,
     new_tasks_never_reached,
     route_hangs,
+    left_hanging,
     unlogged_request_cut,
     new_task_refused_proxy,
     stale_upstream,

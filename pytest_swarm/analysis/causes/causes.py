@@ -138,7 +138,8 @@ def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
     is_named = not facts.is_measured or (cause in _OF_ONE_SERVICE and any(other.changes for other in services[1:]))
     service = facts.name if is_named else ""
     preferred = [fix for fix in settings if not fix.is_alternative]
-    own_lines = fixes.render(preferred, facts.form, service)
+    is_of_stack = facts.full_name.endswith(f"_{facts.name}")
+    own_lines = fixes.render(preferred, facts.form, facts.name if is_of_stack else service)
     if alternative := [fix for fix in settings if fix.is_alternative]:
         own_lines += f"{fixes.ALTERNATIVE}{fixes.render(alternative, facts.form, facts.name)}"
     first = ""
@@ -146,6 +147,8 @@ def _finding(blame: Blame, facts: ServiceFacts, services: Sequence[Circumstances
     if cause in QUOTING_CAUSES and not (replayed and cause is Cause.VERSIONS_CLASH):
         first = describe_first_failure(entries, list(version_changes(run.ledger, run.tasks)))
     rows = list(evidence.account_of_caller(blame.losses))
+    if blame.hidden:
+        rows.append(("also", f"some of these may belong to {' or '.join(blame.hidden)}, which failed at the same time"))
     if cause is Cause.UNEXPLAINED:
         rows += evidence.state_at(blame.losses[0], path_to(entries[0].record.target, services))
     is_stale_name = cause in _STALE_CAUSES and not (facts.routing.finds_tasks or facts.is_removed)

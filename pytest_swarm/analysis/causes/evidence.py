@@ -24,8 +24,8 @@ def account_of_caller(losses: Sequence[Loss]) -> Iterator[Row]:
         counts = Counter(account.failure for account in accounts)
         line = max(accounts, key=lambda account: counts[account.failure]).line
         yield "log", f"{facts.caller}: {shortened(without_request(facts.redact(line)))}"
-    elif facts.proxy and any(loss.is_from_proxy for loss in losses):
-        yield "seen", f"no line of {facts.proxy.title}'s log explains these; it needs {facts.proxy.logging}"
+    elif facts.proxy and not facts.upstream_errors and any(loss.is_from_proxy for loss in losses):
+        yield "seen", f"no line of {facts.proxy.title}'s log explains these; check that it has {facts.proxy.logging}"
 
 
 def state_at(loss: Loss, path: Sequence[Circumstances]) -> Iterator[Row]:

@@ -139,6 +139,8 @@ class ServiceFacts:
     caller: str = ""
     is_reached_by_caller: bool = False
     """Whether that has connected to the address of every task that runs at the end."""
+    is_lost_to_caller: bool = False
+    """Whether all of that caller's connections to it led to tasks that have stopped."""
     callees: frozenset[str] = frozenset()
     """The services to which its tasks were seen to connect."""
     upstream_errors: Sequence[UpstreamError] = dataclasses.field(default=(), repr=False)

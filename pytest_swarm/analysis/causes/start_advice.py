@@ -59,6 +59,8 @@ def with_healthcheck(context: AdviceContext, advice: str, settings: Sequence[Fix
     if facts.has_healthcheck or (facts.awaits_listening and not facts.check):
         return f"{advice}:", settings
     healthcheck_advice, healthcheck = for_missing_healthcheck(context)
+    if facts.awaits_listening:
+        healthcheck_advice = "Docker's swarm mode does not wait until a task listens, so add a healthcheck too:"
     return f"{advice}. {healthcheck_advice}", [*settings, *healthcheck]
 
 

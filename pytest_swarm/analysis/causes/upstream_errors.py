@@ -61,7 +61,8 @@ def upstream_errors(log: Iterable[tuple[float, str]]) -> Iterator[UpstreamError]
         message = without_request(line)
         failure = next((failure for failure, pattern in _PATTERNS.items() if pattern.search(message)), None)
         if failure is not None:
-            upstream = _UPSTREAM.search(message)
+            # Without an upstream, nginx names its group of servers, which is no service.
+            upstream = None if failure is Failure.NO_UPSTREAM else _UPSTREAM.search(message)
             yield UpstreamError(time, failure, upstream[1] if upstream else "", line)
 
 

@@ -34,7 +34,8 @@ def inspect_caller(swarm: Swarm, caller: WatchedService, banners: Sequence[str])
     """`banners` are the Server and Via headers of its responses."""
     program, argv, config = _read_process(swarm, caller.running)
     image = caller.service.deployment.image
-    proxy = recognise(image, [program, *banners])
+    # Services may share an image, so its name counts only if the process is unknown.
+    proxy = recognise("" if program else image, [program, *banners])
     log = _varnish_log(swarm, caller.running, argv) if proxy is VARNISH else caller.log
     return Caller(proxy, version_of(image), config, list(upstream_errors(log)))
 

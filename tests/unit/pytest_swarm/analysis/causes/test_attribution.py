@@ -13,6 +13,7 @@ from pytest_swarm.analysis.causes import attribution, blame, causes, circumstanc
 from pytest_swarm.analysis.causes.causes import Cause, LossCause, ServiceFacts, find_causes
 from pytest_swarm.analysis.causes.proxies import NGINX
 from pytest_swarm.analysis.causes.proxy_config import Routing
+from pytest_swarm.analysis.causes.service_facts import StaleAddress
 from pytest_swarm.analysis.causes.upstream_errors import Failure, UpstreamError
 from pytest_swarm.analysis.ledger import balance
 from pytest_swarm.analysis.phases import Operation, split_into_phases
@@ -36,6 +37,7 @@ STOPPING = {"tasks": [*STEADY, TaskLifetime(2, 0.0, 27.1)]}
 HEALTHY = {"has_healthcheck": True}
 REFUSAL = {"upstream_errors": [UpstreamError(27.1, Failure.NOT_CONNECTED)]}
 NAMED = {"upstream_errors": [UpstreamError(27.1, Failure.NOT_CONNECTED, "10.0.0.2", "refused for hunter2")]}
+SLOW = {"upstream_errors": [UpstreamError(27.1, Failure.NO_RESPONSE, "10.0.0.2")]}
 OK = "answered"
 GONE = "only-replica-stopped"
 
@@ -102,6 +104,11 @@ CASES = {
         "1 web not-ready",
     ),
     "unchanged": ({"api": {"upstream_errors": [UpstreamError(27.1, Failure.NO_UPSTREAM)]}}, "1 web unknown"),
+    "waits for another": ({"web": STARTING | SLOW, "api": DOWN} | at_27(504), f"1 api {GONE}"),
+    "a stale caller": (
+        {"web": STARTING, "api": STOPPING | {"stale_addresses": [StaleAddress("web", "api", 26, 30)]}},
+        "1 api stale-address",
+    ),
     "a fault": ({"api": DOWN, "operations": [replace(UPDATE, is_fault=True)]}, "1 web injected-fault"),
     "replayed": ({"replayed": {("GET", "/", 500): Cause.VERSIONS_CLASH}}, "1 web incompatible-versions"),
     "before the change": ({"requests": [(5.0, 500)]}, ""),

@@ -97,6 +97,8 @@ BOTH_SERVE = [(1.0, "old", "answered"), *NEW_SERVES]
 PROXIED = {"outcome": 502, "is_proxied": True}
 BY_NAME = {"routing": Routing(finds_tasks=False)}
 ADDRESSES = {name: TaskFacts(addresses=frozenset({name})) for name in ("old", "new", "other")}
+NOT_RECONNECTED = {"stale_addresses": [], "is_lost_to_caller": True, "others": []}
+WAITED = {"outcome": "timed-out", "at": 24.0, "seconds": 8.0, "task": "", "has_healthcheck": True}
 IN_GAP = {"at": 25.2, "replicas": 1, "tasks": [OLD, NEW]}
 
 
@@ -143,6 +145,10 @@ rule(
     Cause.STALE_ADDRESS,
     fault={"operations": [FAULT]},
     refused=REFUSED,
+    never_reconnects=NOT_RECONNECTED | {"cause": Cause.STALE_ADDRESS},
+    reconnects=NOT_RECONNECTED | {"is_lost_to_caller": False},
+    works_without_it=NOT_RECONNECTED | {"others": NEW_SERVES},
+    before_the_exit=NOT_RECONNECTED | {"at": 21.0},
     known_proxy={"proxy": NGINX},
     unknown_proxy=PROXIED | {"cause": Cause.PROXY},
     behind_the_measured_service=PROXIED | {"is_measured": False, "cause": Cause.STALE_ADDRESS},
@@ -231,6 +237,7 @@ rule(
     {"operations": []},
     Cause.OWN_FAILURE,
     update={"operations": [UPDATE]},
+    error_of_proxy=PROXIED,
     refused_by_new_task=REFUSED,
     refused_much_later=REFUSED | {"at": 60.0, "cause": Cause.OWN_FAILURE},
     at_an_exit={"at": 24.0},
@@ -292,6 +299,11 @@ rule(
     {"task": "new"},
     Cause.NOT_LISTENING,
     old_task={"task": "other"},
+    waited_across_an_exit=WAITED,
+    waited_at_the_task=WAITED | {"task": "new", "cause": Cause.HEALTHY_TOO_EARLY},
+    waited_later=WAITED | {"at": 28.0, "cause": Cause.HEALTHY_TOO_EARLY},
+    slow_error=WAITED | {"outcome": 500, "cause": Cause.HEALTHY_TOO_EARLY},
+    waited_without_healthcheck=WAITED | {"has_healthcheck": False, "cause": Cause.NOT_LISTENING},
     no_operation={"task": "other", "operations": [], "warmed_up": 20.0},
     has_served={"others": [(27.0, "new", "answered")]},
     has_served_alone={"others": [(27.0, "", "answered")], "tasks": [OLD, NEW]},
@@ -305,6 +317,16 @@ rule(
     error={"outcome": 503, "cause": Cause.NOT_READY},
     healthcheck={"has_healthcheck": True, "cause": Cause.HEALTHY_TOO_EARLY},
     only_old_healthcheck={"has_healthcheck": True, "stops": {"new": TaskFacts()}, "cause": Cause.NOT_LISTENING},
+)
+rule(
+    "left_hanging",
+    WAITED,
+    Cause.STOPPED_BUSY,
+    error={"outcome": 500},
+    connecting={"stage": "connect"},
+    at_another_task={"task": "other"},
+    after_the_exit={"at": 26.0},
+    timeouts_go_on={"others": [(30.0, "", "timed-out")]},
 )
 rule(
     "logged_request_cut",
