@@ -6,6 +6,7 @@ Without BuildKit, falls back to the legacy builder, unless that is known to buil
 from __future__ import annotations
 
 import dataclasses
+import os
 import re
 import subprocess
 import tempfile
@@ -52,7 +53,13 @@ class Build:
 
     @property
     def file(self) -> Path:
-        return self.folder / self.dockerfile
+        return self.folder / self.file_name
+
+    @property
+    def file_name(self) -> str:
+        """As `docker build` does, this accepts the default name in lower case."""
+        is_lower_case = os.path.isfile(self.folder / "dockerfile") and not os.path.isfile(self.folder / "Dockerfile")
+        return "dockerfile" if self.dockerfile == "Dockerfile" and is_lower_case else self.dockerfile
 
 
 class BuildFailed(Exception):
@@ -152,7 +159,7 @@ def _with_legacy_builder(build: Build, host: docker.DockerClient, cause: str) ->
     if feature := first_difference(build.file.read_text(encoding="utf-8", errors="replace"), build.args):
         raise needs_buildkit(feature)
     try:
-        with packed(build.folder, build.dockerfile) as (context, dockerfile):
+        with packed(build.folder, build.file_name) as (context, dockerfile):
             image, _ = host.images.build(
                 fileobj=context,
                 custom_context=True,

@@ -13,9 +13,10 @@ from pytest_swarm.cluster.services.conditions import LIVE_STATES, OperationFaile
 from pytest_swarm.cluster.services.one_shot import TaskExit, run_once, with_command
 from pytest_swarm.cluster.services.service import CONVERGE_SECONDS, Service
 from pytest_swarm.cluster.services.service_spec import Spec
+from pytest_swarm.cluster.services.submission import api_errors
 from pytest_swarm.cluster.services.task_ports import wait_until_listening
 from pytest_swarm.cluster.swarm import Swarm
-from pytest_swarm.release.database.schemas import StackSchemas
+from pytest_swarm.release.database.schemas import StackSchemas, stack_containers
 from pytest_swarm.release.stack.migrations import has_application_tables, is_schema_change, is_setup
 from pytest_swarm.release.stack.preparation import drafted_specs, node_of
 from pytest_swarm.release.stack.release import MIGRATION_SECONDS
@@ -114,8 +115,29 @@ class FirstDeploy:
         for number, command in enumerate(self.commands.seeds, 1):
             self.swarm.progress("seeding the old version")
             ended = self._run(service.inspect()["Spec"], command, node_of(service))
-            if ended.failure:
+            if not ended.failure:
+                continue
+            if not self._succeeds_beside_server(command):
                 raise OperationFailed(ended.explain(f"seed command {number} failed in the old version of {name}"))
+            self.swarm.progress.note(f"seed command {number} failed in a copy of {name}, and succeeded in its task")
+
+    def _succeeds_beside_server(self, command: Sequence[str]) -> bool:
+        """Run a command as `docker compose exec` does, because it may call the application at localhost."""
+        containers = {container.service: container for container in stack_containers(self.swarm, self.plan.name)}
+        container = containers.get(self.commands.service)
+        if container is None:
+            return False
+
+        def has_exited() -> Done[bool] | NotYet:
+            code = container.api.exec_inspect(process)["ExitCode"]
+            return NotYet("it runs") if code is None else Done(code == 0)
+
+        try:
+            process = container.api.exec_create(container.id, list(command), stdout=False, stderr=False)["Id"]
+            container.api.exec_start(process, detach=True)
+            return wait_until(has_exited, what="the seed command to exit", timeout=MIGRATION_SECONDS, interval=0.3)
+        except api_errors():  # the caller reports the first failure
+            return False
 
     def _run(self, spec: Spec, command: Sequence[str], node: str) -> TaskExit:
         """An entrypoint may be the server itself, and ignore or reject a command."""

@@ -205,7 +205,10 @@ def deploy_project(swarm: Swarm, options: ProjectOptions, timeout: float | None)
     """Implements `Cluster.deploy_stack`."""
     seeds = tuple(filter(None, (parse_command(line, "seed") for line in options.seed)))
     selection = Selection(profiles=names_in(options.profiles), without=names_in(options.without))
-    project = read_project(swarm, options, selection, cast(StackCluster, swarm)._until_closed)
+    try:
+        project = read_project(swarm, options, selection, cast(StackCluster, swarm)._until_closed)
+    except BadStack as error:  # pytest would show the frames of git, Compose and contextlib
+        raise BadStack(*error.args) from None
     plan = project.plan
     request = project.request
     service = ""

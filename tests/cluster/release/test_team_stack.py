@@ -30,6 +30,7 @@ services:
     pull_policy: never
 """
 SEED = "import sqlite3; sqlite3.connect('shop.db').executescript('insert into orders (item, address) values (1, 2)')"
+SEED_AT_LOCALHOST = "import urllib.request as r; r.urlopen('http://127.0.0.1:8080/orders', b'item=1&address=2')"
 
 
 @pytest.fixture
@@ -55,15 +56,17 @@ def test_without_a_change_every_task_of_the_project_is_replaced(swarm, load, sho
 @pytest.mark.loss_budget(lost=0)
 def test_each_version_mounts_its_own_code_and_both_use_the_seeded_database(swarm, load, shop):
     (shop / "compose.yml").write_text(DEVELOPMENT)
+    (shop / "Dockerfile").rename(shop / "dockerfile")
     shutil.copytree(shop / "releases/1", shop / "app", dirs_exist_ok=True)
     commit(shop)
     shutil.copytree(shop / "releases/3", shop / "app", dirs_exist_ok=True)
     edit(shop / "app/web.py", 'os.environ["RELEASE"]', '"mounted"')
+    seeds = [f'python3 -c "{source}"' for source in (SEED, SEED_AT_LOCALHOST)]
     stack = swarm.deploy_stack(
-        "compose.yml", from_ref="main", migrate="python3 migrate.py", seed=f'python3 -c "{SEED}"', without="absent"
+        "compose.yml", from_ref="main", migrate="python3 migrate.py", seed=seeds, without="absent"
     )
 
-    with load(stack, rate=20, path="/orders/1") as run:
+    with load(stack, rate=20, path="/orders/2") as run:
         stack.release()
 
     assert run.versions == {"1", "mounted"}
